@@ -175,6 +175,8 @@ BENCH_ONLY: Final = {
         BENCH / "etcd_go", "go.etcd.io/etcd/v3/tools/benchmark", "etcd-benchmark"
     ),
     "raft_go": go_folder(BENCH / "raft_go"),
+    "gateway_go": go_folder(BENCH / "gateway_go"),
+    "nginx": Packaged("nginx", "usr/sbin/nginx"),
 }
 
 

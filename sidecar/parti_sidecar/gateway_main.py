@@ -47,9 +47,9 @@ async def _run(launch: Launch) -> bool:
     tls = Tls(Path(launch.tls_dir)) if launch.tls_dir else None
     reloading = asyncio.create_task(tls.run()) if tls else None
     control, clients, *links = (socket.socket(fileno=file) for file in launch.files)
-    files = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-    # Each client may need a second file, for the connection to the server.
-    clients_max = min(CLIENTS_MAX, (files - FILES_RESERVED) // 2) if files > 0 else CLIENTS_MAX
+    files = resource.getrlimit(resource.RLIMIT_NOFILE)[0] % (1 << 32)  # unlimited is -1
+    per_client = 2 if links else 1  # a member with a server also needs a connection to that
+    clients_max = min(CLIENTS_MAX, (files - FILES_RESERVED) // per_client)
     try:
         sockets = control, clients, links[0] if links else None
         network = TlsNetwork(tls) if tls else Network()

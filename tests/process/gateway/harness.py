@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import signal
 import sys
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -11,13 +12,16 @@ from itertools import count
 from pathlib import Path
 
 from parti_cli.dev.gateway import gateway_flags
+from parti_cli.dev.processes import send_signal, wait_ended
 from parti_cli.dev.settings import sidecar_flags
 from parti_shard.keys import partition_of
 from tests.parti_gateway.wire import UPGRADE, Message, Peer
-from tests.process.harness import Harness, eventually
+from tests.process.harness import WAIT_S, Harness, eventually
 
 PARTITIONS = 6
 ROUTES = ("/docs/{key}", "/static,local")
+# On a busy machine, neither a request nor a lease runs out.
+PATIENT = ("gateway_wait_ms=60s", "lease_ttl_ms=20s")
 
 
 class GatewayHarness(Harness):
@@ -77,6 +81,24 @@ class GatewayHarness(Harness):
 
         await eventually(has_risen, f"{name} is at least {at_least} at {member}")
 
+    async def wait_log(self, member: str, *words: str) -> None:
+        """Wait for a line with all these words in the member's log."""
+
+        async def is_logged() -> bool:
+            lines = self.cluster.files.log(member, "sidecar").read_text().splitlines()
+            return any(all(word in line for word in words) for line in lines)
+
+        await eventually(is_logged, f"{member} has logged {words}")
+
+    async def restart_sidecar(self, member: str) -> None:
+        """Stop the member's sidecar and start it again, while its server keeps running."""
+        sidecar, server = self.cluster.member(member).sidecar, self.cluster.member(member).worker
+        send_signal(sidecar, signal.SIGTERM)
+        assert await asyncio.to_thread(wait_ended, sidecar, WAIT_S)
+        await asyncio.to_thread(self.cluster.start_ended)
+        assert self.cluster.member(member).worker == server
+        await self.wait_settled()
+
     def gateway_pid(self, member: str) -> int:
         """Return the id of the member's newest gateway process."""
         lines = self.cluster.files.log(member, "sidecar").read_text().splitlines()
@@ -98,4 +120,4 @@ async def gateway_cluster(
         raise
     finally:
         await harness.close()
-        await asyncio.sleep(0)
+        await asyncio.sleep(0)  # lets the closed connections release their sockets

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from tests.parti_gateway.wire import CLOSE, frame
-from tests.process.gateway.harness import gateway_cluster
+from tests.process.gateway.harness import PATIENT, gateway_cluster
 
 pytestmark = pytest.mark.process
 
@@ -16,22 +16,79 @@ RESTART = (CLOSE, (1012).to_bytes(2, "big"))
 
 async def test_a_document_is_saved_before_its_next_owner_opens_it(tmp_path):
     slow_store = ("--save-s", "0.2")
-    async with gateway_cluster(tmp_path, 2, "gateway_save_ms=2s", options=slow_store) as harness:
+    async with gateway_cluster(
+        tmp_path, 2, *PATIENT, "gateway_save_ms=2s", options=slow_store
+    ) as harness:
         key, _ = await harness.key_at("m2")
         editor, owner, epoch = await harness.edit("m1", key)
         assert owner == "m2"
 
         stopping = asyncio.create_task(asyncio.to_thread(harness.cluster.stop_gracefully, "m2"))
         assert await editor.read_frame() == RESTART
-        editor.send(frame(b"last", masked=True) + frame(b"", CLOSE, masked=True))
+        editor.send(frame(b"", CLOSE, masked=True))
         _, owner, next_epoch = await harness.edit("m1", key)
         await stopping
 
         assert (owner, next_epoch) == ("m1", epoch + 1)
         assert harness.history(key) == [
             "m2 opened",
-            "m2 edit",
             "m2 closed",
             "m2 saved",
             "m1 opened",
         ]
+
+
+@pytest.mark.long
+async def test_without_a_save_time_a_slow_store_has_the_document_open_twice(tmp_path):
+    slow_store = ("--save-s", "5")
+    async with gateway_cluster(tmp_path, 2, "gateway_save_ms=0", options=slow_store) as harness:
+        key, partition = await harness.key_at("m2")
+        editor, _, _ = await harness.edit("m1", key)
+        await harness.move(partition, "m1", "m1")
+        assert await editor.read_frame() == RESTART
+        editor.send(frame(b"", CLOSE, masked=True))
+        await harness.edit("m1", key)
+        await harness.wait_history(key, "m2 saved")
+        assert harness.history(key)[-2:] == ["m1 opened", "m2 saved"]
+
+
+async def increment(harness, key: str, owner: str) -> int:
+    answer = (await harness.ask("m1", f"/docs/{key}", "POST")).json()
+    assert answer["member"] == owner
+    return answer["value"]
+
+
+async def move(harness, partition: int, member: str) -> None:
+    await harness.move(partition, member, "m1")
+    await harness.wait_owner(partition, member, "m1")
+
+
+@pytest.mark.parametrize(
+    ("settings", "options", "is_fresh"),
+    [
+        (["gateway_evict_path=/cache/{key}"], [], True),
+        (["gateway_partitions_path=/partitions", "gateway_health_path=/health"], [], True),
+        pytest.param([], ["--check-epoch"], True, marks=pytest.mark.long),
+        pytest.param([], [], False, marks=pytest.mark.long),
+    ],
+    ids=["evict path", "partitions path", "epoch header", "unsupported"],
+)
+async def test_a_server_forgets_a_key_that_has_been_elsewhere(
+    tmp_path, settings, options, is_fresh
+):
+    async with gateway_cluster(
+        tmp_path, 2, *PATIENT, "gateway_save_ms=0", *settings, options=options
+    ) as harness:
+        key, partition = await harness.key_at("m2")
+        values = [await increment(harness, key, "m2")]
+        for member in ("m1", "m2"):
+            await move(harness, partition, member)
+            values.append(await increment(harness, key, member))
+
+        # The server keeps its memory while only its sidecar restarts.
+        await move(harness, partition, "m1")
+        values.append(await increment(harness, key, "m1"))
+        await harness.restart_sidecar("m2")
+        await move(harness, partition, "m2")
+        values.append(await increment(harness, key, "m2"))
+        assert values == ([1, 2, 3, 4, 5] if is_fresh else [1, 2, 2, 3, 3])

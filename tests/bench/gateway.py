@@ -1,0 +1,152 @@
+"""Measure the gateway beside nginx: `python -m tests.bench.gateway requests|sockets` (Linux).
+
+Clients enter at a member that only routes, so all traffic crosses a link with TLS. The gateway's
+figures add up the gateway processes and the sidecars of both members. nginx has one worker, and
+keeps its connections to the same server alive. The exit code is 1 if a target is missed.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import resource
+import statistics
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from parti_cli.dev.cluster import DevCluster, Part
+from parti_cli.dev.gateway import gateway_flags
+from tests.process.ports import claimed_base_port
+from tests.programs import program
+
+IN_FLIGHT = 64
+TIMES_NGINX_MAX = 3.0
+IDLE_KB_MAX = 5.0
+NGINX_CONFIG = """
+daemon off; master_process off; pid nginx.pid; error_log stderr;
+events {{ worker_connections 1024; }}
+http {{
+  access_log off; keepalive_requests 1000000;
+  client_body_temp_path temp; proxy_temp_path temp; fastcgi_temp_path temp;
+  uwsgi_temp_path temp; scgi_temp_path temp;
+  upstream app {{
+    hash $uri consistent; server 127.0.0.1:{server}; keepalive 128; keepalive_requests 1000000;
+  }}
+  server {{
+    listen 127.0.0.1:{port};
+    location / {{
+      proxy_pass http://app; proxy_http_version 1.1; proxy_set_header Connection "";
+      proxy_set_header Host $host; proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
+    }}
+  }}
+}}
+"""
+
+
+def cpu_s(pids: Sequence[int]) -> float:
+    files = (file for pid in pids for file in Path(f"/proc/{pid}/task").glob("*/schedstat"))
+    return sum(int(file.read_text().split()[0]) for file in files) / 1e9
+
+
+def resident_kb(pids: Sequence[int]) -> float:
+    pages = sum(int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in pids)
+    return pages * resource.getpagesize() / 1024
+
+
+def processes(cluster: DevCluster, *members: str) -> list[int]:
+    """Return the ids of these members' sidecars and gateway processes."""
+    found = []
+    for name in members:
+        log = cluster.files.log(name, "sidecar").read_text()
+        gateway = log.rpartition("gateway process started")[2].partition("pid=")[2].split()[0]
+        found += [cluster.member(name).sidecar.pid, int(gateway)]
+    return found
+
+
+@contextmanager
+def running_nginx(folder: Path, server_port: int) -> Iterator[tuple[str, list[int]]]:
+    with claimed_base_port() as port:
+        (folder / "nginx.conf").write_text(NGINX_CONFIG.format(port=port, server=server_port))
+        command = [program("nginx"), "-e", "stderr", "-p", folder, "-c", "nginx.conf"]
+        with subprocess.Popen(command) as nginx:
+            try:
+                while not (folder / "nginx.pid").exists():
+                    assert nginx.poll() is None, "nginx has exited"
+                    time.sleep(0.02)
+                yield f"127.0.0.1:{port}", [nginx.pid]
+            finally:
+                nginx.kill()
+
+
+def requests(cluster: DevCluster, folder: Path, rounds: int, seconds: float) -> bool:
+    """Print the CPU time per request of each way; return whether the target is met."""
+
+    def microseconds(address: str, pids: list[int]) -> float:
+        before = cpu_s(pids)
+        command = [program("gateway_go"), "requests", address, str(IN_FLIGHT), str(seconds)]
+        count = int(subprocess.check_output(command, timeout=seconds + 60))
+        return (cpu_s(pids) - before) / count * 1e6
+
+    with running_nginx(folder, cluster.member("m1").worker_port) as nginx:
+        ways = {
+            "nginx": nginx,
+            "own key": (cluster.addresses("m1").gateway, processes(cluster, "m1")),
+            "two members, TLS": (cluster.addresses("m2").gateway, processes(cluster, "m1", "m2")),
+        }
+        runs = [{name: microseconds(*way) for name, way in ways.items()} for _ in range(rounds)]
+    print(f"| {IN_FLIGHT} in flight | CPU µs per request | Times nginx |\n|---|---|---|")
+    for name in ways:
+        times = statistics.median(run[name] / run["nginx"] for run in runs)
+        print(f"| {name} | {statistics.median(run[name] for run in runs):.0f} | {times:.1f} |")
+    return times <= TIMES_NGINX_MAX
+
+
+def sockets(cluster: DevCluster, count: int, busy: int, seconds: float) -> bool:
+    """Print the cost of WebSockets; return whether they are small and change no epoch."""
+    pids, epochs = processes(cluster, "m1", "m2"), [row.epoch for row in cluster.partitions("m1")]
+    before_kb, address = resident_kb(pids), cluster.addresses("m2").gateway
+    command = [program("gateway_go"), "sockets", address, str(count), str(busy), str(seconds)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as load:
+        assert load.stdout.readline() == b"open\n", "not all WebSockets opened"
+        idle_kb, before_s = (resident_kb(pids) - before_kb) / count, cpu_s(pids)
+        printed, _ = load.communicate(b"\n", timeout=seconds + 120)
+    assert not load.returncode, "a WebSocket was closed"
+    messages = int(printed) + count
+    after = [row.epoch for row in cluster.partitions("m1")]
+    changed = sum(old != new for old, new in zip(epochs, after, strict=True))
+    print(f"{count:,} open WebSockets: {idle_kb:.1f} KB each while idle, without the kernel's part")
+    print(
+        f"{busy:,} of them busy for {seconds:g} s: {messages:,} echoes at "
+        f"{(cpu_s(pids) - before_s) / messages * 1e6:.0f} µs of CPU each, {changed} epochs changed"
+    )
+    return idle_kb <= IDLE_KB_MAX and not changed
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("part", choices=["requests", "sockets"])
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--seconds", type=float, help="default: 2 per round, 20 for sockets")
+    parser.add_argument("--open", type=int, default=10_000)
+    parser.add_argument("--busy", type=int, default=4_000)
+    given = parser.parse_args()
+    server = [str(program("gateway_go")), "serve"]
+    with TemporaryDirectory(prefix="parti-bench-") as name, DevCluster(Path(name) / "c") as cluster:
+        cluster.up(1, worker=server, sidecar_arguments=gateway_flags(["/docs/{key}"]), tls=True)
+        cluster.kill(cluster.add(sidecar_arguments=["--role", "router"]), Part.WORKER)
+        cluster.wait_settled()
+        if given.part == "requests":
+            is_met = requests(cluster, Path(name), given.rounds, given.seconds or 2)
+        else:
+            is_met = sockets(cluster, given.open, given.busy, given.seconds or 20)
+    print(f"Load average: {os.getloadavg()[0]:.1f}")
+    return 0 if is_met else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

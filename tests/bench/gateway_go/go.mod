@@ -1,0 +1,3 @@
+module gateway_go
+
+go 1.26.0
