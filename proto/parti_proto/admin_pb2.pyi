@@ -332,18 +332,36 @@ class GetTrafficReply(_message.Message):
     def __init__(self, members: _Optional[_Iterable[_Union[MemberTraffic, _Mapping]]] = ..., total: _Optional[_Union[Traffic, _Mapping]] = ...) -> None: ...
 
 class MemberTraffic(_message.Message):
-    __slots__ = ("member_id", "name", "traffic", "http_port", "worker_attached")
+    __slots__ = ("member_id", "name", "traffic", "http_port", "worker_attached", "gateway")
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     TRAFFIC_FIELD_NUMBER: _ClassVar[int]
     HTTP_PORT_FIELD_NUMBER: _ClassVar[int]
     WORKER_ATTACHED_FIELD_NUMBER: _ClassVar[int]
+    GATEWAY_FIELD_NUMBER: _ClassVar[int]
     member_id: int
     name: str
     traffic: Traffic
     http_port: int
     worker_attached: bool
-    def __init__(self, member_id: _Optional[int] = ..., name: _Optional[str] = ..., traffic: _Optional[_Union[Traffic, _Mapping]] = ..., http_port: _Optional[int] = ..., worker_attached: _Optional[bool] = ...) -> None: ...
+    gateway: GatewayTraffic
+    def __init__(self, member_id: _Optional[int] = ..., name: _Optional[str] = ..., traffic: _Optional[_Union[Traffic, _Mapping]] = ..., http_port: _Optional[int] = ..., worker_attached: _Optional[bool] = ..., gateway: _Optional[_Union[GatewayTraffic, _Mapping]] = ...) -> None: ...
+
+class GatewayTraffic(_message.Message):
+    __slots__ = ("requests_per_s", "failed_per_s", "http_connections", "websockets", "waiting", "server_connections")
+    REQUESTS_PER_S_FIELD_NUMBER: _ClassVar[int]
+    FAILED_PER_S_FIELD_NUMBER: _ClassVar[int]
+    HTTP_CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
+    WEBSOCKETS_FIELD_NUMBER: _ClassVar[int]
+    WAITING_FIELD_NUMBER: _ClassVar[int]
+    SERVER_CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
+    requests_per_s: float
+    failed_per_s: float
+    http_connections: int
+    websockets: int
+    waiting: int
+    server_connections: int
+    def __init__(self, requests_per_s: _Optional[float] = ..., failed_per_s: _Optional[float] = ..., http_connections: _Optional[int] = ..., websockets: _Optional[int] = ..., waiting: _Optional[int] = ..., server_connections: _Optional[int] = ...) -> None: ...
 
 class Traffic(_message.Message):
     __slots__ = ("measured_ms", "sent_per_s", "delivered_per_s", "failed_per_s", "parked", "latency_us", "p50_us", "p99_us", "top_partitions", "top_keys")

@@ -135,6 +135,7 @@ class FinishedSpan(msgspec.Struct, frozen=True, array_like=True):
 class Report(_Message, frozen=True):
     """Counts since the previous report, and current gauges. It also serves as a heartbeat."""
 
+    duration_ms: int  # since the previous report
     requests: dict[tuple[str, str], int]  # by route and outcome
     cuts: dict[str, int]  # by reason
     bytes: dict[str, int]  # by direction

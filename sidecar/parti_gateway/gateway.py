@@ -42,7 +42,7 @@ class Gateway:
         self._leaving = Leaving(self.clients, self._stop_listening)
         self._inbound: set[SocketLink] = set()
         self._server: asyncio.Server | None = None
-        self._report_at_ms = 0
+        self._reported_ms = context.now_ms() - limits.REPORT_MS  # so that the first tick reports
         network.on_renewal = self._renew_links
 
     async def listen(self, for_clients: socket.socket, for_links: socket.socket | None) -> None:
@@ -97,15 +97,16 @@ class Gateway:
             part.tick(now_ms)
         if self._leaving.tick(now_ms) and not any(map(SocketLink.unsent_bytes, self._inbound)):
             self.context.notify(control.Left())
-        if now_ms >= self._report_at_ms:
-            self._report_at_ms = now_ms + limits.REPORT_MS
+        if now_ms - self._reported_ms >= limits.REPORT_MS:
             self.context.notify(self.take_report())
 
     def take_report(self) -> control.Report:
         """Return the counts since the previous call, and the current gauges."""
         counts, self.context.counts = self.context.counts, Counts()
+        before_ms, self._reported_ms = self._reported_ms, self.context.now_ms()
         tunnels = self.clients.tunnels
         return control.Report(
+            duration_ms=self._reported_ms - before_ms,
             requests=dict(counts.requests),
             cuts=dict(counts.cuts),
             bytes={"in": counts.bytes_in, "out": counts.bytes_out},

@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
 from parti_common.formats.gateway_routes import routes_from_json
-from parti_common.formats.trace_context import read_parent
 from parti_common.logs import event
 from parti_common.net.addresses import split_address
 from parti_common.net.grpc_transport import bind_socket
@@ -26,12 +25,12 @@ from parti_shard.state_machine.table_state import OWNED, TableState
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.gateway.attachment import Attachment
 from parti_sidecar.gateway.child import Child, Launch
+from parti_sidecar.gateway.reports import Reports
 from parti_sidecar.gateway.server import LocalServer
 from parti_sidecar.host.host import Host
 from parti_sidecar.metrics.meters import Meters
 from parti_sidecar.peer_api.dialling import ask_port
 from parti_sidecar.peer_api.handshake import LocalPeer
-from parti_sidecar.tracing.otlp import KIND_CLIENT, Span
 
 POLL_S: Final = 0.05
 RESTART_S: Final = 1.0  # the least time between two starts of the process
@@ -60,17 +59,15 @@ class GatewayService:
     """The gateway of one sidecar. Creating it binds its ports, and raises BindError."""
 
     def __init__(self, config: SidecarConfig, host: Host, meters: Meters) -> None:
-        self.export_span: Callable[[Span], None] | None = None
+        self.reports = Reports(meters, routes_from_json(config.gateway_routes))
         self._config = config
         self._host = host
-        self._meters = meters
         self._server = LocalServer(config) if config.gateway_server_url else None
         self._child: Child | None = None
         self._attachment: Attachment | None = None
         self._wanted: asyncio.Queue[MemberId] = asyncio.Queue()  # at most one entry per member
         self._left: asyncio.Event | None = None
         self._partitions_sent = 0
-        meters.gateway.routes = tuple(each.path for each in routes_from_json(config.gateway_routes))
         for_clients, self.address = bind_socket(config.gateway_address)
         self._listeners = [for_clients]
         self.link_port = 0
@@ -99,7 +96,7 @@ class GatewayService:
                 finally:
                     code = await child.end()
                 supplying.cancel()
-            self._meters.gateway.process_exited()
+            self.reports.process_exited()
             event(_log, "the gateway process has exited", level=logging.ERROR, code=code)
             if self._left is not None:
                 self._left.set()
@@ -133,7 +130,7 @@ class GatewayService:
             wait_ms=config.gateway_wait_ms,
             evict_path=config.gateway_evict_path,
             partitions_path=config.gateway_partitions_path,
-            traces=self.export_span is not None,
+            traces=self.reports.export_span is not None,
         )
         return Launch(settings, config.tls_dir, config.log_format, config.log_level, config.name)
 
@@ -185,20 +182,6 @@ class GatewayService:
         elif isinstance(notice, control.Left) and self._left is not None:
             self._left.set()
         elif isinstance(notice, control.Report):
-            self._record(notice)
+            self.reports.add(notice)
         if self._attachment is not None:
             self._attachment.on_notice(notice)
-
-    def _record(self, report: control.Report) -> None:
-        meter = self._meters.gateway
-        meter.requests.update(report.requests)
-        meter.cuts.update(report.cuts)
-        meter.bytes.update(report.bytes)
-        meter.connections, meter.waiting = report.connections, report.waiting
-        self._meters.spans.dropped += report.spans_dropped
-        for span in report.spans:
-            parent = read_parent(span.parent)
-            if parent is not None and self.export_span is not None:
-                times = span.start_unix_ns, span.end_unix_ns
-                ids = span.name, KIND_CLIENT, parent, span.span_id
-                self.export_span(Span(*ids, "", span.attributes, *times, span.error))

@@ -70,11 +70,6 @@ class GatewayMeter:
     waiting: int = 0
     restarts: int = 0
 
-    def process_exited(self) -> None:
-        """Count a restart, and reset the gauges."""
-        self.connections, self.waiting = {}, 0
-        self.restarts += 1
-
 
 @dataclass(slots=True)
 class SpanCounts:

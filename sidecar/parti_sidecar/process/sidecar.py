@@ -187,7 +187,7 @@ class Sidecar:
         export = exporter.Exporter(config.tracing_endpoint, resource, counts)
         self._flush_spans = export.close
         if self._gateway is not None:
-            self._gateway.export_span = export.add
+            self._gateway.reports.export_span = export.add
         spans = tracer.Tracer(export.add, counts, self._driver.now_ms)
         self._driver.observers.append(spans)
         self._supervisor.spawn(spans.run(), "overdue spans")
@@ -204,7 +204,9 @@ class Sidecar:
             return None
         from parti_sidecar.gateway.service import GatewayService  # noqa: PLC0415 - only if it is on
 
-        return GatewayService(self._config, self._driver, self._meters)
+        gateway = GatewayService(self._config, self._driver, self._meters)
+        self._survey.gateway = gateway.reports.traffic
+        return gateway
 
     def _gateway_missing(self) -> tuple[str, ...]:
         return self._gateway.ready_missing() if self._gateway is not None else ()

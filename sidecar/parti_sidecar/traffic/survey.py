@@ -31,6 +31,7 @@ class Survey:
 
     def __init__(self, host: Host) -> None:
         self.http_port = 0
+        self.gateway: admin_pb2.GatewayTraffic | None = None  # kept up to date by the gateway
         self._host = host
         self._meter = TrafficMeter()
         self._polling = asyncio.Lock()
@@ -108,4 +109,5 @@ class Survey:
             http_port=self.http_port,
             worker_attached=router.worker_attached,
             traffic=self._meter.read(router),
+            gateway=self.gateway,
         )

@@ -30,6 +30,15 @@ _MEMBERS: Final = {
     "Delivered/s": "n wide",
     "p99": "n wide",
 }
+_GATEWAYS: Final = {
+    "Member": "",
+    "Requests/s": "n",
+    "Errors/s": "n",
+    "HTTP clients": "n wide",
+    "WebSockets": "n",
+    "Waiting": "n wide",
+    "At its server": "n",
+}
 _PARTITIONS: Final = {"Partition": "", "Owner": "", "Most from": "", "Sent/s": "n", "Share": ""}
 _KEYS: Final = {"Key": "key", "Partition": "n wide", "Most from": "", "Sent/s": "n", "Share": ""}
 _MOVES: Final = {
@@ -89,6 +98,7 @@ def parts(
         "figures": _figures(page, total),
         "notes": "".join(_tag("p", note) for note in _notes(traffic)),
         "members": _table(_MEMBERS, rows, "No members."),
+        "gateways": _gateways(traffic),
         "partitions": _table(_PARTITIONS, partitions, "No partition stands out."),
         "keys": _table(_KEYS, keys, "No key stands out."),
         "moves": _table(_MOVES, [_move(each, unix_ms) for each in moves], "Nothing has moved."),
@@ -143,6 +153,18 @@ def _member(row: MemberRow, reported: admin_pb2.MemberTraffic | None) -> Sequenc
     badge = _tag("span", state, class_=f"badge {_TONES.get(state, 'warn')}")
     role = "leader" if row.is_leader else row.role
     return name, row.member_id, row.address, role, badge, row.partitions_owned, *rates
+
+
+def _gateways(traffic: admin_pb2.GetTrafficReply) -> str:
+    """Render the section on gateways; it is empty, and therefore hidden, without any."""
+    rows = []
+    for member in sorted(traffic.members, key=lambda each: (len(each.name), each.name)):
+        if member.HasField("gateway"):
+            own = member.gateway
+            rates = rate_text(own.requests_per_s), rate_text(own.failed_per_s)
+            counts = own.http_connections, own.websockets, own.waiting, own.server_connections
+            rows.append((member.name, *rates, *(f"{count:,}" for count in counts)))
+    return _tag("h2", "Gateways") + _tag("div", _table(_GATEWAYS, rows, "")) if rows else ""
 
 
 def _state(row: MemberRow, reported: admin_pb2.MemberTraffic | None) -> str:

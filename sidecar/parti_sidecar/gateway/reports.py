@@ -1,0 +1,64 @@
+"""Turns the gateway's reports into metrics, spans, and figures for the live page."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from parti_common.formats.gateway_routes import Route
+from parti_common.formats.trace_context import read_parent
+from parti_gateway.control import FinishedSpan, Report
+from parti_proto import admin_pb2
+from parti_sidecar.metrics.meters import Meters
+from parti_sidecar.tracing.otlp import KIND_CLIENT, Span
+
+_FAILURES: Final = frozenset({"lost", "unavailable"})
+
+
+class Reports:
+    """Accumulates reports. `traffic` always has the latest figures."""
+
+    def __init__(self, meters: Meters, routes: Iterable[Route]) -> None:
+        self.traffic = admin_pb2.GatewayTraffic()
+        self.export_span: Callable[[Span], None] | None = None  # None without tracing
+        self._meter = meters.gateway
+        self._meter.routes = tuple(route.path for route in routes)
+        self._span_counts = meters.spans
+
+    def add(self, report: Report) -> None:
+        """Record one report."""
+        meter = self._meter
+        meter.requests.update(report.requests)
+        meter.cuts.update(report.cuts)
+        meter.bytes.update(report.bytes)
+        meter.connections, meter.waiting = report.connections, report.waiting
+        self.traffic.CopyFrom(_traffic_of(report))
+        self._span_counts.dropped += report.spans_dropped
+        for span in report.spans:
+            self._export(span)
+
+    def process_exited(self) -> None:
+        """Count a restart, and reset the gauges."""
+        self._meter.restarts += 1
+        self._meter.connections, self._meter.waiting = {}, 0
+        self.traffic.Clear()
+
+    def _export(self, span: FinishedSpan) -> None:
+        parent = read_parent(span.parent)
+        if parent is not None and self.export_span is not None:
+            ids = span.name, KIND_CLIENT, parent, span.span_id
+            times = span.start_unix_ns, span.end_unix_ns
+            self.export_span(Span(*ids, "", span.attributes, *times, span.error))
+
+
+def _traffic_of(report: Report) -> admin_pb2.GatewayTraffic:
+    seconds, requests = max(report.duration_ms, 1) / 1000, report.requests
+    failed = sum(count for (_, outcome), count in requests.items() if outcome in _FAILURES)
+    return admin_pb2.GatewayTraffic(
+        requests_per_s=sum(requests.values()) / seconds,
+        failed_per_s=failed / seconds,
+        http_connections=report.connections["http"],
+        websockets=report.connections["websocket"],
+        waiting=report.waiting,
+        server_connections=report.connections["server"],
+    )

@@ -1,0 +1,37 @@
+"""The option `--gateway` of `parti dev up`."""
+
+from __future__ import annotations
+
+import pytest
+from click.testing import CliRunner
+
+from parti_cli.dev.gateway import gateway_flags, member_gateway_flags
+from parti_cli.dev.launching import application_environment, planned_addresses
+from parti_cli.dev.state import ClusterState, MemberState
+from parti_cli.main import root
+
+
+@pytest.mark.parametrize(
+    ("options", "named"),
+    [
+        (["--gateway", "/docs/{key}"], "needs a --worker"),
+        (["--gateway", "/docs/{key}", "--worker", "true", "--http"], "--http"),
+        (["--gateway", "/docs/{key}", "--worker", "true", "--entities"], "--entities"),
+        (["--gateway", "/docs", "--worker", "true"], "/docs has no key"),
+    ],
+)
+def test_a_wrong_use_starts_nothing(tmp_path, options, named):
+    result = CliRunner().invoke(root, ["dev", "up", "--dir", str(tmp_path / "c"), *options])
+    assert (result.exit_code, named in result.stderr) == (2, True), result.stderr
+    assert not (tmp_path / "c").exists()
+
+
+def test_a_member_has_fixed_ports_below_a_base_port_and_programs_find_its_gateway():
+    state = ClusterState(4, gateway_flags(["/{key}"]), ["server"], base_port=7000)
+    member = MemberState("m2", [], planned_addresses(7000, 2, gateway=True), worker_port=7014)
+    assert member_gateway_flags(state, member)[1::2] == [
+        "127.0.0.1:7016",
+        "127.0.0.1:7015",
+        "http://localhost:7014",
+    ]
+    assert application_environment(member)["PARTI_GATEWAY_URL"] == "http://127.0.0.1:7016"
