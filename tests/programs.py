@@ -176,7 +176,6 @@ BENCH_ONLY: Final = {
     ),
     "raft_go": go_folder(BENCH / "raft_go"),
     "gateway_go": go_folder(BENCH / "gateway_go"),
-    "nginx": Packaged("nginx", "usr/sbin/nginx"),
 }
 
 

@@ -141,7 +141,8 @@ class Report(_Message, frozen=True):
     bytes: dict[str, int]  # by direction
     connections: dict[str, int]  # a gauge, by kind
     waiting: int  # a gauge
-    load: dict[int, int]  # by partition: requests, plus connections that are still open
+    # By partition: the streams that have closed or are still open, and the time they were open.
+    load: dict[int, tuple[int, int]]
     spans: list[FinishedSpan]
     spans_dropped: int
 

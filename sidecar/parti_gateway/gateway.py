@@ -116,7 +116,7 @@ class Gateway:
                 "server": self.owner.streams,
             },
             waiting=len(self.dispatcher.waiting),
-            load=self.owner.gate.take_load(),
+            load=self.owner.take_load(self._reported_ms),
             spans=counts.spans,
             spans_dropped=counts.spans_dropped,
         )

@@ -24,7 +24,9 @@ class HeldEpoch(Generic[Stream]):
     streams: dict[Stream, None] = field(default_factory=dict)
     revoke: Revoke | None = None
     used_ms: int = 0  # when a stream last closed
-    finished: int = 0  # streams that have closed since the previous report
+    # The streams that have closed since the previous report, and how long they were open since.
+    finished: int = 0
+    finished_ms: int = 0
 
     def deadline_ms(self, started_ms: int, finish_ms: int, *, is_tunnel: bool) -> int:
         """Return when a stream of this revoked epoch is reset.
@@ -79,11 +81,3 @@ class Gate(Generic[Stream]):
             return None
         del self.closing[held]
         return Closed(held.partition, held.epoch, held.used_ms)
-
-    def take_load(self) -> dict[int, int]:
-        """Return, by partition, the streams that are open or have closed since the last call."""
-        load = {}
-        for held in self.held.values():
-            if held.finished or held.streams:
-                load[held.partition], held.finished = held.finished + len(held.streams), 0
-        return load

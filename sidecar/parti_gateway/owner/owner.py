@@ -32,6 +32,7 @@ class Owner:
         self._read_orders = read_orders
         self._evicts = bool(context.settings.evict_path)
         self._hooks = Hooks(context.settings.evict_path, context.settings.partitions_path)
+        self._load_taken_ms = 0
         self._busy: frozenset[int] = frozenset()
 
     def accept(self, link: Link, request: frames.Open) -> None:
@@ -71,6 +72,7 @@ class Owner:
             self.responding.pop(delivery, None)
             held.used_ms = now_ms
             held.finished += 1
+            held.finished_ms += now_ms - max(delivery.started_ms, self._load_taken_ms)
         if self._evicts and delivery.key:
             self.evictions.finished(delivery)
         if held.revoke is not None:
@@ -116,6 +118,19 @@ class Owner:
         if busy != self._busy:
             self._busy = frozenset(busy)
             self.context.notify(Busy(self._busy))
+
+    def take_load(self, now_ms: int) -> dict[int, tuple[int, int]]:
+        """Return, by partition, the number and open time of the streams since the last call."""
+        since_ms, self._load_taken_ms, load = self._load_taken_ms, now_ms, {}
+        for held in self.gate.held.values():
+            if held.finished or held.streams:
+                starts = [
+                    max(each.started_ms, since_ms) for each in held.streams if each.started_ms
+                ]
+                open_ms = held.finished_ms + now_ms * len(starts) - sum(starts)
+                load[held.partition] = held.finished + len(starts), open_ms
+                held.finished = held.finished_ms = 0
+        return load
 
     def _cut_overdue(self, held: HeldEpoch[Delivery], now_ms: int) -> None:
         finish_ms = self.context.settings.finish_ms

@@ -99,6 +99,8 @@ class WorkerLoad:
     partitions: list[int]
     seconds: list[float] = field(default_factory=list)  # time in handlers
     charges: list[float] = field(default_factory=list)
+    # Work that bypasses the router and counts like admitted messages, such as a gateway's requests.
+    messages: list[int] = field(default_factory=list)
 
 
 @dataclass(slots=True)

@@ -28,6 +28,7 @@ class ReportedLoad:
         self._core = core
         self._intake = intake
         self._unsent: dict[PartitionId, float] = {}  # milliseconds or charges, as the policy asks
+        self._messages = 0  # only those that the worker reports
         self._seconds = 0.0
         self._charges = 0.0
         # (time, totals of messages, seconds and charges), oldest first.
@@ -38,6 +39,10 @@ class ReportedLoad:
         _check(report)
         self._seconds += sum(report.seconds)
         self._charges += sum(report.charges)
+        for index, count in zip(report.partitions, report.messages, strict=False):
+            if index in self._intake.holdings:
+                self._intake.holdings[PartitionId(index)].load += count
+                self._messages += count
         policy = self._core.table.policy
         if not policy.load_aware or policy.load_by is LoadBy.MESSAGES:
             return
@@ -70,7 +75,7 @@ class ReportedLoad:
         if samples and now_ms - samples[-1][0] < _SAMPLE_EVERY_MS:
             return
         totals = {
-            LoadBy.MESSAGES: float(self._core.stats.admitted),
+            LoadBy.MESSAGES: float(self._core.stats.admitted + self._messages),
             LoadBy.TIME: self._seconds,
             LoadBy.CHARGES: self._charges,
         }

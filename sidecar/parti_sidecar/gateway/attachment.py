@@ -13,7 +13,7 @@ from parti_gateway import control
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import PartitionId
 from parti_shard.member.member import Member
-from parti_shard.messages.batches import WorkerInput, WorkerOutput, WorkerResults
+from parti_shard.messages.batches import WorkerInput, WorkerLoad, WorkerOutput, WorkerResults
 from parti_shard.messages.outboxes import WORKER, Destination
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.gateway.child import Child
@@ -84,7 +84,18 @@ class Attachment:
             self._epochs.closed(notice, self._host.now_ms())
         elif isinstance(notice, control.ServerGone):
             self._detach_reason = self._detach_reason or "it refuses connections"
+        elif isinstance(notice, control.Busy):
+            self._to_router(WorkerInput(busy=notice.partitions))
+        elif isinstance(notice, control.Report) and notice.load:
+            # As messages or charges, a request counts once, and an open connection once a second.
+            counts = [count for count, _ in notice.load.values()]
+            seconds = [open_ms / 1000 for _, open_ms in notice.load.values()]
+            load = WorkerLoad(list(notice.load), seconds, list(map(float, counts)), counts)
+            self._to_router(WorkerInput(load=load))
         self._woken.set()
+
+    def _to_router(self, frame: WorkerInput) -> None:
+        self._member.router.worker_input(self._worker, frame, self._host.now_ms())
 
     async def _watch_server(self) -> None:
         reason = await self._server.wait_until_unhealthy()
@@ -114,7 +125,7 @@ class Attachment:
         hooks, epochs.hooks = epochs.hooks, []
         for owned in hooks:
             self._hooks[owned] = group.create_task(self._call_hook(owned))
-        self._report(now_ms)
+        self._report()
         self._host.settle()
 
     def _follow(self, output: WorkerOutput, now_ms: int) -> None:
@@ -137,9 +148,9 @@ class Attachment:
             ids = output.deliver.ids
             failures = dict.fromkeys(range(len(ids)), _NO_MESSAGES)
             refused = WorkerResults(ids, [b""] * len(ids), failures, by_sidecar=True)
-            self._member.router.worker_input(self._worker, WorkerInput(results=refused), now_ms)
+            self._to_router(WorkerInput(results=refused))
 
-    def _report(self, now_ms: int) -> None:
+    def _report(self) -> None:
         report = self._epochs.report
         if not (report.started or report.released):
             return
@@ -148,7 +159,7 @@ class Attachment:
             event(_log, "partition given up", level=logging.WARNING, partition=partition, why=why)
         # A closing worker gets no new partitions while it releases the old ones.
         report.closing = bool(self._detach_reason)
-        self._member.router.worker_input(self._worker, report, now_ms)
+        self._to_router(report)
 
     def _note_announcements(self, partitions: Sequence[PartitionId]) -> None:
         """Record when moves were announced, because `gateway_finish_ms` counts from then."""

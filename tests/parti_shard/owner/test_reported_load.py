@@ -25,6 +25,13 @@ def work(bench: Bench, number: int) -> None:
     bench.worker_sends(WorkerInput(load=WorkerLoad([0], [2.5], [7.0])))
 
 
+def test_messages_that_the_worker_reports_count_like_admitted_ones() -> None:
+    bench = measuring(LoadBy.MESSAGES)
+    work(bench, 1)
+    bench.worker_sends(WorkerInput(load=WorkerLoad([0, 99], messages=[4, 5])))
+    assert bench.router.report(load_aware=True) == {0: 5}
+
+
 @pytest.mark.parametrize(
     ("load_by", "load"), [(LoadBy.MESSAGES, 1), (LoadBy.TIME, 2_500), (LoadBy.CHARGES, 7)]
 )

@@ -6,8 +6,10 @@ import asyncio
 
 import pytest
 
-from tests.parti_gateway.wire import CLOSE, frame
+import parti
+from tests.parti_gateway.wire import CLOSE, frame, request
 from tests.process.gateway.harness import PATIENT, gateway_cluster
+from tests.process.harness import WAIT_S, eventually
 
 pytestmark = pytest.mark.process
 
@@ -92,3 +94,31 @@ async def test_a_server_forgets_a_key_that_has_been_elsewhere(
         await move(harness, partition, "m2")
         values.append(await increment(harness, key, "m2"))
         assert values == ([1, 2, 3, 4, 5] if is_fresh else [1, 2, 2, 3, 3])
+
+
+async def test_a_long_response_delays_its_move_but_not_its_neighbours_and_is_load(tmp_path):
+    async with gateway_cluster(tmp_path, 2, *PATIENT, "move_patience_ms=60s") as harness:
+        key, partition = await harness.key_at("m2")
+        stream = await harness.connect("m1")
+        stream.send(request(f"/docs/{key}/stream"))
+        await stream.read_until(b"\r\n\r\n.")
+        await harness.wait_metric("m2", "parti_load", 0.001)
+        # A later report follows the notice that the response is long.
+        await harness.ask("m2", "/static")
+        await harness.wait_metric("m2", "parti_gateway_requests_total", 1)
+
+        await harness.move(partition, "m1", "m1")
+
+        async def is_announced() -> bool:
+            return bool((await harness.table("m2"))[partition].target)
+
+        await eventually(is_announced, "the owner has seen the announcement")
+        assert await increment(harness, key, "m2") == 1
+        (harness.notes / "finish").touch()
+        assert await stream.read(1) == b"."
+        await harness.wait_owner(partition, "m1", "m1")
+        assert await increment(harness, key, "m1") == 2
+
+        async with parti.Client(harness.cluster.addresses("m1").app) as client:
+            with pytest.raises(parti.NotExecuted, match="gateway"):
+                await client.send(key=key, payload=b"", timeout=WAIT_S)
