@@ -45,7 +45,7 @@ def _cluster(folder: Path, programs: Programs, server: Sequence[str] = ()) -> It
 
 
 @contextmanager
-def _echo(load: str) -> Iterator[str]:
+def go_echo(load: str) -> Iterator[str]:
     with subprocess.Popen(
         [load, "serve-grpc"], env=os.environ | {"PORT": "0"}, stdout=subprocess.PIPE, text=True
     ) as server:
@@ -64,7 +64,7 @@ def measure(folder: Path, rounds: int, seconds: float) -> dict[tuple[str, int], 
         sdk = stack.enter_context(_cluster(folder / "sdk", TODAY))
         plain = stack.enter_context(_cluster(folder / "go", TODAY, [load, "serve-http"]))
         ways = {
-            (ECHO, 64): ("grpc", stack.enter_context(_echo(load))),
+            (ECHO, 64): ("grpc", stack.enter_context(go_echo(load))),
             (RELEASED, 64): ("grpc", old.app),
             ("unary Router.Send, SDK worker", 64): ("grpc", sdk.app),
             ("POST /v1/send, SDK worker", 64): ("http", sdk.http),

@@ -1,8 +1,10 @@
-// Load generator and yardsticks of tests/bench/http_entry.py.
+// Load generator and yardsticks of tests/bench/http_entry.py and grpc_rates.py.
 //
-//	http-load serve-grpc | serve-http                        echoes on $PORT
-//	http-load grpc | http | many ADDRESS IN_FLIGHT SECONDS   prints messages a second
+//	http-load serve-grpc | serve-http          echoes on $PORT
+//	http-load MODE ADDRESS IN_FLIGHT SECONDS   prints messages a second
 //
+// The modes are grpc (unary calls), deadline (the same with a deadline per call), stream (one
+// message per frame of SendStream), http and many.
 // Any failed message, or a reply that is not the payload, ends it with an error.
 package main
 
@@ -25,7 +27,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-const keys, batch = 10000, 64
+const keys, batch, byKey = 10000, 64, 1<<32 - 1
 
 var payload = bytes.Repeat([]byte("x"), 256)
 
@@ -61,13 +63,71 @@ func serveHttp(listener net.Listener) error {
 	}))
 }
 
-func grpcSender(address string) func(string) []byte {
+func grpcSender(address string, deadline bool) func(string) []byte {
 	client := must(grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials())))
 	return func(key string) (reply []byte) {
 		request := protowire.AppendString(protowire.AppendTag(nil, 2, protowire.BytesType), key)
 		request = protowire.AppendBytes(protowire.AppendTag(request, 3, protowire.BytesType), payload)
-		must(0, client.Invoke(context.Background(), "/parti.v1.Router/Send", &request, &reply, grpc.ForceCodec(raw{})))
+		ctx := context.Background()
+		if deadline {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, 30*time.Second)
+			defer cancel()
+		}
+		must(0, client.Invoke(ctx, "/parti.v1.Router/Send", &request, &reply, grpc.ForceCodec(raw{})))
 		return reply
+	}
+}
+
+// results returns the ids and payloads of a ResultFrame.
+func results(frame []byte) (ids []uint64, payloads [][]byte) {
+	for len(frame) > 0 {
+		number, _, tagLength := protowire.ConsumeTag(frame)
+		value, length := protowire.ConsumeBytes(frame[tagLength:])
+		if length < 0 || number == 4 || number == 6 {
+			log.Fatalf("not a result: %q", frame)
+		}
+		frame = frame[tagLength+length:]
+		for number == 1 && len(value) > 0 {
+			id, idLength := protowire.ConsumeVarint(value)
+			ids, value = append(ids, id), value[idLength:]
+		}
+		if number == 3 {
+			payloads = append(payloads, value)
+		}
+	}
+	return ids, payloads
+}
+
+func streamSender(address string) func(string) []byte {
+	client := must(grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials())))
+	both := grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
+	stream := must(client.NewStream(context.Background(), &both, "/parti.v1.Router/SendStream", grpc.ForceCodec(raw{})))
+	var waiting sync.Map
+	go func() {
+		for {
+			var frame []byte
+			must(0, stream.RecvMsg(&frame))
+			ids, payloads := results(frame)
+			for at, id := range ids {
+				reply, _ := waiting.LoadAndDelete(id)
+				reply.(chan []byte) <- payloads[at]
+			}
+		}
+	}()
+	var lastID atomic.Uint64
+	var writing sync.Mutex
+	return func(key string) []byte {
+		id, reply := lastID.Add(1), make(chan []byte, 1)
+		waiting.Store(id, reply)
+		frame := protowire.AppendVarint(protowire.AppendTag(nil, 1, protowire.VarintType), id)
+		frame = protowire.AppendVarint(protowire.AppendTag(frame, 2, protowire.VarintType), byKey)
+		frame = protowire.AppendString(protowire.AppendTag(frame, 3, protowire.BytesType), key)
+		frame = protowire.AppendBytes(protowire.AppendTag(frame, 4, protowire.BytesType), payload)
+		writing.Lock()
+		must(0, stream.SendMsg(&frame))
+		writing.Unlock()
+		return <-reply
 	}
 }
 
@@ -114,8 +174,10 @@ func main() {
 	}
 	address, callers, each := os.Args[2], must(strconv.Atoi(os.Args[3])), 1
 	send := httpSender(address, callers, mode == "many")
-	if mode == "grpc" {
-		send = grpcSender(address)
+	if mode == "grpc" || mode == "deadline" {
+		send = grpcSender(address, mode == "deadline")
+	} else if mode == "stream" {
+		send = streamSender(address)
 	} else if mode == "many" {
 		callers, each = max(1, callers/batch), batch
 	}
