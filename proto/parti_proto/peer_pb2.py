@@ -26,7 +26,7 @@ from parti_proto import app_pb2 as parti_dot_v1_dot_app__pb2
 from parti_proto import errors_pb2 as parti_dot_v1_dot_errors__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13parti/v1/peer.proto\x12\x08parti.v1\x1a\x12parti/v1/app.proto\x1a\x15parti/v1/errors.proto\"\xa8\x01\n\tHandshake\x12\x18\n\x10protocol_version\x18\x01 \x01(\r\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\x13\n\x0b\x66rom_member\x18\x03 \x01(\x04\x12\x11\n\tto_member\x18\x04 \x01(\x04\x12\x14\n\x0c\x66rom_address\x18\x05 \x01(\t\x12\x13\n\x0bincarnation\x18\x06 \x01(\r\x12\r\n\x05level\x18\x07 \x01(\r\x12\x0b\n\x03run\x18\x0c \x01(\x04\"P\n\x11StreamPortRequest\x12&\n\thandshake\x18\x01 \x01(\x0b\x32\x13.parti.v1.Handshake\x12\x13\n\x0bunreachable\x18\x02 \x01(\t\"Q\n\x0fStreamPortReply\x12\x0c\n\x04port\x18\x01 \x01(\r\x12\r\n\x05level\x18\x02 \x01(\r\x12\x0b\n\x03run\x18\x0c \x01(\x04\x12\x14\n\x0cgateway_port\x18\r \x01(\r\"Y\n\x0bStreamHello\x12&\n\thandshake\x18\x01 \x01(\x0b\x32\x13.parti.v1.Handshake\x12\"\n\x04kind\x18\x02 \x01(\x0e\x32\x14.parti.v1.StreamKind\"?\n\tPeerFrame\x12\x0c\n\x04raft\x18\x01 \x03(\x0c\x12\x0f\n\x07session\x18\x02 \x03(\x0c\x12\x13\n\x0b\x61\x62le_for_ms\x18\x03 \x01(\x04\"\x8a\x01\n\rSnapshotChunk\x12&\n\thandshake\x18\x01 \x01(\x0b\x32\x13.parti.v1.Handshake\x12\x0f\n\x07message\x18\x02 \x01(\x0c\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x0e\n\x06\x63rc32c\x18\x04 \x01(\r\x12\x0e\n\x06offset\x18\x05 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x06 \x01(\x0c\"\x0f\n\rSnapshotReply\"\x80\x01\n\x15SnapshotOffsetRequest\x12&\n\thandshake\x18\x01 \x01(\x0b\x32\x13.parti.v1.Handshake\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x0c\n\x04term\x18\x03 \x01(\x04\x12\x12\n\nsize_bytes\x18\x04 \x01(\x04\x12\x0e\n\x06\x63rc32c\x18\x05 \x01(\r\"4\n\x13SnapshotOffsetReply\x12\x0e\n\x06offset\x18\x01 \x01(\x04\x12\r\n\x05level\x18\x02 \x01(\r\"\xaf\x01\n\x11PushMemoryRequest\x12&\n\thandshake\x18\x01 \x01(\x0b\x32\x13.parti.v1.Handshake\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\x0e\n\x06\x66ormat\x18\x04 \x01(\t\x12\x12\n\nsize_bytes\x18\x05 \x01(\x04\x12\x0e\n\x06offset\x18\x06 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x07 \x01(\x0c\x12\x0e\n\x06\x63rc32c\x18\x08 \x01(\r\"\x11\n\x0fPushMemoryReply\"`\n\x0ePrepareRequest\x12&\n\thandshake\x18\x01 \x01(\x0b\x32\x13.parti.v1.Handshake\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x13\n\x0btable_index\x18\x03 \x01(\x04\"\x0e\n\x0cPrepareReply\"\xc8\x01\n\x0c\x46orwardFrame\x12\n\n\x02id\x18\x01 \x03(\x04\x12\x11\n\tpartition\x18\x02 \x03(\r\x12\r\n\x05\x65poch\x18\x03 \x03(\x04\x12\x0b\n\x03key\x18\x04 \x03(\x0c\x12\x0f\n\x07payload\x18\x05 \x03(\x0c\x12\x12\n\ntimeout_ms\x18\x06 \x03(\r\x12\x12\n\nheaders_at\x18\x07 \x03(\r\x12\x0f\n\x07headers\x18\x08 \x03(\x0c\x12\x0f\n\x07ping_at\x18\t \x03(\r\x12\"\n\x07streams\x18\x0f \x01(\x0b\x32\x11.parti.v1.Streams\"\x83\x01\n\x0e\x46orwardResults\x12\n\n\x02id\x18\x01 \x03(\x04\x12\r\n\x05\x65poch\x18\x02 \x03(\x04\x12\x0f\n\x07payload\x18\x03 \x03(\x0c\x12#\n\x06\x65rrors\x18\x04 \x03(\x0b\x32\x13.parti.v1.ItemError\x12 \n\x06\x63hunks\x18\x0f \x01(\x0b\x32\x10.parti.v1.Chunks\"\xaa\x01\n\x0bJoinRequest\x12\x18\n\x10protocol_version\x18\x01 \x01(\r\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\x11\n\tmember_id\x18\x03 \x01(\x04\x12\x0c\n\x04name\x18\x04 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x05 \x01(\t\x12\x0c\n\x04zone\x18\x06 \x01(\t\x12\x11\n\treturning\x18\x07 \x01(\x08\x12\r\n\x05level\x18\x08 \x01(\r\x12\x0b\n\x03run\x18\x0c \x01(\x04\"W\n\tJoinReply\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12!\n\x05peers\x18\x02 \x03(\x0b\x32\x12.parti.v1.JoinPeer\x12\x13\n\x0bincarnation\x18\x03 \x01(\r\".\n\x08JoinPeer\x12\x11\n\tmember_id\x18\x01 \x01(\x04\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t*Z\n\nStreamKind\x12\x1b\n\x17STREAM_KIND_UNSPECIFIED\x10\x00\x12\x16\n\x12STREAM_KIND_FRAMES\x10\x01\x12\x17\n\x13STREAM_KIND_FORWARD\x10\x02\x32\x95\x03\n\x04Peer\x12\x44\n\nStreamPort\x12\x1b.parti.v1.StreamPortRequest\x1a\x19.parti.v1.StreamPortReply\x12>\n\x08Snapshot\x12\x17.parti.v1.SnapshotChunk\x1a\x17.parti.v1.SnapshotReply(\x01\x12P\n\x0eSnapshotOffset\x12\x1f.parti.v1.SnapshotOffsetRequest\x1a\x1d.parti.v1.SnapshotOffsetReply\x12\x32\n\x04Join\x12\x15.parti.v1.JoinRequest\x1a\x13.parti.v1.JoinReply\x12\x44\n\nPushMemory\x12\x1b.parti.v1.PushMemoryRequest\x1a\x19.parti.v1.PushMemoryReply\x12;\n\x07Prepare\x12\x18.parti.v1.PrepareRequest\x1a\x16.parti.v1.PrepareReplyB3Z1github.com/parti-dev/parti/proto/parti/v1;partiv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13parti/v1/peer.proto\x12\x08parti.v1\x1a\x12parti/v1/app.proto\x1a\x15parti/v1/errors.proto\"\xa8\x01\n\tHandshake\x12\x18\n\x10protocol_version\x18\x01 \x01(\r\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\x13\n\x0b\x66rom_member\x18\x03 \x01(\x04\x12\x11\n\tto_member\x18\x04 \x01(\x04\x12\x14\n\x0c\x66rom_address\x18\x05 \x01(\t\x12\x13\n\x0bincarnation\x18\x06 \x01(\r\x12\r\n\x05level\x18\x07 \x01(\r\x12\x0b\n\x03run\x18\x0c \x01(\x04\"P\n\x11StreamPortRequest\x12&\n\thandshake\x18\x01 \x01(\x0b\x32\x13.parti.v1.Handshake\x12\x13\n\x0bunreachable\x18\x02 \x01(\t\"g\n\x0fStreamPortReply\x12\x0c\n\x04port\x18\x01 \x01(\r\x12\r\n\x05level\x18\x02 \x01(\r\x12\x14\n\x0cgrpc_streams\x18\x03 \x01(\x08\x12\x0b\n\x03run\x18\x0c \x01(\x04\x12\x14\n\x0cgateway_port\x18\r \x01(\r\"Y\n\x0bStreamHello\x12&\n\thandshake\x18\x01 \x01(\x0b\x32\x13.parti.v1.Handshake\x12\"\n\x04kind\x18\x02 \x01(\x0e\x32\x14.parti.v1.StreamKind\"?\n\tPeerFrame\x12\x0c\n\x04raft\x18\x01 \x03(\x0c\x12\x0f\n\x07session\x18\x02 \x03(\x0c\x12\x13\n\x0b\x61\x62le_for_ms\x18\x03 \x01(\x04\"\x0b\n\tRaftReply\"\x8a\x01\n\rSnapshotChunk\x12&\n\thandshake\x18\x01 \x01(\x0b\x32\x13.parti.v1.Handshake\x12\x0f\n\x07message\x18\x02 \x01(\x0c\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x0e\n\x06\x63rc32c\x18\x04 \x01(\r\x12\x0e\n\x06offset\x18\x05 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x06 \x01(\x0c\"\x0f\n\rSnapshotReply\"\x80\x01\n\x15SnapshotOffsetRequest\x12&\n\thandshake\x18\x01 \x01(\x0b\x32\x13.parti.v1.Handshake\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x0c\n\x04term\x18\x03 \x01(\x04\x12\x12\n\nsize_bytes\x18\x04 \x01(\x04\x12\x0e\n\x06\x63rc32c\x18\x05 \x01(\r\"4\n\x13SnapshotOffsetReply\x12\x0e\n\x06offset\x18\x01 \x01(\x04\x12\r\n\x05level\x18\x02 \x01(\r\"\xaf\x01\n\x11PushMemoryRequest\x12&\n\thandshake\x18\x01 \x01(\x0b\x32\x13.parti.v1.Handshake\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\x0e\n\x06\x66ormat\x18\x04 \x01(\t\x12\x12\n\nsize_bytes\x18\x05 \x01(\x04\x12\x0e\n\x06offset\x18\x06 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x07 \x01(\x0c\x12\x0e\n\x06\x63rc32c\x18\x08 \x01(\r\"\x11\n\x0fPushMemoryReply\"`\n\x0ePrepareRequest\x12&\n\thandshake\x18\x01 \x01(\x0b\x32\x13.parti.v1.Handshake\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x13\n\x0btable_index\x18\x03 \x01(\x04\"\x0e\n\x0cPrepareReply\"\xc8\x01\n\x0c\x46orwardFrame\x12\n\n\x02id\x18\x01 \x03(\x04\x12\x11\n\tpartition\x18\x02 \x03(\r\x12\r\n\x05\x65poch\x18\x03 \x03(\x04\x12\x0b\n\x03key\x18\x04 \x03(\x0c\x12\x0f\n\x07payload\x18\x05 \x03(\x0c\x12\x12\n\ntimeout_ms\x18\x06 \x03(\r\x12\x12\n\nheaders_at\x18\x07 \x03(\r\x12\x0f\n\x07headers\x18\x08 \x03(\x0c\x12\x0f\n\x07ping_at\x18\t \x03(\r\x12\"\n\x07streams\x18\x0f \x01(\x0b\x32\x11.parti.v1.Streams\"\x83\x01\n\x0e\x46orwardResults\x12\n\n\x02id\x18\x01 \x03(\x04\x12\r\n\x05\x65poch\x18\x02 \x03(\x04\x12\x0f\n\x07payload\x18\x03 \x03(\x0c\x12#\n\x06\x65rrors\x18\x04 \x03(\x0b\x32\x13.parti.v1.ItemError\x12 \n\x06\x63hunks\x18\x0f \x01(\x0b\x32\x10.parti.v1.Chunks\"\xaa\x01\n\x0bJoinRequest\x12\x18\n\x10protocol_version\x18\x01 \x01(\r\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\x11\n\tmember_id\x18\x03 \x01(\x04\x12\x0c\n\x04name\x18\x04 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x05 \x01(\t\x12\x0c\n\x04zone\x18\x06 \x01(\t\x12\x11\n\treturning\x18\x07 \x01(\x08\x12\r\n\x05level\x18\x08 \x01(\r\x12\x0b\n\x03run\x18\x0c \x01(\x04\"W\n\tJoinReply\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12!\n\x05peers\x18\x02 \x03(\x0b\x32\x12.parti.v1.JoinPeer\x12\x13\n\x0bincarnation\x18\x03 \x01(\r\".\n\x08JoinPeer\x12\x11\n\tmember_id\x18\x01 \x01(\x04\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t*Z\n\nStreamKind\x12\x1b\n\x17STREAM_KIND_UNSPECIFIED\x10\x00\x12\x16\n\x12STREAM_KIND_FRAMES\x10\x01\x12\x17\n\x13STREAM_KIND_FORWARD\x10\x02\x32\x95\x03\n\x04Peer\x12\x44\n\nStreamPort\x12\x1b.parti.v1.StreamPortRequest\x1a\x19.parti.v1.StreamPortReply\x12>\n\x08Snapshot\x12\x17.parti.v1.SnapshotChunk\x1a\x17.parti.v1.SnapshotReply(\x01\x12P\n\x0eSnapshotOffset\x12\x1f.parti.v1.SnapshotOffsetRequest\x1a\x1d.parti.v1.SnapshotOffsetReply\x12\x32\n\x04Join\x12\x15.parti.v1.JoinRequest\x1a\x13.parti.v1.JoinReply\x12\x44\n\nPushMemory\x12\x1b.parti.v1.PushMemoryRequest\x1a\x19.parti.v1.PushMemoryReply\x12;\n\x07Prepare\x12\x18.parti.v1.PrepareRequest\x1a\x16.parti.v1.PrepareReply2\x84\x01\n\x0bPeerStreams\x12\x34\n\x04Raft\x12\x13.parti.v1.PeerFrame\x1a\x13.parti.v1.RaftReply(\x01\x30\x01\x12?\n\x07\x46orward\x12\x16.parti.v1.ForwardFrame\x1a\x18.parti.v1.ForwardResults(\x01\x30\x01\x42\x33Z1github.com/parti-dev/parti/proto/parti/v1;partiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,44 +34,48 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'parti.v1.peer_pb2', _global
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z1github.com/parti-dev/parti/proto/parti/v1;partiv1'
-  _globals['_STREAMKIND']._serialized_start=1869
-  _globals['_STREAMKIND']._serialized_end=1959
+  _globals['_STREAMKIND']._serialized_start=1904
+  _globals['_STREAMKIND']._serialized_end=1994
   _globals['_HANDSHAKE']._serialized_start=77
   _globals['_HANDSHAKE']._serialized_end=245
   _globals['_STREAMPORTREQUEST']._serialized_start=247
   _globals['_STREAMPORTREQUEST']._serialized_end=327
   _globals['_STREAMPORTREPLY']._serialized_start=329
-  _globals['_STREAMPORTREPLY']._serialized_end=410
-  _globals['_STREAMHELLO']._serialized_start=412
-  _globals['_STREAMHELLO']._serialized_end=501
-  _globals['_PEERFRAME']._serialized_start=503
-  _globals['_PEERFRAME']._serialized_end=566
-  _globals['_SNAPSHOTCHUNK']._serialized_start=569
-  _globals['_SNAPSHOTCHUNK']._serialized_end=707
-  _globals['_SNAPSHOTREPLY']._serialized_start=709
-  _globals['_SNAPSHOTREPLY']._serialized_end=724
-  _globals['_SNAPSHOTOFFSETREQUEST']._serialized_start=727
-  _globals['_SNAPSHOTOFFSETREQUEST']._serialized_end=855
-  _globals['_SNAPSHOTOFFSETREPLY']._serialized_start=857
-  _globals['_SNAPSHOTOFFSETREPLY']._serialized_end=909
-  _globals['_PUSHMEMORYREQUEST']._serialized_start=912
-  _globals['_PUSHMEMORYREQUEST']._serialized_end=1087
-  _globals['_PUSHMEMORYREPLY']._serialized_start=1089
-  _globals['_PUSHMEMORYREPLY']._serialized_end=1106
-  _globals['_PREPAREREQUEST']._serialized_start=1108
-  _globals['_PREPAREREQUEST']._serialized_end=1204
-  _globals['_PREPAREREPLY']._serialized_start=1206
-  _globals['_PREPAREREPLY']._serialized_end=1220
-  _globals['_FORWARDFRAME']._serialized_start=1223
-  _globals['_FORWARDFRAME']._serialized_end=1423
-  _globals['_FORWARDRESULTS']._serialized_start=1426
-  _globals['_FORWARDRESULTS']._serialized_end=1557
-  _globals['_JOINREQUEST']._serialized_start=1560
-  _globals['_JOINREQUEST']._serialized_end=1730
-  _globals['_JOINREPLY']._serialized_start=1732
-  _globals['_JOINREPLY']._serialized_end=1819
-  _globals['_JOINPEER']._serialized_start=1821
-  _globals['_JOINPEER']._serialized_end=1867
-  _globals['_PEER']._serialized_start=1962
-  _globals['_PEER']._serialized_end=2367
+  _globals['_STREAMPORTREPLY']._serialized_end=432
+  _globals['_STREAMHELLO']._serialized_start=434
+  _globals['_STREAMHELLO']._serialized_end=523
+  _globals['_PEERFRAME']._serialized_start=525
+  _globals['_PEERFRAME']._serialized_end=588
+  _globals['_RAFTREPLY']._serialized_start=590
+  _globals['_RAFTREPLY']._serialized_end=601
+  _globals['_SNAPSHOTCHUNK']._serialized_start=604
+  _globals['_SNAPSHOTCHUNK']._serialized_end=742
+  _globals['_SNAPSHOTREPLY']._serialized_start=744
+  _globals['_SNAPSHOTREPLY']._serialized_end=759
+  _globals['_SNAPSHOTOFFSETREQUEST']._serialized_start=762
+  _globals['_SNAPSHOTOFFSETREQUEST']._serialized_end=890
+  _globals['_SNAPSHOTOFFSETREPLY']._serialized_start=892
+  _globals['_SNAPSHOTOFFSETREPLY']._serialized_end=944
+  _globals['_PUSHMEMORYREQUEST']._serialized_start=947
+  _globals['_PUSHMEMORYREQUEST']._serialized_end=1122
+  _globals['_PUSHMEMORYREPLY']._serialized_start=1124
+  _globals['_PUSHMEMORYREPLY']._serialized_end=1141
+  _globals['_PREPAREREQUEST']._serialized_start=1143
+  _globals['_PREPAREREQUEST']._serialized_end=1239
+  _globals['_PREPAREREPLY']._serialized_start=1241
+  _globals['_PREPAREREPLY']._serialized_end=1255
+  _globals['_FORWARDFRAME']._serialized_start=1258
+  _globals['_FORWARDFRAME']._serialized_end=1458
+  _globals['_FORWARDRESULTS']._serialized_start=1461
+  _globals['_FORWARDRESULTS']._serialized_end=1592
+  _globals['_JOINREQUEST']._serialized_start=1595
+  _globals['_JOINREQUEST']._serialized_end=1765
+  _globals['_JOINREPLY']._serialized_start=1767
+  _globals['_JOINREPLY']._serialized_end=1854
+  _globals['_JOINPEER']._serialized_start=1856
+  _globals['_JOINPEER']._serialized_end=1902
+  _globals['_PEER']._serialized_start=1997
+  _globals['_PEER']._serialized_end=2402
+  _globals['_PEERSTREAMS']._serialized_start=2405
+  _globals['_PEERSTREAMS']._serialized_end=2537
 # @@protoc_insertion_point(module_scope)

@@ -47,16 +47,18 @@ class StreamPortRequest(_message.Message):
     def __init__(self, handshake: _Optional[_Union[Handshake, _Mapping]] = ..., unreachable: _Optional[str] = ...) -> None: ...
 
 class StreamPortReply(_message.Message):
-    __slots__ = ("port", "level", "run", "gateway_port")
+    __slots__ = ("port", "level", "grpc_streams", "run", "gateway_port")
     PORT_FIELD_NUMBER: _ClassVar[int]
     LEVEL_FIELD_NUMBER: _ClassVar[int]
+    GRPC_STREAMS_FIELD_NUMBER: _ClassVar[int]
     RUN_FIELD_NUMBER: _ClassVar[int]
     GATEWAY_PORT_FIELD_NUMBER: _ClassVar[int]
     port: int
     level: int
+    grpc_streams: bool
     run: int
     gateway_port: int
-    def __init__(self, port: _Optional[int] = ..., level: _Optional[int] = ..., run: _Optional[int] = ..., gateway_port: _Optional[int] = ...) -> None: ...
+    def __init__(self, port: _Optional[int] = ..., level: _Optional[int] = ..., grpc_streams: _Optional[bool] = ..., run: _Optional[int] = ..., gateway_port: _Optional[int] = ...) -> None: ...
 
 class StreamHello(_message.Message):
     __slots__ = ("handshake", "kind")
@@ -75,6 +77,10 @@ class PeerFrame(_message.Message):
     session: _containers.RepeatedScalarFieldContainer[bytes]
     able_for_ms: int
     def __init__(self, raft: _Optional[_Iterable[bytes]] = ..., session: _Optional[_Iterable[bytes]] = ..., able_for_ms: _Optional[int] = ...) -> None: ...
+
+class RaftReply(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
 
 class SnapshotChunk(_message.Message):
     __slots__ = ("handshake", "message", "size_bytes", "crc32c", "offset", "data")

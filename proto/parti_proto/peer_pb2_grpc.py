@@ -70,7 +70,7 @@ class PeerServicer:
     """Missing associated documentation comment in .proto file."""
 
     def StreamPort(self, request, context):
-        """Returns the port of this member's frame streams. Checks the handshake as the streams do.
+        """Returns how this member's streams are dialled. Checks the handshake as the streams do.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -307,6 +307,139 @@ class Peer:
             '/parti.v1.Peer/Prepare',
             parti_dot_v1_dot_peer__pb2.PrepareRequest.SerializeToString,
             parti_dot_v1_dot_peer__pb2.PrepareReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+
+class PeerStreamsStub:
+    """The streams between members, at the peer port. Members open each on a connection of its own, so
+    that forwarded messages never delay heartbeats.
+
+    The request metadata `parti-hello-bin` holds a StreamHello; the method determines its kind. The
+    receiver accepts the stream by sending its response headers, or refuses it with a status. A newer
+    stream of the same member and kind replaces the older one.
+    """
+
+    def __init__(self, channel):
+        """Constructor.
+
+        Args:
+            channel: A grpc.Channel.
+        """
+        self.Raft = channel.stream_stream(
+                '/parti.v1.PeerStreams/Raft',
+                request_serializer=parti_dot_v1_dot_peer__pb2.PeerFrame.SerializeToString,
+                response_deserializer=parti_dot_v1_dot_peer__pb2.RaftReply.FromString,
+                _registered_method=True)
+        self.Forward = channel.stream_stream(
+                '/parti.v1.PeerStreams/Forward',
+                request_serializer=parti_dot_v1_dot_peer__pb2.ForwardFrame.SerializeToString,
+                response_deserializer=parti_dot_v1_dot_peer__pb2.ForwardResults.FromString,
+                _registered_method=True)
+
+
+class PeerStreamsServicer:
+    """The streams between members, at the peer port. Members open each on a connection of its own, so
+    that forwarded messages never delay heartbeats.
+
+    The request metadata `parti-hello-bin` holds a StreamHello; the method determines its kind. The
+    receiver accepts the stream by sending its response headers, or refuses it with a status. A newer
+    stream of the same member and kind replaces the older one.
+    """
+
+    def Raft(self, request_iterator, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Forward(self, request_iterator, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+
+def add_PeerStreamsServicer_to_server(servicer, server):
+    rpc_method_handlers = {
+            'Raft': grpc.stream_stream_rpc_method_handler(
+                    servicer.Raft,
+                    request_deserializer=parti_dot_v1_dot_peer__pb2.PeerFrame.FromString,
+                    response_serializer=parti_dot_v1_dot_peer__pb2.RaftReply.SerializeToString,
+            ),
+            'Forward': grpc.stream_stream_rpc_method_handler(
+                    servicer.Forward,
+                    request_deserializer=parti_dot_v1_dot_peer__pb2.ForwardFrame.FromString,
+                    response_serializer=parti_dot_v1_dot_peer__pb2.ForwardResults.SerializeToString,
+            ),
+    }
+    generic_handler = grpc.method_handlers_generic_handler(
+            'parti.v1.PeerStreams', rpc_method_handlers)
+    server.add_generic_rpc_handlers((generic_handler,))
+    server.add_registered_method_handlers('parti.v1.PeerStreams', rpc_method_handlers)
+
+
+ # This class is part of an EXPERIMENTAL API.
+class PeerStreams:
+    """The streams between members, at the peer port. Members open each on a connection of its own, so
+    that forwarded messages never delay heartbeats.
+
+    The request metadata `parti-hello-bin` holds a StreamHello; the method determines its kind. The
+    receiver accepts the stream by sending its response headers, or refuses it with a status. A newer
+    stream of the same member and kind replaces the older one.
+    """
+
+    @staticmethod
+    def Raft(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/parti.v1.PeerStreams/Raft',
+            parti_dot_v1_dot_peer__pb2.PeerFrame.SerializeToString,
+            parti_dot_v1_dot_peer__pb2.RaftReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Forward(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/parti.v1.PeerStreams/Forward',
+            parti_dot_v1_dot_peer__pb2.ForwardFrame.SerializeToString,
+            parti_dot_v1_dot_peer__pb2.ForwardResults.FromString,
             options,
             channel_credentials,
             insecure,

@@ -11,6 +11,7 @@ Time is counted in ticks, so a process that was paused reads what has arrived be
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from typing import Final
 
 from parti_http2 import errors, frames
@@ -25,16 +26,19 @@ CONNECTION_WINDOW_BYTES: Final = 1 << 30
 CLOSED_STREAMS_KEPT: Final = 1_024  # between one and two times as many are remembered
 
 _KEEPALIVE: Final = b"liveness"
+_NUMBERED: Final = b"ping"  # followed by the number
 _FRAME_SIZE_SETTING_MAX: Final = (1 << 24) - 1
 
 
-class Connection:
+class Connection(ABC):
     """One connection. `limits_reached` may be shared; its keys are `LIMIT_NAMES`."""
 
     def __init__(self, limits: Limits, limits_reached: dict[str, int], preface: bytes) -> None:
         """`preface` is what the peer must send before its first frame."""
         self.limits = limits
         self.closed = False  # the driver writes the remaining output and closes the socket
+        self.close_reason = ""  # the text of the GOAWAY that `close` has sent
+        self.answered_ping = 0  # the number of the last `ping` that the peer has answered
         self.streams: dict[int, Stream] = {}
         self._limits_reached = limits_reached
         self._sender = Sender()
@@ -58,6 +62,7 @@ class Connection:
         self._resets = self._pings = 0  # in this tick
         self._data_frames_at_ping = self._data_frames_at_tick = 0
         self._silent_ms = 0
+        self._sent_ping = 0
 
     # -- called by the driver
 
@@ -73,23 +78,41 @@ class Connection:
         except ProtocolError as error:
             self.close(error.code, error.text)
 
-    def tick(self) -> None:
-        """Advance time by TICK_MS: send keepalive pings, and end what has stalled."""
+    def tick(self, *, draining: bool = False) -> None:
+        """Advance time by TICK_MS: send keepalive pings, and end what has stalled.
+
+        `draining` means that a full socket has accepted bytes since the last tick. That counts as
+        progress and as a sign of life, because on a slow link a ping waits behind the data.
+        """
         if self.closed:
             return
         self._resets = self._pings = 0
-        self._reset_stalled_streams()
-        self._silent_ms += TICK_MS
+        self._reset_stalled_streams(draining=draining)
+        self._silent_ms = 0 if draining else self._silent_ms + TICK_MS
         if self._silent_ms >= self.limits.silence_ms_max:
             self.count("silence")
             self.close(errors.NO_ERROR, "keepalive_timeout")
         elif 0 <= self._silent_ms - self.limits.ping_after_ms < TICK_MS:
             self._sender.frame(frames.PING, 0, 0, _KEEPALIVE)
 
+    def ping(self) -> int:
+        """Send a ping behind all framed data, and return its number for `answered_ping`."""
+        self._sent_ping += 1
+        self._sender.frame(frames.PING, 0, 0, _NUMBERED + u32(self._sent_ping))
+        return self._sent_ping
+
     def take_events(self) -> list[Event]:
         """Return and clear the events that `receive`, `tick` and `data_to_send` have caused."""
         events, self._events = self._events, []
         return events
+
+    def finished(self) -> bool:
+        """Return whether the socket is to be closed once the output has been written."""
+        return self.closed
+
+    def needs_flush(self) -> bool:
+        """Return whether there may be output to write, or the connection is finished."""
+        return self._sender.has_output() or self.finished()
 
     def data_to_send(self) -> bytes:
         """Return the next bytes to write, or none. Call it only while the socket accepts more."""
@@ -134,7 +157,7 @@ class Connection:
         """Send GOAWAY and abort all streams."""
         if self.closed:
             return
-        self.closed = True
+        self.closed, self.close_reason = True, text
         payload = u32(self._last_accepted_id) + u32(code) + text.encode()
         self._sender.frame(frames.GOAWAY, 0, 0, payload)
         for stream in list(self.streams.values()):
@@ -147,17 +170,17 @@ class Connection:
 
     # -- implemented by each role
 
+    @abstractmethod
     def _headers_received(self, stream_id: int, fields: list[Field] | None, *, ended: bool) -> None:
         """Handle a header block; `fields` is None if it exceeds the limit."""
-        raise NotImplementedError
 
+    @abstractmethod
     def _local_side_ended(self, stream: Stream) -> None:
         """Handle that END_STREAM was sent."""
-        raise NotImplementedError
 
-    def _ping_answered(self, payload: bytes) -> None:
-        """Handle the answer to a ping."""
-        raise NotImplementedError
+    @abstractmethod
+    def _goaway_received(self, last_id: int) -> None:
+        """Handle the peer's notice that it processes no stream above `last_id`."""
 
     # -- parsing
 
@@ -219,12 +242,18 @@ class Connection:
         elif kind == frames.PING:
             self._count_ping()
             self._sender.frame(frames.PING, frames.ACK, 0, payload)
+        elif kind == frames.GOAWAY:
+            self._goaway_received(u32_at(payload, 0) & frames.U31_MAX)
         elif kind == frames.SETTINGS and flags & frames.ACK:
             if payload:
                 raise ProtocolError(errors.FRAME_SIZE_ERROR, "a SETTINGS ACK has a payload")
         elif kind == frames.SETTINGS:
             self._count_ping()
             self._apply_settings(payload)
+
+    def _ping_answered(self, payload: bytes) -> None:
+        if payload.startswith(_NUMBERED):
+            self.answered_ping = max(self.answered_ping, min(u32_at(payload, 4), self._sent_ping))
 
     def _count_ping(self) -> None:
         if self._sender.data_frames != self._data_frames_at_ping:
@@ -385,9 +414,9 @@ class Connection:
             self._earlier_closed, self._recently_closed = self._recently_closed, {}
         self._recently_closed[stream_id] = reset_locally
 
-    def _reset_stalled_streams(self) -> None:
+    def _reset_stalled_streams(self, *, draining: bool) -> None:
         """Reset streams that the peer blocks. Waiting behind other streams is not a stall."""
-        sending = self._sender.data_frames != self._data_frames_at_tick
+        sending = draining or self._sender.data_frames != self._data_frames_at_tick
         self._data_frames_at_tick = self._sender.data_frames
         for stream in list(self.streams.values()):
             blocked = bool(stream.unsent) and (stream.send_window <= 0 or not sending)

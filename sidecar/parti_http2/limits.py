@@ -6,6 +6,8 @@ from typing import Final
 
 import msgspec
 
+from parti_http2.frames import INITIAL_WINDOW_BYTES
+
 TICK_MS: Final = 1_000
 
 # The keys of a connection's `limits_reached`.
@@ -39,6 +41,7 @@ class Limits(msgspec.Struct, frozen=True):
     unsent_bytes_max: int = 16 << 20  # frames that the peer provokes but does not read; the same
     message_bytes_max: int = 16 << 20  # also after decompression; RESOURCE_EXHAUSTED
     arriving_bytes_max: int = 32 << 20  # of incomplete large messages; further ones wait
+    read_ahead_bytes: int = INITIAL_WINDOW_BYTES  # beyond an awaited message; the peer waits
     stall_ms: int = 10_000  # a stream without progress; RST_STREAM with CANCEL
     ping_after_ms: int = 5_000  # of silence
     silence_ms_max: int = 7_000  # GOAWAY with NO_ERROR

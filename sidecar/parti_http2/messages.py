@@ -1,9 +1,9 @@
 """gRPC's length-prefixed messages, and the flow control that bounds their memory.
 
 A stream's window is opened only while its reader waits for a message, so a stream that is not read
-holds at most one initial window. A message that is larger than that window must first reserve its
-size in the connection's `ByteBudget`. The reservation ends when the message is complete, so it
-never depends on a handler, and waiting for it cannot deadlock.
+holds at most `read_ahead_bytes`. A message that is larger than that must first reserve its size in
+the connection's `ByteBudget`. The reservation ends when the message is complete, so it never
+depends on a handler, and waiting for it cannot deadlock.
 """
 
 from __future__ import annotations
@@ -14,7 +14,6 @@ from typing import Final
 
 from parti_http2.connection import Connection
 from parti_http2.errors import StatusError
-from parti_http2.frames import INITIAL_WINDOW_BYTES
 from parti_http2.statuses import INTERNAL, RESOURCE_EXHAUSTED, UNIMPLEMENTED
 from parti_http2.stream import Stream
 
@@ -85,6 +84,7 @@ class Inbox:
         self._connection = connection
         self._budget = budget
         self._encoding = encoding
+        self._read_ahead_bytes: int = connection.limits.read_ahead_bytes
         self._buffer = bytearray()
 
     def feed(self, data: bytes, *, ended: bool) -> None:
@@ -121,11 +121,11 @@ class Inbox:
         return self._decompressed(flag, message) if flag else message
 
     def open_window(self) -> None:
-        """Let the rest of the next message arrive, and one initial window beyond it."""
+        """Let the rest of the next message arrive, and `read_ahead_bytes` beyond it."""
         missing_bytes = max(PREFIX_BYTES + self.next_size_bytes() - len(self._buffer), 0)
         self.stream.awaits_data = len(self._buffer) > 0
-        if self.stream.receive_window < missing_bytes + INITIAL_WINDOW_BYTES // 2:
-            self._connection.grant(self.stream, missing_bytes + INITIAL_WINDOW_BYTES)
+        if self.stream.receive_window < missing_bytes + self._read_ahead_bytes // 2:
+            self._connection.grant(self.stream, missing_bytes + self._read_ahead_bytes)
 
     def close(self) -> None:
         """Return the stream's reservation to the budget."""
@@ -137,7 +137,7 @@ class Inbox:
                 raise StatusError(INTERNAL, "the stream ended before its message was complete")
         elif self.stream.closed:
             return
-        elif size_bytes <= INITIAL_WINDOW_BYTES or self._budget.reserve(self):
+        elif size_bytes <= self._read_ahead_bytes or self._budget.reserve(self):
             self.open_window()
             self.stream.awaits_data |= required
         else:

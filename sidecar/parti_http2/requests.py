@@ -1,10 +1,12 @@
-"""Validates the header fields of a request (RFC 9113, section 8.3) and extracts those of gRPC."""
+"""Builds and validates the header fields of a request (RFC 9113, section 8.3)."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
-from parti_http2.hpack import Field
+from parti_http2.hpack import Field, encode_fields
+from parti_http2.statuses import is_grpc_type, to_base64
 
 _CONTENT_LENGTH_DIGITS_MAX: Final = 18
 
@@ -24,12 +26,23 @@ class Request:
         self.metadata: list[Field] = []  # all other fields
 
     def is_grpc(self) -> bool:
-        """Return whether this is a gRPC call. gRPC-Web is a different protocol."""
-        kind = self.content_type
-        return self.method == b"POST" and (
-            kind == b"application/grpc"
-            or kind.startswith((b"application/grpc+", b"application/grpc;"))
-        )
+        """Return whether this is a gRPC call."""
+        return self.method == b"POST" and is_grpc_type(self.content_type)
+
+
+def request_head(
+    path: bytes, authority: bytes, *, tls: bool, binary: Iterable[tuple[bytes, bytes]] = ()
+) -> bytes:
+    """Return the header block that starts a call; the names in `binary` end with `-bin`."""
+    fields = [
+        (b":method", b"POST"),
+        (b":scheme", b"https" if tls else b"http"),
+        (b":path", path),
+        (b":authority", authority),
+        (b"content-type", b"application/grpc"),
+        (b"te", b"trailers"),
+    ]
+    return encode_fields(fields + [(name, to_base64(value)) for name, value in binary])
 
 
 def parse_request(fields: list[Field]) -> Request | None:

@@ -18,6 +18,7 @@ from parti_http2.frames import (
     HEADERS,
     INITIAL_WINDOW_BYTES,
     PAYLOAD_BYTES_MAX,
+    PREFACE,
     frame_head,
 )
 from parti_http2.hpack import EMPTY_TABLE_UPDATE
@@ -36,6 +37,11 @@ class Sender:
         self._parts: list[bytes] = []
         self._ready: dict[int, Stream] = {}  # with unsent data and an open window; oldest first
         self._table_emptied = False
+
+    def preface(self) -> None:
+        """Append the bytes with which a client begins."""
+        self._parts.append(PREFACE)
+        self.size_bytes += len(PREFACE)
 
     def frame(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
         """Append one frame to the output."""
@@ -81,6 +87,10 @@ class Sender:
             if not stream.unsent:
                 return stream
         return None
+
+    def has_output(self) -> bool:
+        """Return whether frames wait to be written, or data waits to be framed."""
+        return self.size_bytes > 0 or len(self._ready) > 0
 
     def take(self) -> bytes:
         """Return and clear the output."""

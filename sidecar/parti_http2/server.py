@@ -11,6 +11,7 @@ from parti_http2.frames import setting, u32
 from parti_http2.hpack import Field
 from parti_http2.limits import Limits
 from parti_http2.requests import parse_request
+from parti_http2.responses import are_regular
 from parti_http2.statuses import RESOURCE_EXHAUSTED, response_head, trailers
 from parti_http2.stream import RequestReceived, Stream
 
@@ -45,10 +46,14 @@ class ServerConnection(Connection):
         return self.closed or (not self._accepting and not self.streams)
 
     def _ping_answered(self, payload: bytes) -> None:
+        super()._ping_answered(payload)
         if payload == _SHUTDOWN and self._shutting_down and self._accepting:
             self._accepting = False
             last = u32(self._last_accepted_id)
             self._sender.frame(frames.GOAWAY, 0, 0, last + u32(errors.NO_ERROR))
+
+    def _goaway_received(self, last_id: int) -> None:
+        """Do nothing: a server opens no streams."""
 
     def _local_side_ended(self, stream: Stream) -> None:
         """Close the stream; a client that is still sending is asked to stop (section 8.1)."""
@@ -67,7 +72,7 @@ class ServerConnection(Connection):
             if not reset_locally:
                 code = errors.PROTOCOL_ERROR if reset_locally is None else errors.STREAM_CLOSED
                 raise ProtocolError(code, f"stream {stream_id} cannot be opened any more")
-        elif stream.remote_ended or (ended and _valid_trailers(fields)):
+        elif stream.remote_ended or (ended and fields is not None and are_regular(fields)):
             self._deliver(stream, b"", ended=True)
         else:
             self._stream_error(stream, errors.PROTOCOL_ERROR)
@@ -93,7 +98,3 @@ class ServerConnection(Connection):
             return
         stream.content_bytes_left = request.content_length
         self._events.append(RequestReceived(stream, request, ended=ended))
-
-
-def _valid_trailers(fields: list[Field] | None) -> bool:
-    return fields is not None and all(field.valid and not field.pseudo for field in fields)

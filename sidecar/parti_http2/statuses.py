@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from base64 import b64encode
+import binascii
+from base64 import b64decode, b64encode
 from collections.abc import Iterable
 from typing import Final
 
 from parti_http2.errors import StatusError
-from parti_http2.hpack import encode_fields
+from parti_http2.hpack import Field, encode_fields
 
 OK: Final = 0
 UNKNOWN: Final = 2
@@ -28,13 +29,37 @@ _UNIT_NS: Final = {
 }
 
 
-def response_head(http_status: int) -> bytes:
+def is_grpc_type(content_type: bytes) -> bool:
+    """Return whether a content type is gRPC's. gRPC-Web is a different protocol."""
+    return content_type == b"application/grpc" or content_type.startswith(
+        (b"application/grpc+", b"application/grpc;")
+    )
+
+
+def to_base64(value: bytes) -> bytes:
+    """Encode the value of a binary field, without padding."""
+    return b64encode(value).rstrip(b"=")
+
+
+def binary_value(fields: list[Field], name: bytes) -> bytes:
+    """Return the decoded value of the first such field, or no bytes. Raises StatusError."""
+    for field in fields:
+        if field.name == name:
+            try:
+                return b64decode(field.value + b"=" * (-len(field.value) % 4), validate=True)
+            except binascii.Error as error:
+                raise StatusError(INTERNAL, f"{name.decode()} is not base64") from error
+    return b""
+
+
+def response_head(http_status: int, binary: Iterable[tuple[str, bytes]] = ()) -> bytes:
     """Return the header block that starts a response. Trailers may be appended to it."""
     return encode_fields(
         [
             (b":status", b"%d" % http_status),
             (b"content-type", b"application/grpc"),
             (b"grpc-accept-encoding", b"identity,deflate,gzip"),
+            *[(name.encode(), to_base64(value)) for name, value in binary],
         ]
     )
 
@@ -44,7 +69,7 @@ def trailers(status: int, text: str = "", binary: Iterable[tuple[str, bytes]] = 
     fields = [(b"grpc-status", b"%d" % status)]
     if text:
         fields.append((b"grpc-message", _percent_encoded(text)))
-    fields.extend((name.encode(), b64encode(value).rstrip(b"=")) for name, value in binary)
+    fields.extend((name.encode(), to_base64(value)) for name, value in binary)
     return encode_fields(fields)
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from parti_http2.frames import INITIAL_WINDOW_BYTES
 from parti_http2.requests import Request
+from parti_http2.responses import Response
 
 
 class Stream:
@@ -42,6 +43,22 @@ class RequestReceived(Event):
         self.stream = stream
         self.request = request
         self.ended = ended
+
+
+class ResponseReceived(Event):
+    """The server has begun its response; `ResponseEnded` or `StreamReset` follows."""
+
+    def __init__(self, stream: Stream, response: Response) -> None:
+        self.stream = stream
+        self.response = response
+
+
+class ResponseEnded(Event):
+    """The response is complete and its stream is closed; `response` includes the trailers."""
+
+    def __init__(self, stream: Stream, response: Response) -> None:
+        self.stream = stream
+        self.response = response
 
 
 class DataReceived(Event):

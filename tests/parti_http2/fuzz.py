@@ -1,4 +1,4 @@
-"""Coverage-guided fuzzing of the parser: `make fuzz`. A failing input is saved in the folder."""
+"""Coverage-guided fuzzing of both roles: `make fuzz`. A failing input is saved in the folder."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ LIMITS = {
     "arriving_bytes_max": 150_000,
     "stall_ms": 1_000,
 }
-TICK, SHUT_DOWN = b"<tick>", b"<stop>"
+TICK, SHUT_DOWN, CALL = b"<tick>", b"<stop>", b"<call>"
 
 
 def seeds():
@@ -50,7 +50,57 @@ def seeds():
     ]
 
 
+def responses():
+    """Return valid output of a server whose client has opened streams 1 and 3."""
+    from parti_http2 import frames as f  # noqa: PLC0415
+    from parti_http2.messages import prefixed  # noqa: PLC0415
+    from tests.parti_http2.caller import RESPONSE, headers  # noqa: PLC0415
+    from tests.parti_http2.echo import data, frame  # noqa: PLC0415
+
+    head, large = headers(1, *RESPONSE, (b"a-bin", b"/w")), b"\0" + f.u32(100_000)
+    status = (b"grpc-status", b"14"), (b"grpc-message", b"a%20b")
+    return [
+        head + data(1, prefixed(b"a")) + headers(1, *status, end=True) + headers(1, *status),
+        headers(3, (b":status", b"100")) + headers(3, *RESPONSE, *status, end=True) + CALL,
+        head + headers(3, *RESPONSE) + data(1, large) + data(3, large) + TICK + TICK + TICK,
+        headers(1, (b":status", b"503")) + data(1, b"", f.END_STREAM),
+        frame(f.GOAWAY, 0, 0, f.u32(1) + f.u32(0)) + CALL + frame(f.RST_STREAM, 0, 1, f.u32(0)),
+        frame(f.WINDOW_UPDATE, 0, 0, f.u32(9_000))
+        + frame(f.WINDOW_UPDATE, 0, 3, f.u32(9_000))
+        + frame(f.PING, f.ACK, 0, b"ping" + f.u32(1)),
+    ]
+
+
 def converse(conversation):
+    """Feed the same bytes to both roles."""
+    as_server(conversation)
+    as_client(conversation)
+
+
+def as_client(conversation):
+    """Feed bytes to a client, which must not raise, and must end every call exactly once."""
+    from parti_http2.frames import SETTINGS  # noqa: PLC0415
+    from tests.parti_http2.caller import Caller  # noqa: PLC0415
+    from tests.parti_http2.echo import frame  # noqa: PLC0415
+
+    caller = Caller(**LIMITS)
+    caller.call(b"a", end=False)
+    caller.call(bytes(66_000))  # a part waits for a window
+    caller.connection.ping()
+    caller.frames(frame(SETTINGS))
+    for between_ticks in conversation.split(TICK):
+        for index, part in enumerate(between_ticks.split(CALL)):
+            if index:
+                caller.call(b"b")
+            caller.frames(part[: len(part) // 2])
+            caller.frames(part[len(part) // 2 :])
+        caller.connection.tick()
+    caller.connection.close(0, "")
+    caller.frames()
+    assert (caller.inboxes, caller.budget.reserved_bytes) == ({}, 0)
+
+
+def as_server(conversation):
     """Feed bytes to a server, which must not raise, send broken frames or leak a reservation."""
     from tests.parti_http2.echo import OPENING, Echo  # noqa: PLC0415
 
@@ -73,11 +123,11 @@ def main():
     import atheris  # noqa: PLC0415  # installed only by `make fuzz`
 
     with atheris.instrument_imports(include=["parti_http2"]):
-        importlib.import_module("tests.parti_http2.echo")
+        importlib.import_module("tests.parti_http2.caller")
     folder, seconds = Path(sys.argv[1]), sys.argv[2]
     corpus = folder / "corpus"
     corpus.mkdir(parents=True, exist_ok=True)
-    for number, seed in enumerate(seeds()):
+    for number, seed in enumerate(seeds() + responses()):
         (corpus / f"seed-{number}").write_bytes(seed)
     options = [f"-max_total_time={seconds}", f"-artifact_prefix={folder}/", "-timeout=20"]
     atheris.Setup([sys.argv[0], str(corpus), *options], converse)

@@ -125,6 +125,6 @@ def test_an_h2_client_gets_interleaved_messages_back_under_any_window(seed):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_damaged_conversations_raise_nothing(seed):
-    rng, seeds = random.Random(seed), fuzz.seeds()
+    rng, seeds = random.Random(seed), fuzz.seeds() + fuzz.responses()
     for _ in range(500):
         fuzz.converse(damaged(rng, rng.choice(seeds)))

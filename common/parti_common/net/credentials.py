@@ -94,7 +94,8 @@ def load_credentials(directory: Path, *, serves: bool = True) -> Credentials:
     before = _read(directory)
     server = _context(ssl.PROTOCOL_TLS_SERVER, directory, before)
     client = _context(ssl.PROTOCOL_TLS_CLIENT, directory, before)
-    server.set_alpn_protocols(["h2"])  # gRPC requires ALPN; frame streams do not use it
+    for context in (server, client):
+        context.set_alpn_protocols(["h2"])  # gRPC requires ALPN; frame streams ignore it
     server.num_tickets = 0  # no resumption: every connection presents its certificate
     # `ssl` loads the certificate and key from files only, so check that they have not changed.
     if _read(directory) != before:

@@ -99,8 +99,8 @@ class BusyRule(StrEnum):
     ALWAYS = "always"
 
 
-class AppServer(StrEnum):
-    """The gRPC server of the app API: the built-in one, or that of the grpcio library."""
+class GrpcServer(StrEnum):
+    """An implementation of a gRPC server: the built-in one, or that of the grpcio library."""
 
     BUILTIN = "builtin"
     GRPCIO = "grpcio"
@@ -149,17 +149,22 @@ class SidecarConfig(GatewaySettings):
         "additional unix socket for the app API; streams use PATH.streams",
         default="",
     )
-    app_server: AppServer = _setting(
-        Choice(AppServer),
+    app_server: GrpcServer = _setting(
+        Choice(GrpcServer),
         "the app API's gRPC server; builtin needs far less processor time",
-        default=AppServer.BUILTIN,
+        default=GrpcServer.BUILTIN,
     )
     peer_address: str = _setting(
         BindAddress(), "peer API, for the other members", default="127.0.0.1:5101"
     )
+    peer_server: GrpcServer = _setting(
+        Choice(GrpcServer),
+        "the peer API's gRPC server; with grpcio, members also need peer_stream_address",
+        default=GrpcServer.BUILTIN,
+    )
     peer_stream_address: str = _setting(
         BindAddress(),
-        "streams between members, which learn this port from the peer API and must reach it; "
+        "streams of members of 0.1 and 0.2, which learn this port from the peer API; "
         "default: the host of peer_address, port 5104, or any free one on loopback or if taken",
         default="",
     )

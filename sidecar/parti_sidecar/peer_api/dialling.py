@@ -1,25 +1,52 @@
-"""Dials another member's frame stream, after asking its peer API for the port."""
+"""Dials another member's stream, after asking its peer API for the transport.
+
+A member that serves `PeerStreams` is dialled at its peer port, with one connection per stream. Any
+other member is dialled at the port of its frame streams.
+"""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 
 import grpc.aio
 
 from parti_common.net.addresses import join_address, split_address
 from parti_common.net.credentials import Credentials
-from parti_common.net.grpc_transport import MESSAGE_BYTES_MAX, Purpose, open_channel
-from parti_common.streams.dialled_stream import DialledStream, StreamOwner
+from parti_common.net.grpc_transport import (
+    KEEPALIVE_EVERY_MS,
+    KEEPALIVE_TIMEOUT_MS,
+    MESSAGE_BYTES_MAX,
+    Purpose,
+    open_channel,
+)
+from parti_common.streams.dialled_stream import DialledStream
 from parti_common.streams.sockets import Make, dial
+from parti_http2.limits import Limits
+from parti_http2.requests import request_head
 from parti_proto import peer_pb2
 from parti_shard.errors import PartiError
 from parti_shard.levels import FIRST_LEVEL
+from parti_sidecar.rpc.http2_client import CallOwner, run_call
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS
 from parti_sidecar.rpc.status import failure_of
 
 HANDSHAKE_MS = 2_000
 STREAM_PORT_METHOD = "/parti.v1.Peer/StreamPort"
+STREAM_PATHS = {
+    peer_pb2.STREAM_KIND_FRAMES: "/parti.v1.PeerStreams/Raft",
+    peer_pb2.STREAM_KIND_FORWARD: "/parti.v1.PeerStreams/Forward",
+}
+HELLO_KEY = b"parti-hello-bin"  # request metadata: the StreamHello
+# The limits of a connection with a stream. The window covers 400 MB/s at a round trip of 5 ms.
+STREAM_LIMITS = Limits(
+    message_bytes_max=MESSAGE_BYTES_MAX,
+    read_ahead_bytes=4 << 20,
+    ping_after_ms=KEEPALIVE_EVERY_MS,
+    silence_ms_max=KEEPALIVE_EVERY_MS + KEEPALIVE_TIMEOUT_MS,
+)
 
 
 @dataclass(slots=True)
@@ -32,7 +59,7 @@ class Route:
 
 
 async def run_stream(
-    owner: StreamOwner,
+    owner: CallOwner,
     hello: peer_pb2.StreamHello,
     address: str,
     route: Route,
@@ -47,25 +74,37 @@ async def run_stream(
     `answered` receives the member's level before any frame is sent, and may raise to refuse it.
     Raises PartiError with the reason, or the exception from an owner's callback.
     """
+    loop = asyncio.get_running_loop()
+    deadline_s = loop.time() + HANDSHAKE_MS / 1000
+    route.tried, route.blocked = address, ""
+    request = peer_pb2.StreamPortRequest(handshake=hello.handshake, unreachable=unreachable)
+    reply = await ask_port(address, request, credentials, HANDSHAKE_MS / 1000)
+    answered(reply.level or FIRST_LEVEL)
+    left_ms = round((deadline_s - loop.time()) * 1000)
+    host, port = split_address(address)
+    body = hello.SerializeToString()
 
-    async def dial_member(make: Make) -> None:
-        route.tried, route.blocked = address, ""
-        request = peer_pb2.StreamPortRequest(handshake=hello.handshake, unreachable=unreachable)
-        reply = await ask_port(address, request, credentials)
-        answered(reply.level or FIRST_LEVEL)
-        host, _ = split_address(address)
+    async def dial_frames(make: Make) -> None:
         route.tried = route.blocked = join_address(host, reply.port)
-        if credentials is None:
-            await dial(host, reply.port, make)
-        else:
-            context, name = credentials.client, credentials.cluster
-            await dial(host, reply.port, make, context=context, name=name)
+        await _dial(host, reply.port, credentials, make)
         route.blocked = ""
 
-    stream = DialledStream(
-        owner, TO_MEMBERS, hello=hello.SerializeToString(), bytes_max=MESSAGE_BYTES_MAX
-    )
-    await stream.run(dial_member, handshake_ms=HANDSHAKE_MS)
+    if reply.grpc_streams:
+        authority = address if credentials is None else credentials.cluster
+        path, tls = STREAM_PATHS[hello.kind].encode(), credentials is not None
+        head = request_head(path, authority.encode(), tls=tls, binary=[(HELLO_KEY, body)])
+        dial_call = partial(_dial, host, port, credentials)
+        await run_call(owner, dial_call, head, STREAM_LIMITS, handshake_ms=left_ms)
+    else:
+        stream = DialledStream(owner, TO_MEMBERS, hello=body, bytes_max=MESSAGE_BYTES_MAX)
+        await stream.run(dial_frames, handshake_ms=left_ms)
+
+
+async def _dial(host: str, port: int, credentials: Credentials | None, make: Make) -> None:
+    if credentials is None:
+        await dial(host, port, make)
+    else:
+        await dial(host, port, make, context=credentials.client, name=credentials.cluster)
 
 
 async def ask_port(

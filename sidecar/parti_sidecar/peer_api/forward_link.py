@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 
-from parti_common.streams.frame_stream import FrameStream
 from parti_proto import peer_pb2
 from parti_shard.ids import MemberId
 from parti_shard.member.router import Router
@@ -18,6 +17,7 @@ from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.link import LinkStats, MemberLink
 from parti_sidecar.rpc.frame_codec import forward_frame, result_batch
 from parti_sidecar.rpc.grpc_streams import decoded
+from parti_sidecar.rpc.message_stream import Duplex
 
 
 class ForwardLink(MemberLink):
@@ -42,7 +42,7 @@ class ForwardLink(MemberLink):
             self._asked.clear()
         await self._asked.wait()
 
-    def opened(self, stream: FrameStream, greeting: bytes) -> None:
+    def opened(self, stream: Duplex, greeting: bytes) -> None:
         super().opened(stream, greeting)
         self._router.peer_up(self.member, self.host.now_ms())
         self.host.add_writer(self._destination, stream.wake)

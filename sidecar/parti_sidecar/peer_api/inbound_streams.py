@@ -1,4 +1,4 @@
-"""The incoming frame streams of other members.
+"""The incoming streams of other members, on either transport.
 
 A new stream replaces an older one of the same member and kind, whose connection may have died
 unnoticed.
@@ -13,7 +13,6 @@ from contextlib import suppress
 import msgspec
 
 from parti_common.streams.errors import BadFrameError
-from parti_common.streams.frame_stream import FrameStream
 from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError, Reason
 from parti_shard.ids import MemberId
@@ -22,6 +21,7 @@ from parti_sidecar.host.host import NOT_READY, Host
 from parti_sidecar.peer_api.handshake import accept_handshake
 from parti_sidecar.rpc.frame_codec import forward_batch, forward_results
 from parti_sidecar.rpc.grpc_streams import decoded
+from parti_sidecar.rpc.message_stream import Duplex
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS
 from parti_sidecar.rpc.socket_listener import InboundStream
@@ -29,7 +29,7 @@ from parti_sidecar.rpc.socket_listener import InboundStream
 UNNAMED = "Peer.Stream"
 FRAMES = "Peer.Frames"
 FORWARD = "Peer.Forward"
-_RPC_OF_KIND: dict[int, str] = {
+RPC_OF_KIND: dict[int, str] = {
     peer_pb2.STREAM_KIND_FRAMES: FRAMES,
     peer_pb2.STREAM_KIND_FORWARD: FORWARD,
 }
@@ -50,13 +50,13 @@ class Members:
     def __init__(self, host: Host, meter: RpcMeter) -> None:
         self.host = host
         self.meter = meter
-        self._newest: dict[tuple[int, MemberId], FrameStream] = {}
+        self._newest: dict[tuple[int, MemberId], Duplex] = {}
 
     def parse_hello(self, hello: bytes) -> MemberHello:
         """Decode a HELLO frame. Raises MalformedFrameError."""
         return MemberHello(self, decoded(peer_pb2.StreamHello, hello))
 
-    def prefer(self, kind: int, member: MemberId, stream: FrameStream) -> None:
+    def prefer(self, kind: int, member: MemberId, stream: Duplex) -> None:
         """Register a stream as the member's current one of this kind, and end its predecessor."""
         older = self._newest.pop((kind, member), None)
         if older is not None:
@@ -73,7 +73,7 @@ class Members:
             async with asyncio.timeout(ANSWERS_READ_S):
                 await asyncio.gather(*(stream.all_read() for stream in forwards))
 
-    def _forget(self, kind: int, member: MemberId, stream: FrameStream) -> None:
+    def _forget(self, kind: int, member: MemberId, stream: Duplex) -> None:
         if self._newest.get((kind, member)) is stream:
             del self._newest[kind, member]
 
@@ -87,9 +87,9 @@ class MemberHello(msgspec.Struct, frozen=True):
     @property
     def rpc(self) -> str:
         """The RPC name under which the stream is metered."""
-        return _RPC_OF_KIND.get(self.hello.kind, UNNAMED)
+        return RPC_OF_KIND.get(self.hello.kind, UNNAMED)
 
-    def accept(self, stream: FrameStream) -> InboundStream:
+    def accept(self, stream: Duplex) -> InboundStream:
         """Check the handshake and open the stream. Raises PartiError if it is refused."""
         members, kind = self.members, self.hello.kind
         sender = accept_handshake(members.host, self.hello).from_member

@@ -17,7 +17,6 @@ from parti_common.logs import event
 from parti_common.net.backoff import Backoff, Schedule
 from parti_common.net.credentials import Credentials
 from parti_common.streams.errors import BadFrameError
-from parti_common.streams.frame_stream import FrameStream
 from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.ids import MemberId
@@ -26,6 +25,7 @@ from parti_sidecar.peer_api.dialling import HANDSHAKE_MS, Route, run_stream
 from parti_sidecar.peer_api.duplicate_identity import is_refusal_of_copy
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.rpc.grpc_streams import StreamBrokenError
+from parti_sidecar.rpc.message_stream import Duplex
 
 log = logging.getLogger(__name__)
 
@@ -94,7 +94,7 @@ class MemberLink(ABC):
         self._replaced = False  # this side ended the stream in order to redial
         self.holding = False  # sending is paused, so that outstanding answers can arrive
         self._hurried = asyncio.Event()
-        self._stream: FrameStream | None = None
+        self._stream: Duplex | None = None
         self._renewal: asyncio.Task[None] | None = None
         self._task = asyncio.create_task(self._keep())
 
@@ -124,7 +124,7 @@ class MemberLink(ABC):
     async def wanted(self) -> None:
         """Wait until the stream is needed."""
 
-    def opened(self, stream: FrameStream, greeting: bytes) -> None:
+    def opened(self, stream: Duplex, greeting: bytes) -> None:
         """Start using a stream that the peer has accepted."""
         if greeting:
             raise BadFrameError("an ACCEPTED frame from a member must be empty")
@@ -186,7 +186,7 @@ class MemberLink(ABC):
                 self._backoff.reset()
             await self._pause(self._backoff.next_s(retry_schedule(refused=refused)))
 
-    async def _renew(self, stream: FrameStream, after_s: float) -> None:
+    async def _renew(self, stream: Duplex, after_s: float) -> None:
         """End the stream at a moment with no outstanding answers, so that it is redialled.
 
         Sending pauses until the answers have arrived. If that takes too long, sending resumes for a

@@ -11,13 +11,13 @@ from __future__ import annotations
 import asyncio
 
 from parti_common.net.grpc_transport import MESSAGE_BYTES_MAX
-from parti_common.streams.frame_stream import FrameStream
 from parti_proto import peer_pb2
 from parti_shard.errors import MalformedFrameError
 from parti_shard.ids import MemberId
 from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.link import LinkStats, MemberLink
+from parti_sidecar.rpc.message_stream import Duplex
 
 QUEUE_BYTES_MAX = 8 << 20
 QUEUE_MESSAGES_MAX = 8_192
@@ -73,7 +73,7 @@ class FramesLink(MemberLink):
     async def wanted(self) -> None:
         await self._filled.wait()
 
-    def opened(self, stream: FrameStream, greeting: bytes) -> None:
+    def opened(self, stream: Duplex, greeting: bytes) -> None:
         super().opened(stream, greeting)
         stream.wake()
 

@@ -47,7 +47,10 @@ _log = logging.getLogger(__name__)
 
 
 class PeerService:
-    """Serves the other members. `stream_port` is where their streams are dialled."""
+    """Serves the other members.
+
+    They dial their streams at `stream_port`, or with `grpc_streams` at the peer port if they can.
+    """
 
     def __init__(
         self,
@@ -56,12 +59,15 @@ class PeerService:
         leader_calls: LeaderCalls,
         stream_port: int,
         gateway_port: int = 0,
+        *,
+        grpc_streams: bool = False,
     ) -> None:
         self._host = host
         self._meter = meter
         self._leader_calls = leader_calls
         self._stream_port = stream_port
         self._gateway_port = gateway_port
+        self._grpc_streams = grpc_streams
         self._duplicates = DuplicateDetector(host)
         self._unreachable_for: dict[MemberId, str] = {}
         self._snapshots = SnapshotReceiver()
@@ -70,7 +76,7 @@ class PeerService:
     async def stream_port(
         self, request: peer_pb2.StreamPortRequest, _context: grpc.aio.ServicerContext
     ) -> peer_pb2.StreamPortReply:
-        """Return the port at which frame streams are dialled.
+        """Return how and where streams are dialled.
 
         This does not call `peer_heard`, which resets the backoff: two members that can reach only
         each other's peer API would then make each other retry without pause.
@@ -82,6 +88,7 @@ class PeerService:
             run=this_run(),
             level=self._host.newest_level,
             gateway_port=self._gateway_port,
+            grpc_streams=self._grpc_streams,
         )
 
     async def snapshot_offset(

@@ -2,7 +2,8 @@
 
 Each has health and reflection services. The peer server also offers Admin, for calls that members
 forward to the leader. The app and peer servers each have a listener for frame streams beside them.
-The app API can run on the built-in server (`Http2Server`) instead of grpcio's.
+Both run on the built-in server (`Http2Server`) unless a setting selects grpcio's. Only the built-in
+one serves members' streams as gRPC calls.
 
 Shutdown order: `drain` reports NOT_SERVING but keeps serving. `stop` closes the ports, gives
 streams a grace period and waits for the handlers, because gRPC returns before they have cleaned up.
@@ -13,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Iterable
 from contextlib import suppress
 
 import grpc.aio
@@ -20,6 +22,7 @@ import msgspec
 from google.protobuf.descriptor import ServiceDescriptor
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection, reflection_pb2_grpc
+from msgspec.structs import replace
 
 from parti_common.logs import event
 from parti_common.net.addresses import join_address, split_address
@@ -28,6 +31,7 @@ from parti_common.net.grpc_transport import (
     CONCURRENT_STREAMS_MAX,
     FROM_APPLICATIONS_BYTES_MAX,
     KEEPALIVE_EVERY_MS,
+    KEEPALIVE_PATIENT_MS,
     KEEPALIVE_TIMEOUT_MS,
     BindError,
     UnixSocket,
@@ -45,13 +49,15 @@ from parti_sidecar.app_api.stream_transports import Applications
 from parti_sidecar.app_api.unary_sends import UnarySends
 from parti_sidecar.app_api.worker_service import WorkerService
 from parti_sidecar.config.connections import Connections
-from parti_sidecar.config.settings import AppServer
+from parti_sidecar.config.settings import GrpcServer
 from parti_sidecar.host.host import Host
 from parti_sidecar.kv_api.service import KvService
 from parti_sidecar.kv_api.watches import history_id_of
+from parti_sidecar.peer_api.dialling import STREAM_LIMITS
 from parti_sidecar.peer_api.inbound_streams import Members
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 from parti_sidecar.peer_api.service import PeerService
+from parti_sidecar.peer_api.stream_calls import add_peer_streams
 from parti_sidecar.rpc.access import CallerLookup
 from parti_sidecar.rpc.guard import RpcGuard
 from parti_sidecar.rpc.http2_server import Http2Server
@@ -69,6 +75,7 @@ ROUTER = app_pb2.DESCRIPTOR.services_by_name["Router"]
 KV = kv_pb2.DESCRIPTOR.services_by_name["KV"]
 WORKER = app_pb2.DESCRIPTOR.services_by_name["Worker"]
 PEER = peer_pb2.DESCRIPTOR.services_by_name["Peer"]
+PEER_STREAMS = peer_pb2.DESCRIPTOR.services_by_name["PeerStreams"]
 ADMIN = admin_pb2.DESCRIPTOR.services_by_name["Admin"]
 
 
@@ -95,7 +102,8 @@ class ApiSettings(msgspec.Struct, frozen=True):
     tls_listeners: TlsListeners | None = None  # None without certificates
     gateway_port: int = 0  # where the gateway accepts links; 0 without one
     survey: Survey | None = None  # shared by the admin API and the live page
-    app_server: AppServer = AppServer.BUILTIN
+    app_server: GrpcServer = GrpcServer.BUILTIN
+    peer_server: GrpcServer = GrpcServer.BUILTIN
 
 
 class ApiServers:
@@ -105,6 +113,7 @@ class ApiServers:
         self._guard = RpcGuard(meter, LargeRequests().readers)
         self._servers: list[grpc.aio.Server] = []
         self._health: list[health.aio.HealthServicer] = []
+        self._builtin_peer: Http2Server | None = None
         self._socket: UnixSocket | None = None
         self._router: RouterService | None = None
         self._kv: KvService | None = None
@@ -146,9 +155,15 @@ class ApiServers:
             self._kv.prepare_to_stop()
         if self._tls_listeners is not None:
             await self._tls_listeners.close()
-        if self._servers:
-            await asyncio.gather(*(server.stop(grace_ms / 1000) for server in self._servers))
+        # Members' streams end last, because running calls may depend on them.
+        peer = self._builtin_peer
+        stops = [each.stop(grace_ms / 1000) for each in self._servers if each is not peer]
+        if peer is not None:
+            stops.append(peer.finish_calls(grace_ms / 1000))
+        await asyncio.gather(*stops)
         await asyncio.gather(*(listener.stop() for listener in self._listeners))
+        if peer is not None:
+            await peer.stop(0)
         await self._guard.wait_idle(HANDLERS_END_MS)
         self._servers.clear()
         if self._tls_listeners is not None:
@@ -188,14 +203,16 @@ class ApiServers:
         listener = self._listener(self._members, meter, limits.peer_streams)
         streams = await self._listen_for_members(listener, addresses)
         stream_port = settings.advertise_stream_port or split_address(streams)[1]
-        peer = PeerService(host, meter, calls, stream_port, settings.gateway_port)
-        peer_server = await self._serve(
-            # The peer server tolerates slow pings during snapshots (`patient`), and sheds load
-            # (`sheds`) because all members dial a new leader at once.
-            make_server(patient=True, sheds=True, connections_max=limits.peer_calls),
-            {PEER: peer, ADMIN: admin},
-            who,
+        peer_server = _peer_server(settings, meter)
+        builtin = isinstance(peer_server, Http2Server)
+        if builtin:
+            self._builtin_peer = peer_server
+            add_peer_streams(peer_server, self._members, listener)
+        peer = PeerService(
+            host, meter, calls, stream_port, settings.gateway_port, grpc_streams=builtin
         )
+        streaming = [PEER_STREAMS.full_name] if builtin else []
+        await self._serve(peer_server, {PEER: peer, ADMIN: admin}, who, streaming)
         admin_server = await self._serve(
             make_server(connections_max=limits.admin_calls), {ADMIN: admin}, who
         )
@@ -259,9 +276,11 @@ class ApiServers:
         return bound
 
     def _bind(self, server: grpc.aio.Server, address: str, name: str, min_role: Role) -> str:
-        """Bind a server to a network address, through a TLS proxy if there are certificates."""
+        """Bind a server to a network address, behind a TLS listener if there are certificates."""
         if self._tls_listeners is None:
             return bind(server, address)
+        if isinstance(server, Http2Server):
+            return self._tls_listeners.open(address, server.admit, min_role)
         proxy = self._tls_listeners.new_proxy(name)
         server.add_insecure_port(f"unix:{proxy.path}")
         return self._tls_listeners.open(address, proxy.admit, min_role)
@@ -277,9 +296,13 @@ class ApiServers:
         server: grpc.aio.Server,
         services: dict[ServiceDescriptor, object],
         who: CallerLookup | None = None,
+        other_names: Iterable[str] = (),
     ) -> grpc.aio.Server:
-        """Register these services, health and reflection on the server."""
-        names = [descriptor.full_name for descriptor in services]
+        """Register these services, health and reflection on the server.
+
+        `other_names` are the services that the server already has.
+        """
+        names = [*(descriptor.full_name for descriptor in services), *other_names]
         for descriptor, target in services.items():
             server.add_generic_rpc_handlers((self._guard.service(descriptor, target, who),))
         servicer = health.aio.HealthServicer()
@@ -304,7 +327,7 @@ def _app_server(settings: ApiSettings, router: RouterService, meter: RpcMeter) -
         settings.limits.worker_silence_ms,
         settings.connections.client_calls,
     )
-    if settings.app_server is AppServer.GRPCIO:
+    if settings.app_server is GrpcServer.GRPCIO:
         return make_server(
             silence_ms=silence_ms,
             receives_bytes_max=FROM_APPLICATIONS_BYTES_MAX,
@@ -320,6 +343,16 @@ def _app_server(settings: ApiSettings, router: RouterService, meter: RpcMeter) -
     server = Http2Server(limits, meter.limits_reached, connections_max)
     server.add_shortcut(SEND_PATH, SendShortcut(router, meter))
     return server
+
+
+def _peer_server(settings: ApiSettings, meter: RpcMeter) -> grpc.aio.Server:
+    """Return the selected server for the peer API; both tolerate slow pings during snapshots."""
+    connections_max = settings.connections.peer_calls
+    if settings.peer_server is GrpcServer.GRPCIO:
+        # grpcio queues calls, and all members dial a new leader at once: `sheds` drops stale ones.
+        return make_server(patient=True, sheds=True, connections_max=connections_max)
+    limits = replace(STREAM_LIMITS, silence_ms_max=KEEPALIVE_EVERY_MS + KEEPALIVE_PATIENT_MS)
+    return Http2Server(limits, meter.limits_reached, connections_max)
 
 
 async def _beside(listener: StreamListener, address: str) -> int:

@@ -133,6 +133,7 @@ class Sidecar:
                 survey=self._survey,
                 gateway_port=gateway.link_port if gateway else 0,
                 app_server=config.app_server,
+                peer_server=config.peer_server,
             ),
             self._meters.rpc,
         )

@@ -18,6 +18,7 @@ import grpc.aio
 import msgspec
 
 from parti_common.logs import event
+from parti_common.net.credentials import Caller
 from parti_common.net.grpc_transport import MESSAGE_BYTES_MAX
 from parti_http2 import statuses
 from parti_http2.errors import StatusError
@@ -51,11 +52,15 @@ class Carrier(Protocol):
     loop: asyncio.AbstractEventLoop
     connection: ServerConnection
     budget: ByteBudget
-    calls: dict[int, Call]  # by stream id
     name: str
+    caller: Caller | None
 
     def flush_soon(self) -> None:
         """Write the connection's output in the next loop iteration."""
+        ...
+
+    def forget(self, stream: Stream) -> None:
+        """Stop passing a stream's events to its call, and write what the call has queued."""
         ...
 
     def track(self, task: asyncio.Task[None]) -> None:
@@ -70,6 +75,7 @@ class Call:
         """Raises StatusError if the request's timeout is malformed."""
         # Called if the call is cancelled; set by a callback-based handler (`Shortcut`).
         self.on_cancel: Callable[[], object] | None = None
+        self.caller = carrier.caller  # None without a TLS listener
         self._carrier = carrier
         self._connection = carrier.connection
         self._stream = stream
@@ -266,9 +272,8 @@ class Call:
     def _forget(self) -> None:
         self._over = True
         self.on_cancel = None
-        self._carrier.calls.pop(self._stream.id, None)
         self._inbox.close()
-        self._carrier.flush_soon()
+        self._carrier.forget(self._stream)
         _wake(self._sent)
 
 

@@ -1,7 +1,8 @@
-"""A gRPC server in event-loop callbacks: the driver of `parti_http2`, without TLS.
+"""A gRPC server in event-loop callbacks: the driver of `parti_http2`.
 
 `Http2Server` has the methods of `grpc.aio.Server` that the sidecar uses, and runs the same method
-handlers. A connection writes at most once per loop iteration, so replies share system calls.
+handlers. A connection writes at most once per loop iteration, so replies share system calls. For
+TLS, a listener in front authenticates each connection and passes it to `admit`.
 """
 
 from __future__ import annotations
@@ -9,32 +10,53 @@ from __future__ import annotations
 import asyncio
 import itertools
 import socket
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import cast
+from typing import Protocol
 
 import grpc
 import msgspec
 
-from parti_common.net.addresses import split_address
+from parti_common.net.addresses import join_address, split_address
+from parti_common.net.credentials import Caller
 from parti_common.net.listening_sockets import listening_socket, stop_listening
 from parti_common.streams.sockets import tune
-from parti_http2 import errors, statuses
+from parti_http2 import statuses
 from parti_http2.errors import StatusError
 from parti_http2.hpack import encode_fields
 from parti_http2.limits import TICK_MS, Limits
-from parti_http2.messages import ByteBudget
+from parti_http2.requests import Request
 from parti_http2.server import ServerConnection
 from parti_http2.stream import DataReceived, DataSent, Event, RequestReceived, Stream
 from parti_sidecar.rpc.http2_call import Call, Method, Shortcut
+from parti_sidecar.rpc.http2_protocol import Http2Protocol
 
 ACCEPT_BACKLOG = 1_024
 LINGER_MS = 1_000  # at a stop, the time for the last frames to arrive and the client to close
 
 _NOT_GRPC = encode_fields([(b":status", b"415"), (b"content-type", b"text/plain")])
 _NOT_GRPC_TEXT = b"This port serves gRPC. Plain HTTP is served at the sidecar's http_address.\n"
+
+
+class Receiver(Protocol):
+    """The server's end of a call, as its connection uses it."""
+
+    def received(self, data: bytes, *, ended: bool) -> None:
+        """Handle request data; the first call passes none."""
+        ...
+
+    def data_sent(self) -> None:
+        """Handle that the stream may accept more data."""
+        ...
+
+    def cancel(self) -> None:
+        """Handle that the stream was reset."""
+        ...
+
+
+OpenStream = Callable[["AcceptedConnection", Stream, Request], Receiver]
 
 
 class _CallDetails(msgspec.Struct, frozen=True):
@@ -55,10 +77,12 @@ class Http2Server:
         self.connections_max = connections_max
         self.tasks: set[asyncio.Task[None]] = set()
         self.numbers = itertools.count(1)
+        self.streams: dict[bytes, OpenStream] = {}
+        self._admitted: set[AcceptedConnection] = set()
         self._services: list[grpc.GenericRpcHandler] = []
         self._shortcuts: dict[str, Shortcut] = {}
         self._methods: dict[bytes, Method] = {}
-        self._sockets: dict[socket.socket, set[_Client]] = {}
+        self._sockets: dict[socket.socket, set[AcceptedConnection]] = {}
         self._socket_paths: list[Path] = []
         self._listeners: list[asyncio.Server] = []
         self._timer: asyncio.TimerHandle | None = None
@@ -76,6 +100,14 @@ class Http2Server:
     def add_shortcut(self, path: str, shortcut: Shortcut) -> None:
         """Answer the small, uncompressed requests of a unary method through a callback."""
         self._shortcuts[path] = shortcut
+
+    def add_stream(self, path: str, open_stream: OpenStream) -> None:
+        """Serve a streaming method through callbacks."""
+        self.streams[path.encode()] = open_stream
+
+    def admit(self, caller: Caller) -> asyncio.Protocol:
+        """Return the protocol for a connection that a TLS listener has accepted."""
+        return AcceptedConnection(self, self._admitted, caller)
 
     def add_insecure_port(self, address: str) -> int:
         """Bind `ip:port` or `unix:path` and return the port. Raises RuntimeError, like grpcio."""
@@ -95,19 +127,24 @@ class Http2Server:
         for listening, clients in self._sockets.items():
             unix = listening.family == socket.AF_UNIX
             listen = loop.create_unix_server if unix else loop.create_server
-            make = partial(_Client, self, clients)
+            make = partial(AcceptedConnection, self, clients)
             self._listeners.append(await listen(make, sock=listening, backlog=ACCEPT_BACKLOG))
         self._tick()
 
-    async def stop(self, grace_s: float) -> None:
-        """Close the ports, give running calls the grace period, and cancel the rest."""
+    async def finish_calls(self, grace_s: float) -> None:
+        """Close the ports and give running calls the grace period; lasting streams continue."""
         await self._close_ports()
         for client in self._clients():
             client.connection.shut_down()
             client.flush()
-        await self._wait_closed(grace_s)
+        if closing := [client.closed for client in self._clients() if not client.lasting_streams]:
+            await asyncio.wait(closing, timeout=grace_s)
+
+    async def stop(self, grace_s: float) -> None:
+        """Close the ports, give running calls the grace period, and cancel the rest."""
+        await self.finish_calls(grace_s)
         for client in self._clients():
-            client.close()
+            client.close("the server is stopping")
         await self._wait_closed(LINGER_MS / 1000)
         for client in self._clients():
             client.abort()
@@ -143,8 +180,8 @@ class Http2Server:
         while self._socket_paths:
             self._socket_paths.pop().unlink(missing_ok=True)
 
-    def _clients(self) -> list[_Client]:
-        return [client for clients in self._sockets.values() for client in clients]
+    def _clients(self) -> list[AcceptedConnection]:
+        return [each for clients in (self._admitted, *self._sockets.values()) for each in clients]
 
     async def _wait_closed(self, limit_s: float) -> None:
         if closing := [client.closed for client in self._clients()]:
@@ -156,120 +193,78 @@ class Http2Server:
             client.tick()
 
 
-class _Client(asyncio.Protocol):
+class AcceptedConnection(Http2Protocol):
     """One accepted connection; the `Carrier` of its calls."""
 
-    def __init__(self, server: Http2Server, clients: set[_Client]) -> None:
-        self.loop = asyncio.get_running_loop()
-        self.connection = ServerConnection(server.limits, server.limits_reached)
-        self.budget = ByteBudget(self.connection)
-        self.calls: dict[int, Call] = {}
+    connection: ServerConnection
+
+    def __init__(
+        self, server: Http2Server, clients: set[AcceptedConnection], caller: Caller | None = None
+    ) -> None:
+        super().__init__(ServerConnection(server.limits, server.limits_reached))
+        self.calls: dict[int, Receiver] = {}
+        self.caller = caller
         self.name = f"connection:{next(server.numbers)}"
-        self.closed: asyncio.Future[None] = self.loop.create_future()
+        # Streams that their service limits and ends. A connection with one does not count against
+        # the server's limit, and `finish_calls` does not wait for it.
+        self.lasting_streams = 0
         self._server = server
         self._clients = clients
-        self._transport: asyncio.Transport
         # Streams with a request that is not gRPC; they are answered when the request ends.
         self._not_grpc: set[int] = set()
-        self._flush_scheduled = self._paused = self._closing = False
-        self._closing_ms = 0
-
-    # -- asyncio.Protocol callbacks
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast("asyncio.Transport", transport)  # uvloop's is not a subclass
-        if len(self._clients) >= self._server.connections_max:
+        super().connection_made(transport)
+        if self._is_beyond_limit():
             self.connection.count("connections")
             self.abort()
             return
         self._clients.add(self)
-        tune(self._transport, 0)
+        if isinstance(peer := transport.get_extra_info("peername"), tuple):
+            self.name = join_address(peer[0], peer[1])
+        tune(self.transport, 0)
         self.flush()
 
-    def data_received(self, data: bytes) -> None:
-        if not self._closing:
-            self.connection.receive(data)
-            self._dispatch()
-            self.flush_soon()
-
-    def eof_received(self) -> None:
-        self.abort()  # `close` would wait for a client that may never read
-
-    def connection_lost(self, _error: Exception | None) -> None:
-        self._closing = True
-        self.connection.close(errors.NO_ERROR, "")
-        self._dispatch()
+    def connection_lost(self, error: Exception | None) -> None:
         self._clients.discard(self)
-        self.closed.set_result(None)
-
-    def pause_writing(self) -> None:
-        self._paused = True
-
-    def resume_writing(self) -> None:
-        self._paused = False
-        self.flush_soon()
-
-    # -- called by the server and by calls
+        super().connection_lost(error)
 
     def track(self, task: asyncio.Task[None]) -> None:
+        """Keep a reference to a handler's task until it is done."""
         self._server.tasks.add(task)
         task.add_done_callback(self._server.tasks.discard)
 
-    def tick(self) -> None:
-        """Advance the connection's time; abort it if its client does not close in time."""
-        if self._closing:
-            self._closing_ms += TICK_MS
-            if self._closing_ms > self._server.limits.stall_ms:
-                self.abort()
-        else:
-            self.connection.tick()
-            self.flush()
+    def forget(self, stream: Stream) -> None:
+        """Stop passing a stream's events to its call, and write what the call has queued."""
+        self.calls.pop(stream.id, None)
+        self.flush_soon()
 
-    def flush_soon(self) -> None:
-        if not self._flush_scheduled:
-            self._flush_scheduled = True
-            self.loop.call_soon(self.flush)
+    def _is_beyond_limit(self) -> bool:
+        most, clients = self._server.connections_max, self._clients
+        return len(clients) >= most and sum(not each.lasting_streams for each in clients) >= most
 
-    def flush(self) -> None:
-        """Write until nothing is left or the socket is full; half-close a finished connection."""
-        self._flush_scheduled = False
-        connection, transport = self.connection, self._transport
-        if self._closing or transport.is_closing():
-            return
-        while (not self._paused or connection.finished()) and (data := connection.data_to_send()):
-            transport.write(data)
-            if transport.is_closing():
-                return
-        self._dispatch()
-        if connection.finished() and not self._flush_scheduled:
-            # Closing with unread input would reset the connection and lose the last frames.
-            self._closing = True
+    def _hang_up(self) -> None:
+        """Half-close, because closing with unread input would lose the last frames in a reset."""
+        if self.transport.can_write_eof():
             with suppress(OSError):  # the client is already gone
-                transport.write_eof()
+                self.transport.write_eof()
+        else:  # TLS cannot half-close; `close` flushes and sends close_notify
+            self.transport.close()
 
-    def close(self) -> None:
-        """Write what is ready, cancel all calls, and half-close."""
-        self.flush()
-        self.connection.close(errors.NO_ERROR, "the server is stopping")
-        self.flush()
+    def _writable_again(self) -> None:
+        for call in list(self.calls.values()):
+            call.data_sent()
 
-    def abort(self) -> None:
-        self._closing = True
-        self._transport.abort()
-
-    # -- events
-
-    def _dispatch(self) -> None:
-        for event in self.connection.take_events():
-            call = self.calls.get(event.stream.id)
-            if call is None:
-                self._without_call(event)
-            elif isinstance(event, DataReceived):
-                call.received(event.data, ended=event.ended)
-            elif isinstance(event, DataSent):
-                call.data_sent()
-            else:
-                call.cancel()
+    def _handle(self, event: Event) -> None:
+        call = self.calls.get(event.stream.id)
+        if call is None:
+            self._without_call(event)
+        elif isinstance(event, DataReceived):
+            call.received(event.data, ended=event.ended)
+        elif isinstance(event, DataSent):
+            call.data_sent()
+        else:
+            call.cancel()
 
     def _without_call(self, event: Event) -> None:
         stream = event.stream
@@ -282,8 +277,12 @@ class _Client(asyncio.Protocol):
 
     def _begin_call(self, event: RequestReceived) -> None:
         stream, request = event.stream, event.request
+        open_stream = self._server.streams.get(request.path)
         try:
-            call = Call(self, stream, request, self._server.method(request.path))
+            if open_stream is None:
+                call: Receiver = Call(self, stream, request, self._server.method(request.path))
+            else:
+                call = open_stream(self, stream, request)
         except StatusError as error:
             status = statuses.trailers(error.status, error.text)
             self.connection.end(stream, statuses.response_head(200) + status)

@@ -19,6 +19,7 @@ from parti_common.streams.frame_stream import FrameStream
 from parti_common.streams.framing import FrameKind
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError, Reason, refuse
 from parti_sidecar.rpc.grpc_streams import FIRST_FRAME_MS
+from parti_sidecar.rpc.message_stream import Duplex
 from parti_sidecar.rpc.meter import RpcMeter
 
 log = logging.getLogger(__name__)
@@ -91,7 +92,7 @@ class StreamListener:
         self.meter = meter
         self._streams_max = streams_max
         self._servers: list[asyncio.Server] = []
-        self._streams: set[FrameStream] = set()
+        self._streams: set[Duplex] = set()
 
     async def start(self, address: str) -> str:
         """Listen on `address` and return it with the bound port. Raises BindError."""
@@ -118,7 +119,7 @@ class StreamListener:
         for server in self._servers:
             await server.wait_closed()
 
-    def add(self, stream: FrameStream) -> None:
+    def add(self, stream: Duplex) -> None:
         """Track a stream until it is closed. Raises PartiError if there are too many."""
         self._streams.add(stream)
         stream.closed.add_done_callback(lambda _: self._streams.discard(stream))

@@ -12,9 +12,13 @@ from typing import NoReturn
 
 import grpc
 import grpc.aio
+from google.protobuf.message import DecodeError
 from google.rpc import status_pb2
 
 from parti_common.net.error_details import DETAILS_KEY, error_detail, exact_reason, executed_of
+from parti_http2.errors import StatusError
+from parti_http2.responses import Response
+from parti_http2.statuses import binary_value
 from parti_proto import errors_pb2
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import Epoch, LogIndex, MemberId
@@ -72,6 +76,7 @@ _FOREIGN: dict[grpc.StatusCode, Reason] = {
     _Code.RESOURCE_EXHAUSTED: Reason.PAYLOAD_TOO_LARGE,  # gRPC's own limit of a message
 }
 _NEVER_RAN = frozenset({Reason.PROTOCOL_VERSION, Reason.PAYLOAD_TOO_LARGE})
+_CODE_OF_NUMBER = {code.value[0]: code for code in _Code}
 _REASONS = {int(reason): reason for reason in Reason}
 _EXECUTED = {int(executed): executed for executed in Executed}
 
@@ -138,6 +143,16 @@ def failure_of(error: grpc.aio.AioRpcError) -> Failure:
 async def failure_of_call(call: grpc.aio.Call) -> Failure:
     """Return the failure of an outgoing streaming call that has ended."""
     return _failure(await call.code(), await call.details(), await call.trailing_metadata())
+
+
+def failure_of_response(response: Response) -> Failure:
+    """Return the failure of a call of the built-in client that has ended."""
+    code, text = _CODE_OF_NUMBER[response.status()], response.text()
+    try:
+        details = binary_value(response.fields, DETAILS_KEY.encode())
+        return _failure(code, text, [(DETAILS_KEY, details)])
+    except (StatusError, DecodeError):
+        return _failure(code, text, None)
 
 
 def _failure(

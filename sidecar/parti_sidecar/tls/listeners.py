@@ -12,6 +12,7 @@ import grpc.aio
 from parti_common.logs import event
 from parti_common.net.credentials import Caller, Role
 from parti_common.net.grpc_transport import bind_socket
+from parti_sidecar.rpc.http2_call import Call
 from parti_sidecar.tls.grpc_proxy import GrpcProxy, caller_of_call
 from parti_sidecar.tls.listener import UNAUTHENTICATED_MAX, Admit, TlsListener
 from parti_sidecar.tls.reloading import Tls
@@ -56,7 +57,9 @@ class TlsListeners:
         return self._proxies[-1]
 
     def caller_of(self, context: grpc.aio.ServicerContext) -> Caller:
-        """Return the authenticated caller of a proxied call."""
+        """Return the authenticated caller of a call on either gRPC server."""
+        if isinstance(context, Call) and context.caller is not None:
+            return context.caller
         return caller_of_call(self._callers, context)
 
     def open(self, address: str, admit: Admit, min_role: Role) -> str:

@@ -31,7 +31,7 @@ PARTITIONS = 4
 
 
 @pytest.fixture
-async def cluster() -> AsyncIterator[FakeCluster]:
+async def cluster(either_peer_server: None) -> AsyncIterator[FakeCluster]:
     made = FakeCluster(count=2, partitions=PARTITIONS)
     await made.start()
     yield made

@@ -15,13 +15,14 @@ from msgspec.structs import replace
 from parti_common.net.addresses import split_address
 from parti_common.net.listening_sockets import stop_listening
 from parti_shard.ids import MemberId
-from parti_sidecar.config.settings import SidecarConfig
+from parti_sidecar.config.settings import GrpcServer, SidecarConfig
 from parti_sidecar.peer_api import link, outbound_links
 from parti_sidecar.process.grpc_servers import ApiAddresses, ApiSettings
 from tests.parti_sidecar.api_clients import until
 from tests.parti_sidecar.fake_host import ANY_PORTS, FakeCluster
 
 TWO = MemberId(2)
+FRAMED = ApiSettings(peer_server=GrpcServer.GRPCIO)
 
 
 @pytest.mark.parametrize(
@@ -66,7 +67,7 @@ async def firewall() -> AsyncIterator[tuple[FakeCluster, int]]:
         shut.bind(("127.0.0.1", 0))  # and does not listen
         port = shut.getsockname()[1]
         cluster = FakeCluster(count=2)
-        await cluster.start(ApiSettings(advertise_stream_port=port))
+        await cluster.start(replace(FRAMED, advertise_stream_port=port))
         yield cluster, port
         await cluster.stop()
 
@@ -124,7 +125,7 @@ async def test_a_port_that_is_mapped_outside_can_be_advertised() -> None:
 
     outside = await asyncio.start_server(forward, "127.0.0.1", 0)
     mapped: int = outside.sockets[0].getsockname()[1]
-    await cluster.start(ApiSettings(advertise_stream_port=mapped))
+    await cluster.start(replace(FRAMED, advertise_stream_port=mapped))
     one, two = (node.host for node in cluster.nodes)
     inside.append(split_address(cluster.nodes[1].bound.peer_streams)[1])
     assert one.links is not None

@@ -18,6 +18,7 @@ from parti_common.net import grpc_transport
 from parti_common.net.grpc_transport import BindError
 from parti_proto import app_pb2, peer_pb2
 from parti_shard.errors import Executed, Reason
+from parti_sidecar.config.settings import GrpcServer
 from parti_sidecar.process import grpc_servers
 from parti_sidecar.process.grpc_servers import ApiServers, ApiSettings
 from parti_sidecar.rpc import http2_server
@@ -59,7 +60,7 @@ async def test_each_port_offers_its_services_health_and_reflection(node: Node) -
     health, reflection = "grpc.health.v1.Health", "grpc.reflection.v1alpha.ServerReflection"
     offered = {
         node.bound.app: {"parti.v1.Router", "parti.v1.Worker", "parti.v1.KV"},
-        node.bound.peer: {"parti.v1.Peer", "parti.v1.Admin"},
+        node.bound.peer: {"parti.v1.Peer", "parti.v1.PeerStreams", "parti.v1.Admin"},
         node.bound.admin: {"parti.v1.Admin"},
     }
     for address, names in offered.items():
@@ -93,11 +94,11 @@ async def test_only_the_peer_server_tolerates_late_ping_answers(
     monkeypatch.setattr(grpc_transport, "KEEPALIVE_TIMEOUT_MS", 200)
     monkeypatch.setattr(http2_server, "TICK_MS", 20)  # each tick still counts as a second
     cluster = FakeCluster()
-    await cluster.start()
+    await cluster.start(ApiSettings(peer_server=GrpcServer.GRPCIO))
     bound = cluster.nodes[0].bound
-    addresses = (bound.app, bound.admin, bound.peer)
-    assert await asyncio.gather(*map(_hangs_up, addresses)) == [True, True, False]
+    hung_up = await asyncio.gather(*map(_hangs_up, (bound.app, bound.admin, bound.peer)))
     await cluster.stop()
+    assert hung_up == [True, True, False]
 
 
 async def test_drain_reports_not_serving_and_keeps_serving(node: Node) -> None:

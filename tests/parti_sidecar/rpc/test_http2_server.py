@@ -21,7 +21,7 @@ from parti_proto import app_pb2
 from parti_shard.limits import RouterLimits
 from parti_sidecar.app_api import router_service, stream_transports
 from parti_sidecar.config.connections import Connections
-from parti_sidecar.config.settings import AppServer
+from parti_sidecar.config.settings import GrpcServer
 from parti_sidecar.process.grpc_servers import ApiSettings
 from parti_sidecar.rpc import http2_server
 from parti_sidecar.rpc.status import INTERNAL_TEXT
@@ -53,8 +53,8 @@ class RawClient:
     def flush(self):
         self.writer.write(self.h2.data_to_send())
 
-    async def until(self, condition):
-        async with asyncio.timeout(LIMIT_S):
+    async def until(self, condition, limit_s=LIMIT_S):
+        async with asyncio.timeout(limit_s):
             while not condition():
                 data = await self.reader.read(1 << 16)
                 assert data, "the server has closed the connection"
@@ -107,7 +107,7 @@ async def start(monkeypatch):
 
         async def started(**settings):
             cluster = FakeCluster()
-            await cluster.start(ApiSettings(app_server=AppServer.BUILTIN, **settings))
+            await cluster.start(ApiSettings(app_server=GrpcServer.BUILTIN, **settings))
             stack.push_async_callback(cluster.stop)
             return Rig(cluster, stack)
 

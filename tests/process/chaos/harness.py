@@ -16,7 +16,6 @@ from parti_cli.dev.processes import is_running
 from parti_proto import admin_pb2
 from tests.process.chaos.network import Network
 from tests.process.chaos.notes import NoteReader
-from tests.process.chaos.sidecar import STREAM_PORT_OFFSET
 from tests.process.chaos.slow_disk import set_slow
 from tests.process.harness import Harness
 from tests.process.history import Freeze
@@ -52,7 +51,7 @@ class ChaosHarness(Harness):
         for number in range(1, MEMBERS_EVER_MAX + 1):
             peer = planned_addresses(base_port, number).peer
             port = int(peer.rpartition(":")[2])
-            await self.network.add(f"m{number}", [port, port + STREAM_PORT_OFFSET])
+            await self.network.add(f"m{number}", [port])  # frame streams cannot pass
         await asyncio.to_thread(
             self.cluster.up,
             members,

@@ -2,8 +2,8 @@
 
     python -m tests.process.chaos.sidecar FLAGS OF PARTI-SIDECAR
 
-The sidecar's code is unchanged. It only gets ordinary flags (its advertised and stream addresses)
-and a wrapper around its storage.
+The sidecar's code is unchanged. It only gets an ordinary flag (its advertised address) and a
+wrapper around its storage.
 """
 
 from __future__ import annotations
@@ -17,15 +17,12 @@ from parti_sidecar.storage.base import Storage, StoredState
 from tests.process.chaos.network import HOST, VIA
 from tests.process.chaos.slow_disk import SWITCH, SlowStorage
 
-STREAM_PORT_OFFSET = 7  # from the peer port; the local cluster uses those in between
-
 
 def flags_through_network(flags: list[str]) -> list[str]:
     """Return the flags, changed so that all peer traffic goes through the relay network."""
     through = list(flags)
     peer_port = int(flags[flags.index("--peer-address") + 1].rpartition(":")[2])
     through += ["--advertise-address", f"{VIA}:{peer_port}"]
-    through += ["--peer-stream-address", f"{HOST}:{peer_port + STREAM_PORT_OFFSET}"]
     if "--join" in flags:
         at = flags.index("--join") + 1
         through[at] = through[at].replace(f"{HOST}:", f"{VIA}:")

@@ -32,6 +32,5 @@ def test_the_sidecar_flags_are_rewritten_for_the_relay_network() -> None:
         *("--peer-address", "127.0.0.1:10011"),
         *("--join", f"{VIA}:10001,{VIA}:10021"),
         *("--advertise-address", f"{VIA}:10011"),
-        *("--peer-stream-address", "127.0.0.1:10015"),
     ]
     assert "--join" not in flags_through_network(flags[:2])
