@@ -24,7 +24,7 @@ import pytest
 from tests.kube.testbed.commands import TestbedError, run, say
 from tests.kube.testbed.host import apt_get
 from tests.kube.testbed.layout import cache_folder
-from tests.support import go_client, http_programs
+from tests.support import go_client, grpc_clients, http_programs
 from tests.support.optional import cannot, require_external
 
 REQUIRED: Final = "PARTI_PROGRAMS_REQUIRED"
@@ -165,6 +165,17 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
         Path(__file__).with_name("h2spec_go"), "github.com/summerwind/h2spec/cmd/h2spec", "h2spec"
     ),
     "interop_go": go_folder(Path(__file__).with_name("interop_go")),
+    "grpc-client-go": go_folder(grpc_clients.SOURCES / "go"),
+    "grpc-client-js": Built(
+        grpc_clients.version("js"),
+        lambda home: grpc_clients.build_js(Packaged("npm").get("npm"), home / "grpc-client-js"),
+    ),
+    "grpc-client-java": Built(
+        grpc_clients.version("java"),
+        lambda home: grpc_clients.build_java(
+            Packaged("maven").get("mvn"), home / "grpc-client-java"
+        ),
+    ),
     "chromium": Packaged("chromium"),
     "collector": go_folder(Path(__file__).with_name("collector")),
 }

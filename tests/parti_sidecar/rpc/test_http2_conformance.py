@@ -1,6 +1,6 @@
 """The built-in gRPC server passes h2spec and the interoperability cases of grpc-go.
 
-The cases for credentials, load balancing and custom reply metadata do not apply.
+The cases for credentials and load balancing do not apply.
 """
 
 from __future__ import annotations
@@ -15,9 +15,13 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 from google.protobuf.wrappers_pb2 import BytesValue, Int32Value
 
 from parti_common.net.addresses import split_address
+from parti_http2.hpack import encode_fields
 from parti_http2.limits import Limits
-from parti_sidecar.config.settings import AppServer
+from parti_http2.statuses import binary_value, response_head, to_base64
+from parti_sidecar.config.settings import GrpcServer
 from parti_sidecar.process.grpc_servers import ApiSettings
+from parti_sidecar.rpc import http2_server
+from parti_sidecar.rpc.http2_call import Call
 from parti_sidecar.rpc.http2_server import Http2Server
 from tests.parti_sidecar.fake_host import FakeCluster
 from tests.programs import program
@@ -27,9 +31,11 @@ pytestmark = pytest.mark.external
 CASES = (
     "empty_unary large_unary client_streaming server_streaming ping_pong empty_stream "
     "timeout_on_sleeping_server cancel_after_begin cancel_after_first_response "
-    "status_code_and_message special_status_message unimplemented_method unimplemented_service"
+    "status_code_and_message special_status_message unimplemented_method unimplemented_service "
+    "custom_metadata rpc_soak channel_soak"
 )
 CODES = {code.value[0]: code for code in grpc.StatusCode}
+INITIAL, TRAILING = "x-grpc-test-echo-initial", b"x-grpc-test-echo-trailing-bin"
 RESPONSE_STATUS = 7  # the field of both request types that asks for an error
 
 
@@ -49,7 +55,7 @@ async def run(*command):
 async def test_the_application_port_passes_h2spec():
     h2spec = program("h2spec")
     cluster = FakeCluster()
-    await cluster.start(ApiSettings(app_server=AppServer.BUILTIN))
+    await cluster.start(ApiSettings(app_server=GrpcServer.BUILTIN))
     try:
         host, port = split_address(cluster.nodes[0].bound.app)
         output = await run(h2spec, "--host", host, "--port", str(port), "--strict", "-o", "5")
@@ -99,10 +105,28 @@ async def full_duplex_call(requests, context):
         await streaming_output_call(request, context)
 
 
+class EchoingCall(Call):
+    """Returns the request's test metadata; the sidecar's own handlers send no custom fields."""
+
+    def _send(self, message):
+        if not self._head_sent:
+            self._head_sent = True
+            fields = self.invocation_metadata()
+            echo = [(name.encode(), value.encode()) for name, value in fields if name == INITIAL]
+            self._connection.send_headers(self._stream, response_head(200) + encode_fields(echo))
+        super()._send(message)
+
+    def _finish(self, block):
+        value = binary_value(self._request.metadata, TRAILING)
+        super()._finish(block + encode_fields([(TRAILING, to_base64(value))]))
+
+
 @pytest.mark.parametrize("case", CASES.split())
-async def test_an_interoperability_case_of_grpc_go_passes(case):
+async def test_an_interoperability_case_of_grpc_go_passes(case, monkeypatch):
+    if case == "custom_metadata":
+        monkeypatch.setattr(http2_server, "Call", EchoingCall)
     client = program("interop_go")
-    server = Http2Server(Limits(), {}, connections_max=8)
+    server = Http2Server(Limits(), {}, connections_max=64)
     handlers = {
         "EmptyCall": grpc.unary_unary_rpc_method_handler(empty_call, bytes, bytes),
         "UnaryCall": grpc.unary_unary_rpc_method_handler(unary_call, bytes, bytes),

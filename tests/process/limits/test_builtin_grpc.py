@@ -1,38 +1,41 @@
-"""A real sidecar with the built-in gRPC server: interleaved large calls, and a drain under load."""
+"""The built-in gRPC server under a memory cap: large calls, stuck clients, a drain under load."""
 
 from __future__ import annotations
 
 import asyncio
 import signal
-from contextlib import contextmanager, suppress
+import time
+from contextlib import closing, contextmanager, suppress
 
 import grpc
 import grpc.aio
+import h2.settings
 import pytest
 
 import parti
 from parti_common.net.addresses import split_address
-from parti_http2 import frames
+from parti_http2 import errors, frames
 from parti_http2.hpack import encode_fields
 from parti_http2.messages import prefixed
 from parti_proto import app_pb2, app_pb2_grpc
 from tests.parti_http2.echo import OPENING, REQUEST, data, frame
+from tests.parti_sidecar.rpc.test_http2_server import RawClient
 from tests.parti_sidecar.test_main_serving import sidecar
-from tests.process.limits.test_refused_requests import peak_bytes
+from tests.process.limits.memory import MEMORY_BYTES_MAX, cap_memory, peak_bytes
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
 CALLS = 1_024
-MEMORY_BYTES_MAX = 256 << 20
 CALLERS = 32
 
 
 @contextmanager
 def member(folder):
     """Run the only member; its messages without an owner are soon refused."""
-    options = ("--app-server", "builtin", "--partitions", "4", "--parked-age-ms-max", "2500")
+    options = ("--partitions", "4", "--parked-age-ms-max", "2500")
     with sidecar(folder / "m", "--bootstrap", *options) as running:
         running.until(lambda: running.get("/readyz")[0] == 200)
+        cap_memory(running.process.pid)
         yield running
 
 
@@ -78,6 +81,24 @@ async def test_1024_interleaved_calls_of_1_mb_stay_within_the_recommended_memory
         body = prefixed(request.SerializeToString())
         assert await send_interleaved(running.addresses()["app"], body) == CALLS
         assert peak_bytes(running.process.pid) < MEMORY_BYTES_MAX
+
+
+@pytest.mark.long
+async def test_a_frozen_worker_and_an_unread_stream_are_given_up(tmp_path):
+    hello = app_pb2.Hello(protocol_version=1, credits=1, partition_credits=1)
+    with member(tmp_path) as running:
+        address, began = split_address(running.addresses()["app"]), time.monotonic()
+        worker, reader = [RawClient(*await asyncio.open_connection(*address)) for _ in range(2)]
+        with closing(worker.writer), closing(reader.writer):
+            worker.call("/parti.v1.Worker/Attach", app_pb2.WorkerFrame(hello=hello), end=False)
+            reader.h2.update_settings({h2.settings.SettingCodes.INITIAL_WINDOW_SIZE: 0})
+            stream = reader.call("/parti.v1.Router/SendStream", end=False)
+            reset = asyncio.ensure_future(reader.until(lambda: reader.resets, limit_s=120))
+            assert b"keepalive_timeout" in await asyncio.wait_for(worker.reader.read(), 60)
+            assert time.monotonic() - began >= 7
+            await reset
+            assert time.monotonic() - began >= 10
+            assert reader.resets == {stream: errors.CANCEL}
 
 
 async def until_served(client, partition):

@@ -13,7 +13,7 @@ import pytest
 
 from parti_proto import app_pb2, app_pb2_grpc, kv_pb2, kv_pb2_grpc
 from tests.parti_sidecar.test_main_serving import Sidecar, sidecar
-from tests.process.limits.test_refused_requests import peak_bytes
+from tests.process.limits.memory import peak_bytes
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 

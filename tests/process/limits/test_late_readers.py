@@ -16,12 +16,12 @@ import pytest
 import parti
 from parti_proto import app_pb2
 from tests.parti_sidecar.test_main_serving import Sidecar, sidecar
+from tests.process.limits.memory import MEMORY_BYTES_MAX, cap_memory, peak_bytes
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
 MESSAGES = 500
 ANSWER = bytes(1 << 20)
-MEMORY_BYTES_MAX = 256 << 20
 TIMEOUT_MS = 120_000
 OPTIONS = [("grpc.max_receive_message_length", 16 << 20)]
 
@@ -30,16 +30,9 @@ async def answer(message: parti.Message) -> bytes:
     return b"small" if message.payload == b"small" else ANSWER
 
 
-def peak_bytes(running: Sidecar) -> int:
-    """Return the peak resident memory of the process."""
-    status = Path(f"/proc/{running.process.pid}/status").read_text()
-    line = next(line for line in status.splitlines() if line.startswith("VmHWM"))
-    return int(line.split()[1]) << 10
-
-
 @contextmanager
 def members(folder: Path, count: int) -> Iterator[list[Sidecar]]:
-    """Start a cluster of `count` members and wait until they are ready."""
+    """Start a cluster of `count` members, wait until they are ready, and cap their memory."""
     with ExitStack() as running:
         found = [running.enter_context(sidecar(folder / "m0", "--bootstrap", "--partitions", "4"))]
         for number in range(1, count):
@@ -47,6 +40,7 @@ def members(folder: Path, count: int) -> Iterator[list[Sidecar]]:
             found.append(running.enter_context(sidecar(folder / f"m{number}", *join)))
         for each in found:
             each.until(lambda: each.get("/readyz")[0] == 200)  # noqa: B023
+            cap_memory(each.process.pid)
         yield found
 
 
@@ -108,7 +102,7 @@ async def test_answers_that_are_read_late_take_little_memory_and_all_arrive(
                 began = time.monotonic()
                 await client.send(partition=1, payload=b"small", timeout=30)
                 times_s.append(time.monotonic() - began)
-            assert max(map(peak_bytes, running)) < MEMORY_BYTES_MAX
+            assert max(peak_bytes(each.process.pid) for each in running) < MEMORY_BYTES_MAX
             assert statistics.median(times_s) < 0.25
             assert len(await read_all(call)) == MESSAGES
-            assert max(map(peak_bytes, running)) < MEMORY_BYTES_MAX
+            assert max(peak_bytes(each.process.pid) for each in running) < MEMORY_BYTES_MAX

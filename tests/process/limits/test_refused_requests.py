@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 
 import grpc
@@ -11,6 +10,7 @@ import pytest
 
 from parti_proto import kv_pb2, kv_pb2_grpc
 from tests.parti_sidecar.test_main_serving import sidecar
+from tests.process.limits.memory import peak_bytes
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
@@ -26,9 +26,3 @@ async def test_a_caller_that_repeats_a_refused_request_does_not_fill_the_memory(
                 call = kv.Put(request, timeout=30)
                 assert await call.code() is not grpc.StatusCode.OK
         assert peak_bytes(running.process.pid) < 256 << 20
-
-
-def peak_bytes(pid: int) -> int:
-    found = re.search(r"VmHWM:\s*(\d+) kB", Path(f"/proc/{pid}/status").read_text())
-    assert found is not None
-    return int(found[1]) << 10
