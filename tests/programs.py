@@ -25,6 +25,7 @@ from tests.kube.testbed.commands import TestbedError, run, say
 from tests.kube.testbed.host import apt_get
 from tests.kube.testbed.layout import cache_folder
 from tests.support import go_client, grpc_clients, http_programs
+from tests.support.layout import ROOT
 from tests.support.optional import cannot, require_external
 
 REQUIRED: Final = "PARTI_PROGRAMS_REQUIRED"
@@ -107,6 +108,19 @@ def python_package(name: str, version: str) -> Built:
     return Built(version, build)
 
 
+def npm_folder(source: Path) -> Built:
+    """The `node_modules` that the lock file in a folder of this tree pins."""
+    files = [source / name for name in ("package.json", "package-lock.json", ".npmrc")]
+
+    def build(home: Path) -> None:
+        for path in files:
+            shutil.copy(path, home)
+        run([Packaged("npm").get("npm"), "ci"], folder=home, deadline_s=BUILD_S)
+        (home / f"{source.name}-tools").symlink_to("node_modules")
+
+    return Built(hashlib.sha256(files[1].read_bytes()).hexdigest()[:12], build)
+
+
 def go_folder(source: Path, package: str = ".", name: str = "") -> Built:
     """A Go program of this tree, or one that its module pins; built again when a file changes."""
 
@@ -152,6 +166,8 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "grpc-go": Built(go_client.version(), go_client.build),
     "pyright": npm_package("pyright", "1.1.414"),
     "schemathesis": python_package("schemathesis", "4.32.5"),
+    "typescript-tools": npm_folder(ROOT / "sdk" / "typescript"),
+    "staticcheck": go_module("honnef.co/go/tools/cmd/staticcheck", "v0.8.2"),
     "curl": Packaged("curl"),
     "example-docs": docs_example(),
     "nginx": Packaged("nginx-light", "usr/sbin/nginx"),

@@ -47,7 +47,7 @@ def _broken(rule: Rule, texts: dict[str, str]) -> list[str]:
     ("rule", "suffixes"),
     [
         (rules.long_functions, (".py",)),
-        (rules.long_file, (".py", ".proto")),
+        (rules.long_file, (".py", ".proto", ".go", ".ts")),
         (rules.unfinished, ()),
         (rules.machine_paths, ()),
         (rules.foreign_hosts, ()),

@@ -1,0 +1,4 @@
+import { serve } from "parti";
+import { Article, Customer } from "./shop.mjs";
+
+await serve(Article, Customer);

@@ -1,0 +1,3 @@
+module github.com/parti-dev/parti/sdk/go
+
+go 1.24

@@ -1,0 +1,149 @@
+package parti
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"iter"
+	"net/http"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+)
+
+// Client talks to the sidecar in this pod. It is safe for concurrent use. A request whose context
+// has no deadline waits for 10 seconds.
+type Client struct {
+	Store     *Store
+	transport *transport
+}
+
+// NewClient returns a client for the sidecar's HTTP address, or for $PARTI_URL if that is empty.
+func NewClient(address string) (*Client, error) {
+	c := newClient(cmp.Or(address, os.Getenv("PARTI_URL")))
+	if err := checkURL(c.transport.url); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+func newClient(address string) *Client {
+	t := newTransport(strings.TrimSuffix(address, "/"))
+	return &Client{&Store{t}, t}
+}
+
+// Message is a message to the owner of a partition.
+type Message struct {
+	// Key selects the partition. Set either Key or Partition.
+	Key       string
+	Partition *int
+	Data      []byte
+	Headers   map[string]string
+	// Idempotent allows the message to be sent again although it may have run.
+	Idempotent bool
+}
+
+// Reply is the reply to a [Message].
+type Reply struct {
+	Data      []byte
+	Partition int
+	// Epoch is the epoch under which the message ran, which is also its fencing token.
+	Epoch int64
+}
+
+// Send sends a message and returns its reply.
+func (c *Client) Send(ctx context.Context, m Message) (Reply, error) {
+	got, err := c.transport.do(ctx, m.request("/v1/send"))
+	if err != nil {
+		return Reply{}, err
+	}
+	return Reply{got.data, int(got.number("Parti-Partition")), got.number("Parti-Epoch")}, nil
+}
+
+// Stream sends a message and yields the chunks of its reply; an error is the last element. Leaving
+// the loop cancels the handler. Without a deadline in ctx, the stream may take 30 seconds.
+func (c *Client) Stream(ctx context.Context, m Message) iter.Seq2[[]byte, error] {
+	return func(yield func([]byte, error) bool) {
+		r := m.request("/v1/stream")
+		r.timeout = callTimeout
+		err := c.transport.each(ctx, r, func(e event) bool {
+			var chunk struct {
+				Text string `json:"data"`
+				Raw  []byte `json:"data_base64"`
+			}
+			err := readJSON(e.data, &chunk)
+			return yield(textOrBytes(chunk.Text, chunk.Raw), err) && err == nil
+		})
+		if err != nil {
+			yield(nil, err)
+		}
+	}
+}
+
+func (m Message) request(path string) request {
+	query, header := url.Values{"idempotent": {strconv.FormatBool(m.Idempotent)}}, http.Header{}
+	if m.Partition != nil {
+		query.Set("partition", strconv.Itoa(*m.Partition))
+	}
+	if m.Key != "" || m.Partition == nil {
+		query.Set("key", m.Key)
+	}
+	for name, value := range m.Headers {
+		header.Add("Parti-H-"+escape(name), escape(value))
+	}
+	return request{method: "POST", path: path, query: query, header: header, body: m.Data, repeatable: m.Idempotent}
+}
+
+func escape(text string) string { return strings.ReplaceAll(url.QueryEscape(text), "+", "%20") }
+
+func (c *Client) route(ctx context.Context) (backend, *invocation) { return c, invocationOf(ctx) }
+
+func (c call) request(method string) request {
+	return request{
+		method: method, path: "/v1/entities/" + escape(c.kind) + "/" + escape(c.method), body: c.args,
+		query:   url.Values{"key": {c.key}, "id": {c.id}, "depth": {strconv.Itoa(c.depth)}},
+		timeout: callTimeout, accept: []int{http.StatusUnprocessableEntity},
+		repeatable: true, unqueued: c.depth > 0,
+	}
+}
+
+func (c *Client) call(ctx context.Context, what call) (json.RawMessage, error) {
+	got, err := c.transport.do(ctx, what.request("POST"))
+	if err == nil && got.StatusCode != http.StatusOK {
+		err = decodeEntityError(got.data)
+	}
+	return got.data, err
+}
+
+func (c *Client) cancel(ctx context.Context, what call) (cancelled bool, err error) {
+	r := what.request("DELETE")
+	r.unqueued = true
+	err = c.transport.json(ctx, r, &cancelled)
+	return cancelled, err
+}
+
+func (c *Client) stream(ctx context.Context, what call, yield func(json.RawMessage) bool) error {
+	r := what.request("POST")
+	r.header = http.Header{"Accept": {"text/event-stream"}}
+	var last []byte
+	for {
+		first := true
+		var unreadable error
+		err := c.transport.each(ctx, r, func(e event) bool {
+			var got answer
+			if unreadable = readJSON(e.data, &got); unreadable != nil {
+				return false
+			}
+			known := first && bytes.Equal(e.data, last) // a new subscription begins with the last result
+			first, last = false, e.data
+			return known || yield(got.Chunk)
+		})
+		moved := isTransient(err) || hasReason(err, "OWNER_LOST", "WORKER_LOST")
+		if !what.watch || first || !moved {
+			return cmp.Or(unreadable, err)
+		}
+		_ = sleep(ctx, reconnectPause) // the next request reports an ended context
+	}
+}

@@ -1,0 +1,140 @@
+package parti
+
+// This file runs the lines of the entity protocol. The HTTP server and the sandbox both use it.
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"time"
+)
+
+const batchLines = 64
+
+// line is a request to run one method.
+type line struct {
+	N           int64             `json:"n"`
+	Kind        string            `json:"kind"`
+	Method      string            `json:"method"`
+	Key         string            `json:"key"`
+	Args        []json.RawMessage `json:"args"`
+	State       json.RawMessage   `json:"state"`
+	Version     int               `json:"version"` // under which State was saved
+	NowMs       int64             `json:"now_ms"`
+	TimeoutMs   int64             `json:"timeout_ms"`
+	MissedTicks int               `json:"missed_ticks"`
+	ID          string            `json:"id"` // of a shared method: the base of nested calls' ids
+	Depth       int               `json:"depth"`
+}
+
+// answer has one of Chunk, OK, Error, Failed, Refused and Busy.
+type answer struct {
+	N         int64           `json:"n"`
+	Chunk     json.RawMessage `json:"chunk,omitempty"`
+	OK        json.RawMessage `json:"ok,omitempty"`
+	State     json.RawMessage `json:"state,omitempty"`
+	Reminders []reminder      `json:"reminders,omitempty"`
+	Tells     []tell          `json:"tells,omitempty"`
+	Error     string          `json:"error,omitempty"`
+	Args      json.RawMessage `json:"args,omitempty"`
+	Failed    string          `json:"failed,omitempty"`
+	Refused   string          `json:"refused,omitempty"`
+	Busy      string          `json:"busy,omitempty"`
+}
+
+// reminder sets a reminder, or cancels it if there is no Method.
+type reminder struct {
+	Name     string          `json:"name"`
+	Method   string          `json:"method,omitempty"`
+	Args     json.RawMessage `json:"args,omitempty"`
+	AtMs     int64           `json:"at_ms,omitempty"`
+	EveryMs  int64           `json:"every_ms,omitempty"`
+	Cron     string          `json:"cron,omitempty"`
+	Timezone string          `json:"timezone,omitempty"`
+}
+
+type tell struct {
+	Kind   string          `json:"kind"`
+	Method string          `json:"method"`
+	Key    string          `json:"key"`
+	Args   json.RawMessage `json:"args"`
+}
+
+type dispatcher struct {
+	kinds    map[string]*code
+	digest   string
+	manifest []byte
+	backend  backend                       // carries the calls of shared methods
+	report   func(title string, err error) // receives unexpected errors
+}
+
+func newDispatcher(kinds []AnyKind, to backend, report func(string, error)) *dispatcher {
+	if len(kinds) == 0 {
+		panic("parti: give at least one kind of entity")
+	}
+	d := &dispatcher{kinds: map[string]*code{}, backend: to, report: report}
+	described := map[string]any{}
+	for _, kind := range kinds {
+		c, modes := kind.untyped(), map[string]mode{}
+		if d.kinds[c.name] != nil {
+			panic("parti: the kind " + c.name + " is given twice")
+		}
+		for name, method := range c.methods {
+			modes[name] = method.mode
+		}
+		d.kinds[c.name], described[c.name] = c, map[string]any{"version": c.version, "methods": modes}
+	}
+	d.digest = fmt.Sprintf("%.8x", sha256.Sum256(show(described)))
+	d.manifest = show(map[string]any{"protocol": 1, "digest": d.digest, "batch": batchLines, "kinds": described})
+	return d
+}
+
+// method returns a method, whose mode is empty if it does not exist.
+func (d *dispatcher) method(kind, name string) (found method) {
+	if c := d.kinds[kind]; c != nil {
+		found = c.methods[name]
+	}
+	return found
+}
+
+// run runs the method that a line names. A streaming turn passes its chunks to emit.
+func (d *dispatcher) run(ctx context.Context, l *line, emit func(json.RawMessage) error) (done answer) {
+	defer func() { done.N = l.N }()
+	method := d.method(l.Kind, l.Method)
+	if method.mode == "" {
+		return answer{Refused: "there is no method " + l.Kind + "." + l.Method}
+	}
+	if own := d.kinds[l.Kind].version; l.Version > own {
+		return answer{Busy: fmt.Sprintf("the state has version %d, this code %d", l.Version, own)}
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(l.TimeoutMs)*time.Millisecond)
+	defer cancel()
+	in := &invocation{dispatcher: d, line: l, mode: method.mode, emit: emit}
+	in.ctx = context.WithValue(ctx, invocationKey{}, in)
+	defer func() {
+		_, _, _ = in.end()
+		if value := recover(); value != nil {
+			done = *in.fail(&panicError{value, debug.Stack()})
+		}
+	}()
+	done, err := method.run(in)
+	if raised := (*EntityError)(nil); errors.As(err, &raised) && raised.Code != "" {
+		done = answer{Error: raised.Code}
+		done.Args, err = encodeArguments(Args(raised.Args))
+	}
+	if err != nil {
+		return *in.fail(err)
+	}
+	return done
+}
+
+// panicError is the panic of a method. Only the log gets its stack.
+type panicError struct {
+	value any
+	stack []byte
+}
+
+func (p *panicError) Error() string { return fmt.Sprint("panic: ", p.value) }

@@ -1,0 +1,90 @@
+// Package parti is the Go SDK of parti: entities, messages, a key-value store and locks.
+//
+// An entity is an object per key. Define a kind with [NewKind] and its methods with [NewTurn] and
+// [NewShared], run them with [Serve], and test them in a [Sandbox]. A [Client] talks to the
+// sidecar in the same pod. The deadline of a request is the deadline of its context.
+package parti
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// Executed tells whether a failed request ran.
+type Executed string
+
+// Only after ExecutedNo is it safe to send a plain message again.
+const (
+	ExecutedNo      Executed = "NO"
+	ExecutedYes     Executed = "YES"
+	ExecutedUnknown Executed = "UNKNOWN"
+)
+
+// Error is the failure of a request.
+type Error struct {
+	// Reason is the machine-readable cause, such as HANDLER_FAILED or DEADLINE_EXCEEDED.
+	Reason   string   `json:"reason"`
+	Executed Executed `json:"executed"`
+	Message  string   `json:"message"`
+	// CallID is the id under which an entity call can be repeated without a second effect.
+	CallID string `json:"-"`
+	cause  error
+}
+
+func (e *Error) Error() string {
+	return fmt.Sprintf("parti: %s (executed: %s): %s", e.Reason, e.Executed, e.Message)
+}
+
+// Unwrap returns the error of the context or the connection, if that was the cause.
+func (e *Error) Unwrap() error { return e.cause }
+
+// ReasonOf returns the Reason of an [Error] in err's chain, or "".
+func ReasonOf(err error) string {
+	var failure *Error
+	if errors.As(err, &failure) {
+		return failure.Reason
+	}
+	return ""
+}
+
+// EntityError is an expected error of an entity's method: nothing is saved, and the caller gets
+// the same error.
+type EntityError struct {
+	// Code is the name by which callers tell errors apart; in Python, the class name.
+	Code string `json:"error"`
+	// Args is plain data that travels with the error.
+	Args []any `json:"args,omitempty"`
+}
+
+// NewEntityError returns an [EntityError].
+func NewEntityError(code string, args ...any) *EntityError { return &EntityError{code, args} }
+
+func (e *EntityError) Error() string { return fmt.Sprintf("%s %v", e.Code, e.Args) }
+
+// Is reports whether target is an EntityError with the same Code.
+func (e *EntityError) Is(target error) bool {
+	other, ok := target.(*EntityError)
+	return ok && other.Code == e.Code
+}
+
+// ErrLockLost means that a lock's session has expired or may have, so another holder may begin.
+var ErrLockLost = errors.New("parti: the lock is lost")
+
+// ErrLocked is returned by [Client.TryLock] if the lock has a holder.
+var ErrLocked = errors.New("parti: the lock is taken")
+
+func newError(reason string, executed Executed, format string, args ...any) *Error {
+	cause := fmt.Errorf(format, args...)
+	return &Error{Reason: reason, Executed: executed, Message: cause.Error(), cause: cause}
+}
+
+func invalid(err error) *Error { return newError("INVALID_ARGUMENT", ExecutedNo, "%w", err) }
+
+func hasReason(err error, reasons ...string) bool { return slices.Contains(reasons, ReasonOf(err)) }
+
+// isTransient reports whether a request that failed with err may succeed later.
+func isTransient(err error) bool {
+	return hasReason(err, "CONNECTION_LOST", "DEADLINE_EXCEEDED", "DRAINING", "NO_LEADER",
+		"NOT_READY", "OVERLOADED", "PARKING_FULL", "PROPOSAL_DROPPED")
+}

@@ -1,0 +1,125 @@
+package parti
+
+// This file reads server-sent events, and follows watches across lost connections.
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"io"
+	"iter"
+	"net/http"
+	"strings"
+	"time"
+)
+
+const (
+	silenceMax     = time.Minute // the sidecar writes to an idle stream more often than this
+	outageMax      = time.Minute // how long a watch or a wait for a lock retries without an answer
+	reconnectPause = 100 * time.Millisecond
+)
+
+type event struct {
+	name, id string
+	data     []byte
+}
+
+// events reads the body of one response.
+type events struct {
+	ctx    context.Context
+	body   io.Closer
+	reader *bufio.Reader
+}
+
+func (t *transport) open(ctx context.Context, r request) (*events, error) {
+	r.streamed = true
+	got, err := t.do(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	if got.StatusCode != http.StatusOK {
+		return nil, decodeEntityError(got.data)
+	}
+	return &events{ctx, got.Body, bufio.NewReader(got.Body)}, nil
+}
+
+func (e *events) close() { _ = e.body.Close() }
+
+// next returns the next event. An event named "error", and the end of the body, are errors.
+func (e *events) next() (got event, err error) {
+	silence := time.AfterFunc(silenceMax, e.close)
+	defer silence.Stop()
+	for {
+		text, err := e.reader.ReadString('\n')
+		if err != nil {
+			return got, interrupted(e.ctx, err, ExecutedUnknown)
+		}
+		silence.Reset(silenceMax)
+		field, value, _ := strings.Cut(strings.TrimSuffix(text, "\n"), ":")
+		switch value = strings.TrimPrefix(value, " "); {
+		case field == "event":
+			got.name = value
+		case field == "id":
+			got.id = value
+		case field == "data":
+			got.data = []byte(value)
+		case text == "\n" && got.name == "error":
+			if failure := new(Error); json.Unmarshal(got.data, failure) == nil && failure.Reason != "" {
+				return got, failure
+			}
+			return got, decodeEntityError(got.data)
+		case text == "\n" && got.data != nil:
+			return got, nil
+		}
+	}
+}
+
+// each passes each event to yield, until the event "end" or until yield returns false.
+func (t *transport) each(ctx context.Context, r request, yield func(event) bool) error {
+	stream, err := t.open(ctx, r)
+	if err != nil {
+		return err
+	}
+	defer stream.close()
+	for {
+		got, err := stream.next()
+		if err != nil || got.name == "end" || !yield(got) {
+			return err
+		}
+	}
+}
+
+// follow yields the decoded events of a watch; an error is the last element. After a lost
+// connection it resumes behind the last event's id.
+func follow[T any](ctx context.Context, t *transport, r request) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		for {
+			answered := false
+			err := t.each(ctx, r, func(got event) bool {
+				if answered, r.timeout = true, outageMax; got.id != "" {
+					r.header = http.Header{"Last-Event-Id": {got.id}}
+					r.query.Del("after")
+				}
+				var value T
+				err := readJSON(got.data, &value)
+				return yield(value, err) && err == nil
+			})
+			if err == nil {
+				return
+			}
+			if !answered || !isTransient(err) {
+				yield(*new(T), err)
+				return
+			}
+			_ = sleep(ctx, reconnectPause) // the next request reports an ended context
+		}
+	}
+}
+
+// textOrBytes returns a field that the sidecar writes as text, or else as NAME_base64.
+func textOrBytes(text string, raw []byte) []byte {
+	if raw != nil {
+		return raw
+	}
+	return []byte(text)
+}

@@ -1,0 +1,165 @@
+package parti
+
+// This file has the typed handles through which methods are called.
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"iter"
+	"time"
+)
+
+const callTimeout = 30 * time.Second
+
+// Caller carries calls of entities: a [Client], a [Sandbox], or the context of a shared method.
+type Caller interface {
+	// route returns the backend, and the invocation that makes the call, if there is one.
+	route(context.Context) (backend, *invocation)
+}
+
+type backend interface {
+	call(context.Context, call) (json.RawMessage, error)
+	// stream returns nil at the end of the stream, and when yield returns false.
+	stream(ctx context.Context, c call, yield func(json.RawMessage) bool) error
+	cancel(context.Context, call) (bool, error)
+}
+
+func invocationOf(ctx context.Context) *invocation {
+	in, _ := ctx.Value(invocationKey{}).(*invocation)
+	return in
+}
+
+type target struct{ kind, method string }
+
+type call struct {
+	target
+	key, id string
+	args    json.RawMessage
+	depth   int
+	watch   bool
+}
+
+// CallOption changes a call of an entity.
+type CallOption func(*call)
+
+// WithID sets the id of a call. A repeat under the same id gets the first answer and has no second
+// effect.
+func WithID(id string) CallOption { return func(c *call) { c.id = id } }
+
+// Method is a method of an entity with the argument A and the result R.
+type Method[A, R any] struct{ target }
+
+// Remote names a method that is defined elsewhere, such as in a program in another language.
+func Remote[A, R any](kind, method string) *Method[A, R] {
+	mustKeep[A](kind + "." + method + ": argument")
+	mustKeep[R](kind + "." + method + ": result")
+	return &Method[A, R]{target{kind, method}}
+}
+
+// Call runs the method of the entity with a key. Its error is an [*EntityError] or an [*Error].
+// Without a deadline in ctx, it waits for 30 seconds.
+func (m *Method[A, R]) Call(ctx context.Context, via Caller, key string, arg A, options ...CallOption) (R, error) {
+	var zero R
+	to, c, err := newCall(ctx, via, m.target, key, arg, options)
+	if err != nil {
+		return zero, err
+	}
+	data, err := to.call(ctx, c)
+	if err != nil {
+		return zero, c.identify(err)
+	}
+	return decodeResult[R](c, data)
+}
+
+// Cancel cancels the call with an id, which then gets the EntityError "Cancelled" and saves
+// nothing. It returns false if the call had finished.
+func (t target) Cancel(ctx context.Context, via Caller, key, id string) (bool, error) {
+	err := cmp.Or(checkText(key, "the key of an entity", keyBytesMax), checkText(id, "the id", keyBytesMax))
+	if err != nil {
+		return false, invalid(err)
+	}
+	to, _ := via.route(ctx)
+	return to.cancel(ctx, call{target: t, key: key, id: id})
+}
+
+// Stream is a method of an entity that answers with a sequence of C.
+type Stream[A, C any] struct {
+	target
+	watch bool
+}
+
+// RemoteStream names a streaming turn that is defined elsewhere.
+func RemoteStream[A, C any](kind, method string) *Stream[A, C] {
+	return &Stream[A, C]{target: Remote[A, C](kind, method).target}
+}
+
+// RemoteWatch names a subscription that is defined elsewhere.
+func RemoteWatch[A, R any](kind, method string) *Stream[A, R] {
+	return &Stream[A, R]{target: Remote[A, R](kind, method).target, watch: true}
+}
+
+// Call runs the method and yields its chunks; an error is the last element. Leaving the loop rolls
+// back a turn that has not finished. Without a deadline in ctx, a turn may take 30 seconds. A
+// subscription lasts until ctx ends, also across moves.
+func (s *Stream[A, C]) Call(ctx context.Context, via Caller, key string, arg A, options ...CallOption) iter.Seq2[C, error] {
+	return func(yield func(C, error) bool) {
+		var zero C
+		to, c, err := newCall(ctx, via, s.target, key, arg, options)
+		if c.watch = s.watch; err == nil {
+			err = to.stream(ctx, c, func(data json.RawMessage) bool {
+				chunk, err := decodeResult[C](c, data)
+				return yield(chunk, err) && err == nil
+			})
+		}
+		if err != nil {
+			yield(zero, c.identify(err))
+		}
+	}
+}
+
+func newCall[A any](ctx context.Context, via Caller, t target, key string, arg A, options []CallOption) (backend, call, error) {
+	args, err := encodeArguments(arg)
+	c := call{target: t, key: key, args: args}
+	for _, apply := range options {
+		apply(&c)
+	}
+	to, outer := via.route(ctx)
+	if err = cmp.Or(err, checkText(key, "the key of an entity", keyBytesMax)); err == nil && outer != nil {
+		err = outer.nest(&c)
+	}
+	if err != nil {
+		return nil, c, invalid(err)
+	}
+	if c.id == "" {
+		c.id = rand.Text()
+	}
+	return to, c, nil
+}
+
+func decodeResult[R any](c call, data json.RawMessage) (R, error) {
+	var result, zero R
+	if err := decode(data, &result, "result", false); err != nil {
+		return zero, c.identify(newError("INVALID_ARGUMENT", ExecutedYes, "%w", err))
+	}
+	return result, nil
+}
+
+// identify adds the id of a call to its error.
+func (c call) identify(err error) error {
+	if failure := (*Error)(nil); errors.As(err, &failure) {
+		failure.CallID = c.id
+	}
+	return err
+}
+
+// decodeEntityError returns the error in a JSON object with "error" and "args".
+func decodeEntityError(data []byte) error {
+	var raised EntityError
+	if err := decode(data, &raised, "the error", false); err != nil {
+		return newError("INVALID_ARGUMENT", ExecutedYes, "%s: %w", raised.Code, err)
+	}
+	return &raised
+}

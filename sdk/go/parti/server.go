@@ -1,0 +1,133 @@
+package parti
+
+// This file has the HTTP server to which the entity host posts turns.
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"runtime"
+	"sync"
+	"time"
+)
+
+const (
+	bodyBytesMax = 32 << 20
+	logEvery     = 5 * time.Second
+)
+
+// Serve serves entities on 127.0.0.1:$PORT. It returns only with an error.
+func Serve(kinds ...AnyKind) error {
+	port := os.Getenv("PORT")
+	if port == "" {
+		return errors.New("parti: PORT is not set: use parti dev up --entities")
+	}
+	// Without an IdleTimeout: closing a connection could collide with the host's next request.
+	server := http.Server{Addr: net.JoinHostPort("127.0.0.1", port), Handler: Handler(kinds...)}
+	return server.ListenAndServe()
+}
+
+// Handler returns the handler of [Serve], for a server of your own. Bind that to loopback.
+func Handler(kinds ...AnyKind) http.Handler {
+	// An invalid PARTI_URL fails only the calls of shared methods.
+	d := newDispatcher(kinds, newClient(os.Getenv("PARTI_URL")), throttledLog())
+	routes := http.NewServeMux()
+	routes.HandleFunc("GET /parti/manifest", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = w.Write(d.manifest)
+	})
+	routes.HandleFunc("POST /parti/turns", d.serveTurns)
+	return routes
+}
+
+func (d *dispatcher) serveTurns(w http.ResponseWriter, r *http.Request) {
+	if r.Header.Get("Origin") != "" {
+		http.Error(w, "browsers are refused", http.StatusForbidden)
+		return
+	}
+	if digest := r.Header.Get("Parti-Manifest"); digest != "" && digest != d.digest {
+		http.Error(w, "the manifest has changed", http.StatusConflict)
+		return
+	}
+	lines, err := readLines(http.MaxBytesReader(w, r.Body, bodyBytesMax))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	answers := make(chan answer, len(lines))
+	for _, l := range lines {
+		go func() {
+			done := answer{N: l.N, Failed: "the method called runtime.Goexit"}
+			send := func(a answer) error {
+				select {
+				case answers <- a:
+					return nil
+				case <-r.Context().Done():
+					return r.Context().Err()
+				}
+			}
+			defer func() { _ = send(done) }()
+			done = d.run(r.Context(), l, func(chunk json.RawMessage) error {
+				return send(answer{N: l.N, Chunk: chunk})
+			})
+		}()
+	}
+	writeAnswers(w, r, answers, len(lines))
+}
+
+func readLines(body io.Reader) (lines []*line, err error) {
+	data, err := io.ReadAll(body)
+	if err != nil {
+		return nil, err
+	}
+	for text := range bytes.Lines(data) {
+		l := new(line)
+		if err := json.Unmarshal(text, l); err != nil {
+			return nil, err
+		}
+		lines = append(lines, l)
+	}
+	return lines, nil
+}
+
+// writeAnswers writes answers as they arrive. Those that are ready together share a write.
+func writeAnswers(w http.ResponseWriter, r *http.Request, answers chan answer, unanswered int) {
+	w.Header().Set("Content-Type", "application/x-ndjson")
+	for unanswered > 0 {
+		select {
+		case a := <-answers:
+			_, _ = w.Write(append(show(a), '\n'))
+			if a.Chunk == nil {
+				unanswered--
+			}
+		case <-r.Context().Done():
+			return
+		}
+		if unanswered > 0 && len(answers) == 0 {
+			if runtime.Gosched(); len(answers) == 0 {
+				_ = http.NewResponseController(w).Flush()
+			}
+		}
+	}
+}
+
+// throttledLog returns a function that logs the failures of each method at most once in logEvery.
+func throttledLog() func(string, error) {
+	var logged sync.Map
+	return func(title string, err error) {
+		if last, ok := logged.Load(title); ok && time.Since(last.(time.Time)) < logEvery {
+			return
+		}
+		logged.Store(title, time.Now())
+		details := []any{"method", title, "error", err}
+		if panicked := (*panicError)(nil); errors.As(err, &panicked) {
+			details = append(details, "stack", string(panicked.stack))
+		}
+		slog.Error("parti: a method failed", details...)
+	}
+}

@@ -1,0 +1,220 @@
+package parti
+
+// This file sends HTTP requests to the sidecar, with deadlines and the retries that are safe.
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	requestTimeout = 10 * time.Second
+	grace          = 2 * time.Second // how long after its timeout the sidecar's answer is awaited
+	connectionsMax = 512
+	pauseMin       = 20 * time.Millisecond
+	pauseMax       = time.Second
+)
+
+type request struct {
+	method, path string
+	query        url.Values
+	header       http.Header
+	body         []byte
+	timeout      time.Duration // applies if the context has no deadline
+	accept       []int         // statuses that are results, besides 200
+	repeatable   bool          // it may be sent again although it may have run
+	unqueued     bool          // it bypasses the limit on connections: others may wait for it
+	streamed     bool          // the caller reads and closes the body
+}
+
+type response struct {
+	*http.Response
+	data []byte
+}
+
+type transport struct {
+	url              string
+	queued, unqueued http.RoundTripper
+}
+
+func newTransport(address string) *transport {
+	pool := func(limit int) *http.Transport {
+		return &http.Transport{MaxConnsPerHost: limit, MaxIdleConnsPerHost: connectionsMax,
+			IdleConnTimeout: time.Minute, DisableCompression: true}
+	}
+	return &transport{address, pool(connectionsMax), pool(0)}
+}
+
+func checkURL(address string) error {
+	if parsed, err := url.Parse(address); err != nil || parsed.Scheme != "http" || parsed.Host == "" {
+		const format = "%q is not an HTTP URL: set PARTI_URL to the sidecar's HTTP address"
+		return newError("INVALID_ARGUMENT", ExecutedNo, format, address)
+	}
+	return nil
+}
+
+// timeLeft returns how long the sidecar may take. That is a little less than the context allows,
+// so that the sidecar's answer, which tells what has run, arrives in time.
+func timeLeft(ctx context.Context, otherwise time.Duration) time.Duration {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return otherwise
+	}
+	left := time.Until(deadline)
+	return left - min(left/10, 200*time.Millisecond)
+}
+
+// do sends a request. Its error is an *Error.
+func (t *transport) do(ctx context.Context, r request) (response, error) {
+	if err := checkURL(t.url); err != nil {
+		return response{}, err
+	}
+	deadline := time.Now().Add(timeLeft(ctx, cmp.Or(r.timeout, requestTimeout)))
+	var doubt *Error
+	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
+		got, failure := t.attempt(ctx, r, time.Until(deadline))
+		if failure == nil {
+			return got, nil
+		}
+		retry := (failure.Executed == ExecutedNo || r.repeatable) && isTransient(failure)
+		if !retry || time.Until(deadline) < pause || sleep(ctx, pause/2+rand.N(pause/2)) != nil {
+			if doubt != nil && failure.Executed == ExecutedNo {
+				failure.Executed, failure.Message = ExecutedUnknown, doubt.Message+"; then: "+failure.Message
+			}
+			failure.cause = errors.Join(failure.cause, ctx.Err())
+			return response{}, failure
+		}
+		if failure.Executed != ExecutedNo {
+			doubt = failure
+		}
+	}
+}
+
+// json sends a request, and decodes the body of the response into *result.
+func (t *transport) json(ctx context.Context, r request, result any) error {
+	got, err := t.do(ctx, r)
+	if err != nil {
+		return err
+	}
+	return readJSON(got.data, result)
+}
+
+func readJSON(data []byte, result any) error {
+	if err := json.Unmarshal(data, result); err != nil {
+		return newError("INTERNAL", ExecutedUnknown, "the sidecar's answer cannot be read: %w", err)
+	}
+	return nil
+}
+
+func (t *transport) attempt(ctx context.Context, r request, left time.Duration) (response, *Error) {
+	var connected atomic.Bool
+	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
+	if ctx.Err() != nil {
+		return response{}, interrupted(ctx, nil, ExecutedNo)
+	}
+	ctx, cancel := context.WithCancelCause(httptrace.WithClientTrace(ctx, trace))
+	timer := time.AfterFunc(left+grace, func() { cancel(context.DeadlineExceeded) })
+	defer timer.Stop()
+	got, err := t.roundTrip(ctx, r, left)
+	accepted := err == nil && (got.StatusCode == http.StatusOK || slices.Contains(r.accept, got.StatusCode))
+	if accepted && r.streamed && got.StatusCode == http.StatusOK {
+		got.Body = cancelOnClose{got.Body, cancel}
+		return got, nil
+	}
+	defer cancel(nil)
+	if err == nil {
+		got.data, err = io.ReadAll(got.Body)
+		_ = got.Body.Close()
+	}
+	switch {
+	case err != nil && connected.Load():
+		return got, interrupted(ctx, err, ExecutedUnknown)
+	case err != nil:
+		return got, interrupted(ctx, err, ExecutedNo)
+	case !accepted:
+		return got, failureOf(got)
+	}
+	return got, nil
+}
+
+func (t *transport) roundTrip(ctx context.Context, r request, left time.Duration) (got response, err error) {
+	query := url.Values{"timeout_ms": {strconv.FormatInt(max(1, left.Milliseconds()), 10)}}
+	maps.Copy(query, r.query)
+	address := t.url + r.path + "?" + query.Encode()
+	outgoing, err := http.NewRequestWithContext(ctx, r.method, address, bytes.NewReader(r.body))
+	if err != nil {
+		return got, err
+	}
+	maps.Copy(outgoing.Header, r.header)
+	if r.unqueued || r.streamed {
+		got.Response, err = t.unqueued.RoundTrip(outgoing)
+	} else {
+		got.Response, err = t.queued.RoundTrip(outgoing)
+	}
+	return got, err
+}
+
+// cancelOnClose is the body of a streamed response. Close also interrupts a Read.
+type cancelOnClose struct {
+	io.ReadCloser
+	cancel context.CancelCauseFunc
+}
+
+func (c cancelOnClose) Close() error {
+	c.cancel(nil)
+	return c.ReadCloser.Close()
+}
+
+// interrupted returns the error for a request that its context or its connection has ended.
+func interrupted(ctx context.Context, err error, executed Executed) *Error {
+	switch cause := context.Cause(ctx); {
+	case errors.Is(cause, context.DeadlineExceeded):
+		return newError("DEADLINE_EXCEEDED", executed, "%w", cause)
+	case cause != nil:
+		return newError("CANCELLED", executed, "%w", cause)
+	}
+	return newError("CONNECTION_LOST", executed, "the connection to the sidecar failed: %w", err)
+}
+
+func failureOf(got response) *Error {
+	var failure Error
+	if json.Unmarshal(got.data, &failure) == nil && failure.Reason != "" {
+		return &failure
+	}
+	// The HTTP server refuses some requests itself, before a route sees them.
+	reason, executed := "INVALID_ARGUMENT", ExecutedNo
+	if got.StatusCode >= http.StatusInternalServerError {
+		reason, executed = "INTERNAL", ExecutedUnknown
+	} else if got.StatusCode == http.StatusRequestEntityTooLarge {
+		reason = "PAYLOAD_TOO_LARGE"
+	}
+	return newError(reason, executed, "HTTP status %d: %.1000s", got.StatusCode, got.data)
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// number returns a numeric header of a response, or 0.
+func (r response) number(header string) int64 {
+	n, _ := strconv.ParseInt(r.Header.Get(header), 10, 64)
+	return n
+}

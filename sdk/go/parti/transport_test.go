@@ -1,0 +1,113 @@
+package parti_test
+
+// The client against a scripted sidecar, for failures that a real one does not produce on demand.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/parti-dev/parti/sdk/go/parti"
+)
+
+func drop(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+
+func answer(body string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body) }
+}
+
+func refuse(reason string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, fmt.Sprintf(`{"reason":%q,"executed":"NO"}`, reason), http.StatusServiceUnavailable)
+	}
+}
+
+// scripted returns a client whose requests the steps answer in order, and those requests.
+func scripted(t *testing.T, steps ...http.HandlerFunc) (*parti.Client, chan *http.Request) {
+	script, seen := make(chan http.HandlerFunc, len(steps)), make(chan *http.Request, 1000)
+	for _, step := range steps {
+		script <- step
+	}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		seen <- r
+		select {
+		case step := <-script:
+			step(w, r)
+		default:
+			refuse("INTERNAL")(w, r)
+		}
+	}))
+	t.Cleanup(server.Close)
+	return of(parti.NewClient(server.URL)).ok(t), seen
+}
+
+func TestACallIsRepeatedUnderItsID(t *testing.T) {
+	client, seen := scripted(t, drop, refuse("OVERLOADED"), answer("7"))
+	of(add.Call(t.Context(), client, "a", 1)).is(t, 7)
+	id := (<-seen).URL.Query().Get("id")
+	equal(t, []string{(<-seen).URL.Query().Get("id"), (<-seen).URL.Query().Get("id")}, []string{id, id})
+}
+
+func TestARefusalAfterALostAttemptIsUnknown(t *testing.T) {
+	client, _ := scripted(t, drop, refuse("NOT_FOUND"))
+	of(add.Call(t.Context(), client, "a", 1)).fails(t, "NOT_FOUND (executed: UNKNOWN)")
+}
+
+func TestAMessageOrWriteThatMayHaveRunIsNotRepeated(t *testing.T) {
+	client, seen := scripted(t, drop, drop, drop)
+	const unknown = "CONNECTION_LOST (executed: UNKNOWN)"
+	of(client.Send(t.Context(), parti.Message{Key: "a"})).fails(t, unknown)
+	of(client.Store.Put(t.Context(), "a", nil)).fails(t, unknown)
+	of(client.Store.Txn(t.Context(), parti.Txn{})).fails(t, unknown)
+	equal(t, len(seen), 3)
+}
+
+func TestAResultIsNeverRounded(t *testing.T) {
+	client, _ := scripted(t, answer(`{"id":9007199254740993}`))
+	of(parti.Remote[none, any]("A", "b").Call(t.Context(), client, "a", none{})).fails(t, "YES", "result.id")
+}
+
+func TestAStreamWithoutItsLastEventIsUnknown(t *testing.T) {
+	client, _ := scripted(t, answer("data: {\"data\":\"a\"}\n\n"))
+	collect(client.Stream(t.Context(), parti.Message{Key: "a"}), 9).fails(t, "UNKNOWN")
+}
+
+func TestAWatchResumesBehindItsLastEvent(t *testing.T) {
+	changes := func(n int) string { return fmt.Sprintf("id: h:%d\ndata: {\"changes\":[{\"revision\":%[1]d}]}\n\n", n) }
+	client, seen := scripted(t, answer(": keep-alive\n\n"+changes(2)+"id: h:3\ndata: {\"chan"),
+		answer(changes(3)+"event: error\ndata: {\"reason\":\"COMPACTED\"}\n\n"))
+	got := collect(client.Store.Watch(t.Context(), "", 1), 9)
+	got.fails(t, "COMPACTED")
+	equal(t, got.value, []parti.Change{{Value: []byte{}, Revision: 2}, {Value: []byte{}, Revision: 3}})
+	_, again := <-seen, <-seen
+	equal(t, []string{again.Header.Get("Last-Event-ID"), again.URL.Query().Get("after")}, []string{"h:2", ""})
+}
+
+func TestASubscriptionContinuesAfterAMove(t *testing.T) {
+	const one, two = "data: {\"chunk\":1}\n\n", "data: {\"chunk\":2}\n\n"
+	client, _ := scripted(t, answer(one+"event: error\ndata: {\"reason\":\"OWNER_LOST\"}\n\n"), answer(one+two))
+	collect(counts.Call(t.Context(), client, "a", none{}), 2).is(t, []int{1, 2})
+}
+
+func TestALockIsLostWhenItsSessionIsOver(t *testing.T) {
+	t.Parallel()
+	client, _ := scripted(t, answer(`{"held":true,"session":1,"token":5,"valid_ms":6000}`), refuse("SESSION_OVER"))
+	lock := of(client.Lock(t.Context(), "a")).ok(t)
+	<-lock.Context().Done()
+	contains(t, context.Cause(lock.Context()).Error(), "session has expired")
+	equal(t, errors.Is(lock.Release(), parti.ErrLockLost), true)
+}
+
+func TestARenewalExtendsALockAndAFailedOneIsRepeated(t *testing.T) {
+	t.Parallel()
+	client, _ := scripted(t, answer(`{"held":true,"session":1,"token":5,"valid_ms":6000}`),
+		refuse("INTERNAL"), answer(`{"valid_ms":600000}`))
+	lock := of(client.Lock(t.Context(), "a")).ok(t)
+	time.Sleep(6100 * time.Millisecond)
+	equal(t, lock.Release(), nil)
+}

@@ -1,0 +1,207 @@
+package parti
+
+// This file has the contexts that methods get, and the reminders and tells that turns record.
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+)
+
+// Turn is the context of a turn. Its state, reminders and tells are saved together, or not at all.
+// A reminder or tell that is invalid fails the turn when it returns.
+type Turn[S any] struct {
+	*invocation
+	State S
+	// Key identifies this entity within its kind.
+	Key string
+	// Now is when the turn began, on the clock of reminders, which a Sandbox controls.
+	Now time.Time
+	// MissedTicks counts the runs of a periodic reminder that were skipped before this one.
+	MissedTicks int
+	kind        *Kind[S]
+	blank       json.RawMessage // the default state, after DeleteState
+}
+
+// AnyTurn is a [Turn] of any state.
+type AnyTurn interface{ recorder() *invocation }
+
+func (t *Turn[S]) recorder() *invocation { return t.invocation }
+
+// DeleteState resets the state to its defaults and deletes the saved row. Reminders stay.
+func (t *Turn[S]) DeleteState() {
+	t.State, _, _ = decodeState[S](nil, t.kind.defaults, false)
+	t.blank = show(&t.State)
+}
+
+// CancelReminder deletes a reminder, if there is one of that name.
+func (t *Turn[S]) CancelReminder(name string) {
+	err := checkText(name, "the name of a reminder", nameBytesMax)
+	t.record(err, func() { t.reminders = append(t.reminders, reminder{Name: name}) })
+}
+
+// Shared is the context of a shared method. It is also the [Caller] for the method's calls, which
+// get ids that stay the same when the method's call is repeated.
+type Shared[S any] struct {
+	*invocation
+	// State is a copy of the last saved state. Changing it fails the call.
+	State S
+	Key   string
+	Now   time.Time
+}
+
+func (s *Shared[S]) route(context.Context) (backend, *invocation) {
+	return s.dispatcher.backend, s.invocation
+}
+
+// Schedule tells when a reminder runs: at At, after After, or by Cron. With none of them, it first
+// runs after Every, or at once.
+type Schedule struct {
+	After time.Duration
+	At    time.Time
+	// Every repeats the reminder.
+	Every time.Duration
+	// Cron is a schedule such as "0 9 * * MON-FRI". It needs a Timezone such as "Europe/Berlin".
+	Cron, Timezone string
+	// Name replaces the reminder of the same name. The default is the method's name.
+	Name string
+}
+
+// Tell runs this turn of any entity once after t is saved.
+func (m *Method[A, R]) Tell(t AnyTurn, key string, arg A) {
+	in := t.recorder()
+	args, err := encodeArguments(arg)
+	err = cmp.Or(err, in.checkTarget(m.target), checkText(key, "the key of an entity", keyBytesMax))
+	in.record(err, func() { in.tells = append(in.tells, tell{m.kind, m.method, key, args}) })
+}
+
+// Remind schedules this turn of t's entity. Go forbids a variable that refers to itself, so a turn
+// that schedules itself uses [Remote].
+func (m *Method[A, R]) Remind(t AnyTurn, arg A, when Schedule) {
+	in := t.recorder()
+	args, err := encodeArguments(arg)
+	planned := reminder{Name: cmp.Or(when.Name, m.method), Method: m.method, Args: args}
+	if m.kind != in.line.Kind {
+		err = fmt.Errorf("a reminder runs a turn of %s, not of %s", in.line.Kind, m.kind)
+	}
+	err = cmp.Or(err, in.checkTarget(m.target), when.apply(&planned, in.now()),
+		checkText(planned.Name, "the name of a reminder", nameBytesMax))
+	in.record(err, func() { in.reminders = append(in.reminders, planned) })
+}
+
+func (s Schedule) apply(to *reminder, now time.Time) error {
+	switch {
+	case s.Cron != "" || s.Timezone != "":
+		if s.Cron == "" || s.Timezone == "" || s.After != 0 || s.Every != 0 || !s.At.IsZero() {
+			return errors.New("a Cron needs a Timezone, and excludes After, At and Every")
+		}
+		to.Cron, to.Timezone = s.Cron, s.Timezone
+		return nil
+	case s.After != 0 && !s.At.IsZero():
+		return errors.New("a reminder has After or At, not both")
+	case s.Every != 0 && s.Every < time.Millisecond:
+		return fmt.Errorf("the period Every must be at least 1ms, not %s", s.Every)
+	case s.At.IsZero():
+		s.At = now.Add(cmp.Or(s.After, s.Every))
+	}
+	to.AtMs, to.EveryMs = max(1, s.At.UnixMilli()), s.Every.Milliseconds()
+	return nil
+}
+
+// invocation is one run of a method.
+type invocation struct {
+	ctx        context.Context
+	dispatcher *dispatcher
+	line       *line
+	mode       mode
+	emit       func(chunk json.RawMessage) error
+
+	mutex     sync.Mutex // guards the fields below
+	ended     bool
+	fault     error
+	reminders []reminder
+	tells     []tell
+	counts    map[[3]string]int // nested calls by kind, method and key
+}
+
+type invocationKey struct{}
+
+// Context returns a context that ends when the method has timed out, was cancelled or has returned.
+func (in *invocation) Context() context.Context { return in.ctx }
+
+func (in *invocation) title() string  { return in.line.Kind + "." + in.line.Method }
+func (in *invocation) now() time.Time { return time.UnixMilli(in.line.NowMs).UTC() }
+
+func (in *invocation) checkTarget(to target) error {
+	if in.dispatcher.method(to.kind, to.method).mode != modeTurn {
+		return fmt.Errorf("a reminder or tell needs a turn that is served, not %s.%s", to.kind, to.method)
+	}
+	return nil
+}
+
+// record calls add, or remembers err as the reason to fail the turn.
+func (in *invocation) record(err error, add func()) {
+	in.mutex.Lock()
+	defer in.mutex.Unlock()
+	switch {
+	case in.ended:
+		slog.Error("parti: a reminder or tell after its turn has ended is dropped", "turn", in.title())
+	case err != nil:
+		in.fault = cmp.Or(in.fault, err)
+	default:
+		add()
+	}
+}
+
+// end returns what the method has recorded, and accepts nothing further.
+func (in *invocation) end() ([]reminder, []tell, error) {
+	in.mutex.Lock()
+	defer in.mutex.Unlock()
+	in.ended = true
+	return in.reminders, in.tells, in.fault
+}
+
+// sendChunk sends a chunk. One that cannot be sent fails the turn, even if the error is ignored.
+func (in *invocation) sendChunk(pointer any) error {
+	data, err := encode(pointer, "chunk", false)
+	if err = cmp.Or(err, in.ctx.Err()); err == nil {
+		err = in.emit(data)
+	}
+	if err != nil {
+		in.record(err, nil)
+	}
+	return err
+}
+
+// nest gives a call of a running shared method its depth and an id, and refuses that of a turn.
+func (in *invocation) nest(c *call) error {
+	in.mutex.Lock()
+	defer in.mutex.Unlock()
+	if in.mode.writes() {
+		if in.ended {
+			return nil
+		}
+		const format = "the turn %s cannot wait for %s.%s: use Tell, or call it from a shared method"
+		return fmt.Errorf(format, in.title(), c.kind, c.method)
+	}
+	if c.depth = in.line.Depth + 1; c.id == "" {
+		if in.counts == nil {
+			in.counts = map[[3]string]int{}
+		}
+		to := [3]string{c.kind, c.method, c.key}
+		in.counts[to]++
+		c.id = fmt.Sprintf("%s-%d", in.line.ID, in.counts[to])
+	}
+	return nil
+}
+
+// fail reports an unexpected error, and returns its answer.
+func (in *invocation) fail(err error) *answer {
+	in.dispatcher.report(in.title(), err)
+	return &answer{Failed: fmt.Sprintf("%s: %.1000s", in.title(), err.Error())}
+}

@@ -1,0 +1,96 @@
+/** The reminders and tells that a sandbox has saved. */
+
+import { parseCron } from "./cron.js";
+import type { Answer, ReminderLine, TellLine } from "./protocol.js";
+
+const RETRY_MS = 1000;
+const RETRY_DOUBLINGS = 9;
+
+/** A saved reminder or tell. */
+export interface Due extends TellLine {
+  name: string;
+  /** The scheduled time. Retries do not change it, so a period does not drift. */
+  atMs: number;
+  retryAtMs: number;
+  failures: number;
+  /** Returns how many runs were missed until `nowMs`, and the time of the next one. */
+  tick?: (atMs: number, nowMs: number) => [missed: number, nextMs: number];
+}
+
+/** Rows to set, and names of rows to delete. */
+export type Changes = Map<string, Due | undefined>;
+
+export class Agenda {
+  readonly #rows = new Map<string, Due>();
+  #tells = 0;
+
+  /** Returns the changes that a turn asks for. Throws if one of its schedules is invalid. */
+  plan(kind: string, key: string, answer: Answer, nowMs: number): Changes {
+    const changes: Changes = new Map();
+    const fresh = { retryAtMs: 0, failures: 0 };
+    for (const reminder of answer.reminders ?? []) {
+      const { method, args = [] } = reminder;
+      const name = JSON.stringify([kind, key, reminder.name]);
+      const row = method && { kind, key, name, method, args, ...fresh, ...times(reminder, nowMs) };
+      changes.set(name, row || undefined);
+    }
+    for (const tell of answer.tells ?? []) {
+      const name = String(this.#tells++);
+      changes.set(name, { ...tell, name, atMs: nowMs, ...fresh });
+    }
+    return changes;
+  }
+
+  apply(changes: Changes): void {
+    for (const [name, row] of changes) {
+      this.#rows.delete(name);
+      if (row) this.#rows.set(name, row);
+    }
+  }
+
+  /** Returns the rows that are due, oldest first. */
+  due(nowMs: number): Due[] {
+    const rows = [...this.#rows.values()];
+    return rows.filter((row) => Math.max(row.atMs, row.retryAtMs) <= nowMs).sort(byTime);
+  }
+
+  /** Returns whether a row has been neither replaced nor cancelled. */
+  has(row: Due): boolean {
+    return this.#rows.get(row.name) === row;
+  }
+
+  /** Deletes a row that has run, or moves it to its next time, unless its turn has replaced it. */
+  finish(row: Due, nextMs: number | undefined): void {
+    if (!this.has(row)) return;
+    if (nextMs === undefined) this.#rows.delete(row.name);
+    else this.#rows.set(row.name, { ...row, atMs: nextMs, failures: 0 });
+  }
+
+  /** Delays a row that has failed. */
+  postpone(row: Due, nowMs: number): void {
+    row.retryAtMs = nowMs + (RETRY_MS << Math.min(row.failures++, RETRY_DOUBLINGS));
+  }
+}
+
+function byTime(a: Due, b: Due): number {
+  return a.atMs - b.atMs;
+}
+
+function times(reminder: ReminderLine, nowMs: number): Pick<Due, "atMs" | "tick"> {
+  const { cron, timezone = "", at_ms: atMs = nowMs, every_ms: everyMs } = reminder;
+  if (cron !== undefined) {
+    const next = parseCron(cron, timezone);
+    const tick: Due["tick"] = (dueMs, untilMs) => {
+      let missed = 0;
+      for (let at = next(dueMs); at <= untilMs && missed < 1000; at = next(at)) missed++;
+      return [missed, next(untilMs)];
+    };
+    return { atMs: next(nowMs), tick };
+  }
+  if (!everyMs) return { atMs };
+  const tick: Due["tick"] = (dueMs, untilMs) => {
+    const missed = Math.floor((untilMs - dueMs) / everyMs);
+    return [missed, dueMs + (missed + 1) * everyMs];
+  };
+  return { atMs, tick };
+}

@@ -1,0 +1,125 @@
+/** Typed calls of entities, shared by the client and the sandbox. */
+
+import { randomUUID } from "node:crypto";
+import { type Calls, type Kind, methodsOf } from "./entity.js";
+import { PartiError } from "./errors.js";
+import { invocations } from "./invocation.js";
+import { argumentsToJson, checkedKey } from "./values.js";
+
+const CALL_TIMEOUT_MS = 30_000;
+
+export interface CallOptions {
+  /** A repeat under the same id gets the first answer and has no second effect. */
+  id?: string;
+  /** The default is 30 seconds. */
+  timeoutMs?: number;
+  /** Stops the wait. The call may still run. */
+  signal?: AbortSignal;
+}
+
+/** @internal */
+export interface Call {
+  kind: string;
+  method: string;
+  key: string;
+  /** A JSON array. */
+  args: string;
+  id: string;
+  depth: number;
+  timeoutMs: number;
+  signal: AbortSignal | undefined;
+}
+
+/** Something through which entities are called: a `Client` or a `Sandbox`. */
+export abstract class Caller {
+  /**
+   * Returns the methods of an entity: `await client.entity(Article, "apple").sell(2)`.
+   * They reject with an `EntityError` or a `PartiError`. A string as `options` is the call's id.
+   * Leaving the loop over a streaming turn rolls it back, unless it has finished.
+   */
+  entity<Methods>(
+    kind: Kind<Methods>,
+    key: string,
+    options: CallOptions | string = {},
+  ): Calls<Methods> {
+    const given = typeof options === "string" ? { id: options } : options;
+    return methodsOf((method, args) => {
+      const mode = kind.modes.get(method);
+      const prepared = () => prepare(kind.name, method, key, args, given);
+      if (mode === "stream" || mode === "watch") return this.#stream(prepared, mode === "watch");
+      return this.#call(prepared);
+    }) as Calls<Methods>;
+  }
+
+  /**
+   * Cancels the call with an id, which then saves nothing and gets the `EntityError` "Cancelled".
+   * Returns `false` if the call had finished.
+   */
+  async cancel<Turns>(
+    kind: Kind<unknown, Turns>,
+    key: string,
+    method: keyof Turns & string,
+    id: string,
+  ): Promise<boolean> {
+    const rest = { args: "", depth: 0, timeoutMs: CALL_TIMEOUT_MS, signal: undefined };
+    return this.performCancel({ kind: kind.name, method, key: checkedKey(key), id, ...rest });
+  }
+
+  async #call(prepared: () => Call): Promise<unknown> {
+    const call = prepared();
+    try {
+      return await this.perform(call);
+    } catch (error) {
+      throw identified(error, call);
+    }
+  }
+
+  async *#stream(prepared: () => Call, watch: boolean): AsyncGenerator<unknown, void> {
+    const call = prepared();
+    try {
+      yield* watch ? this.performWatch(call) : this.performStream(call);
+    } catch (error) {
+      throw identified(error, call);
+    }
+  }
+
+  /** @internal Returns the result of a call. */
+  protected abstract perform(call: Call): Promise<unknown>;
+  /** @internal Yields the chunks of a streaming turn. */
+  protected abstract performStream(call: Call): AsyncGenerator<unknown, void>;
+  /** @internal Yields the results of a subscription. */
+  protected abstract performWatch(call: Call): AsyncGenerator<unknown, void>;
+  /** @internal */
+  protected abstract performCancel(call: Call): Promise<boolean>;
+}
+
+function identified(error: unknown, call: Call): unknown {
+  if (error instanceof PartiError) error.callId = call.id;
+  return error;
+}
+
+function prepare(kind: string, method: string, key: string, args: unknown[], o: CallOptions): Call {
+  const call: Call = {
+    kind,
+    method,
+    key: checkedKey(key),
+    args: argumentsToJson(args, `${kind}.${method}: args`),
+    id: o.id ?? "",
+    depth: 0,
+    timeoutMs: o.timeoutMs ?? CALL_TIMEOUT_MS,
+    signal: o.signal,
+  };
+  if (o.id === "") throw new TypeError("the id of a call cannot be empty: leave it out");
+  const outer = invocations.getStore();
+  if (!outer?.running) return { ...call, id: o.id ?? randomUUID() };
+  if (!outer.isShared) {
+    const remedy = "use c.tell(), or call it from a shared method";
+    throw new Error(`the turn ${outer.title} cannot wait for ${kind}.${method}: ${remedy}`);
+  }
+  return {
+    ...call,
+    id: o.id ?? outer.derivedId(kind, method, key),
+    depth: (outer.line.depth ?? 0) + 1,
+    timeoutMs: Math.min(o.timeoutMs ?? Infinity, outer.leftMs),
+  };
+}

@@ -1,0 +1,189 @@
+/** The client of a sidecar's HTTP API. */
+
+import { type Call, type CallOptions, Caller } from "./caller.js";
+import type { Calls, Kind } from "./entity.js";
+import { PartiError } from "./errors.js";
+import { follow, readEvents, RECONNECT_MS } from "./events.js";
+import { invocations } from "./invocation.js";
+import { acquire, type Holder, type Lock, type LockOptions, tryAcquire } from "./locks.js";
+import { Store } from "./store.js";
+import type { Request, RequestOptions } from "./transport.js";
+import { escape, isTransient, pause, Transport } from "./transport.js";
+import { type Bytes, bytesField } from "./values.js";
+
+const STREAM_TIMEOUT_MS = 30_000;
+
+/** A key, whose partition gets the message, or a partition. */
+export type Target = Bytes | { partition: number };
+
+export interface SendOptions extends RequestOptions {
+  headers?: Record<string, string>;
+  /** Allows the message to be sent again although it may have run. */
+  idempotent?: boolean;
+}
+
+export interface Reply {
+  data: Buffer;
+  partition: number;
+  /** The epoch under which the message ran, which is also its fencing token. */
+  epoch: number;
+}
+
+/** A client of the sidecar in this pod. Idle connections do not keep the process alive. */
+export class Client extends Caller {
+  readonly store: Store;
+  readonly #transport: Transport;
+
+  /** `url` is the sidecar's HTTP address. The default is `PARTI_URL`. */
+  constructor(url = process.env.PARTI_URL) {
+    super();
+    this.#transport = new Transport(url);
+    this.store = new Store(this.#transport);
+  }
+
+  /** Sends a message to the owner of a partition, and returns the reply. */
+  async send(to: Target, data: Bytes, options: SendOptions = {}): Promise<Reply> {
+    const { headers, body } = await this.#transport.fetch(message("/v1/send", to, data, options));
+    const [partition, epoch] = [headers["parti-partition"], headers["parti-epoch"]];
+    return { data: body, partition: Number(partition), epoch: Number(epoch) };
+  }
+
+  /**
+   * Sends a message, and yields the chunks of its reply. Leaving the loop cancels the handler.
+   * `timeoutMs` covers the whole stream, and is 30 seconds by default.
+   */
+  async *stream(to: Target, data: Bytes, options: SendOptions = {}): AsyncGenerator<Buffer, void> {
+    const timeoutMs = options.timeoutMs ?? STREAM_TIMEOUT_MS;
+    const request = message("/v1/stream", to, data, { ...options, timeoutMs });
+    for await (const event of readEvents(await this.#transport.open(request), options.signal)) {
+      yield bytesField(event.data, "data");
+    }
+  }
+
+  /** Waits for a lock. Waiters are served in order of arrival. */
+  lock(name: string, options: LockOptions = {}): Promise<Lock> {
+    return acquire(this.#transport, name, options);
+  }
+
+  /** Returns a lock if it is free, and `undefined` otherwise. */
+  tryLock(name: string, options: LockOptions = {}): Promise<Lock | undefined> {
+    return tryAcquire(this.#transport, name, options);
+  }
+
+  /** Runs `work` under a lock and releases it. Rejects with `LockLost` if it was lost meanwhile. */
+  async withLock<T>(
+    name: string,
+    work: (lock: Lock) => T | Promise<T>,
+    options: LockOptions = {},
+  ): Promise<T> {
+    const lock = await this.lock(name, options);
+    try {
+      return await work(lock);
+    } finally {
+      await lock.release();
+    }
+  }
+
+  /** Waits until this candidate leads an election. Releasing the lock resigns. */
+  elect(name: string, value: Bytes, options: LockOptions = {}): Promise<Lock> {
+    return this.lock(name, { ...options, value });
+  }
+
+  /** Returns the holder of a lock or the leader of an election, or `undefined`. */
+  async holder(name: string, options: RequestOptions = {}): Promise<Holder | undefined> {
+    const request: Request = { ...options, method: "GET", path: "/v1/lock", query: { name } };
+    return holderOf(await this.#transport.json({ ...request, repeatable: true }));
+  }
+
+  /** Yields the holder of a lock now and whenever it changes. It may skip a short-lived one. */
+  async *observe(name: string, options: RequestOptions = {}): AsyncGenerator<Holder | undefined> {
+    const request: Request = { ...options, method: "GET", path: "/v1/lock/watch", query: { name } };
+    let token: number | undefined = -1;
+    for await (const { data } of follow(this.#transport, request)) {
+      const holder = holderOf(data);
+      if (holder?.token !== token) yield holder;
+      token = holder?.token;
+    }
+  }
+
+  /** @internal */
+  protected perform(call: Call): Promise<unknown> {
+    return this.#transport.json(callRequest(call));
+  }
+
+  /** @internal */
+  protected async *performStream(call: Call): AsyncGenerator<unknown, void> {
+    const request = { ...callRequest(call), headers: { accept: "text/event-stream" } };
+    for await (const { data } of readEvents(await this.#transport.open(request), call.signal)) {
+      yield (data as { chunk: unknown }).chunk;
+    }
+  }
+
+  /** @internal Subscribes again after a move and after each timeout, if there was a result. */
+  protected async *performWatch(call: Call): AsyncGenerator<unknown, void> {
+    for (let last: string | undefined; ; await pause(RECONNECT_MS, call.signal)) {
+      let answered = false;
+      try {
+        for await (const result of this.performStream(call)) {
+          const json = JSON.stringify(result);
+          if (answered || json !== last) yield result; // each subscription begins with the latest
+          [answered, last] = [true, json];
+        }
+        return;
+      } catch (error) {
+        const lost = error instanceof PartiError && /^(OWNER|WORKER)_LOST$/.test(error.reason);
+        if (!answered || !(lost || isTransient(error))) throw error;
+      }
+    }
+  }
+
+  /** @internal */
+  protected performCancel(call: Call): Promise<boolean> {
+    return this.#transport.json({ ...callRequest(call), method: "DELETE", unqueued: true });
+  }
+}
+
+let shared: Client | undefined;
+
+/** @internal Returns the client of `PARTI_URL`, which is created on first use. */
+export function defaultClient(): Client {
+  return (shared ??= new Client());
+}
+
+/**
+ * Returns the methods of an entity, as `Client.entity` does, through the sidecar at `PARTI_URL`.
+ * In a shared method, its calls get ids that stay the same when the method's call is repeated.
+ */
+export function call<Methods>(
+  kind: Kind<Methods>,
+  key: string,
+  options?: CallOptions | string,
+): Calls<Methods> {
+  const caller = invocations.getStore()?.environment.caller() ?? defaultClient();
+  return caller.entity(kind, key, options);
+}
+
+function callRequest({ kind, method, key, id, depth, args, timeoutMs, signal }: Call): Request {
+  const path = `/v1/entities/${escape(kind, "kind")}/${escape(method, "method")}`;
+  const retries = { timeoutMs, signal, repeatable: true, unqueued: depth > 0 };
+  return { method: "POST", path, query: { key, id, depth }, body: args, ...retries };
+}
+
+function message(path: string, to: Target, body: Bytes, options: SendOptions): Request {
+  const { timeoutMs, signal, idempotent } = options;
+  const target = typeof to === "object" && "partition" in to ? to : { key: to };
+  const headers = Object.fromEntries(
+    Object.entries(options.headers ?? {}).map(([name, value]) => {
+      // `encodeURIComponent` keeps parentheses, which a header's name cannot have.
+      const escaped = escape(name, "a header").replaceAll("(", "%28").replaceAll(")", "%29");
+      return [`parti-h-${escaped}`, escape(value, `the header ${name}`)];
+    }),
+  );
+  const query = { ...target, idempotent };
+  return { method: "POST", path, query, headers, body, timeoutMs, signal, repeatable: idempotent };
+}
+
+function holderOf(state: object): Holder | undefined {
+  const { held, token } = state as { held: boolean; token: number };
+  return held ? { token, value: bytesField(state, "value") } : undefined;
+}

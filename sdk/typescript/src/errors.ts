@@ -1,0 +1,41 @@
+/** The errors of the SDK. */
+
+/** Whether a failed request ran. Only after `"no"` is it safe to send a plain message again. */
+export type Executed = "no" | "yes" | "unknown";
+
+/** A request failed. */
+export class PartiError extends Error {
+  override name = "PartiError";
+
+  constructor(
+    message: string,
+    /** The machine-readable cause, such as `HANDLER_FAILED` or `DEADLINE_EXCEEDED`. */
+    readonly reason: string,
+    readonly executed: Executed,
+    /** For an entity call, the id under which it can be repeated without a second effect. */
+    public callId?: string,
+  ) {
+    super(message);
+  }
+}
+
+/** An expected error of an entity's method: nothing is saved, and the caller gets it too. */
+export class EntityError extends Error {
+  override name = "EntityError";
+  /** Plain data that travels with the error. */
+  readonly args: unknown[];
+
+  constructor(
+    /** The name by which callers tell errors apart; in Python, the class name. */
+    readonly code: string,
+    ...args: unknown[]
+  ) {
+    super(code);
+    this.args = args;
+  }
+}
+
+/** A lock's session has expired or may have, so another holder may begin. */
+export class LockLost extends Error {
+  override name = "LockLost";
+}

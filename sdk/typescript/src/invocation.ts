@@ -1,0 +1,176 @@
+/** One run of an entity's method: the context that the method gets, and what it has changed. */
+
+import { AsyncLocalStorage } from "node:async_hooks";
+import type { Caller } from "./caller.js";
+import type { Code, Kind, Reminder, Tells, Turn } from "./entity.js";
+import { methodsOf } from "./entity.js";
+import type { Line, ReminderLine, TellLine } from "./protocol.js";
+import { argumentsToJson, checkedKey, checkedName, isPlainObject, toJson } from "./values.js";
+
+const SPAN_MS_MAX = 1000 * 365 * 86_400_000;
+
+/** The invocation whose method started the current asynchronous code. */
+export const invocations = new AsyncLocalStorage<Invocation>();
+
+/** What an application gives to each invocation. */
+export interface Environment {
+  kinds: ReadonlyMap<string, Code>;
+  /** Returns the client or sandbox that carries the calls of shared methods. */
+  caller: () => Caller;
+}
+
+export class Invocation implements Turn<unknown> {
+  state: unknown;
+  /** Whether the method has begun and not ended. */
+  running = false;
+  /** Whether the caller has stopped waiting. */
+  cancelled = false;
+  readonly reminders: ReminderLine[] = [];
+  readonly tells: TellLine[] = [];
+  readonly #deadline: number;
+  #deleted = false;
+  #counts?: Map<string, number>;
+  #controller?: AbortController;
+  #timer?: NodeJS.Timeout;
+
+  constructor(
+    readonly line: Line,
+    readonly environment: Environment,
+  ) {
+    this.#deadline = performance.now() + line.timeout_ms;
+  }
+
+  get key(): string {
+    return this.line.key;
+  }
+
+  get now(): Date {
+    return new Date(this.line.now_ms);
+  }
+
+  get missedTicks(): number {
+    return this.line.missed_ticks ?? 0;
+  }
+
+  get title(): string {
+    return `${this.line.kind}.${this.line.method}`;
+  }
+
+  get code(): Code | undefined {
+    return this.environment.kinds.get(this.line.kind);
+  }
+
+  get isShared(): boolean {
+    const mode = this.code?.methods.get(this.line.method)?.mode;
+    return mode === "shared" || mode === "watch";
+  }
+
+  get leftMs(): number {
+    return Math.max(1, this.#deadline - performance.now());
+  }
+
+  /** The signal and its timer are created on first use, because most methods need neither. */
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    if (this.running) {
+      this.#timer ??= setTimeout(() => this.#abort("has timed out"), this.leftMs).unref();
+    }
+    return this.#controller.signal;
+  }
+
+  /** Aborts the signal, if the method is still running. */
+  cancel(): void {
+    this.cancelled = this.running;
+    if (this.running) this.#abort("was cancelled");
+  }
+
+  #abort(why: string): void {
+    (this.#controller ??= new AbortController()).abort(new Error(`${this.title} ${why}`));
+  }
+
+  end(): void {
+    this.running = false;
+    clearTimeout(this.#timer);
+  }
+
+  /** Returns the id of a nested call, which is the same when this call is repeated. */
+  derivedId(kind: string, method: string, key: string): string {
+    const target = JSON.stringify([kind, method, key]);
+    const count = ((this.#counts ??= new Map<string, number>()).get(target) ?? 0) + 1;
+    this.#counts.set(target, count);
+    return `${this.line.id ?? ""}-${count}`;
+  }
+
+  remind(method: string, reminder: Reminder): void {
+    this.#requireTurn("remind");
+    this.reminders.push({
+      name: checkedName(reminder.name ?? method, "reminder"),
+      method,
+      args: this.#arguments(this.line.kind, method, reminder.args ?? []),
+      ...schedule(reminder, this.line.now_ms),
+    });
+  }
+
+  cancelReminder(name: string): void {
+    this.#requireTurn("cancelReminder");
+    this.reminders.push({ name: checkedName(name, "reminder") });
+  }
+
+  tell<Turns>({ name: kind }: Kind<unknown, Turns>, key: string): Tells<Turns> {
+    return methodsOf((method, given) => {
+      this.#requireTurn("tell");
+      const args = this.#arguments(kind, method, given);
+      this.tells.push({ kind, method, key: checkedKey(key), args });
+    }) as Tells<Turns>;
+  }
+
+  deleteState(): void {
+    this.#requireTurn("deleteState");
+    this.state = JSON.parse(this.code?.defaults ?? "{}");
+    this.#deleted = true;
+  }
+
+  /** Returns the state to save, which is `null` if the turn deleted it. */
+  stateJson(defaults: string, fields: string[]): string {
+    const { state } = this;
+    if (!isPlainObject(state)) throw new TypeError("state must be a plain object");
+    const missing = fields.find((field) => state[field] === undefined);
+    if (missing !== undefined) {
+      throw new TypeError(`state.${missing} is undefined and would get its default: use null`);
+    }
+    const json = toJson(state, "state");
+    return this.#deleted && json === defaults ? "null" : json;
+  }
+
+  #requireTurn(what: string): void {
+    if (!this.running || this.isShared) {
+      throw new Error(`only a running turn can use ${what}, and ${this.title} is not one`);
+    }
+  }
+
+  /** Returns a copy of the arguments of a reminder or tell, after checking its target. */
+  #arguments(kind: string, method: string, args: unknown[]): unknown[] {
+    if (this.environment.kinds.get(kind)?.methods.get(method)?.mode !== "turn") {
+      throw new TypeError(`a reminder or tell needs a turn that is served, not ${kind}.${method}`);
+    }
+    return JSON.parse(argumentsToJson(args, `${kind}.${method}: args`)) as unknown[];
+  }
+}
+
+function schedule(reminder: Reminder, nowMs: number): Partial<ReminderLine> {
+  const { afterMs, at, everyMs, cron, timezone } = reminder;
+  if (cron !== undefined || timezone !== undefined) {
+    if (cron && timezone && (afterMs ?? at ?? everyMs) === undefined) return { cron, timezone };
+    throw new TypeError("cron needs a timezone, and excludes afterMs, at and everyMs");
+  }
+  if (at && afterMs !== undefined) throw new TypeError("a reminder has afterMs or at, not both");
+  const delayMs = at ? at.getTime() - nowMs : (afterMs ?? everyMs);
+  if (typeof delayMs !== "number" || !(Math.abs(delayMs) <= SPAN_MS_MAX)) {
+    const given = String(delayMs);
+    throw new TypeError(`a reminder needs afterMs, at or everyMs within 1,000 years, not ${given}`);
+  }
+  if (everyMs !== undefined && !(everyMs >= 1 && everyMs <= SPAN_MS_MAX)) {
+    throw new TypeError(`everyMs must be between 1 ms and 1,000 years, not ${everyMs}`);
+  }
+  return { at_ms: Math.max(0, Math.round(nowMs + delayMs)), every_ms: Math.round(everyMs ?? 0) };
+}

@@ -1,0 +1,50 @@
+/** The lines that the entity host and an application exchange. */
+
+/** A request to run one method. */
+export interface Line {
+  n: number;
+  kind: string;
+  method: string;
+  key: string;
+  args: unknown[];
+  state: Record<string, unknown> | null;
+  /** The version under which `state` was saved. */
+  version: number;
+  now_ms: number;
+  timeout_ms: number;
+  missed_ticks?: number;
+  /** For shared methods: the base of the ids of nested calls. */
+  id?: string;
+  depth?: number;
+}
+
+/** Sets a reminder, or cancels it if there is no method. */
+export interface ReminderLine {
+  name: string;
+  method?: string;
+  args?: unknown[];
+  at_ms?: number;
+  every_ms?: number;
+  cron?: string;
+  timezone?: string;
+}
+
+export interface TellLine {
+  kind: string;
+  method: string;
+  key: string;
+  args: unknown[];
+}
+
+/** The outcome of a line. It has one of `ok`, `error`, `failed`, `refused` and `busy`. */
+export interface Answer {
+  ok?: unknown;
+  state?: Record<string, unknown> | null;
+  reminders?: ReminderLine[];
+  tells?: TellLine[];
+  error?: string;
+  args?: unknown[];
+  failed?: string;
+  refused?: string;
+  busy?: string;
+}

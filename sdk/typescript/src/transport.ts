@@ -1,0 +1,211 @@
+/** HTTP requests to the sidecar, with deadlines and the retries that are safe. */
+
+import { Agent, type IncomingMessage, request as httpRequest } from "node:http";
+import { setTimeout as sleep } from "node:timers/promises";
+import { EntityError, type Executed, PartiError } from "./errors.js";
+import { type Bytes, checkValue, mayBeRounded, toBytes } from "./values.js";
+
+const TIMEOUT_MS = 10_000;
+const TIMEOUT_MS_MAX = 3_600_000;
+/** How long after a deadline the sidecar's answer is still awaited; it tells what has run. */
+const GRACE_MS = 2000;
+const CONNECTIONS_MAX = 512;
+const IDLE_MS = 60_000;
+const PAUSE_MS = 20;
+const PAUSE_MS_MAX = 1000;
+const TRANSIENT = new Set([
+  "CONNECTION_LOST",
+  "DRAINING",
+  "NO_LEADER",
+  "NOT_READY",
+  "OVERLOADED",
+  "PARKING_FULL",
+  "PROPOSAL_DROPPED",
+]);
+
+export interface RequestOptions {
+  /** The default is 10 seconds. */
+  timeoutMs?: number;
+  /** Stops the wait. The request may still run. */
+  signal?: AbortSignal;
+}
+
+export type Query = Record<string, Bytes | number | boolean | undefined>;
+
+export interface Request extends RequestOptions {
+  method: "GET" | "POST" | "PUT" | "DELETE";
+  path: string;
+  query?: Query;
+  headers?: Record<string, string>;
+  body?: Bytes;
+  /** Statuses that are results, besides 200. */
+  accept?: number[];
+  /** Whether the request may be sent again although it may have run. */
+  repeatable?: boolean;
+  /** Whether it bypasses the limit on connections, because other requests may wait for it. */
+  unqueued?: boolean;
+}
+
+export interface Response {
+  status: number;
+  headers: IncomingMessage["headers"];
+  body: Buffer;
+}
+
+export class Transport {
+  readonly #url: URL;
+  readonly #queued = new Agent({ keepAlive: true, timeout: IDLE_MS, maxSockets: CONNECTIONS_MAX });
+  readonly #unqueued = new Agent({ keepAlive: true, timeout: IDLE_MS });
+
+  constructor(url: string | undefined) {
+    if (!url?.startsWith("http://")) {
+      const remedy = "set PARTI_URL to the sidecar's HTTP address";
+      throw new TypeError(`${JSON.stringify(url ?? "")} is not an HTTP URL: ${remedy}`);
+    }
+    this.#url = new URL(url);
+  }
+
+  /** Returns the whole response. Rejects with a `PartiError`, or with the signal's reason. */
+  fetch(request: Request): Promise<Response> {
+    return this.#retry(request, readResponse);
+  }
+
+  /** Returns the parsed body of the response. */
+  async json<T>(request: Request): Promise<T> {
+    return parseJson((await this.fetch(request)).body.toString()) as T;
+  }
+
+  /** Returns a response whose body is still arriving. The caller must destroy it. */
+  open(request: Request): Promise<IncomingMessage> {
+    return this.#retry({ ...request, unqueued: true }, (message) => Promise.resolve(message));
+  }
+
+  async #retry<T>(request: Request, read: (message: IncomingMessage) => Promise<T>): Promise<T> {
+    const { timeoutMs = TIMEOUT_MS } = request;
+    if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs must be positive, not ${timeoutMs}`);
+    const deadline = performance.now() + Math.min(timeoutMs, TIMEOUT_MS_MAX);
+    let doubt: PartiError | undefined;
+    for (let pauseMs = PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX)) {
+      try {
+        return await this.#attempt(request, deadline - performance.now(), read);
+      } catch (error) {
+        if (!(error instanceof PartiError)) throw error;
+        const safe = error.executed === "no" || request.repeatable;
+        if (!(safe && TRANSIENT.has(error.reason) && performance.now() + pauseMs < deadline)) {
+          if (!doubt || error.executed !== "no") throw error;
+          throw new PartiError(`${doubt.message}; then: ${error.message}`, error.reason, "unknown");
+        }
+        if (error.executed !== "no") doubt = error;
+        await pause(pauseMs * (0.5 + Math.random() / 2), request.signal);
+      }
+    }
+  }
+
+  async #attempt<T>(request: Request, leftMs: number, read: (m: IncomingMessage) => Promise<T>) {
+    const { method, headers, signal } = request;
+    signal?.throwIfAborted();
+    const query = encodeQuery({ ...request.query, timeout_ms: Math.max(1, Math.ceil(leftMs)) });
+    const body = toBytes(request.body ?? "", "the data");
+    const agent = request.unqueued ? this.#unqueued : this.#queued;
+    const path = `${request.path}?${query}`;
+    const outgoing = httpRequest(this.#url, { method, path, headers, agent });
+    let executed: Executed = "no";
+    outgoing.on("socket", (socket) => {
+      if (socket.connecting) socket.once("connect", () => (executed = "unknown"));
+      else executed = "unknown";
+    });
+    let [timer, abort]: [NodeJS.Timeout?, (() => void)?] = [];
+    try {
+      return await new Promise<T>((resolve, reject) => {
+        const fail = (reason: string, text: string) => {
+          reject(new PartiError(`the sidecar at ${this.#url.host}: ${text}`, reason, executed));
+          outgoing.destroy();
+        };
+        const lost = (error: Error) => fail("CONNECTION_LOST", error.message);
+        timer = setTimeout(fail, leftMs + GRACE_MS, "DEADLINE_EXCEEDED", "no answer in time");
+        abort = () => {
+          reject(signal?.reason as Error);
+          outgoing.destroy();
+        };
+        signal?.addEventListener("abort", abort);
+        outgoing.on("error", lost).end(body);
+        outgoing.on("response", (message) => {
+          const status = message.statusCode ?? 0;
+          if (status === 200 || request.accept?.includes(status)) read(message).then(resolve, lost);
+          else readResponse(message).then((response) => reject(failureOf(response)), lost);
+        });
+      });
+    } finally {
+      clearTimeout(timer);
+      if (abort) signal?.removeEventListener("abort", abort);
+    }
+  }
+}
+
+/** Waits, or rejects with the signal's reason. */
+export async function pause(ms: number, signal?: AbortSignal): Promise<void> {
+  await sleep(ms, undefined, { signal }).catch(() => signal?.throwIfAborted());
+}
+
+/** Returns whether a request that failed with this error may succeed later. */
+export function isTransient(error: unknown): boolean {
+  if (!(error instanceof PartiError)) return false;
+  return TRANSIENT.has(error.reason) || error.reason === "DEADLINE_EXCEEDED";
+}
+
+/** Parses JSON from the sidecar. Throws if a number in it was rounded. */
+export function parseJson(json: string): unknown {
+  try {
+    const value: unknown = JSON.parse(json);
+    if (mayBeRounded(json)) checkValue(value, "result");
+    return value;
+  } catch (error) {
+    throw new PartiError((error as Error).message, "INVALID_ARGUMENT", "yes");
+  }
+}
+
+/** Returns the error that the sidecar describes with `error` and `args`, or with a `reason`. */
+export function errorOf(fields: object): EntityError | PartiError {
+  const { error, args = [] } = fields as { error?: string; args?: unknown[] };
+  if (error !== undefined) return new EntityError(error, ...args);
+  const { reason = "INTERNAL", executed, message } = fields as Record<string, string | undefined>;
+  const known = executed === "NO" ? "no" : executed === "YES" ? "yes" : "unknown";
+  return new PartiError(message || reason, reason, known);
+}
+
+/** Percent-encodes text or bytes. */
+export function escape(value: Bytes, name: string): string {
+  if (typeof value === "string" && value.isWellFormed()) return encodeURIComponent(value);
+  return toBytes(value, name).toString("hex").replace(/../g, "%$&");
+}
+
+function encodeQuery(query: Query): string {
+  const pairs = Object.entries(query).map(([name, value]) => {
+    if (value === undefined) return "";
+    const plain = typeof value === "number" || typeof value === "boolean";
+    return `${name}=${plain ? String(value) : escape(value, name)}`;
+  });
+  return pairs.filter(Boolean).join("&");
+}
+
+function readResponse(message: IncomingMessage): Promise<Response> {
+  return new Promise((resolve, reject) => {
+    const chunks: Buffer[] = [];
+    const { statusCode: status = 0, headers } = message;
+    message.on("data", (chunk: Buffer) => chunks.push(chunk)).on("error", reject);
+    message.on("end", () => resolve({ status, headers, body: Buffer.concat(chunks) }));
+  });
+}
+
+function failureOf({ status, headers, body }: Response): Error {
+  const text = body.toString();
+  try {
+    if (status === 422 || headers["parti-reason"]) return errorOf(parseJson(text) as object);
+  } catch (error) {
+    return error as Error;
+  }
+  // The HTTP server refuses some requests itself, before a route sees them.
+  const message = `HTTP status ${status}: ${text.slice(0, 1000)}`;
+  if (status >= 500) return new PartiError(message, "INTERNAL", "unknown");
+  return new PartiError(message, status === 413 ? "PAYLOAD_TOO_LARGE" : "INVALID_ARGUMENT", "no");
+}

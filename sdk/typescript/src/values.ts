@@ -1,0 +1,133 @@
+/** Conversion of values to JSON and bytes. A value that would change on the way is refused. */
+
+/** Text, which is sent as UTF-8, or bytes. */
+export type Bytes = string | Uint8Array;
+
+const DEPTH_MAX = 200;
+const KEY_BYTES_MAX = 1024;
+const NAME_BYTES_MAX = 512;
+
+interface Fault {
+  path: string;
+  problem: string;
+}
+
+/** Returns the JSON of a value. Throws a TypeError that names any part that JSON would change. */
+export function toJson(value: unknown, name: string): string {
+  checkValue(value, name);
+  return JSON.stringify(value);
+}
+
+/** Returns the JSON of an argument list, without the optional arguments that were left out. */
+export function argumentsToJson(args: readonly unknown[], name: string): string {
+  return toJson(args.slice(0, args.findLastIndex((each) => each !== undefined) + 1), name);
+}
+
+/**
+ * Throws a TypeError that names the first part of a value that JSON would change.
+ * Properties that are `undefined`, and `-0`, pass: they compare equal to what is read back.
+ */
+export function checkValue(value: unknown, name: string): void {
+  const fault = findFault(value, 0);
+  if (fault) throw new TypeError(`${name}${fault.path.slice(0, 200)} ${fault.problem}`);
+}
+
+/** Returns whether JSON text may hold an integer that `JSON.parse` rounds. */
+export function mayBeRounded(json: string): boolean {
+  return /\d{16}/.test(json);
+}
+
+/** Returns whether a value is an object literal, also one of another realm such as Jest's. */
+export function isPlainObject(value: unknown): value is Record<string, unknown> {
+  if (typeof value !== "object" || value === null) return false;
+  const prototype: unknown = Object.getPrototypeOf(value);
+  return prototype !== null && Object.getPrototypeOf(prototype) === null;
+}
+
+function findFault(value: unknown, depth: number): Fault | undefined {
+  switch (typeof value) {
+    case "boolean":
+      return undefined;
+    case "string":
+      return value.isWellFormed() ? undefined : lossy("text with a lone surrogate", "whole text");
+    case "number":
+      if (!Number.isFinite(value)) return lossy(String(value), "null or a string");
+      if (Math.abs(value) <= Number.MAX_SAFE_INTEGER) return undefined;
+      return lossy(`an integer beyond 2^53 - 1 (about ${value})`, "a string");
+    case "object":
+      if (value === null) return undefined;
+      if (depth === DEPTH_MAX) return lossy(`circular or over ${DEPTH_MAX} levels deep`, "ids");
+      return Array.isArray(value) ? faultOfArray(value, depth) : faultOfObject(value, depth);
+    case "undefined":
+      return lossy("undefined", "null");
+    default:
+      return lossy(`a ${typeof value}`, "plain data, such as a string");
+  }
+}
+
+function faultOfArray(array: unknown[], depth: number): Fault | undefined {
+  // Only `Array.prototype` is itself an array; the prototypes of subclasses are not.
+  if (!Array.isArray(Object.getPrototypeOf(array))) return faultOfObject(array, depth);
+  for (let index = 0; index < array.length; index++) {
+    const fault = findFault(array[index], depth + 1);
+    if (fault) return { ...fault, path: `[${index}]${fault.path}` };
+  }
+  const extra = Object.keys(array)[array.length];
+  return extra === undefined
+    ? undefined
+    : { ...lossy("a property of an array", "an object"), path: `.${extra}` };
+}
+
+function faultOfObject(object: object, depth: number): Fault | undefined {
+  if (!isPlainObject(object)) {
+    const type = (object as { constructor?: { name?: string } }).constructor?.name;
+    const what = type ? `an instance of ${type}` : "an object without a prototype";
+    return lossy(what, "a plain object, an array or a string");
+  }
+  if (Object.getOwnPropertySymbols(object).length) return lossy("keyed by a symbol", "strings");
+  for (const key of Object.keys(object)) {
+    if (!key.isWellFormed()) return lossy("keyed by a lone surrogate", "whole text");
+    const fault = object[key] === undefined ? undefined : findFault(object[key], depth + 1);
+    if (fault) return { ...fault, path: `.${key}${fault.path}` };
+  }
+  return undefined;
+}
+
+function lossy(what: string, remedy: string): Fault {
+  return { path: "", problem: `is ${what}, which JSON would change: use ${remedy}` };
+}
+
+/** Returns text as UTF-8, or the given bytes. Throws a TypeError for anything else. */
+export function toBytes(value: Bytes, name: string): Buffer {
+  if (ArrayBuffer.isView(value)) {
+    return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
+  }
+  if (typeof value !== "string" || !value.isWellFormed()) {
+    throw new TypeError(`${name} must be bytes, or a string without lone surrogates`);
+  }
+  return Buffer.from(value);
+}
+
+/** Returns the bytes of a field that the sidecar writes as text, or else as `NAME_base64`. */
+export function bytesField(object: object, name: string): Buffer {
+  const fields = object as Record<string, string | undefined>;
+  const encoded = fields[`${name}_base64`];
+  return encoded === undefined ? Buffer.from(fields[name] ?? "") : Buffer.from(encoded, "base64");
+}
+
+/** Returns the key of an entity. Throws a TypeError if it cannot be routed or stored. */
+export function checkedKey(key: string): string {
+  return checkedText(key, "the key of an entity", KEY_BYTES_MAX);
+}
+
+/** Returns the name of a kind, method or reminder. Throws a TypeError if it cannot be stored. */
+export function checkedName(name: string, of: string): string {
+  return checkedText(name, `the name of a ${of}`, NAME_BYTES_MAX);
+}
+
+function checkedText(text: unknown, what: string, bytesMax: number): string {
+  const valid = typeof text === "string" && text.isWellFormed() && !text.includes("\0");
+  if (valid && text !== "" && Buffer.byteLength(text) <= bytesMax) return text;
+  const shown = JSON.stringify(String(text).slice(0, 80));
+  throw new TypeError(`${what} must be text of 1 to ${bytesMax} bytes without NUL, not ${shown}`);
+}

@@ -1,0 +1,55 @@
+// The compiler checks this file: each expected error must occur.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { entity, remote } from "../src/index.js";
+import { Sandbox } from "../src/testing.js";
+
+const Customer = entity("Customer", {
+  state: { bought: 0, tags: [] as string[] },
+  turns: { thank: (c, count: number) => (c.state.bought += count) },
+  shared: { bought: (c) => c.state.bought },
+});
+
+const Article = entity("Article", {
+  state: { sold: 0 },
+  turns: {
+    sell(c, count: number) {
+      c.remind("restock", { afterMs: 1 });
+      c.tell(Customer, "alice").thank(count);
+      c.tell(Article, "other").restock();
+      return (c.state.sold += count);
+    },
+    restock(c) {
+      c.state.sold = 0;
+    },
+    mistakes(c) {
+      // @ts-expect-error: no such turn
+      c.remind("restok", { afterMs: 1 });
+      // @ts-expect-error: wrong argument
+      c.tell(Customer, "alice").thank("2");
+      // @ts-expect-error: a shared method cannot be told
+      assert.ok(c.tell(Customer, "alice").bought);
+      // @ts-expect-error: wrong type of a field
+      c.state.sold = "many";
+    },
+  },
+  shared: {
+    change(c) {
+      // @ts-expect-error: the state is read-only
+      c.state.sold = 1;
+    },
+  },
+});
+
+test("calls have the types of their methods", async () => {
+  const sandbox = new Sandbox(Article, Customer);
+  const sold: number = await sandbox.entity(Article, "apple").sell(2);
+  // @ts-expect-error: wrong result
+  const bought: string = await sandbox.entity(Customer, "alice").bought();
+  const elsewhere = remote<{ sell(count: number): number }>("Article");
+  const more: number = await sandbox.entity(elsewhere, "apple").sell(1);
+  // @ts-expect-error: wrong argument
+  await sandbox.entity(Article, "pear").sell("2");
+  assert.deepEqual([sold, bought, more], [2, 0, 3]);
+});

@@ -1,0 +1,97 @@
+"""Build applications with the TypeScript and Go SDKs. Each is built again when a source changes.
+
+command = typescript_app(ROOT / "examples/shop/typescript")  # needs PORT and PARTI_URL
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shutil
+from pathlib import Path
+from typing import Final
+
+from tests.kube.testbed.commands import run
+from tests.programs import BUILD_S, Built, program
+from tests.support.layout import ROOT
+from tests.support.optional import require_external
+
+TYPESCRIPT: Final = ROOT / "sdk" / "typescript"
+GO: Final = ROOT / "sdk" / "go"
+GO_MODULE: Final = "github.com/parti-dev/parti/sdk/go"
+_STRICT: Final = ("--strict", "--skipLibCheck", "--module", "nodenext", "--target", "es2022")
+
+
+def _digest(*patterns: tuple[Path, str]) -> str:
+    paths = sorted(path for folder, pattern in patterns for path in folder.glob(pattern))
+    return hashlib.sha256(b"".join(path.read_bytes() for path in paths)).hexdigest()[:12]
+
+
+def node_tool(name: str) -> Path:
+    """Return the path of `tsc`, `eslint` or `prettier`."""
+    return program("typescript-tools") / ".bin" / name
+
+
+def typescript_sdk() -> Path:
+    """Return a copy of the TypeScript SDK in which its sources and tests are compiled."""
+    tools = program("typescript-tools")
+
+    def build(home: Path) -> None:
+        unwanted = shutil.ignore_patterns("node_modules", "build")
+        copy = shutil.copytree(TYPESCRIPT, home / "typescript-sdk", ignore=unwanted)
+        (copy / "node_modules").symlink_to(tools)
+        run([node_tool("tsc")], folder=copy, deadline_s=BUILD_S)
+
+    sources = [(TYPESCRIPT, pattern) for pattern in ("src/*", "test/*", "*.js*")]
+    return Built(_digest(*sources), build).get("typescript-sdk")
+
+
+def compile_typescript(folder: Path) -> None:
+    """Type-check and compile the `.mts` files of a folder in which `parti` is installed."""
+    types = ["--typeRoots", program("typescript-tools") / "@types", "--types", "node"]
+    sources = sorted(folder.glob("*.mts"))
+    run([node_tool("tsc"), *_STRICT, *types, *sources], folder=folder, deadline_s=BUILD_S)
+
+
+def typescript_app(source: Path) -> list[str]:
+    """Return the command that runs `app.mts` of a folder. Its script's folder is self-contained."""
+    sdk = typescript_sdk()
+
+    def build(home: Path) -> None:
+        app = home / "typescript-app"
+        shutil.copytree(sdk / "build" / "src", app / "node_modules" / "parti" / "build" / "src")
+        shutil.copy(sdk / "package.json", app / "node_modules" / "parti")
+        for path in source.glob("*.mts"):
+            shutil.copy(path, app)
+        compile_typescript(app)
+
+    version = f"{sdk.parent.name[-12:]}-{_digest((source, '*.mts'))}"
+    return ["node", str(Built(version, build).get("typescript-app") / "app.mjs")]
+
+
+def go_app(source: Path) -> list[str]:
+    """Return the command that runs a folder's `main` package, built as one static file."""
+    require_external("go")
+
+    def build(home: Path) -> None:
+        for path in source.glob("*.go"):
+            shutil.copy(path, home)
+        needs = f'require {GO_MODULE} v0.0.0\nreplace {GO_MODULE} => "{GO}"\n'
+        (home / "go.mod").write_text(f"module app\ngo 1.24\n{needs}")
+        command = ["go", "build", "-buildvcs=false", "-trimpath", "-ldflags=-s -w", "-o", "go-app"]
+        environment = {**os.environ, "CGO_ENABLED": "0"}
+        run(command, environment=environment, folder=home, deadline_s=BUILD_S)
+
+    return [str(Built(_digest((GO, "parti/*.go"), (source, "*.go")), build).get("go-app"))]
+
+
+def go_tests() -> Path:
+    """Return the Go SDK's tests as a program. With `PORT` set, it serves their entities instead."""
+    require_external("go")
+
+    def build(home: Path) -> None:
+        command = ["go", "test", "-c", "-trimpath", "-vet=off", "-o", home / "go-sdk-tests"]
+        environment = {**os.environ, "CGO_ENABLED": "0"}
+        run(command, environment=environment, folder=GO / "parti", deadline_s=BUILD_S)
+
+    return Built(_digest((GO, "parti/*.go")), build).get("go-sdk-tests")
