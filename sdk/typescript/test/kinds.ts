@@ -1,0 +1,81 @@
+// The entities that the tests run in a sandbox, behind the HTTP server, and in a cluster.
+
+import { once } from "node:events";
+import { setTimeout as sleep } from "node:timers/promises";
+import { call, entity, EntityError, remote } from "../src/index.js";
+
+/** Values that JSON would change, and the words by which each is refused. */
+export const LOSSY: Record<string, [make: () => unknown, words: RegExp]> = {
+  map: [() => new Map([[1, 2]]), /deep\[0\] is an instance of Map/],
+  set: [() => new Set([1]), /deep\[0\] .* Set/],
+  date: [() => new Date(), /deep\[0\] .* Date/],
+  bytes: [() => Buffer.from("a"), /deep\[0\] .* Buffer/],
+  instance: [() => new URL("http://a"), /deep\[0\] .* URL/],
+  bare: [() => Object.create(null) as unknown, /deep\[0\] .* without a prototype/],
+  nan: [() => NaN, /deep\[0\] is NaN/],
+  infinity: [() => -Infinity, /deep\[0\] is -Infinity/],
+  unsafe: [() => 2 ** 53, /deep\[0\] is an integer beyond/],
+  bigint: [() => 1n, /deep\[0\] is a bigint/],
+  undefined: [() => undefined, /deep\[0\] is undefined/],
+  hole: [() => new Array<number>(1), /deep\[0\]\[0\] is undefined/],
+  property: [() => Object.assign([1], { more: 2 }), /deep\[0\]\.more is a property/],
+  function: [() => ({ toJSON: () => 1 }), /deep\[0\]\.toJSON is a function/],
+  symbol: [() => ({ [Symbol()]: 1 }), /deep\[0\] is keyed by a symbol/],
+  surrogate: [() => "🍎".slice(0, 1), /deep\[0\] .* lone surrogate/],
+  surrogateKey: [() => ({ "\ud800": 1 }), /deep\[0\] is keyed by a lone surrogate/],
+  circle: [() => ((list: unknown[]) => (list.push(list), list))([]), /deep\[0\].* is circular/],
+};
+
+const lossy = (name: string) => ({ deep: [LOSSY[name]?.[0]()] });
+const Self = remote<{ add(n: number): number; descend(): number }>("Probe");
+
+export const Probe = entity("Probe", {
+  state: { count: 0, kept: null as unknown, ticks: [] as number[] },
+  turns: {
+    add: (c, n: number) => (c.state.count += n),
+    async slowlyAdd(c) {
+      const before = c.state.count;
+      await sleep(1);
+      return (c.state.count = before + 1);
+    },
+    keep: (c, value: unknown) => (c.state.kept = value),
+    fail(c, expected: boolean) {
+      c.state.count = 100;
+      c.tell(Self, c.key).add(100);
+      throw expected ? new EntityError("Refused", c.key, { n: 1 }) : new Error("broken");
+    },
+    lose(c, name: string, place: string) {
+      c.state.count++;
+      if (place === "state") c.state.kept = lossy(name);
+      if (place === "tell") c.tell(Probe, c.key).keep(lossy(name));
+      if (place === "reminder") c.remind("keep", { afterMs: 0, args: [lossy(name)] });
+      if (place === "error") throw new EntityError("Lossy", lossy(name));
+      return place === "result" ? lossy(name) : null;
+    },
+    pass(c, key: string, n: number) {
+      c.tell(Self, key).add(n);
+    },
+    plan(c, method: string, reminder: object) {
+      c.remind(method as "add", reminder);
+    },
+    unplan: (c, name: string) => c.cancelReminder(name),
+    tick: (c) => c.state.ticks.push(c.missedTicks),
+    erase: (c) => c.deleteState(),
+    wait: (c) => call(Self, c.key).add(1),
+    async *spell(c, word: string) {
+      c.state.count++;
+      for (const letter of word) {
+        if (letter === "!") throw new EntityError("Shouted");
+        if (letter === "." && !c.signal.aborted) await once(c.signal, "abort");
+        yield letter;
+      }
+    },
+  },
+  shared: {
+    read: (c) => c.state,
+    change: (c) => (c.state.ticks as number[]).push(1),
+    addTwice: async (c) => [await call(Self, c.key).add(1), await call(Self, c.key).add(1)],
+    descend: (c) => call(Self, c.key).descend(),
+  },
+  watches: { counts: (c) => c.state.count },
+});

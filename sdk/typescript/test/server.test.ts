@@ -1,0 +1,64 @@
+// The HTTP server, as the entity host uses it.
+
+import assert from "node:assert/strict";
+import { EventEmitter, once } from "node:events";
+import { test } from "node:test";
+import { entity, handler } from "../src/index.js";
+import { listen } from "./support.js";
+
+const events = new EventEmitter();
+const Gate = entity("Gate", {
+  state: { id: 0 },
+  turns: {
+    pass: () => "passed",
+    async wait(c) {
+      await once(c.signal, "abort");
+      events.emit("aborted");
+      return String(c.signal.reason);
+    },
+  },
+});
+
+function line(n: number, method: string, more: object = {}): string {
+  const fields = { kind: "Gate", key: "a", args: [], state: null, version: 1, now_ms: 0 };
+  return `${JSON.stringify({ n, method, ...fields, timeout_ms: 60_000, ...more })}\n`;
+}
+
+function post(url: string, body: string, headers = {}): Promise<Response> {
+  return fetch(`${url}/parti/turns`, { method: "POST", body, headers });
+}
+
+test("a slow line delays no other, and hanging up aborts it", async (t) => {
+  const response = await post(await listen(t, handler(Gate)), line(1, "wait") + line(2, "pass"));
+  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
+  assert.equal((await reader?.read())?.value, '{"n":2,"ok":"passed","state":{"id":0}}\n');
+  await Promise.all([once(events, "aborted"), reader?.cancel()]);
+});
+
+test("the signal aborts at the timeout", async (t) => {
+  const response = await post(await listen(t, handler(Gate)), line(1, "wait", { timeout_ms: 1 }));
+  assert.match(await response.text(), /Gate\.wait has timed out/);
+});
+
+test("an integer that another language wrote is never rounded", async (t) => {
+  t.mock.method(console, "error", () => undefined);
+  const body = line(1, "pass", { state: { id: 7 } }) + line(2, "pass", { args: [7] });
+  const response = await post(
+    await listen(t, handler(Gate)),
+    body.replaceAll("7", "9007199254740993"),
+  );
+  const text = await response.text();
+  assert.match(text, /"n":1,"failed":".*state\.id is an integer beyond/);
+  assert.match(text, /"n":2,"refused":".*args\[0\] is an integer beyond/);
+});
+
+test("wrong requests run nothing", async (t) => {
+  const url = await listen(t, handler(Gate));
+  const { digest } = (await (await fetch(`${url}/parti/manifest`)).json()) as { digest: string };
+  const status = async (body: string, headers = {}) => (await post(url, body, headers)).status;
+  assert.equal(await status(line(1, "pass"), { "parti-manifest": digest }), 200);
+  assert.equal(await status(line(1, "pass"), { "parti-manifest": "other" }), 409);
+  assert.equal(await status(line(1, "pass"), { origin: "http://a" }), 403);
+  assert.equal(await status("{"), 400);
+  assert.match(await (await post(url, line(1, "constructor"))).text(), /"refused"/);
+});

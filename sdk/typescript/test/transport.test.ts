@@ -1,0 +1,116 @@
+// The client against a scripted sidecar, for failures that a real one does not produce on demand.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import type { ServerResponse } from "node:http";
+import { test, type TestContext } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Client } from "../src/index.js";
+import { Probe } from "./kinds.js";
+import { collect, listen } from "./support.js";
+
+type Step = (response: ServerResponse) => void;
+
+const drop: Step = (response) => response.destroy();
+const answer =
+  (body: string): Step =>
+  (response) =>
+    response.end(body);
+const refuse =
+  (reason: string): Step =>
+  (response) =>
+    response
+      .writeHead(503, { "parti-reason": reason })
+      .end(JSON.stringify({ reason, executed: "NO" }));
+
+async function scripted(t: TestContext, ...steps: Step[]) {
+  const seen: { query: URLSearchParams; lastId: unknown }[] = [];
+  const url = await listen(t, (request, response) => {
+    const query = new URL(request.url ?? "", "http://a").searchParams;
+    seen.push({ query, lastId: request.headers["last-event-id"] });
+    (steps.shift() ?? refuse("INTERNAL"))(response);
+  });
+  return { client: new Client(url), seen };
+}
+
+test("a call is repeated under its id", async (t) => {
+  const { client, seen } = await scripted(t, drop, refuse("OVERLOADED"), answer("7"));
+  assert.equal(await client.entity(Probe, "a").add(1), 7);
+  assert.equal(new Set(seen.map(({ query }) => query.get("id"))).size, 1);
+});
+
+test("a refusal after a lost attempt is unknown", async (t) => {
+  const { client } = await scripted(t, drop, refuse("NOT_FOUND"));
+  await assert.rejects(client.entity(Probe, "a").add(1), {
+    reason: "NOT_FOUND",
+    executed: "unknown",
+  });
+});
+
+test("a message or write that may have run is not repeated", async (t) => {
+  const { client, seen } = await scripted(t, drop, drop, drop);
+  const unknown = { reason: "CONNECTION_LOST", executed: "unknown" };
+  await assert.rejects(client.send("a", "b"), unknown);
+  await assert.rejects(client.store.put("a", "b"), unknown);
+  await assert.rejects(client.store.txn({}), unknown);
+  assert.equal(seen.length, 3);
+});
+
+test("a result is never rounded", async (t) => {
+  const { client } = await scripted(t, answer('{"id":9007199254740993}'));
+  await assert.rejects(client.entity(Probe, "a").read(), {
+    executed: "yes",
+    message: /result\.id/,
+  });
+});
+
+test("a stream without its last event is unknown", async (t) => {
+  const { client } = await scripted(t, answer('data: {"data":"a"}\n\n'));
+  await assert.rejects(collect(client.stream("a", "b")), { executed: "unknown" });
+});
+
+test("a watch resumes behind its last event", async (t) => {
+  const changes = (n: number) => `id: h:${n}\ndata: {"changes":[{"key":"k","value":"${n}"}]}\n\n`;
+  const start = "id: h:1\nevent: start\ndata: {}\n\n";
+  const compacted = 'event: error\ndata: {"reason":"COMPACTED"}\n\n';
+  const first = answer(`${start}: keep-alive\n\n${changes(2)}id: h:3\ndata: {"chan`);
+  const { client, seen } = await scripted(t, first, answer(changes(3) + compacted));
+  const values: { value: unknown }[] = [];
+  await assert.rejects(collect(await client.store.watch("", { after: 1 }), values), {
+    reason: "COMPACTED",
+  });
+  assert.deepEqual(
+    values.map(({ value }) => String(value)),
+    ["2", "3"],
+  );
+  assert.deepEqual([seen[1]?.lastId, seen[1]?.query.get("after")], ["h:2", null]);
+});
+
+test("a subscription continues after a move", async (t) => {
+  const chunk = (n: number) => `data: {"chunk":${n}}\n\n`;
+  const moved = answer(`${chunk(1)}event: error\ndata: {"reason":"OWNER_LOST"}\n\n`);
+  const { client } = await scripted(t, moved, answer(chunk(1) + chunk(2)));
+  const counts: number[] = [];
+  await assert.rejects(collect(client.entity(Probe, "a").counts(), counts), { reason: "INTERNAL" });
+  assert.deepEqual(counts, [1, 2]);
+});
+
+test("a lock is lost as soon as its session is over", async (t) => {
+  const granted = answer('{"held":true,"session":1,"token":5,"valid_ms":3000}');
+  const { client } = await scripted(t, granted, refuse("SESSION_OVER"));
+  const work = client.withLock("a", (lock) => once(lock.signal, "abort"));
+  await assert.rejects(work, { name: "LockLost" });
+});
+
+test("a blocked process sees that its lock is lost", async (t) => {
+  const { client } = await scripted(t, answer('{"held":true,"session":1,"token":5,"valid_ms":20}'));
+  const lock = await client.lock("a");
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 25);
+  assert.throws(() => lock.token, { name: "LockLost" });
+});
+
+test("a renewal extends a lock, and a failed one is repeated", async (t) => {
+  const granted = answer('{"held":true,"session":1,"token":5,"valid_ms":6000}');
+  const { client } = await scripted(t, granted, refuse("INTERNAL"), answer('{"valid_ms":600000}'));
+  await client.withLock("a", () => sleep(6100));
+});
