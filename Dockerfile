@@ -79,7 +79,7 @@ FROM operator-needs AS operator-parti
 COPY --from=wheel /wheels /wheels
 RUN python -m pip --python /opt/parti/bin/python install --no-cache-dir --no-deps --prefix /new \
     /wheels/*.whl \
- && rm /new/bin/parti-sidecar
+ && rm /new/bin/parti-sidecar /new/bin/parti-host
 
 # Precompile the standard library. The official image has no bytecode and a read-only root cannot
 # cache it, which would cost a second of CPU for every container start, hook and command.
