@@ -23,7 +23,7 @@ FIRST_RESULTS = {
     "Istio": "meshes",
     "debugger": "getting-started",
     "macOS": "getting-started",
-    "autoscaling": "faq",
+    "autoscaling": "moves",
     "streaming": "streaming",
     "WebSocket": "faq",
     "agent": "faq",
