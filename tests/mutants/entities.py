@@ -12,6 +12,7 @@ _STORES: Final = "tests/parti/entities/test_stores.py::test_"
 _DATABASE: Final = "tests/parti/entities/test_database.py::test_"
 _INSTANCES: Final = "tests/parti/entities/test_instances.py::test_"
 _VALUES: Final = "tests/parti/entities/test_values.py::test_"
+_HOST: Final = "tests/parti_host/test_failures.py::test_"
 
 ENTITIES: Final = (
     Mutant(
@@ -157,5 +158,23 @@ ENTITIES: Final = (
         "track_tasks()",
         "pass",
         (_INSTANCES + "a_write_or_failure_of_a_task_is_logged[_fail-made-up]",),
+    ),
+    Mutant(
+        "poison-not-isolated",
+        "a call that crashes the application fails its neighbors too",
+        "parti_host/application.py",
+        "Application._repeat",
+        "elif job.losses >= limits.LOSSES_BEFORE_ALONE:",
+        "elif False:",
+        (_HOST + "a_poison_call_fails_alone",),
+    ),
+    Mutant(
+        "route-forgets-doubt",
+        "a call that may have run is reported as not executed",
+        "parti_sidecar/http_api/entities/calls.py",
+        "Attempts._ended",
+        "self._doubt = result",
+        "pass",
+        (_HOST + "a_lost_shared_call_is_never_reported_as_not_executed",),
     ),
 )

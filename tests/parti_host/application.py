@@ -75,6 +75,7 @@ class Application:
 
     async def add_slowly(self, turn: Line, gate: str) -> Line:
         await GATES[gate].pass_through()
+        await asyncio.sleep(0)  # lets every other line of the request begin first
         return await self.add(turn, gate)
 
     async def add_later(self, turn: Line, line: str, after: float, name: str | None = None) -> Line:

@@ -55,7 +55,8 @@ async def test_a_turn_that_a_crash_interrupts_counts_once(box, app):
 
 async def test_a_poison_call_fails_alone(box, app):
     poison(app)
-    innocent = gather(*(box.entity(Log, key).add_slowly("g") for key in KEYS))
+    turns = (box.entity(Log, key).add_slowly("g") for key in KEYS)
+    innocent = gather(*turns, return_exceptions=True)
     await until(lambda: len(app.seen) == len(KEYS))
     deadly = ensure_future(box.entity(Log, "bad").add("poison"))
     await until(lambda: box.host.counts.lost_turns >= 2 * len(KEYS) + 2)
