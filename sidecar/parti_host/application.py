@@ -146,10 +146,13 @@ class Application:
         jobs: list[Job] = []
         room_bytes = limits.REQUEST_BYTES_TARGET
         while self._queue and len(jobs) < self.manifest.batch and room_bytes > 0:
+            alone = self._queue[0].on_chunk is not None  # so that hanging up cancels only this job
+            if alone and jobs:
+                break
             job = self._queue.popleft()
             if not job.answer.done():
                 jobs.append(job)
-                room_bytes -= len(job.fields)
+                room_bytes = 0 if alone else room_bytes - len(job.fields)
         return jobs
 
     def _send(self, connection: Connection, jobs: list[Job]) -> None:
@@ -219,7 +222,9 @@ class Application:
         return jobs
 
     def _repeat(self, job: Job) -> None:
-        if job.losses >= limits.LOSSES_MAX:
+        if not job.repeatable:
+            job.resolve(Line(failed="the connection to the application broke after a chunk"))
+        elif job.losses >= limits.LOSSES_MAX:
             text = f"the connection to the application broke {job.losses} times during this call"
             job.resolve(Line(failed=f"{text}: does it crash the application?"))
         elif job.losses >= limits.LOSSES_BEFORE_ALONE:

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import hashlib
 import os
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from typing import Any
+
+from msgspec import Raw
 
 from parti._serving.handler import GiveBack
 from parti.entities import _limits as entity_limits
@@ -23,6 +26,8 @@ from parti_host.application import AbandonedError, Application
 from parti_host.kinds import RemoteKind, state_fields
 from parti_host.lines import Job, Line
 from parti_host.plans import add_reminder, add_tell
+
+_OK = b'{"ok":'
 
 
 class ApplicationError(Exception):
@@ -45,6 +50,8 @@ class RemoteCode:
         cell, now_ms = effect.cell, self._now_ms()
         more = b',"missed_ticks":%d' % turn.missed_ticks if turn.missed_ticks else b""
         job = _job(cell, cell.state, target, now_ms, more, self._timeout_s)
+        if target.method.streams:
+            job.on_chunk = functools.partial(_pass_chunk, job, turn)
         try:
             line = await self._application.run(job)
         except AbandonedError as error:
@@ -87,6 +94,23 @@ class RemoteCode:
                 raise GiveBack(str(error), after=entity_limits.GIVE_BACK_S) from None
             raise
 
+    async def watch(
+        self,
+        cell: Cell,
+        states: AsyncIterator[bytes],
+        target: Target,
+        call: SharedCall,
+        *,
+        packed: bool,
+    ) -> AsyncGenerator[bytes, None]:
+        """Run the method as a shared one on each state, and yield each answer."""
+        call.timeout_s = min(call.timeout_s, self._timeout_s)  # applies to each run
+        async for state in states:
+            reply = await self.shared(cell, state, target, call, packed=packed)
+            yield reply
+            if not reply.startswith(_OK):
+                return
+
 
 class HostWorker(EntityWorker):
     """An `EntityWorker` whose kinds are those of an application's manifest."""
@@ -105,6 +129,12 @@ def _job(
     values = (target.method.fields, to_json(cell.id[1]), target.arguments, state, now_ms, more)
     fields = b'%b,"key":%b,"args":%b,%b,"now_ms":%d%b' % values
     return Job(fields, timeout_s, asyncio.get_running_loop().create_future())
+
+
+def _pass_chunk(job: Job, turn: Turn, chunk: Raw) -> None:
+    if turn.on_chunk is not None:
+        job.repeatable = False
+        turn.on_chunk(b"%b%b}" % (_OK, chunk))
 
 
 def _nested_id(shared: SharedCall) -> bytes:

@@ -38,8 +38,8 @@ class RemoteMethod:
     def __init__(self, kind: str, name: str, mode: Mode) -> None:
         self.name = name
         self.title = f"{kind}.{name}"
-        self.mode = mode
         self.shared = mode in ("shared", "watch")
+        self.streams = mode in ("stream", "watch")
         self.fields = b'"kind":%b,"method":%b' % (to_json(kind), to_json(name))
 
     def read(self, call: Call | Plan, *, packed: bool) -> bytes:

@@ -44,6 +44,7 @@ class Line(msgspec.Struct, frozen=True):
     """The answer to one job. An empty `Raw` is a field that was left out."""
 
     n: int | None = None
+    chunk: Raw = Raw()  # if set, the job's answer is still to come
     ok: Raw = Raw()
     error: str | None = None
     args: list[Raw] | None = None  # the arguments of the error
@@ -73,6 +74,17 @@ class Job:
     deadline_s: float = 0.0
     losses: int = 0  # how often it was sent, and its connection ended before its answer
     request: Request | None = None
+    # Set for a generator turn, which travels alone. It may raise ValueError to fail the turn.
+    on_chunk: Callable[[Raw], None] | None = None
+    repeatable: bool = True  # False once a caller has got one of its chunks
+
+    def pass_chunk(self, chunk: Raw) -> None:
+        """Pass a chunk to the caller, unless the job has ended."""
+        if self.on_chunk is not None and not self.answer.done():
+            try:
+                self.on_chunk(chunk)
+            except ValueError as error:
+                self.answer.set_result(Line(failed=str(error)))
 
     def resolve(self, line: Line) -> None:
         """Pass the answer to the caller, unless the job has ended."""
@@ -96,7 +108,8 @@ class Request:
         self.jobs = {job.number: job for job in jobs}
         self.overdue = False  # it had no jobs left at the last sweep, but has not ended
         self._on_end = on_end
-        self._by_line = by_line  # otherwise the whole body is the answer of the only job
+        self._streams = jobs[0].on_chunk is not None
+        self._by_line = by_line or self._streams  # otherwise the body is the only job's answer
         self._rest = bytearray()
         self._skipping = False  # the current line is too long, and its job has failed
         self._stray = b""  # the start of the last line that belonged to no job
@@ -154,10 +167,13 @@ class Request:
         self._resolve(int(found[1]) if found else None, line, data)
 
     def _resolve(self, number: int | None, line: Line, data: bytes | bytearray) -> None:
-        if number is None and not self._by_line:
+        if number is None and (self._streams or not self._by_line):
             number = next(iter(self.jobs), None)
         if number is not None and number in self.jobs:
-            self.jobs.pop(number).resolve(line)
+            if line.chunk and self._streams:
+                self.jobs[number].pass_chunk(line.chunk)
+            else:
+                self.jobs.pop(number).resolve(line)
         else:
             self._stray = bytes(data[: limits.EXCERPT_BYTES])
 

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import json
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any, NamedTuple
 from urllib.parse import urlencode, urlsplit
 
@@ -63,6 +63,7 @@ class Application:
         turns = (self.add, self.add_slowly, self.add_later, self.cancel, self.pass_on, self.answer)
         self.turns: dict[str, Method] = {one.__name__: one for one in turns}
         self.shared: dict[str, Method] = {"read": self.read, "chain": self.chain}
+        self.modes: dict[str, str] = {}  # of methods that are no plain turns or shared methods
         self._server: asyncio.Server | None = None
         self._connections: dict[asyncio.Task[Any], asyncio.StreamWriter] = {}
 
@@ -114,6 +115,7 @@ class Application:
     @property
     def manifest(self) -> Line:
         methods = dict.fromkeys(self.turns, "turn") | dict.fromkeys(self.shared, "shared")
+        methods |= self.modes
         kinds = {"Log": {"version": self.version, "methods": methods}}
         digest = f"v{self.version}-{len(methods)}"
         return {"protocol": 1, "digest": digest, "batch": self.batch, "kinds": kinds}
@@ -162,9 +164,15 @@ class Application:
 
     async def _run(self, lines: list[Line], reader: asyncio.StreamReader, writer) -> None:
         async def one(line: Line) -> None:
-            given = await (self.turns | self.shared)[line["method"]](line, *line["args"])
+            work = (self.turns | self.shared)[line["method"]](line, *line["args"])
+            if isinstance(work, AsyncIterator):
+                async for given in work:
+                    write(line, given, None)
+            else:
+                write(line, await work, 1 if self.batch == 1 else None)
+
+        def write(line: Line, given: Line | bytes, indent: int | None) -> None:
             if not isinstance(given, bytes):
-                indent = 1 if self.batch == 1 else None
                 given = json.dumps({"n": line["n"], **given}, indent=indent).encode()
             if not writer.is_closing():
                 writer.write(b"%x\r\n%b\n\r\n" % (len(given) + 1, given))

@@ -64,6 +64,7 @@ class ClientSends:
     def __init__(self, client: parti.Client, script: list[Outcome | Failure]) -> None:
         self._client, self._script = client, script
         self._tasks: set[asyncio.Task[None]] = set()
+        self.unread_chunk_bytes = 0
 
     def submit(self, message: SendRequest, on_done: Callable[[Outcome | Failure], None]) -> None:
         async def send() -> None:
@@ -71,17 +72,43 @@ class ClientSends:
 
         self._tasks.add(asyncio.create_task(send()))
 
+    def submit_streamed(self, message: SendRequest, on_chunk, on_done) -> asyncio.Task[None]:
+        async def read() -> None:
+            try:
+                async with self._client.stream(**_arguments(message)) as chunks:
+                    async for chunk in chunks:
+                        on_chunk(chunk)
+            except parti.PartiError as error:
+                on_done(_failure(error))
+            else:
+                on_done(Outcome(chunks.epoch, b""))
+
+        return asyncio.create_task(read())
+
+    def return_window(self, _reading: asyncio.Task[None], _size_bytes: int) -> None: ...
+
+    def close_streamed(self, reading: asyncio.Task[None]) -> None:
+        reading.cancel()
+
     async def _send(self, message: SendRequest) -> Outcome | Failure:
         try:
-            reply = await self._client.send(
-                key=message.key,
-                payload=message.payload,
-                headers=dict(app_pb2.Headers.FromString(message.headers).values),
-                timeout=message.timeout_ms / 1000,
-            )
+            reply = await self._client.send(**_arguments(message))
         except parti.PartiError as error:
-            return Failure(Reason[error.reason.name], Executed[error.executed.name], error.message)
+            return _failure(error)
         return Outcome(reply.epoch, reply.payload)
+
+
+def _arguments(message: SendRequest) -> dict[str, Any]:
+    return {
+        "key": message.key,
+        "payload": message.payload,
+        "headers": dict(app_pb2.Headers.FromString(message.headers).values),
+        "timeout": message.timeout_ms / 1000,
+    }
+
+
+def _failure(error: parti.PartiError) -> Failure:
+    return Failure(Reason[error.reason.name], Executed[error.executed.name], error.message)
 
 
 @contextlib.asynccontextmanager

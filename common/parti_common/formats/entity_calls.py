@@ -10,6 +10,9 @@ from typing import Final
 ROUTE_HEADER: Final = "parti-entity-route"
 NOT_FOUND: Final = "NOT_FOUND"  # the worker has no such kind or method
 CONFLICT: Final = "CONFLICT"  # the call's id was used with other arguments
+# Follows the method's name in a call that cancels another. A worker of 0.2 would ignore a new field
+# and run the method; it refuses a name that it does not know.
+CANCEL_SUFFIX: Final = "|cancel"
 
 # The fields of the message `EntityCounts` that are current values. The others are increases.
 ENTITY_GAUGES: Final = ("awake", "receipt_bytes")

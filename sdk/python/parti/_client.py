@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Iterable, Mapping
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
 from datetime import timedelta
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar, cast
@@ -138,7 +138,24 @@ class Client:
         """
         from parti.entities._model.proxy import Proxy  # noqa: PLC0415  # loaded on first use
 
-        return cast("E", Proxy(self.send, kind, key, call_id, timeout))
+        return cast("E", Proxy(self, kind, key, call_id, timeout))
+
+    async def cancel(
+        self,
+        method: Callable[..., object],
+        key: str,
+        call_id: str,
+        *,
+        timeout: float | timedelta = 30.0,  # noqa: ASYNC109  # sent to the owner
+    ) -> bool:
+        """Cancel the turn that has this id: `await client.cancel(Chat.reply, "alice", "ask-7")`.
+
+        Return False if it had finished. Otherwise it changes nothing, even if it arrives later, and
+        its callers get `parti.entities.Cancelled`.
+        """
+        from parti.entities._model.proxy import cancel  # noqa: PLC0415  # loaded on first use
+
+        return await cancel(self, method, key, call_id, timeout)
 
     def lock(
         self,

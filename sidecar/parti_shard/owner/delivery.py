@@ -246,5 +246,7 @@ def _of_application(reported: Failure, *, epoch_is_over: bool) -> Failure:
         and reported.reason is Reason.OWNER_LOST
     ):
         return Failure(Reason.OWNER_LOST, Executed.UNKNOWN, text)
+    if reported.executed is Executed.UNKNOWN and reported.reason is Reason.CANCELLED:
+        return Failure(Reason.CANCELLED, Executed.UNKNOWN, text)
     executed = Executed.YES if reported.executed is Executed.NO else reported.executed
     return Failure(Reason.HANDLER_FAILED, executed, text)

@@ -147,14 +147,18 @@ class DataPaths:
 
         return Direct(take)
 
-    def streamed(self, serve: Callable[[HttpRequest], Pieces]) -> Streaming:
+    def streamed(
+        self,
+        serve: Callable[[HttpRequest], Pieces],
+        depth: Callable[[HttpRequest], int] | None = None,
+    ) -> Streaming:
         """Return a handler under the same access control, limit and shutdown as the other routes.
 
         `serve` may raise PartiError until it has yielded its response.
         """
 
         async def handler(request: HttpRequest) -> Pieces:
-            refusal = self._admit(request)
+            refusal = self._admit(request, depth(request) if depth else 0)
             if refusal is not None:
                 yield refusal
                 return

@@ -86,10 +86,17 @@ class Streaming(msgspec.Struct, frozen=True):
     serve: Callable[[HttpRequest], Pieces]
 
 
+class ByAccept(msgspec.Struct, frozen=True):
+    """Two handlers of one route: `events` serves the requests that accept `text/event-stream`."""
+
+    plain: Direct
+    events: Streaming
+
+
 # path -> method -> handler. The GET handler also serves HEAD. A path that ends with a slash, except
 # "/" itself, matches everything below it.
 Routes = Mapping[str, Mapping[str, Handler]]
-MixedRoutes = Mapping[str, Mapping[str, Handler | Direct | Streaming]]
+MixedRoutes = Mapping[str, Mapping[str, Handler | Direct | Streaming | ByAccept]]
 
 
 def json_response(

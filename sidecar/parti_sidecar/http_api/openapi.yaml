@@ -98,9 +98,11 @@ paths:
         content: {application/json: {schema: {type: [array, object]}}}
       responses:
         "200":
-          description: The result, saved once.
+          description: >-
+            The result, saved once. A request that accepts text/event-stream gets one event with
+            `chunk` for each chunk, and last `end`, or `error` with the body of a failure.
           headers: &call_id {Parti-Call-Id: {required: true, schema: {type: string}}}
-          content: {application/json: {schema: {}}}
+          content: {application/json: {schema: {}}, text/event-stream: {}}
         "404": *failure
         "409": *failure
         "422":
@@ -112,6 +114,15 @@ paths:
                 type: object
                 required: [error, args]
                 properties: {error: {type: string}, args: {type: array}, attributes: {type: object}}
+        <<: *failures
+    delete:
+      operationId: cancelEntityCall
+      summary: Cancel the turn that has this id.
+      responses:
+        "200":
+          description: False if the turn had finished. Otherwise its callers get the error Cancelled.
+          content: {application/json: {schema: {type: boolean}}}
+        "404": *failure
         <<: *failures
   /v1/kv:
     parameters:

@@ -26,7 +26,9 @@ from parti_common.logs import event
 from parti_common.net.addresses import join_address, split_address
 from parti_common.net.listening_sockets import listening_socket, stop_listening
 from parti_sidecar.http_api.connection import OTHER_ROUTE, REQUEST_TIMEOUT_S, Callers, Connection
+from parti_sidecar.http_api.events import EVENT_STREAM
 from parti_sidecar.http_api.exchange import (
+    ByAccept,
     Direct,
     Handler,
     HttpRequest,
@@ -70,7 +72,7 @@ class HttpServer:
         self.body_bytes_max = max(BODY_BYTES_MAX, payload_bytes_max)
         self.local = Callers(local_connections_max, LOCAL_IDLE_S)
         self._remote = Callers(CONNECTIONS_MAX, REQUEST_TIMEOUT_S)
-        self._routes: dict[str, Mapping[str, Handler | Direct | Streaming]] = {}
+        self._routes: dict[str, Mapping[str, Handler | Direct | Streaming | ByAccept]] = {}
         self._server: asyncio.Server | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._next_sweep: asyncio.TimerHandle | None = None
@@ -143,6 +145,9 @@ class HttpServer:
             respond(plain_response(HTTPStatus.NOT_FOUND))
             return
         handler = methods.get("GET" if request.method == "HEAD" else request.method)
+        if isinstance(handler, ByAccept):
+            wants_events = EVENT_STREAM in request.headers.get("accept", "").lower()
+            handler = handler.events if wants_events else handler.plain
         if handler is None:
             allow = ("allow", ", ".join(sorted(methods)))
             respond(plain_response(HTTPStatus.METHOD_NOT_ALLOWED, allow))

@@ -10,9 +10,9 @@ import asyncio
 import contextvars
 import functools
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Iterator, Mapping
 from concurrent.futures import Executor
-from typing import Final, cast
+from typing import Final, Self, cast
 
 from parti import _limits as limits
 from parti._errors import Executed, Reason
@@ -35,6 +35,22 @@ class StreamCancelledError(Exception):
     """The generator was stopped because its reader no longer waits."""
 
 
+class Interruptible:
+    """Wraps a handler's generator that is cancelled as soon as its partition is leaving."""
+
+    def __init__(self, chunks: AsyncGenerator[bytes, None]) -> None:
+        self._chunks = chunks
+
+    def __aiter__(self) -> Self:
+        return self
+
+    def __anext__(self) -> Awaitable[bytes]:
+        return anext(self._chunks)
+
+    async def aclose(self) -> None:
+        await self._chunks.aclose()
+
+
 def is_generator(result: object) -> bool:
     """Return whether a handler's result produces chunks."""
     return result is not None and type(result) is not str and isinstance(result, _GENERATORS)
@@ -52,6 +68,17 @@ class _Flow:
         self.cancelled = False
         self.scope: asyncio.Timeout | None = None  # set while the generator runs
 
+    def cancel(self) -> None:
+        if not self.cancelled:
+            self.cancelled = True
+            self.widened.set()
+            if self.scope is not None:
+                self.scope.reschedule(0)
+
+    async def cancel_at_move(self, message: Message) -> None:
+        await message.until_ending()
+        self.cancel()
+
 
 def control_streams(
     frame: app_pb2.Deliver, outbox: Outbox, assignments: Mapping[int, Assignment]
@@ -64,14 +91,12 @@ def control_streams(
         flow = cast("_Flow | None", flows.get(message_id))
         if flow is None or flow.cancelled:
             continue
-        flow.room_bytes += size_bytes
-        flow.widened.set()
         if size_bytes:
+            flow.room_bytes += size_bytes
+            flow.widened.set()
             continue
-        flow.cancelled = True
-        if flow.scope is not None:
-            flow.scope.reschedule(0)
-        elif flow.partition in assignments:
+        flow.cancel()
+        if flow.scope is None and flow.partition in assignments:
             _withdraw(assignments[flow.partition], message_id)
 
 
@@ -84,12 +109,17 @@ async def run_generator(
     """
     chunks = as_async(result, threads)
     flow = cast("_Flow | None", outbox.flows.get(message.id))
+    watcher = None
+    if flow is not None and isinstance(result, Interruptible):
+        watcher = asyncio.create_task(flow.cancel_at_move(message))
     try:
         if flow is None:
             return await joined(chunks, message, bytes_max)
         await _stream(chunks, message.id, flow, outbox, bytes_max)
         return b""
     finally:
+        if watcher is not None:
+            watcher.cancel()
         await close(chunks)
 
 

@@ -5,7 +5,7 @@ One background thread runs an event loop and a `Client`, which all calling threa
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import timedelta
 from types import TracebackType
 from typing import Any, Self
@@ -173,7 +173,18 @@ class SyncClient:
         """Return a proxy for an entity, with blocking methods. The proxy is untyped."""
         from parti.entities._model.proxy import Proxy  # noqa: PLC0415  # loaded on first use
 
-        return Proxy(self._client.send, kind, key, call_id, timeout, self._running().call)
+        return Proxy(self._client, kind, key, call_id, timeout, self._running())
+
+    def cancel(
+        self,
+        method: Callable[..., object],
+        key: str,
+        call_id: str,
+        *,
+        timeout: float | timedelta = 30.0,
+    ) -> bool:
+        """Cancel the turn that has this id; return False if it had finished."""
+        return self._running().call(self._client.cancel(method, key, call_id, timeout=timeout))
 
     def lock(
         self, name: bytes | str, *, value: bytes | str = b"", ttl: float | timedelta | None = None

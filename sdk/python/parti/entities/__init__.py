@@ -14,10 +14,10 @@
 Databases are in `parti.entities.stores`, a cluster for unit tests in `parti.entities.testing`.
 """
 
-from parti.entities._model.answers import EntityError
+from parti.entities._model.answers import Cancelled, EntityError
 from parti.entities._model.entity import Entity, field
 from parti.entities._model.methods import shared
 from parti.entities._runtime.common import EntityCounts
 from parti.entities._runtime.worker import EntityWorker
 
-__all__ = ["Entity", "EntityCounts", "EntityError", "EntityWorker", "field", "shared"]
+__all__ = ["Cancelled", "Entity", "EntityCounts", "EntityError", "EntityWorker", "field", "shared"]

@@ -10,6 +10,8 @@ NAME_BYTES_MAX: Final = 512
 STATE_BYTES_WARNING: Final = 64 << 10  # encoding a larger state blocks the event loop noticeably
 # Largest encoded size of an entity's state, an answer, a tell or a reminder.
 VALUE_BYTES_MAX: Final = 1 << 20
+# Largest total size of a generator turn's chunks, which must fit into one answer.
+CHUNKS_BYTES_MAX: Final = VALUE_BYTES_MAX - 64
 # Largest size of a state plus the extra encodings that restore its fields' exact types.
 EXACT_BYTES_MAX: Final = 8 << 20
 # Largest total size of the tells and reminders that one turn may create.
@@ -21,7 +23,10 @@ ROW_BYTES: Final = 256  # overhead that is counted for each row, in addition to 
 # room for PLACES messages that change state.
 PLACES: Final = 512
 DEPTH_MAX: Final = 6
-CREDITS: Final = PLACES * (DEPTH_MAX + 2)
+SUBSCRIPTIONS_MAX: Final = 2_048  # of one worker
+# Half of the messages that a sidecar keeps in flight per partition, so that turns still pass.
+SUBSCRIPTIONS_PER_PARTITION_MAX: Final = 128
+CREDITS: Final = PLACES * (DEPTH_MAX + 2) + SUBSCRIPTIONS_MAX
 # One entity may occupy at most half of the messages that a worker accepts at once.
 CALLS_PER_ENTITY_MAX: Final = 2_048
 # A slow entity may occupy a quarter of the messages that a sidecar keeps in flight per partition.

@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Raw
 
 from parti_common.clocks import wall_clock_unix_ms
-from parti_common.formats.entity_calls import ROUTE_HEADER
+from parti_common.formats.entity_calls import CANCEL_SUFFIX, ROUTE_HEADER
 from parti_proto import app_pb2
 from parti_shard.errors import Reason, refuse
 from parti_sidecar.http_api import queries
@@ -32,7 +32,7 @@ _arguments: Final = msgspec.json.Decoder(list[Raw] | dict[str, Raw]).decode
 
 
 class Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The payload of a call. It has only fields that workers of 0.2 accept."""
+    """The payload of a call. Workers of 0.2 accept all its fields but `stream`."""
 
     call: str
     id: str
@@ -41,6 +41,7 @@ class Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
     kwargs: dict[str, Raw] = {}
     generated: bool = False
     depth: int = 0
+    stream: bool = False
 
 
 class EntityCall(msgspec.Struct, frozen=True):
@@ -52,8 +53,11 @@ class EntityCall(msgspec.Struct, frozen=True):
     headers: bytes  # the message's headers as a serialized protobuf
 
 
-def read_call(request: HttpRequest) -> EntityCall | None:
-    """Return the call, or None if the path is not `{Kind}/{method}`. Raises PartiError."""
+def read_call(request: HttpRequest, *, stream: bool = False) -> EntityCall | None:
+    """Return the call, or None if the path is not `{Kind}/{method}`. Raises PartiError.
+
+    For a DELETE, it is the call that cancels the one with the given id.
+    """
     title = _title(request.path)
     if not title:
         return None
@@ -68,14 +72,20 @@ def read_call(request: HttpRequest) -> EntityCall | None:
     if depth > DEPTH_MAX:
         refuse(Reason.INVALID_ARGUMENT, f"depth must be at most {DEPTH_MAX}, not {depth}")
     arguments = _read_arguments(request.body)
+    given_id = _given_id(request, query)
+    if request.method == "DELETE":
+        title += CANCEL_SUFFIX
+        if not given_id:
+            refuse(Reason.INVALID_ARGUMENT, "missing id, which names the call to cancel")
     envelope = Envelope(
         title,
-        _given_id(request, query) or os.urandom(12).hex(),
+        given_id or os.urandom(12).hex(),
         wall_clock_unix_ms() + timeout_ms,
         arguments if isinstance(arguments, list) else [],
         arguments if isinstance(arguments, dict) else {},
         queries.flag(query, "generated"),
         depth,
+        stream,
     )
     # Concatenating two serialized protobufs merges them.
     return EntityCall(key, envelope, timeout_ms, from_http(request.headers) + _MARK)
@@ -85,7 +95,9 @@ def read_call(request: HttpRequest) -> EntityCall | None:
 def _title(path: str) -> str:
     """Return `Kind.method` for a path, or "" if it has another form."""
     names = [unquote(segment) for segment in path.removeprefix(PATH).split("/")]
-    return ".".join(names) if len(names) == 2 and all(names) and "." not in names[1] else ""
+    return (
+        ".".join(names) if len(names) == 2 and all(names) and not {".", "|"} & {*names[1]} else ""
+    )
 
 
 def _given_id(request: HttpRequest, query: queries.Query) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -18,6 +18,10 @@ class Turn:
     title: str
     task: asyncio.Task[Any] | None
     missed_ticks: int = 0
+    name: bytes = b""  # the id of its call's receipt; empty if it cannot be cancelled
+    # Receives each chunk of a generator as an encoded answer. None if no caller reads them.
+    on_chunk: Callable[[bytes], None] | None = None
+    cancelled: bool = False  # its task was cancelled because its call was
     # False once the turn has ended; tasks that it started may still be running then.
     running: bool = True
     # Whether the turn tried to await a call to an entity, which turns may not do.
@@ -55,6 +59,7 @@ class SharedCall:
     running: bool = True
     # How many nested calls this call has made, by target method and entity key.
     call_counts: dict[tuple[str, str], int] = field(default_factory=dict)
+    changes: Callable[[], AsyncIterator[None]] | None = None  # set if the method is a generator
 
 
 @dataclass(slots=True)

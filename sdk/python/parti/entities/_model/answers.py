@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import Raw
 
-from parti.entities._model.wire import Reader, pack, to_json, within_limit
+from parti.entities._model.wire import ANY, Reader, is_packed, pack, to_json, within_limit
 
 # The application's `EntityError` subclasses, indexed by class name and then by module.
 _DECLARED: Final[dict[str, dict[str, type[EntityError]]]] = {}
@@ -24,6 +24,10 @@ class EntityError(Exception):
         super().__init_subclass__()
         if cls.__module__ != __name__:
             _DECLARED.setdefault(cls.__name__, {})[cls.__module__] = cls
+
+
+class Cancelled(EntityError):  # noqa: N818 - the name on the wire
+    """The call was cancelled by its id, and changed nothing."""
 
 
 class EncodedError(EntityError):
@@ -46,12 +50,15 @@ class Answer(msgspec.Struct):
     module: str = ""  # the module of the error's class, to distinguish classes of one name
     # An extra encoding of the result, set if ordinary decoding would not restore it exactly.
     exact: bytes = b""
+    exacts: list[bytes] = []  # the same for each item, if the result lists a generator's chunks
 
     def raised(self, called: type) -> EntityError:
         """Return the error to raise. Its constructor is not called, as its signature is unknown."""
         assert self.error is not None
         name, arguments = self.error
         known = _DECLARED.get(name, {})
+        if name == Cancelled.__name__:
+            known = {**known, __name__: Cancelled}
         kind = known.get(self.module) or next(iter(known.values()), EntityError)
         own = getattr(called, name, None)  # Cart.NotFound and Order.NotFound may share a module
         if (
@@ -68,11 +75,45 @@ class Answer(msgspec.Struct):
 
 
 ANSWERS: Final = Reader(Answer)
+_ITEMS: Final = Reader(list[Raw])
 
 
 def answer(*, packed: bool, **fields: object) -> bytes:
     """Encode an answer: as MessagePack if `packed`, else as JSON."""
     return within_limit(pack(fields) if packed else to_json(fields), "answer")
+
+
+def as_asked(reply: bytes, *, packed: bool) -> bytes:
+    """Return another caller's answer in a form that this caller reads. All callers read JSON."""
+    if packed or not is_packed(reply):
+        return reply
+    return to_json({k: v for k, v in ANY.unpack(reply).items() if k not in ("exact", "exacts")})
+
+
+def join_chunks(chunks: list[bytes]) -> bytes:
+    """Return one answer that lists the results of these answers, which have the same encoding."""
+    packed = bool(chunks) and is_packed(chunks[0])
+    parts: list[Answer] = [ANSWERS.read(chunk, packed=packed) for chunk in chunks]
+    more = {"exacts": [part.exact for part in parts]} if any(part.exact for part in parts) else {}
+    return answer(packed=packed, ok=[part.ok for part in parts], **more)
+
+
+def split_chunks(reply: bytes, first: int = 0) -> list[bytes]:
+    """Undo `join_chunks`, from the chunk `first` on. Any other answer is returned alone."""
+    packed = is_packed(reply)
+    whole: Answer = ANSWERS.read(reply, packed=packed)
+    if not whole.ok:
+        return [reply]
+    items = _ITEMS.read(whole.ok, packed=packed)
+    pairs = [*zip(items, whole.exacts or [b""] * len(items), strict=True)][first:]
+    return [
+        answer(packed=packed, ok=x, **({"exact": exact} if exact else {})) for x, exact in pairs
+    ]
+
+
+def is_cancellation(reply: bytes) -> bool:
+    """Return whether an answer is the error `Cancelled`."""
+    return reply in (error_answer(Cancelled(), packed=packed) for packed in (True, False))
 
 
 def error_answer(error: EntityError, *, packed: bool) -> bytes:

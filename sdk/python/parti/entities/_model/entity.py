@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import inspect
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import (
     TYPE_CHECKING,
@@ -24,22 +24,24 @@ from parti._arguments import seconds
 from parti.entities._model import activity
 from parti.entities._model.cron import Cron
 from parti.entities._model.kinds import NAME_ATTRIBUTE, Kind, kind_for
-from parti.entities._model.methods import Declared, Method
+from parti.entities._model.methods import Declared, Method, is_async
 from parti.entities._model.plans import checked_span_ms, counted
-from parti.entities._model.proxy import Proxy, Send
+from parti.entities._model.proxy import Proxy, Send, Stream
 from parti.entities._model.wire import Plan, checked_name, entity_key
 
 T = TypeVar("T")
 E = TypeVar("E", bound="Entity")
 P = ParamSpec("P")
 Ts = TypeVarTuple("Ts")
+Called = Awaitable[object] | AsyncIterator[object]  # what calling a method returns
 
 
 class Surroundings(NamedTuple):
-    """The clock and the send function that a worker provides to its entities."""
+    """The clock and the functions for sending that a worker provides to its entities."""
 
     now_ms: Callable[[], int]
     send: Send
+    stream: Stream
 
 
 def field(factory: Callable[[], T]) -> T:
@@ -52,7 +54,7 @@ class Entity:
 
     A method is a *turn* unless it is marked `@shared`. Turns of one entity run one at a time. A
     turn's state, answer, tells and reminders are saved in one transaction; if it raises, none of
-    them is saved.
+    them is saved. A method that yields streams its chunks to its caller.
 
     Attributes that begin with an underscore are not saved. They and the entity's tasks last until
     the entity leaves memory, or until a turn fails after changing a field. `class Cart(Entity,
@@ -73,7 +75,7 @@ class Entity:
         setattr(cls, NAME_ATTRIBUTE, checked_name(name or cls.__name__, "name of a kind"))
         for title, member in inspect.getmembers_static(cls, inspect.isfunction):
             layers = (member, inspect.unwrap(member))
-            if not title.startswith("_") and any(map(inspect.iscoroutinefunction, layers)):
+            if not title.startswith("_") and any(map(is_async, layers)):
                 setattr(cls, title, Declared(title, member))
 
     def __new__(cls, *_args: object, **_kwargs: object) -> Self:
@@ -121,11 +123,21 @@ class Entity:
         timeout: float | timedelta = 30.0,
     ) -> E:
         """Return a proxy for an entity, as `Client.entity` does. A turn cannot await its calls."""
-        return cast("E", Proxy(self._parti_surroundings.send, kind, key, call_id, timeout))
+        return cast("E", Proxy(self._parti_surroundings, kind, key, call_id, timeout))
+
+    def changes(self) -> AsyncIterator[None]:
+        """Iterate at once, and then whenever a change is saved, with the fields brought up to date.
+
+        Only a shared generator can use it. A loop that is slow skips to the latest state.
+        """
+        call = activity.current()
+        if not isinstance(call, activity.SharedCall) or call.changes is None:
+            raise RuntimeError("only a @parti.shared method that yields can use `changes`")
+        return call.changes()
 
     def tell(
         self,
-        method: Callable[Concatenate[Any, P], Awaitable[object]],
+        method: Callable[Concatenate[Any, P], Called],
         key: str,
         /,
         *args: P.args,
@@ -140,7 +152,7 @@ class Entity:
 
     def remind(
         self,
-        method: Callable[[Self, *Ts], Awaitable[object]],
+        method: Callable[[Self, *Ts], Called],
         /,
         *args: *Ts,
         after: float | timedelta | None = None,
@@ -178,7 +190,7 @@ class Entity:
         at_ms = max(0, _moment_ms(self._parti_surroundings.now_ms(), after, at))
         turn.reminders[name] = at_ms, _plan(turn, target, args, {}, at_ms, every_ms)
 
-    def cancel_reminder(self, which: str | Callable[..., Awaitable[object]]) -> None:
+    def cancel_reminder(self, which: str | Callable[..., Called]) -> None:
         """Delete a reminder by its name or its method, if there is one."""
         name = which if isinstance(which, str) else _method(which, type(self)).name
         _turn("cancel_reminder").reminders[checked_name(name, "name of a reminder")] = None

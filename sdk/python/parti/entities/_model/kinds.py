@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any, ClassVar, Final, get_origin, get_type_hints
 
 from parti._arguments import bounded
-from parti.entities._model.methods import Declared, Method
+from parti.entities._model.methods import Declared, Method, is_generator
 from parti.entities._model.state import StateCodec, Values
 
 NAME_ATTRIBUTE: Final = "_parti_kind"
@@ -28,11 +28,11 @@ class Kind:
         self.cls = cls
         self.name: str = getattr(cls, NAME_ATTRIBUTE)
         self.has_init: bool = cls.__init__ is not object.__init__
-        self.methods = {
-            name: Method(self.name, name, member.function)
-            for name, member in inspect.getmembers_static(cls)
-            if isinstance(member, Declared)
-        }
+        self.methods: dict[str, Method] = {}
+        self.unreachable: dict[str, str] = {}  # why each of these generators cannot be called
+        for name, member in inspect.getmembers_static(cls):
+            if isinstance(member, Declared):
+                self._add_method(name, member.function)
         self.fields = {
             name: hint
             for name, hint in get_type_hints(cls, include_extras=True).items()
@@ -43,6 +43,17 @@ class Kind:
             raise TypeError(f"{self.name}.{min(taken)} needs another name: Entity uses this one")
         self.version = bounded(cls.version, f"version of {self.name}", 1, 1 << 30)
         self.state = StateCodec(self.name, self.fields, {x: self._default(x) for x in self.fields})
+
+    def _add_method(self, name: str, function: Any) -> None:
+        """Describe a method. A generator with unusable annotations stays an ordinary helper, as it
+        was in release 0.2.
+        """
+        try:
+            self.methods[name] = Method(self.name, name, function)
+        except (NameError, TypeError) as error:
+            if not is_generator(function):
+                raise
+            self.unreachable[name] = str(error)
 
     def initial(self) -> bytes:
         """Return the encoded state of an entity that has not been saved."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import functools
 import inspect
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, Final, TypeVar, get_type_hints
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from typing import Any, Final, TypeVar, get_args, get_type_hints
 
 import msgspec
 from msgspec import Raw
@@ -17,7 +17,7 @@ from parti.entities._model.values.compare import SCALARS
 from parti.entities._model.values.plain import pack, to_builtin, to_json
 from parti.entities._model.wire import Call, ExactForms, Plan
 
-F = TypeVar("F", bound=Callable[..., Awaitable[object]])
+F = TypeVar("F", bound=Callable[..., Awaitable[object] | AsyncIterator[object]])
 Arguments = tuple[list[Any], dict[str, Any]]
 Encoded = tuple[list[Raw], dict[str, Raw], ExactForms]
 
@@ -25,9 +25,22 @@ _pack_sorted: Final = msgspec.msgpack.Encoder(enc_hook=to_builtin, order="sorted
 _SHARED: Final = "_parti_shared"
 
 
+def is_async(function: object) -> bool:
+    """Return whether a function is `async def`, with or without `yield`."""
+    return inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
+
+
+def is_generator(function: Any) -> bool:
+    """Return whether calling the function, which may be decorated, gives an async generator."""
+    layers = (function, inspect.unwrap(function))
+    return not inspect.iscoroutinefunction(function) and any(
+        map(inspect.isasyncgenfunction, layers)
+    )
+
+
 def shared(method: F) -> F:
     """Mark a method as read-only: it runs concurrently with others and may call entities."""
-    if not inspect.iscoroutinefunction(inspect.unwrap(method)):
+    if not is_async(inspect.unwrap(method)):
         raise TypeError(f"a shared method must be `async def`, and {method.__name__} is not")
     setattr(method, _SHARED, True)
     return method
@@ -63,7 +76,11 @@ class Method:
         self.title = f"{kind}.{name}"
         self.shared: bool = getattr(function, _SHARED, False)
         hints = get_type_hints(function, include_extras=True)
-        self.result = Codec(hints.get("return", Any), f"the result of {self.title}")
+        self.streams = is_generator(function)
+        hint, what = hints.get("return", Any), "the result"
+        if self.streams:
+            hint, what = (*get_args(hint), Any)[0], "a chunk"
+        self.result = Codec(hint, f"{what} of {self.title}")
         self._signature = inspect.signature(function)
         self._by_position: list[Codec] = []
         self._by_name: dict[str, Codec] = {}

@@ -11,14 +11,16 @@ import hashlib
 import os
 import random
 import time
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Iterator
+from contextlib import aclosing
 from datetime import timedelta
-from typing import Any
+from typing import Any, NoReturn, Protocol, TypeVar
 
 import msgspec
 
 from parti._arguments import as_text, send_timeout
 from parti._errors import Executed, NotExecuted, PartiError, Reason, UnknownOutcome
+from parti._limits import TIMEOUT_MS_MAX
 from parti._sending.pending import LOST_ON_THE_WAY
 from parti._values import Reply
 from parti.entities import _limits as limits
@@ -27,26 +29,48 @@ from parti.entities._model.answers import ANSWERS, Answer
 from parti.entities._model.kinds import kind_for
 from parti.entities._model.methods import Method
 from parti.entities._model.values.codec import warn_once
-from parti.entities._model.wire import Call, entity_key, is_packed, pack
+from parti.entities._model.wire import ANY, Call, entity_key, is_packed, pack
+from parti_common.formats.entity_calls import CANCEL_SUFFIX
 
 Send = Callable[..., Awaitable[Reply]]  # the signature of `Client.send`
+Stream = Callable[..., AsyncIterator[bytes]]  # that of `Client.stream`; the result has `aclose`
+T = TypeVar("T")
+
+# A subscription that ends with one of these reasons is made again.
+_INTERRUPTIONS = LOST_ON_THE_WAY | {Reason.CANCELLED, Reason.DEADLINE_EXCEEDED}
+
+
+class Sender(Protocol):
+    """Sends the messages of a proxy, as a `Client` does."""
+
+    @property
+    def send(self) -> Send: ...
+    @property
+    def stream(self) -> Stream: ...
+
+
+class Blocker(Protocol):
+    """Runs coroutines and generators for a blocking caller."""
+
+    def call(self, work: Coroutine[Any, Any, T], /) -> T: ...
+    def iterate(self, stream: AsyncGenerator[T, None], /) -> Iterator[T]: ...
 
 
 class Proxy:
     """A client-side handle for calling one entity. With `block`, its methods are synchronous."""
 
-    __slots__ = ("_block", "_call_id", "_key", "_kind", "_send", "_timeout_s")
+    __slots__ = ("_block", "_call_id", "_key", "_kind", "_sender", "_timeout_s")
 
     def __init__(
         self,
-        send: Send,
+        sender: Sender,
         kind: Any,
         key: str,
         call_id: str | None,
         timeout: float | timedelta,
-        block: Callable[[Coroutine[Any, Any, Any]], Any] | None = None,
+        block: Blocker | None = None,
     ) -> None:
-        self._send = send
+        self._sender = sender
         self._kind = kind_for(kind)
         self._key = entity_key(key)
         self._call_id = "" if call_id is None else as_text(call_id, "call_id")
@@ -64,9 +88,13 @@ class Proxy:
         method = self._kind.methods.get(name)
         if method is None:
             text = "only its public async methods can be called; its fields stay at its owner"
+            text = self._kind.unreachable.get(name, text)
             raise AttributeError(f"{self._kind.name}.{name} cannot be reached from here: {text}")
-        call, block = functools.partial(self._call, method), self._block
-        return call if block is None else lambda *args, **kwargs: block(call(*args, **kwargs))
+        call: Any = functools.partial(self._stream if method.streams else self._call, method)
+        if self._block is None:
+            return call
+        block = self._block.iterate if method.streams else self._block.call
+        return lambda *args, **kwargs: block(call(*args, **kwargs))
 
     async def _call(self, method: Method, /, *args: object, **kwargs: object) -> Any:
         by_position, by_name, exact = method.write(args, kwargs)
@@ -74,33 +102,89 @@ class Proxy:
         outer = activity.current()
         if isinstance(outer, activity.Turn):
             await _until_turn_ends(outer, call)
-        call.until_ms = int((time.time() + self._timeout_s) * 1000)
         self._identify(call, outer)
         try:
-            answer, packed = await self._ask(pack(call))
+            answer, packed = await self._ask(pack(call), self._attempt)
             if answer.error is None:
                 return method.result.receive(answer.ok, answer.exact, packed=packed)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            text = (
-                f"the reply to {call.call} cannot be read ({error}): "
-                "is the worker an EntityWorker, with the same version of this class?"
-            )
-            raise PartiError(text, Reason.INVALID_ARGUMENT, Executed.YES) from None
+            _unreadable(call, error)
         raise answer.raised(self._kind.cls)
 
+    async def _stream(
+        self, method: Method, /, *args: object, **kwargs: object
+    ) -> AsyncGenerator[Any, None]:
+        """Yield the chunks of a generator. Closing this generator cancels that one."""
+        by_position, by_name, exact = method.write(args, kwargs)
+        call = Call(method.title, by_position, by_name, exact=exact, stream=True)
+        outer = activity.current()
+        if isinstance(outer, activity.Turn):
+            await _until_turn_ends(outer, call)
+        self._identify(call, outer)
+        try:
+            async with aclosing(
+                self._subscribe(call) if method.shared else self._run(call)
+            ) as each:
+                async for answer, packed in each:
+                    if answer.error is not None:
+                        raise answer.raised(self._kind.cls)
+                    yield method.result.receive(answer.ok, answer.exact, packed=packed)
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+            _unreadable(call, error)
+
+    async def _run(self, call: Call) -> AsyncGenerator[tuple[Answer, bool], None]:
+        """Yield a generator turn's answers. It is repeated only until its first chunk, because
+        another run may produce other chunks.
+        """
+        async with aclosing(_Reading(self._sender.stream, self._key)) as reading:
+            answer, packed = await self._ask(pack(call), reading.open)
+            while answer.ok or answer.error:
+                yield answer, packed
+                answer, packed = await reading.next()
+        if why := answer.unknown or answer.busy or answer.refused:
+            text = f"{call.call} was interrupted, repeat it under its id: {why}"
+            raise UnknownOutcome(text, Reason.WORKER_LOST)
+
+    async def _subscribe(self, call: Call) -> AsyncGenerator[tuple[Answer, bool], None]:
+        """Yield a shared generator's answers, and call it again when it is interrupted."""
+        last, pause_s = None, limits.BUSY_PAUSE_S
+        async with aclosing(_Reading(self._sender.stream, self._key, endless=True)) as reading:
+            while True:
+                answer, packed = await self._ask(pack(call), reading.open)
+                if not (answer.ok or answer.error):  # the confirmation
+                    answer, packed = await reading.next()
+                # Each subscription begins with the latest state, which the caller may have seen.
+                if answer == last:
+                    answer, packed = await reading.next()
+                while answer.ok or answer.error:
+                    yield answer, packed
+                    last, pause_s = answer, limits.BUSY_PAUSE_S
+                    answer, packed = await reading.next()
+                if answer.refused:
+                    raise NotExecuted(answer.refused, Reason.INVALID_ARGUMENT)
+                if not (answer.unknown or answer.busy):
+                    return
+                await asyncio.sleep(pause_s)
+                pause_s = min(2 * pause_s, limits.BUSY_PAUSE_S_MAX)
+                call.until_ms = int((time.time() + self._timeout_s) * 1000)
+
     def _identify(self, call: Call, outer: object) -> None:
+        """Set a call's deadline and id."""
+        call.until_ms = int((time.time() + self._timeout_s) * 1000)
         call.id = self._call_id
         if isinstance(outer, activity.SharedCall):
             _derive(call, self._key, outer)
         if not call.id:
             call.id, call.generated = os.urandom(12).hex(), True
 
-    async def _ask(self, payload: bytes) -> tuple[Answer, bool]:
+    async def _ask(
+        self, payload: bytes, attempt: Callable[[bytes, float], Awaitable[tuple[Answer, bool]]]
+    ) -> tuple[Answer, bool]:
         left_s, pause_s, doubt = self._timeout_s, limits.BUSY_PAUSE_S, ""
         deadline = time.monotonic() + left_s
         try:
             while True:
-                answer, packed = await self._attempt(payload, left_s)
+                answer, packed = await attempt(payload, left_s)
                 if not (answer.busy or answer.unknown or answer.refused):
                     return answer, packed
                 doubt = answer.unknown or doubt
@@ -119,13 +203,81 @@ class Proxy:
         # Not `idempotent`: the client and the sidecar would retry on their own, and a "busy"
         # or "refused" for their retry would hide that the first copy may have run.
         try:
-            reply = await self._send(key=self._key, payload=payload, timeout=left_s)
+            reply = await self._sender.send(key=self._key, payload=payload, timeout=left_s)
         except UnknownOutcome as error:
             if error.reason not in LOST_ON_THE_WAY:
                 raise
             return Answer(unknown=error.message or error.reason.name), True
         packed = is_packed(reply.payload)
         return ANSWERS.read(reply.payload, packed=packed), packed
+
+
+class _Reading:
+    """Reads the answers of one streamed attempt after the other. An empty answer marks the end.
+
+    If it is `endless`, the timeout only applies until the worker confirms the subscription.
+    """
+
+    def __init__(self, stream: Stream, key: str, *, endless: bool = False) -> None:
+        self._stream = stream
+        self._key = key
+        self._endless = endless
+        self._chunks: Any = None
+
+    async def open(self, payload: bytes, left_s: float) -> tuple[Answer, bool]:
+        """Make an attempt and return its first answer."""
+        await self.aclose()
+        timeout_s = TIMEOUT_MS_MAX / 1000 if self._endless else left_s
+        self._chunks = self._stream(key=self._key, payload=payload, timeout=timeout_s)
+        try:
+            async with asyncio.timeout(left_s if self._endless else None):
+                return await self.next()
+        except TimeoutError:
+            text = "the subscription was not confirmed within the timeout"
+            raise UnknownOutcome(text, Reason.DEADLINE_EXCEEDED) from None
+
+    async def next(self) -> tuple[Answer, bool]:
+        """Return the attempt's next answer."""
+        try:
+            chunk = await anext(self._chunks, b"")
+        except UnknownOutcome as error:
+            if error.reason not in (_INTERRUPTIONS if self._endless else LOST_ON_THE_WAY):
+                raise
+            return Answer(unknown=error.message or error.reason.name), True
+        packed = is_packed(chunk)
+        return ANSWERS.read(chunk, packed=packed) if chunk else Answer(), packed
+
+    async def aclose(self) -> None:
+        if self._chunks is not None:
+            await self._chunks.aclose()
+
+
+async def cancel(
+    sender: Sender,
+    method: object,
+    key: str,
+    call_id: str,
+    timeout: float | timedelta,  # noqa: ASYNC109 - sent to the owner
+) -> bool:
+    """Implement `Client.cancel`."""
+    owner, name = getattr(method, "declared", (None, ""))
+    if owner is None:
+        raise TypeError(f"name a public async method by its class, as Chat.reply, not {method!r}")
+    if not as_text(call_id, "call_id"):
+        raise ValueError("the call_id of the call to cancel is empty")
+    proxy = Proxy(sender, owner, key, call_id, timeout)
+    call = Call(f"{kind_for(owner).name}.{name}{CANCEL_SUFFIX}")
+    proxy._identify(call, None)  # noqa: SLF001 - public names of a proxy are the entity's methods
+    answer, packed = await proxy._ask(pack(call), proxy._attempt)  # noqa: SLF001
+    return bool(ANY.read(answer.ok, packed=packed))
+
+
+def _unreadable(call: Call, error: Exception) -> NoReturn:
+    text = (
+        f"the reply to {call.call} cannot be read ({error}): "
+        "is the worker an EntityWorker, with the same version of this class?"
+    )
+    raise PartiError(text, Reason.INVALID_ARGUMENT, Executed.YES) from None
 
 
 async def _until_turn_ends(turn: activity.Turn, call: Call) -> None:

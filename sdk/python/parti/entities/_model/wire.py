@@ -39,6 +39,7 @@ class Call(msgspec.Struct, omit_defaults=True):
     bell_ms: int | None = None
     exact: ExactForms = {}
     inspect: str | None = None  # what to read about the kind `call`, instead of running a method
+    stream: bool = False  # the caller reads the chunks of a generator one by one
 
 
 class Plan(msgspec.Struct, omit_defaults=True):

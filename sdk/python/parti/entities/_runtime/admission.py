@@ -26,10 +26,10 @@ async def acquire_turn(cell: Cell) -> None:
     A long queue that moves quickly is admitted, so that a burst of calls keeps its order.
     """
     assert cell.lock is not None
-    if cell.users > limits.CALLS_PER_ENTITY_MAX:
+    if cell.users - cell.subscriptions > limits.CALLS_PER_ENTITY_MAX:
         raise BusyError(f"{limits.CALLS_PER_ENTITY_MAX} calls wait for this entity already")
     # Do not count running read-only calls as waiting: one may be waiting for this turn.
-    waiting = cell.users - cell.shared_calls
+    waiting = cell.users - cell.shared_calls - cell.subscriptions
     if waiting <= limits.CALLS_PER_SLOW_ENTITY_MAX:
         cell.slow = cell.slow and 2 * waiting > limits.CALLS_PER_SLOW_ENTITY_MAX
         await cell.lock.acquire()

@@ -7,22 +7,41 @@ that it was computed from is saved.
 from __future__ import annotations
 
 import asyncio
+import functools
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, field
 
 import msgspec
 
 from parti._limits import ERROR_TEXT_CHARS_MAX, TIMEOUT_MS_MAX
+from parti._serving.generators import Interruptible
 from parti._serving.handler import GiveBack
 from parti._values import Message
 from parti.entities import _limits as limits
 from parti.entities._model import wire
 from parti.entities._model.activity import SharedCall
-from parti.entities._model.answers import EntityError, answer, error_answer
-from parti.entities._model.json_forms import json_digest
+from parti.entities._model.answers import (
+    Cancelled,
+    EntityError,
+    answer,
+    as_asked,
+    error_answer,
+    is_cancellation,
+    join_chunks,
+    split_chunks,
+)
 from parti.entities._runtime.admission import BusyError, acquire_turn, shared_slot
-from parti.entities._runtime.code import RefusedError, ServedKind, Target
+from parti.entities._runtime.code import (
+    CANCEL,
+    RefusedError,
+    ServedKind,
+    Target,
+    cancellation_target,
+    identity_of,
+    target_of,
+)
 from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.due_runner import DueRunner
@@ -32,7 +51,9 @@ from parti.entities._runtime.memory import Memory, NewerStateError
 from parti.entities._runtime.receipts import arguments_id, receipt_id
 from parti.entities._runtime.records import Cell, Effect, Outcome
 from parti.entities._runtime.scheduler import Scheduler
-from parti.entities._runtime.turns import Turns
+from parti.entities._runtime.streaming.runs import Run, Runs
+from parti.entities._runtime.streaming.subscriptions import Subscriptions, saved_states
+from parti.entities._runtime.turns import Turns, interrupt
 from parti.entities.stores import Due, DueId, StoreRefusedError
 from parti_common.formats import entity_calls
 
@@ -53,8 +74,10 @@ class Calls:
     _shared_count: int = 0
     # For each reminder or tell whose result the store rejected, the reason for the rejection.
     _refused: dict[DueId, str] = field(default_factory=dict)
+    _runs: Runs = field(default_factory=Runs)
+    _subscriptions: Subscriptions = field(default_factory=Subscriptions)
 
-    async def handle(self, message: Message) -> bytes:
+    async def handle(self, message: Message) -> bytes | AsyncIterator[bytes]:
         packed = wire.is_packed(message.payload)
         try:
             call, key, target = self._read(message, packed=packed)
@@ -62,6 +85,14 @@ class Calls:
                 return await inspect(self.common, self.kinds, call)
         except (ValueError, TypeError, RecursionError, msgspec.DecodeError) as error:
             return _refusal(message, error, packed=packed)
+        if call.stream and target is not None and target.method.streams:
+            chunks = self._chunks(message, key, call, target, packed=packed)
+            return Interruptible(chunks) if target.method.shared else chunks
+        return await self._answer(message, key, call, target, packed=packed)
+
+    async def _answer(
+        self, message: Message, key: str, call: wire.Call, target: Target | None, *, packed: bool
+    ) -> bytes:
         holding = self.holdings.of(message.partition)
         if call.bell_ms is not None:
             self.scheduler.expect(holding, call.bell_ms)
@@ -70,6 +101,10 @@ class Calls:
         try:
             if target is None:
                 return await self._due(message, cell)
+            if target.arguments is CANCEL:
+                return await self._cancel(message, cell, call, packed=packed)
+            if target.method.streams and not target.method.shared:
+                return await self._whole_run(message, cell, call, target, packed=packed)
             run = self._shared if target.method.shared else self._turn
             return await run(message, cell, call, target, packed=packed)
         except (BusyError, NewerStateError) as error:
@@ -90,33 +125,21 @@ class Calls:
         # process until the record of the first answer expired.
         if 0 < call.until_ms < time.time() * 1000 - limits.CLOCKS_APART_MS_MAX:
             raise ValueError("the call's deadline is long past: check the machines' clocks")
+        if call.call.endswith(entity_calls.CANCEL_SUFFIX):
+            return call, key, cancellation_target(self.kinds, call)
         kind, _, name = call.call.rpartition(".")
-        target = self._target(kind, name, call, packed=packed)
+        target = target_of(self.kinds, kind, name, call, packed=packed)
         if target.method.shared and not 0 <= call.depth <= limits.DEPTH_MAX:
             text = f"{call.call} is called {call.depth} deep, the limit is {limits.DEPTH_MAX}"
             raise ValueError(f"{text}: do shared methods call each other in a circle?")
         return call, key, target
-
-    def _target(self, of: str, name: str, given: wire.Call | wire.Plan, *, packed: bool) -> Target:
-        kind = self.kinds.get(of)
-        if kind is None:
-            text = f"this worker has no kind {of!r}, only {', '.join(self.kinds)}"
-            raise RefusedError(text, entity_calls.NOT_FOUND)
-        method = kind.methods.get(name)
-        if method is None:
-            text = f"{of} has no method {name!r}, only {', '.join(kind.methods)}"
-            raise RefusedError(text, entity_calls.NOT_FOUND)
-        return Target(kind, method, method.read(given, packed=packed))
 
     # -- calls that change an entity's state (turns)
 
     async def _turn(
         self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
     ) -> bytes:
-        name = b"" if call.id == "" else receipt_id(message.key, call)
-        # Hash the arguments now, since the turn may modify them. The hash detects a reused call id,
-        # so it is not needed for ids that the SDK generated.
-        digest = _digest(call, target, packed=packed) if name and not call.generated else b""
+        name, digest = identity_of(message.key, call, target, packed=packed)
         try:
             # Acquire the entity's lock before loading its state, so that no later call overtakes
             # this one.
@@ -128,17 +151,39 @@ class Calls:
                 self._check_arguments(message, cell, call, name, digest)
                 return await self._repeated(cell, first, packed=packed)
             raise
+        return await self._locked(message, cell, call, target, (name, digest), packed=packed)
+
+    async def _locked(
+        self,
+        message: Message,
+        cell: Cell,
+        call: wire.Call,
+        target: Target,
+        identity: tuple[bytes, bytes],
+        run: Run | None = None,
+        *,
+        packed: bool,
+    ) -> bytes:
+        """Run a turn whose entity's lock is held, release the lock, and answer once it is saved."""
         assert cell.lock is not None
+        name, digest = identity
         try:
+            if name not in cell.holding.receipts.answers:
+                await self._before_turn(message, cell, target)
+            # Read the receipt only now: a cancellation does not wait for the lock.
             first = cell.holding.receipts.answers.get(name)
             if first is None:
-                effect, reply = await self._run(message, cell, target, packed=packed)
+                effect, reply = await self._run(message, cell, target, name, run, packed=packed)
                 if name:
                     until_ms = self._receipt_until_ms(message, call)
                     effect.receipts = [(name, reply, until_ms)]
                     if digest:
                         effect.receipts.append((arguments_id(name), digest, until_ms))
                 outcome = self.committer.add(effect)
+                if run is not None:
+                    # Its callers may leave. Evicting the entity now would reload an older state.
+                    self.memory.enter(cell.holding, cell.id)
+                    effect.outcome().add_done_callback(lambda _: self.memory.leave(cell))
         finally:
             cell.lock.release()
         if first is None:
@@ -151,6 +196,11 @@ class Calls:
     ) -> None:
         """Count a repeated id with other arguments. The call route refuses it; others log it."""
         first = cell.holding.receipts.answers.get(arguments_id(name), digest)
+        self._compare_arguments(message, cell, call, first, digest)
+
+    def _compare_arguments(
+        self, message: Message, cell: Cell, call: wire.Call, first: bytes, digest: bytes
+    ) -> None:
         if first == digest or len(first) != len(digest):
             return
         self.common.counts.reused_ids += 1
@@ -165,19 +215,31 @@ class Calls:
     async def _repeated(self, cell: Cell, first: bytes, *, packed: bool) -> bytes:
         self.common.counts.repeats += 1
         await _until_saved(cell)
-        if packed or not wire.is_packed(first):
-            return first
-        return wire.to_json({k: v for k, v in wire.ANY.unpack(first).items() if k != "exact"})
+        return as_asked(first, packed=packed)
+
+    async def _before_turn(self, message: Message, cell: Cell, target: Target) -> None:
+        self._check_room_for_receipt()
+        if target.method.streams:  # its chunks must not show a state that may be lost
+            await _until_saved(cell)
+        await self._prepare(message, cell, target.kind)
 
     async def _run(
-        self, message: Message, cell: Cell, target: Target, *, packed: bool
+        self,
+        message: Message,
+        cell: Cell,
+        target: Target,
+        name: bytes,
+        run: Run | None,
+        *,
+        packed: bool,
     ) -> tuple[Effect, bytes]:
-        if self.common.counts.receipt_bytes > limits.RECEIPTS_BYTES_MAX:
-            raise BusyError("the worker's memory for receipts is full: shorten remember_calls")
-        await self._prepare(message, cell, target.kind)
-        effect = Effect(cell)
+        effect, on_chunk = Effect(cell), None if run is None else run.add
         try:
-            reply = await self.turns.turn(effect, target, packed=packed)
+            reply = await self.turns.turn(
+                effect, target, packed=packed, name=name, on_chunk=on_chunk
+            )
+            if run is not None:
+                reply = join_chunks(run.chunks)
         except asyncio.CancelledError:
             self.common.warn_if_cut_off(message, target.method.title, cell.id[1])
             raise
@@ -207,6 +269,101 @@ class Calls:
         longer_ms = limits.RECEIPT_MS_MIN if call.generated else self.remember_ms
         return self.common.now_ms() + int(min(left_ms, TIMEOUT_MS_MAX)) + longer_ms
 
+    async def _cancel(
+        self, message: Message, cell: Cell, call: wire.Call, *, packed: bool
+    ) -> bytes:
+        """Make `Cancelled` the answer of a call, unless it has one; return whether that is so."""
+        name = receipt_id(message.key, call)
+        while cell.turn is not None and cell.turn.name == name:
+            await interrupt(cell.turn)
+        reply = cell.holding.receipts.answers.get(name)
+        if reply is None:
+            self._check_room_for_receipt()
+            reply = error_answer(Cancelled(), packed=True)
+            receipt = (name, reply, self._receipt_until_ms(message, call))
+            self.committer.add(Effect(cell, receipts=[receipt], size_bytes=limits.ROW_BYTES))
+        # A commit with an unknown outcome drops the holding, so the repeat reads what was saved.
+        await _until_saved(cell)
+        return answer(packed=packed, ok=is_cancellation(reply))
+
+    def _check_room_for_receipt(self) -> None:
+        if self.common.counts.receipt_bytes > limits.RECEIPTS_BYTES_MAX:
+            raise BusyError("the worker's memory for receipts is full: shorten remember_calls")
+
+    # -- generators
+
+    async def _chunks(
+        self, message: Message, key: str, call: wire.Call, target: Target, *, packed: bool
+    ) -> AsyncGenerator[bytes, None]:
+        """Yield each chunk of a generator as an answer, and last an answer that is no success."""
+        cell = self.memory.enter(self.holdings.of(message.partition), (target.kind.name, key))
+        read = self._subscribe if target.method.shared else self._follow_run
+        try:
+            async with aclosing(read(message, cell, call, target, packed=packed)) as chunks:
+                async for chunk in chunks:
+                    yield chunk
+        except (BusyError, NewerStateError) as error:
+            self.common.counts.busy += 1
+            yield answer(packed=packed, busy=str(error))
+        except RefusedError as error:
+            yield _refusal(message, error, packed=packed)
+        finally:
+            self.memory.leave(cell)
+
+    @asynccontextmanager
+    async def _joined(
+        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
+    ) -> AsyncIterator[Run | bytes]:
+        """Yield the run of a generator turn, or its answer if it has finished."""
+        name, digest = identity_of(message.key, call, target, packed=packed)
+        if first := cell.holding.receipts.answers.get(name):
+            self._check_arguments(message, cell, call, name, digest)
+            yield await self._repeated(cell, first, packed=packed)
+            return
+        locked = functools.partial(self._locked, message, cell, call, target, (name, digest))
+        async with self._runs.joined(cell, name, digest, lambda x: locked(x, packed=packed)) as run:
+            self._compare_arguments(message, cell, call, run.digest, digest)
+            yield run
+
+    async def _whole_run(
+        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
+    ) -> bytes:
+        async with self._joined(message, cell, call, target, packed=packed) as run:
+            return as_asked(run if isinstance(run, bytes) else await run.reply(), packed=packed)
+
+    async def _follow_run(
+        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
+    ) -> AsyncGenerator[bytes, None]:
+        async with self._joined(message, cell, call, target, packed=packed) as run:
+            if isinstance(run, bytes):
+                for chunk in split_chunks(run):
+                    yield chunk
+                return
+            async with aclosing(run.read(packed=packed)) as chunks:
+                async for chunk in chunks:
+                    yield chunk
+
+    async def _subscribe(
+        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
+    ) -> AsyncGenerator[bytes, None]:
+        async def until_readable() -> None:
+            await _until_saved(cell)
+            await self._until_leased(message, cell)
+
+        with self._subscriptions.slot(cell):
+            if not cell.state:
+                await self.memory.load(cell, target.kind)
+            yield b""  # confirms the subscription, whose first chunk may take long
+            states = saved_states(cell, until_readable)
+            shared = SharedCall(call, cell.id[1], message.remaining, lambda: None)
+            watch = self.turns.code.watch(cell, states, target, shared, packed=packed)
+            try:
+                async with aclosing(states), aclosing(watch):
+                    async for chunk in watch:
+                        yield chunk
+            except GiveBack as request:
+                yield answer(packed=packed, unknown=f"subscribe again: {request}")
+
     # -- reminders and tells
 
     async def _due(self, message: Message, cell: Cell) -> bytes:
@@ -227,7 +384,9 @@ class Calls:
             effect.due[row[:3]] = _moved(row, following, following.at_ms) if following else None
             if row[:3] in self._refused:
                 raise StoreRefusedError(self._refused.pop(row[:3]))  # noqa: TRY301 - as if it ran
-            target = self._target(row.kind, plan.name, plan.unwrapped(), packed=plan.packed)
+            target = target_of(
+                self.kinds, row.kind, plan.name, plan.unwrapped(), packed=plan.packed
+            )
             await self._prepare(message, cell, target.kind)
             await self.turns.turn(effect, target, missed_ticks=missed)
         except GiveBack:
@@ -317,11 +476,6 @@ def _refusal(message: Message, error: Exception, *, packed: bool) -> bytes:
     if isinstance(error, RefusedError) and entity_calls.ROUTE_HEADER in message.headers:
         return answer(packed=packed, refused=text, code=error.code)
     return answer(packed=packed, refused=text)
-
-
-def _digest(call: wire.Call, target: Target, *, packed: bool) -> bytes:
-    """Hash a call's arguments. JSON is hashed as sent, so that an update cannot change it."""
-    return target.method.digest(target.arguments) if packed else json_digest(call.args, call.kwargs)
 
 
 def _concluded(outcome: Outcome, effect: Effect, reply: bytes, *, packed: bool) -> bytes:

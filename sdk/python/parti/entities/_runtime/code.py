@@ -6,12 +6,17 @@ and a call, and produces a state, an answer, reminders and tells. The runtime ne
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, NamedTuple, Protocol
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping
+from typing import Any, Final, NamedTuple, Protocol
 
 from parti.entities._model.activity import SharedCall, Turn
+from parti.entities._model.json_forms import json_digest
 from parti.entities._model.wire import Call, Plan
+from parti.entities._runtime.receipts import receipt_id
 from parti.entities._runtime.records import Cell, Effect
+from parti_common.formats.entity_calls import CANCEL_SUFFIX, NOT_FOUND
+
+CANCEL: Final = object()  # in place of the arguments of a `Target`: cancel the call
 
 
 class RefusedError(ValueError):
@@ -28,6 +33,7 @@ class ServedMethod(Protocol):
     name: str
     title: str  # "Kind.method"
     shared: bool
+    streams: bool  # it is a generator
 
     def read(self, call: Call | Plan, *, packed: bool) -> Any:
         """Return the call's arguments in the form that the code needs; raise TypeError if wrong."""
@@ -66,6 +72,50 @@ class Target(NamedTuple):
     arguments: Any
 
 
+def target_of(
+    kinds: Mapping[str, ServedKind], of: str, name: str, given: Call | Plan, *, packed: bool
+) -> Target:
+    """Return a method with a call's arguments. Raises RefusedError or TypeError."""
+    kind, method = _find(kinds, of, name)
+    return Target(kind, method, method.read(given, packed=packed))
+
+
+def cancellation_target(kinds: Mapping[str, ServedKind], call: Call) -> Target:
+    """Turn a cancellation into the call that it names, and return that call's method."""
+    call.call, call.stream = call.call.removesuffix(CANCEL_SUFFIX), False
+    of, _, name = call.call.rpartition(".")
+    kind, method = _find(kinds, of, name)
+    if method.shared or call.id == "":
+        why = "is shared" if method.shared else "has no id"
+        raise RefusedError(f"only a turn with an id can be cancelled, and {call.call} {why}")
+    return Target(kind, method, CANCEL)
+
+
+def _find(kinds: Mapping[str, ServedKind], of: str, name: str) -> tuple[ServedKind, ServedMethod]:
+    kind = kinds.get(of)
+    if kind is None:
+        raise RefusedError(f"this worker has no kind {of!r}, only {', '.join(kinds)}", NOT_FOUND)
+    method = kind.methods.get(name)
+    if method is None:
+        text = f"{of} has no method {name!r}, only {', '.join(kind.methods)}"
+        raise RefusedError(text, NOT_FOUND)
+    return kind, method
+
+
+def identity_of(key: bytes, call: Call, target: Target, *, packed: bool) -> tuple[bytes, bytes]:
+    """Return the id of a turn's receipt and the hash of its arguments; either may be empty.
+
+    Call it before the turn, which may modify the arguments. The hash detects a reused call id, so
+    ids that the SDK generated need none. JSON is hashed as sent, so an update cannot change it.
+    """
+    name = b"" if call.id == "" else receipt_id(key, call)
+    if not name or call.generated:
+        return name, b""
+    if packed:
+        return name, target.method.digest(target.arguments)
+    return name, json_digest(call.args, call.kwargs)
+
+
 class Code(Protocol):
     """Runs the methods of the kinds that a worker serves."""
 
@@ -78,6 +128,7 @@ class Code(Protocol):
         """Run a turn on `effect.cell.state` and return its answer, in JSON unless `packed`.
 
         The new state goes into the cell and `effect.states`, reminders and tells go into `turn`.
+        A generator passes its chunks to `turn.on_chunk`, and its answer is ignored.
         If this raises, neither the cell nor the effect has changed.
         """
         ...
@@ -86,4 +137,16 @@ class Code(Protocol):
         self, cell: Cell, state: bytes, target: Target, call: SharedCall, *, packed: bool
     ) -> bytes:
         """Run a shared method on a saved state and return its answer, in JSON unless `packed`."""
+        ...
+
+    def watch(
+        self,
+        cell: Cell,
+        states: AsyncIterator[bytes],
+        target: Target,
+        call: SharedCall,
+        *,
+        packed: bool,
+    ) -> AsyncGenerator[bytes, None]:
+        """Run a shared generator on successive saved states, and yield its answers."""
         ...

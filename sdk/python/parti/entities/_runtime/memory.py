@@ -87,6 +87,8 @@ class Memory:
     def drop(self, holding: Holding) -> None:
         for cell in [cell for cell in holding.cells.values() if not cell.users]:
             self._sleep(cell)
+        for cell in holding.cells.values():
+            cell.wake_subscriptions()
 
     def _not_idle(self, cell: Cell) -> None:
         if self._idle.pop(cell, None) is not None:

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing
 from typing import Any
 
 from parti.entities import _limits as limits
 from parti.entities._model.activity import ACTIVITY, SharedCall, Turn
-from parti.entities._model.answers import EntityError, error_answer
+from parti.entities._model.answers import EntityError, answer, error_answer
 from parti.entities._model.entity import Entity, Surroundings, new_entity
 from parti.entities._model.kinds import Kind, kind_for
 from parti.entities._model.methods import Method
 from parti.entities._model.values.codec import warn_once
 from parti.entities._runtime import instances
-from parti.entities._runtime.code import Target
+from parti.entities._runtime.code import RefusedError, Target
 from parti.entities._runtime.common import logger
 from parti.entities._runtime.records import Cell, Effect
 from parti.entities._runtime.time_limit import within
@@ -41,9 +43,11 @@ class PythonCode:
         ACTIVITY.set(turn)
         try:
             work = getattr(entity, method.name)(*arguments[0], **arguments[1])
+            if method.streams:
+                work = _pass_chunks(work, method, turn, packed=packed)
             result = await within(self._timeout_s, work, method.title)
             state = kind.state_of(entity)
-            answer = method.answer(result, packed=packed)
+            reply = b"" if method.streams else method.answer(result, packed=packed)
             self._record_state(effect, kind, state, turn.blank)
         except BaseException as error:
             instances.roll_back(cell, kind, entity)
@@ -57,7 +61,7 @@ class PythonCode:
         instances.keep(cell, kind, entity)
         if turn.deleted and instances.refers_to_removed(kind, entity, turn.deleted):
             instances.discard(cell)
-        return answer
+        return reply
 
     async def shared(
         self, cell: Cell, state: bytes, target: Target, call: SharedCall, *, packed: bool
@@ -65,6 +69,8 @@ class PythonCode:
         """Run a shared method on a copy of the entity, and return its answer."""
         kind: Kind = target.kind
         method: Method = target.method
+        if method.streams:
+            return await self._first_chunk(cell, state, target, call, packed=packed)
         arguments = target.arguments
         if cell.instance is None and kind.has_init:
             instances.acquire(cell, kind, self._surroundings)
@@ -84,13 +90,70 @@ class PythonCode:
             instances.lock(entity)
         changed = kind.state.changed(kind.values_of(entity), state)
         if changed or (private and instances.discard_if_changed(cell)):
-            raise RuntimeError(
-                f"{method.title} is shared and changed the state: only a turn can, so make the "
-                "change in a method that is not shared"
-            )
+            raise _changed_state(method)
         if len(vars(entity)) > len(kind.fields):
             _warn_of_assignments(method, instances.private_attributes(entity), private)
         return method.answer(result, packed=packed)
+
+    async def _first_chunk(
+        self, cell: Cell, state: bytes, target: Target, call: SharedCall, *, packed: bool
+    ) -> bytes:
+        """Answer a caller that does not stream with a shared generator's first chunk, or None."""
+
+        async def only_state() -> AsyncGenerator[bytes, None]:
+            yield cell.state if cell.is_new and cell.unsaved is None else state
+            raise RefusedError(f"{target.method.title} waits for a change: read it as a stream")
+
+        async with aclosing(self.watch(cell, only_state(), target, call, packed=packed)) as chunks:
+            return await anext(chunks, answer(packed=packed, ok=None))
+
+    async def watch(
+        self,
+        cell: Cell,
+        states: AsyncIterator[bytes],
+        target: Target,
+        call: SharedCall,
+        *,
+        packed: bool,
+    ) -> AsyncGenerator[bytes, None]:
+        """Run a shared generator on a copy of the entity, which `Entity.changes` refreshes."""
+        kind: Kind = target.kind
+        method: Method = target.method
+        entity, state = new_entity(kind, cell.id[1], self._surroundings), b""
+
+        async def refresh() -> None:
+            nonlocal state
+            if cell.instance is None and kind.has_init:
+                instances.acquire(cell, kind, self._surroundings)
+            state = await anext(states)
+            private = {} if cell.instance is None else instances.private_attributes(cell.instance)
+            vars(entity).update(kind.state.decode(state), **private)
+            instances.unlock(cell, entity)
+
+        def check() -> None:
+            if kind.state.changed(kind.values_of(entity), state):
+                raise _changed_state(method)
+
+        async def changes() -> AsyncGenerator[None, None]:
+            while True:
+                yield
+                check()
+                await refresh()
+
+        call.changes, (args, kwargs) = changes, target.arguments
+        await refresh()
+        ACTIVITY.set(call)
+        try:
+            async with aclosing(getattr(entity, method.name)(*args, **kwargs)) as chunks:
+                async for chunk in chunks:
+                    check()
+                    yield method.answer(chunk, packed=packed)
+            check()
+        except EntityError as error:
+            yield error_answer(error, packed=packed)
+        finally:
+            call.running = False
+            instances.lock(entity)
 
     def _record_state(self, effect: Effect, kind: Kind, state: bytes, blank: bytes | None) -> None:
         cell, deleted = effect.cell, state == blank
@@ -107,6 +170,24 @@ class PythonCode:
         if len(state) > limits.STATE_BYTES_WARNING and kind not in self._large:
             self._large.add(kind)
             logger.warning("%s %r has %d bytes, which each turn encodes", *cell.id, len(state))
+
+
+async def _pass_chunks(
+    chunks: AsyncGenerator[object, None], method: Method, turn: Turn, *, packed: bool
+) -> None:
+    async with aclosing(chunks):
+        async for chunk in chunks:
+            encoded = method.answer(chunk, packed=packed)
+            if turn.on_chunk is not None:
+                turn.on_chunk(encoded)
+            await asyncio.sleep(0)  # lets readers, cancellations and the time limit act
+
+
+def _changed_state(method: Method) -> RuntimeError:
+    return RuntimeError(
+        f"{method.title} is shared and changed the state: only a turn can, so make the "
+        "change in a method that is not shared"
+    )
 
 
 def _is_cancelling(task: asyncio.Task[Any] | None) -> bool:

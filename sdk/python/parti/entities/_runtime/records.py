@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from parti.entities._model.activity import Turn
 from parti.entities._runtime.agenda import Agenda
 from parti.entities._runtime.receipts import Receipt, Receipts
 from parti.entities.stores import Due, DueId, EntityId, Fence, Saved
@@ -30,6 +31,7 @@ class Holding:
     agenda: Agenda = field(default_factory=Agenda)
     cells: dict[EntityId, Cell] = field(default_factory=dict)
     dropped: bool = False
+    subscriptions: int = 0
 
     def holds(self, key_hash: int) -> bool:
         return key_hash % self.fence.modulus == self.fence.partition
@@ -57,6 +59,14 @@ class Cell:
     shared_calls: int = 0  # number of read-only calls that are running
     slow: bool = False  # a call recently gave up waiting for the lock
     lock: asyncio.Lock | None = None  # serializes turns; exists only while calls use the entity
+    turn: Turn | None = None  # the turn whose code is running
+    subscriptions: int = 0
+    changed: asyncio.Event | None = None  # exists while subscriptions wait for a change
+
+    def wake_subscriptions(self) -> None:
+        if self.changed is not None:
+            self.changed.set()
+            self.changed = None
 
 
 class Outcome(enum.Enum):
@@ -94,6 +104,8 @@ class Effect:
         self.why = why
         if self.cell.unsaved is self:
             self.cell.unsaved = None
+        if self.cell.changed is not None:
+            self.cell.wake_subscriptions()
         for future in self.waiters:
             if not future.done():
                 future.set_result(outcome)

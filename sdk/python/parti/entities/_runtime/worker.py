@@ -6,7 +6,7 @@ import asyncio
 import gc
 import os
 import time
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, Callable
 from datetime import timedelta
 from typing import Any
 
@@ -119,7 +119,8 @@ class EntityWorker(Worker):
 
     def _code(self, kinds: tuple[type[Entity], ...], turn_timeout_s: float) -> Code:
         """Return the code that this worker runs. The entity host overrides this."""
-        return PythonCode(kinds, Surroundings(self._common.now_ms, self._send), turn_timeout_s)
+        surroundings = Surroundings(self._common.now_ms, self._send, self._stream)
+        return PythonCode(kinds, surroundings, turn_timeout_s)
 
     async def _run_until_signal(self) -> None:
         # `run_forever` owns the process, so it may tune the garbage collector. At the default
@@ -172,14 +173,22 @@ class EntityWorker(Worker):
         self._calls.holdings.release(partition)
 
     async def _send(self, **message: Any) -> Reply:
-        """Send on one client per call depth, so that no call queues behind its own callers."""
+        return await (await self._client()).send(**message)
+
+    async def _stream(self, **message: Any) -> AsyncGenerator[bytes, None]:
+        async with (await self._client()).stream(**message) as chunks:
+            async for chunk in chunks:
+                yield chunk
+
+    async def _client(self) -> Client:
+        """Return the client of the call depth, so that no call queues behind its own callers."""
         if self._clients is None:
             raise RuntimeError("the worker of this entity has stopped")
         outer = activity.current()
         depth = outer.call.depth + 1 if isinstance(outer, activity.SharedCall) else 0
         if depth not in self._clients:
             self._clients[depth] = await Client(self.address).__aenter__()
-        return await self._clients[depth].send(**message)
+        return self._clients[depth]
 
     def _has_lease(self) -> bool:
         attachment = self._attachment

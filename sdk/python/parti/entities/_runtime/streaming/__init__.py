@@ -1,0 +1,1 @@
+"""Methods that are generators: turns that stream their result, and subscriptions to an entity."""

@@ -1,0 +1,126 @@
+"""Generator turns, each of which runs in its own task for all callers of its call id.
+
+A run keeps its chunks, as its receipt will. So a caller that joins late reads them from the start,
+and a slow reader never holds the entity's lock. When the last caller leaves, the turn is cancelled.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine
+from typing import Any
+
+from parti._serving.handler import GiveBack
+from parti.entities import _limits as limits
+from parti.entities._model.answers import answer, as_asked, split_chunks
+from parti.entities._runtime.admission import acquire_turn
+from parti.entities._runtime.records import Cell
+
+
+class Run:
+    """One execution of a generator turn. `digest` is the hash of its arguments."""
+
+    def __init__(self, digest: bytes) -> None:
+        self.digest = digest
+        self.chunks: list[bytes] = []  # each is an encoded answer
+        self.callers = 0
+        self.task: asyncio.Task[bytes] | None = None  # None while it waits for the entity's lock
+        self.changed = asyncio.Event()
+        self._size_bytes = 0
+
+    def add(self, chunk: bytes) -> None:
+        """Pass a chunk to the readers; raise ValueError if the receipt could not keep it."""
+        self._size_bytes += len(chunk)
+        if self._size_bytes > limits.CHUNKS_BYTES_MAX:
+            raise ValueError(f"the chunks of a turn exceed {limits.CHUNKS_BYTES_MAX} bytes")
+        self.chunks.append(chunk)
+        self.notify()
+
+    def notify(self, _task: object = None) -> None:
+        self.changed.set()
+        self.changed.clear()
+
+    async def reply(self) -> bytes:
+        """Wait until the turn is saved and return its answer, or raise its failure."""
+        assert self.task is not None
+        return await asyncio.shield(self.task)
+
+    async def read(self, *, packed: bool) -> AsyncGenerator[bytes, None]:
+        """Yield all chunks as they come, and last the answer if it is not a success."""
+        assert self.task is not None
+        count = 0
+        while count < len(self.chunks) or not self.task.done():
+            if count == len(self.chunks):
+                await self.changed.wait()
+                continue
+            count += 1
+            yield as_asked(self.chunks[count - 1], packed=packed)
+        try:
+            reply = self.task.result()
+        except GiveBack as request:
+            if not count:
+                raise
+            reply = answer(packed=packed, unknown=f"the turn was not saved: {request}")
+        for chunk in split_chunks(as_asked(reply, packed=packed), count):
+            yield chunk
+
+
+# Runs a turn whose entity's lock is held, and releases that lock.
+LockedTurn = Callable[[Run], Coroutine[Any, Any, bytes]]
+
+
+class Runs:
+    """The unfinished generator turns of a worker."""
+
+    def __init__(self) -> None:
+        # By entity and receipt id. A cell belongs to one holding, so no run outlives a reload.
+        self._runs: dict[tuple[Cell, bytes], Run] = {}
+
+    @contextlib.asynccontextmanager
+    async def joined(
+        self, cell: Cell, name: bytes, digest: bytes, turn: LockedTurn
+    ) -> AsyncIterator[Run]:
+        """Yield the run of a call id, which is started if there is none. Raises BusyError."""
+        while (run := self._runs.get((cell, name))) is not None and run.task is None:
+            await run.changed.wait()
+        if run is None:
+            run = await self._start(cell, name, Run(digest), turn)
+        assert run.task is not None
+        run.callers += 1
+        try:
+            yield run
+        finally:
+            run.callers -= 1
+            if not run.callers:
+                self._forget(cell, name, run)
+                await _stop(run.task)
+
+    async def _start(self, cell: Cell, name: bytes, run: Run, turn: LockedTurn) -> Run:
+        if name:
+            self._runs[cell, name] = run
+        try:
+            # Queue for the lock in the caller's task, so that no later call overtakes this one.
+            await acquire_turn(cell)
+        except BaseException:
+            self._forget(cell, name, run)
+            raise
+        finally:
+            run.notify()
+        run.task = asyncio.create_task(turn(run), name="parti-entity-turn")
+        run.task.add_done_callback(lambda _: self._forget(cell, name, run))
+        run.task.add_done_callback(run.notify)
+        return run
+
+    def _forget(self, cell: Cell, name: bytes, run: Run) -> None:
+        if self._runs.get((cell, name)) is run:
+            del self._runs[cell, name]
+
+
+async def _stop(task: asyncio.Task[bytes]) -> None:
+    """Cancel a turn that no caller waits for, and wait until it has ended."""
+    task.add_done_callback(lambda _: task.cancelled() or task.exception())
+    if not task.done():
+        # Let it take its first step, or it would never release the lock.
+        task.get_loop().call_soon(task.cancel)
+        await asyncio.wait({task})

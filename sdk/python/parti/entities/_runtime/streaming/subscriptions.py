@@ -1,0 +1,53 @@
+"""Subscriptions: shared generators, which see the saved states of an entity one after the other."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+
+from parti.entities import _limits as limits
+from parti.entities._runtime.admission import BusyError
+from parti.entities._runtime.records import Cell
+
+
+class Subscriptions:
+    """Counts a worker's subscriptions, each of which occupies a message for a long time."""
+
+    def __init__(self) -> None:
+        self._count = 0
+
+    @contextlib.contextmanager
+    def slot(self, cell: Cell) -> Iterator[None]:
+        """Count a subscription to an entity; raise BusyError above a limit."""
+        holding = cell.holding
+        if self._count >= limits.SUBSCRIPTIONS_MAX:
+            raise BusyError(f"this worker has {self._count} subscriptions already")
+        if holding.subscriptions >= limits.SUBSCRIPTIONS_PER_PARTITION_MAX:
+            raise BusyError(f"this partition has {holding.subscriptions} subscriptions already")
+        self._add(cell, 1)
+        try:
+            yield
+        finally:
+            self._add(cell, -1)
+
+    def _add(self, cell: Cell, count: int) -> None:
+        self._count += count
+        cell.holding.subscriptions += count
+        cell.subscriptions += count
+
+
+async def saved_states(
+    cell: Cell, until_readable: Callable[[], Awaitable[None]]
+) -> AsyncGenerator[bytes, None]:
+    """Yield a loaded entity's state, and then the latest one after each change.
+
+    `until_readable` must wait until the current state is saved, or raise.
+    """
+    while True:
+        state = cell.state
+        await until_readable()
+        yield state
+        while cell.state == state and not cell.holding.dropped:
+            cell.changed = cell.changed or asyncio.Event()
+            await cell.changed.wait()

@@ -1,0 +1,188 @@
+"""Generators and cancellation through the call route, for remote kinds and for Python's."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from contextlib import aclosing, closing
+from typing import Any
+from urllib.parse import urlsplit
+
+import pytest
+
+import parti
+from tests.parti.entities import kinds
+from tests.parti.entities.kinds import GATES
+from tests.parti.entities.tapped import until
+from tests.parti_host.application import Application, Line, call, http, read_head
+from tests.parti_host.hosted import Hosted
+
+END = ("end", {})
+
+
+class Log(kinds.Log):
+    async def speak(self, *words: str) -> AsyncIterator[str]:
+        for word in words:
+            if word == "@":
+                await GATES[word].pass_through()
+            elif word == "refuse":
+                raise parti.EntityError("no")
+            else:
+                self.lines.append(word)
+                yield word
+
+    @parti.shared
+    async def follow(self) -> AsyncIterator[list[str]]:
+        async for _ in self.changes():
+            yield self.lines
+
+
+async def speak(turn: Line, *words: str) -> AsyncIterator[Line]:
+    """The same generator in the protocol's lines."""
+    lines = (turn["state"] or {}).get("lines", [])
+    for word in words:
+        if word == "@":
+            await GATES[word].pass_through()
+        elif word == "refuse":
+            yield {"error": "EntityError", "args": ["no"]}
+            return
+        else:
+            lines.append(word)
+            yield {"chunk": word * 20_000 if word == "large" else word}
+    yield {"ok": None, "state": {"lines": lines}}
+
+
+@pytest.fixture
+async def app(app: Application) -> Application:
+    app.turns["speak"], app.shared["follow"] = speak, app.read
+    app.modes = {"speak": "stream", "follow": "watch"}
+    return app
+
+
+@pytest.fixture(params=["remote", "python"])
+async def route(request: pytest.FixtureRequest, box: Hosted, app: Application) -> str:
+    if request.param == "python":
+        await box.restart(Log)
+    return app.url
+
+
+async def events(url: str, method: str, *args: object, query: str = "") -> AsyncIterator[Any]:
+    """Yield the chunks of a streamed call, and last its final event or its failed response."""
+    at, body = urlsplit(url), json.dumps(args).encode()
+    reader, writer = await asyncio.open_connection(at.hostname, at.port)
+    with closing(writer):
+        head = f"POST /v1/entities/Log/{method}?key=k{query} HTTP/1.1\r\nhost: {at.netloc}\r\n"
+        head += f"accept: text/event-stream\r\ncontent-length: {len(body)}\r\n\r\n"
+        writer.write(head.encode() + body)
+        first, headers = await read_head(reader)
+        if headers["content-type"] != "text/event-stream":
+            yield int(first.split()[1])
+            return
+        name = ""
+        async for line in reader:
+            field, _, value = line.decode().strip().partition(": ")
+            if field == "event":
+                name = value
+            elif field == "data":
+                yield (name, json.loads(value)) if name else json.loads(value)["chunk"]
+
+
+async def rest(chunks: AsyncIterator[Any]) -> list[Any]:
+    return [chunk async for chunk in chunks]
+
+
+@pytest.mark.parametrize("app", [1, 64], indirect=True)
+async def test_a_turn_streams_to_callers_in_every_form(route: str, box: Hosted) -> None:
+    words = ("a\nb", "@", "c")
+    over_http = events(route, "speak", *words, query="&id=1")
+    in_python = box.entity(Log, "k", call_id="1").speak(*words)
+    assert await anext(over_http) == await anext(in_python) == "a\nb"
+    assert await rest(events(route, "speak", "other", query="&id=1")) == [409]
+    whole = asyncio.create_task(call(route, "Log.speak", "k", *words, id="1"))
+    GATES["@"].open.set()
+    assert (await rest(over_http), await rest(in_python)) == (["c", END], ["c"])
+    assert (await whole).body == (await call(route, "Log.read", "k")).body == ["a\nb", "c"]
+    assert await rest(events(route, "speak", *words, query="&id=1")) == ["a\nb", "c", END]
+
+
+async def test_failures_are_statuses_before_the_first_chunk_and_events_after_it(route: str) -> None:
+    assert await rest(events(route, "missing")) == [404]
+    assert await rest(events(route, "speak", "refuse")) == [422]
+    error = ("error", {"error": "EntityError", "args": ["no"]})
+    assert await rest(events(route, "speak", "a", "refuse")) == ["a", error]
+    assert await rest(events(route, "speak")) == [END]
+    assert await rest(events(route, "add")) == [1, END]
+
+
+async def test_hanging_up_rolls_the_turn_back(route: str) -> None:
+    async with aclosing(events(route, "speak", "a", "@")) as chunks:
+        await anext(chunks)
+    assert (await call(route, "Log.add", "k")).body == 1
+
+
+async def test_delete_cancels_a_call_by_its_id(route: str) -> None:
+    async def cancel(target: str) -> Any:
+        response = await http(route, f"/v1/entities/Log/{target}", method="DELETE")
+        return response.body if response.status == 200 else response.status
+
+    chunks = events(route, "speak", "a", "@", query="&id=1")
+    await anext(chunks)
+    assert await cancel("speak?key=k&id=1") is True
+    assert await rest(chunks) == [("error", {"error": "Cancelled", "args": []})]
+    assert (await call(route, "Log.add", "k", id="2")).body == 1
+    assert await cancel("add?key=k&id=2") is False
+    assert [await cancel(x) for x in ("add?key=k", "read?key=k&id=1", "x?key=k&id=1")] == [
+        *(400, 400, 404)
+    ]
+
+
+async def test_a_subscription_sees_each_commit_and_ends_at_a_move(route: str, box: Hosted) -> None:
+    following = events(route, "follow")
+    assert await anext(following) == []
+    for lines in (["x"], ["x", "x"]):
+        await call(route, "Log.add", "k")
+        assert await anext(following) == lines
+    assert (await call(route, "Log.follow", "k")).body == ["x", "x"]
+    await box.move("k")
+    [(name, failure)] = await rest(following)
+    assert (name, failure["reason"]) == ("error", "WORKER_LOST")
+
+
+async def test_a_stream_is_repeated_only_before_its_first_chunk(route: str, box: Hosted) -> None:
+    box.sidecar.refuse(parti.Reason.OWNER_LOST, executed=parti.Executed.UNKNOWN)
+    chunks = events(route, "speak", "a", "@")
+    assert await anext(chunks) == "a"
+    box.sidecar.drop_clients()
+    [(name, failure)] = await rest(chunks)
+    assert (name, failure["executed"]) == ("error", "UNKNOWN")
+
+
+async def test_a_stream_travels_alone_so_that_hanging_up_cancels_only_it(
+    box: Hosted, app: Application
+) -> None:
+    before, after = (box.entity(Log, key).add_slowly("slow") for key in "ab")
+    chunks = box.entity(Log, "k").speak("a", "@")
+    slow = asyncio.gather(before, first := asyncio.ensure_future(anext(chunks)), after)
+    await first
+    await chunks.aclose()
+    await until(lambda: app.hangups == 1)
+    GATES["slow"].open.set()
+    assert await slow == [1, "a", 1]
+    assert [len(each) for each in app.requests if each[0]["method"] == "speak"] == [1]
+    assert len(app.seen) == 3
+
+
+async def test_a_crash_after_a_chunk_fails_the_turn(box: Hosted, app: Application) -> None:
+    chunks = box.entity(Log, "k").speak("a", "@")
+    await anext(chunks)
+    app.crash()
+    with pytest.raises(parti.HandlerFailed, match="after a chunk"):
+        await anext(chunks)
+    assert await box.entity(Log, "k").read() == []
+
+
+async def test_too_many_chunks_fail_the_turn(box: Hosted) -> None:
+    with pytest.raises(parti.HandlerFailed, match="chunks of a turn exceed"):
+        await rest(box.entity(Log, "k").speak(*["large"] * 11))
+    assert await box.entity(Log, "k").read() == []
