@@ -71,12 +71,14 @@ class Streams(_message.Message):
     def __init__(self, at: _Optional[_Iterable[int]] = ..., window_id: _Optional[_Iterable[int]] = ..., window_bytes: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Chunks(_message.Message):
-    __slots__ = ("id", "payload")
+    __slots__ = ("id", "payload", "interruptible")
     ID_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    INTERRUPTIBLE_FIELD_NUMBER: _ClassVar[int]
     id: _containers.RepeatedScalarFieldContainer[int]
     payload: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, id: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    interruptible: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, id: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., interruptible: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class SendFrame(_message.Message):
     __slots__ = ("id", "partition", "key", "payload", "timeout_ms", "idempotent_at", "headers_at", "headers", "streams")

@@ -16,6 +16,7 @@ import pytest
 import parti
 from parti import Executed, Reason
 from parti._limits import CHUNK_OVERHEAD_BYTES, STREAM_WINDOW_BYTES
+from parti._serving.generators import Interruptible
 from parti.testing import FakeSidecar, _streams, run_handler
 from parti_proto import app_pb2
 from parti_shard import limits as shard_limits
@@ -284,6 +285,17 @@ async def test_a_move_waits_for_a_stream_and_a_parked_one_is_cancelled(
         assert await outcome(stream) == ([b"b"], None)
         await moving
     assert script.log == ["begin a,wait,b", "end a,wait,b"]
+
+
+async def test_the_owner_learns_that_a_generator_is_interruptible() -> None:
+    async def handle(message: parti.Message) -> Interruptible:
+        return Interruptible(Script()(message))
+
+    async with serving("real", handle) as setup:
+        holding = setup.cluster.nodes[1].host.router._intake.holdings[0]
+        async with setup.client.stream(key="k", payload="a,wait") as chunks:
+            await anext(chunks)
+            assert (holding.in_worker, holding.running_calls()) == (1, 0)
 
 
 async def test_the_client_never_resends_a_stream_after_a_chunk(sidecar: FakeSidecar) -> None:

@@ -22,6 +22,7 @@ class Chunks:
 
     ids: list[int]
     payloads: list[bytes]
+    interruptible: Sequence[int] = ()  # streams that the worker ends at once in a move
 
 
 @dataclass(slots=True)

@@ -152,8 +152,8 @@ class Delivery:
                 if holding.queue and not holding.ready:
                     intake.make_ready(holding)
             stream = item.stream
-            if item.flow is not None and stream is not None:
-                intake.streamed.pop((stream.id, item.id), None)
+            if item.flow is not None:
+                self._streams.answered(item, item_id)
             if stream is None or not stream.open:
                 self._count_unwanted(item)
             elif position in failures or len(payload) > payload_max:
@@ -222,6 +222,7 @@ class Delivery:
         worker.credits += len(over)
         if holding.epoch == epoch:
             holding.in_worker = 0
+            holding.interruptible.clear()
 
     def lose_epoch(self, worker: Worker, partition: PartitionId, epoch: Epoch) -> int:
         """Fail an epoch's unanswered messages and return their count. Their credits stay in use."""

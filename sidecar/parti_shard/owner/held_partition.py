@@ -59,6 +59,7 @@ class Holding:
         "backoff_until_ms",
         "epoch",
         "in_worker",
+        "interruptible",
         "load",
         "partition",
         "paused",
@@ -78,6 +79,7 @@ class Holding:
         self.ready = False
         self.paused = False  # True while an announced move waits for the running calls to end.
         self.in_worker = 0  # The number of messages delivered in this epoch and not yet answered.
+        self.interruptible: set[int] = set()  # the delivery ids of those that a move ignores
         self.revoke_by_ms = 0
         self.backoff_ms = 0  # the last backoff after a failed start; 0 after a successful one
         self.backoff_until_ms = 0
@@ -87,7 +89,12 @@ class Holding:
         assert epoch > self.epoch, "epochs rise"
         self.epoch = epoch
         self.in_worker = 0
+        self.interruptible.clear()
         self.move_to(Stage.GRANTED)
+
+    def running_calls(self) -> int:
+        """Return the number of delivered messages that an announced move waits for."""
+        return self.in_worker - len(self.interruptible)
 
     def move_to(self, stage: Stage) -> None:
         assert stage in TRANSITIONS[self.stage], f"{self.stage.name} to {stage.name}"

@@ -125,7 +125,11 @@ class QuietMoves:
             move = self._paused.get(partition)
             if move is None and self._has_room():
                 move = self._waiting.get(partition)
-            if move is not None and not move.holding.in_worker and self._is_free(move, now_ms):
+            if (
+                move is not None
+                and not move.holding.running_calls()
+                and self._is_free(move, now_ms)
+            ):
                 self._core.stats.moves_quiet += 1
                 self._hand_over(move, now_ms)
 
@@ -165,7 +169,7 @@ class QuietMoves:
         move = self._waiting.get(partition) or self._paused.get(partition)
         if move is None:
             return ""
-        calls = move.holding.in_worker
+        calls = move.holding.running_calls()
         if calls:
             return f"{calls} running {'call' if calls == 1 else 'calls'} to end"
         if partition in self.busy:
@@ -204,7 +208,12 @@ class QuietMoves:
             return set()
         holdings = self._intake.holdings
         old = takewhile(lambda each: each[0] <= last_old, worker.delivered.items())
-        return {item.partition for _, item in old if item.epoch == holdings[item.partition].epoch}
+        return {
+            item.partition
+            for delivery_id, item in old
+            if item.epoch == holdings[item.partition].epoch
+            and delivery_id not in holdings[item.partition].interruptible
+        }
 
     def _abandon(self, move: AnnouncedMove, now_ms: int) -> None:
         self._forget(move)

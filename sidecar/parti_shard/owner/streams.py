@@ -38,9 +38,17 @@ class OwnerStreams:
         """Open the window of a message that is handed to the worker under this id."""
         flow.delivery_id, flow.room_bytes = delivery_id, STREAM_WINDOW_BYTES
 
+    def answered(self, item: Arrival, delivery_id: int) -> None:
+        """Forget a stream whose final result has arrived."""
+        self._intake.holdings[item.partition].interruptible.discard(delivery_id)
+        if item.stream is not None:
+            self._intake.streamed.pop((item.stream.id, item.id), None)
+
     def relay(self, worker: Worker, chunks: Chunks) -> None:
         """Pass the worker's chunks to their origins. Raises MalformedFrameError."""
         delivered, dirty = worker.delivered, self._core.dirty
+        for delivery_id in chunks.interruptible:
+            self._mark_interruptible(delivered.get(delivery_id), delivery_id)
         for delivery_id, payload in zip(chunks.ids, chunks.payloads, strict=True):
             item = delivered.get(delivery_id)
             if item is None:
@@ -61,6 +69,12 @@ class OwnerStreams:
             if not outbox.ids:
                 dirty[stream.destination] = None
             outbox.add_chunk(item.id, payload)
+
+    def _mark_interruptible(self, item: Arrival | None, delivery_id: int) -> None:
+        if item is not None and item.flow is not None:
+            holding = self._intake.holdings[item.partition]
+            if holding.epoch == item.epoch:
+                holding.interruptible.add(delivery_id)
 
     def _problem(self, flow: Flow, payload: bytes, outbox: ResultOutbox) -> Failure | None:
         """Return the failure of a stream that may not send this chunk, or None."""

@@ -157,7 +157,8 @@ def _streams(streams: app_pb2.Streams, count: int) -> tuple[list[int], dict[int,
 
 def _chunks(chunks: app_pb2.Chunks) -> Chunks:
     ids = chunks.id[:]
-    return Chunks(ids, _full(chunks.payload[:], len(ids), b"", "chunks.payload"))
+    payloads = _full(chunks.payload[:], len(ids), b"", "chunks.payload")
+    return Chunks(ids, payloads, chunks.interruptible[:])
 
 
 # --- to the wire -----------------------------------------------------------------------------

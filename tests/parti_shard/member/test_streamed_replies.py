@@ -239,6 +239,35 @@ def test_a_revoked_partition_still_gets_window_updates() -> None:
     assert bench.orders().windows == {1: 7}
 
 
+@pytest.mark.parametrize("interruptible", [[], [1]])
+def test_an_announced_move_waits_for_a_stream_unless_it_is_interruptible(
+    interruptible: list[int],
+) -> None:
+    bench = running()
+    bench.worker_sends(
+        WorkerInput(results=WorkerResults([], [], chunks=Chunks([], [], interruptible)))
+    )
+    for _ in range(10):
+        bench.tick()
+    bench.send(send(b"short", first=2))
+    bench.orders()
+    bench.announce(0, OTHER)
+    bench.tick()
+    bench.send(send(b"held by the pause", first=3))
+    assert len(bench.delivered()) == (0 if interruptible else 1)
+    bench.worker_sends(worker_ok(2))
+    assert len(bench.orders().revoke) == len(interruptible)
+
+
+def test_an_ended_interruptible_stream_hides_no_other_call_from_a_move() -> None:
+    bench = running()
+    bench.worker_sends(WorkerInput(results=WorkerResults([1], [b""], chunks=Chunks([], [], [1]))))
+    bench.send(send(b"long", first=2))
+    bench.orders()
+    bench.announce(0, OTHER)
+    assert bench.orders().revoke == []
+
+
 def test_a_stream_is_sent_again_only_before_its_first_chunk() -> None:
     bench = sent(idempotent=True)
     for chunks, outcomes in (([], {}), ([b"a"], {1: "CONNECTION_LOST/UNKNOWN"})):

@@ -111,6 +111,7 @@ async def run_generator(
     flow = cast("_Flow | None", outbox.flows.get(message.id))
     watcher = None
     if flow is not None and isinstance(result, Interruptible):
+        outbox.mark_interruptible(message.id)
         watcher = asyncio.create_task(flow.cancel_at_move(message))
     try:
         if flow is None:

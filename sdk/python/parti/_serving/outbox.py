@@ -57,6 +57,13 @@ class Outbox:
         if first:
             self._wake()
 
+    def mark_interruptible(self, message_id: int) -> None:
+        """Report that a streamed reply ends as soon as its partition is revoked."""
+        frame = app_pb2.WorkerFrame()
+        frame.results.chunks.interruptible.append(message_id)
+        self._full.append(frame)
+        self._wake()
+
     def fail(
         self, message_id: int, reason: Reason, executed: Executed, text: str, partitions: int = 0
     ) -> None:
