@@ -35,6 +35,7 @@ from parti_cli.dev.member_processes import (
     signal_parts,
 )
 from parti_cli.dev.processes import send_signal, wait_ended
+from parti_cli.dev.settings import extra_stop_s
 from parti_cli.dev.state import Addresses, ClusterFiles, ClusterState, MemberState, current_folder
 from parti_cli.errors import CliError, DevClusterError
 from parti_proto import admin_pb2, app_pb2
@@ -247,7 +248,7 @@ class DevCluster:
                 raise DevClusterError(f"the sidecar of {member.name} is not running")
             signal_parts(self.files, member, Part.WORKER, signal.SIGTERM)
             signal_parts(self.files, member, Part.WORKER, signal.SIGCONT)
-        deadline = time.monotonic() + _WORKER_END_S
+        deadline = time.monotonic() + _WORKER_END_S + extra_stop_s(self.files)
         for member in chosen:
             if member.worker and not wait_ended(member.worker, deadline - time.monotonic()):
                 self.kill(member.name, Part.WORKER)
