@@ -171,9 +171,9 @@ ENTITIES: Final = (
     Mutant(
         "route-forgets-doubt",
         "a call that may have run is reported as not executed",
-        "parti_sidecar/http_api/entities/calls.py",
-        "Attempts._ended",
-        "self._doubt = result",
+        "parti_sidecar/http_api/entities/attempts.py",
+        "Attempts.pause_after",
+        "self.doubt = result",
         "pass",
         (_HOST + "a_lost_shared_call_is_never_reported_as_not_executed",),
     ),
