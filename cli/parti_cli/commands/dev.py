@@ -447,6 +447,8 @@ def _named(member: str, part: str | None) -> str:
 def _print_status(cluster: DevCluster) -> None:
     rows, members = [], cluster.members()
     gateway = ("gateway",) if any(member.addresses.gateway for member in members) else ()
+    host = (Part.HOST,) if any(member.host for member in members) else ()
+    parts = (Part.SIDECAR, Part.WORKER, *host)
     for member in members:
         state, owned = _reported(cluster, member)
         addresses = member.addresses
@@ -455,14 +457,13 @@ def _print_status(cluster: DevCluster) -> None:
         rows.append(
             (
                 member.name,
-                _process_text(member, Part.SIDECAR),
-                _process_text(member, Part.WORKER),
+                *(_process_text(member, part) for part in parts),
                 state or "-",
                 "-" if owned is None else owned,
                 *(shown if addresses.chosen else "-" * len(shown)),
             )
         )
-    columns = ("name", "sidecar", "worker", "state", "owns", "app", "admin", "page", *gateway)
+    columns = ("name", *parts, "state", "owns", "app", "admin", "page", *gateway)
     output.table(columns, rows)
 
 

@@ -39,6 +39,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
         options += ["--set", "page_controls=on"]
         done = parti("dev", "up", *options, "--entities", "--worker", worker)
         assert done.returncode == 0, done.stderr
+        assert "HOST" in done.stdout
         assert not cluster.workers_ended(timeout_s=WAIT_S)
         cluster.wait_settled(timeout_s=WAIT_S)
         yield cluster
