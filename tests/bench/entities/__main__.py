@@ -7,14 +7,16 @@ import logging
 import click
 import uvloop
 
-from tests.bench.entities import faults, memory, reminders, speed
+from tests.bench.entities import faults, hosted, memory, reminders, speed
 from tests.released.programs import RELEASES
 from tests.support.postgres import running_postgres, running_replicated
 
+PARTS = ("speed", "memory", "reminders", "faults", "host-cost", "host-faults")
+
 
 @click.command()
-@click.argument("parts", nargs=-1, type=click.Choice(["speed", "memory", "reminders", "faults"]))
-@click.option("--calls", default=500_000, help="faults: the number of calls.")
+@click.argument("parts", nargs=-1, type=click.Choice(PARTS))
+@click.option("--calls", default=500_000, help="faults, host-faults: the number of calls.")
 @click.option("--pgbouncer", is_flag=True, help="faults: use pgbouncer in transaction mode.")
 @click.option("--failover", is_flag=True, help="faults: fail over to a synchronous standby.")
 @click.option(
@@ -29,6 +31,8 @@ def main(parts, *, calls, pgbouncer, failover, against, seconds) -> None:
         "memory": lambda postgres: memory.asleep_and_awake(postgres, 100_000),
         "reminders": lambda postgres: reminders.late_and_overdue(postgres, 1_000_000),
         "faults": lambda postgres: faults.exact_under_faults(postgres, calls, pooled=pgbouncer),
+        "host-cost": lambda postgres: hosted.cost(postgres, 4_000),
+        "host-faults": lambda postgres: hosted.exact_under_faults(postgres, calls),
     }
     for part in parts or known:
         with (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import tempfile
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, TypeVar
@@ -21,8 +21,13 @@ WAIT_S: Final = 90.0
 
 @contextmanager
 def cluster_on(
-    url: str, application: str = "entities", members: int = 3, programs: Programs = TODAY
+    url: str,
+    application: str = "entities",
+    members: int = 3,
+    programs: Programs = TODAY,
+    hosted: Sequence[str] = (),
 ) -> Iterator[DevCluster]:
+    """Start a cluster; `hosted` is a command that replaces the Python application."""
     with (
         tempfile.TemporaryDirectory(prefix="parti-bench-") as scratch,
         claimed_base_port() as base_port,
@@ -31,7 +36,8 @@ def cluster_on(
         cluster.up(
             members,
             partitions=PARTITIONS,
-            worker=programs.with_sdk("tests.bench.entities.workers", application, url),
+            entity_store=url if hosted else "",
+            worker=hosted or programs.with_sdk("tests.bench.entities.workers", application, url),
             base_port=base_port,
             sidecar_arguments=["--level-after-ms", "0"],
             timeout_s=WAIT_S,

@@ -9,6 +9,7 @@ import logging
 import random
 import threading
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -35,10 +36,7 @@ class Faults:
 
     def run(self, callers: Callers, calls: int) -> None:
         """Spread the faults evenly over `calls` calls, so that each hits a busy cluster."""
-        database = self.fail_over if isinstance(self.postgres, Replicated) else self.crash_database
-        each = [self.move, database, self.kill_worker, self.freeze, self.kill]
-        plan = each * max(1, calls // CALLS_PER_ROUND)
-        plan.insert(len(plan) // 2, self.split)
+        plan = self.plan(calls)
         for number, fault in enumerate(plan, 1):
             after = max(calls * number // len(plan), callers.calls + KEYS)
             while callers.calls < after:
@@ -47,6 +45,13 @@ class Faults:
             logger.info("%s after %d calls", fault.__name__, callers.calls)
             fault(self.chance.choice(["m1", "m2", "m3"]))
             self.done[fault.__name__] += 1
+
+    def plan(self, calls: int) -> list[Callable[[str], None]]:
+        database = self.fail_over if isinstance(self.postgres, Replicated) else self.crash_database
+        each = [self.move, database, self.kill_worker, self.freeze, self.kill]
+        plan = each * max(1, calls // CALLS_PER_ROUND)
+        plan.insert(len(plan) // 2, self.split)
+        return plan
 
     def move(self, name: str) -> None:
         member = self.cluster.status(name, WAIT_S).member_id
@@ -73,10 +78,10 @@ class Faults:
         self.cluster.start_ended(timeout_s=WAIT_S)
         assert not self.cluster.workers_ended(timeout_s=WAIT_S)
 
-    def freeze(self, name: str) -> None:
-        self.cluster.pause(name)
-        time.sleep(FROZEN_S)
-        self.cluster.resume(name)
+    def freeze(self, name: str, part: Part = Part.ALL, seconds: float = FROZEN_S) -> None:
+        self.cluster.pause(name, part)
+        time.sleep(seconds)
+        self.cluster.resume(name, part)
 
     def _admin_call(self, name: str, method: str, request: Any) -> None:
         """Send an admin request, retrying until the cluster has recovered from the last fault."""

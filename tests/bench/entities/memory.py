@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 
 import parti
-from parti_cli.dev.cluster import DevCluster
+from parti_cli.dev.processes import Process
 from tests.bench.entities.cluster import cluster_on, each
 from tests.bench.entities.workers import Basket
 from tests.support.postgres import Postgres
@@ -24,16 +24,16 @@ async def asleep_and_awake(postgres: Postgres, count: int) -> str:
                 return (time.perf_counter() - begun) * 1000
 
             await client.entity(Basket, "0").fill()
-            empty = _resident_mb(cluster)
+            empty = resident_mb(cluster.member("m1").worker)
             fill = '{"call": "Basket.fill"}'  # without an id, so that no receipts are counted
             await each(count, lambda key: client.send(key=str(key), payload=fill, idempotent=True))
             cluster.reload_workers()
             await read_ms(0)
-            asleep = _resident_mb(cluster)
+            asleep = resident_mb(cluster.member("m1").worker)
             pairs = [(await read_ms(key), await read_ms(key)) for key in range(1, count // 100)]
             first, second = map(statistics.median, zip(*pairs, strict=True))
             await each(count, read_ms)
-            awake = _resident_mb(cluster)
+            awake = resident_mb(cluster.member("m1").worker)
     return (
         f"a worker takes {empty:.0f} MB with one entity, {asleep:.0f} MB when it starts with "
         f"{count:,} asleep, {awake:.0f} MB with all awake; first read {first:.2f} ms, second "
@@ -41,8 +41,7 @@ async def asleep_and_awake(postgres: Postgres, count: int) -> str:
     )
 
 
-def _resident_mb(cluster: DevCluster) -> float:
-    worker = cluster.member("m1").worker
-    assert worker is not None
-    pages = int(Path(f"/proc/{worker.pid}/statm").read_text().split()[1])
+def resident_mb(process: Process | None) -> float:
+    assert process is not None
+    pages = int(Path(f"/proc/{process.pid}/statm").read_text().split()[1])
     return pages * os.sysconf("SC_PAGE_SIZE") / 1e6

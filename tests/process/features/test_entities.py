@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.bench.entities import faults, memory, reminders, speed
+from tests.bench.entities import faults, hosted, memory, reminders, speed
 from tests.support.postgres import Postgres, running_postgres
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
@@ -36,3 +36,10 @@ async def test_speed_is_compared_on_both_databases(
     monkeypatch.setattr(speed, "IN_FLIGHT", (8,))
     monkeypatch.setattr(speed, "KEYS", 16)
     assert len((await speed.compare(postgres, 0.1, members=1)).splitlines()) == 2
+
+
+@pytest.mark.long
+@pytest.mark.external
+@pytest.mark.timeout(900)
+async def test_hosted_entities_are_exact_under_every_fault(postgres: Postgres) -> None:
+    await hosted.exact_under_faults(postgres, 2_000, in_flight=24)
