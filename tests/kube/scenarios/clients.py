@@ -19,7 +19,6 @@ PATIENT: Document = {
             {"name": "PARTI_HEARTBEAT_MS", "value": "500"},
             {"name": "PARTI_ELECTION_MS", "value": "3000"},
         ],
-        "resources": {"requests": {"cpu": "50m"}},
     },
 }
 

@@ -21,13 +21,13 @@ from tests.kube.scenarios.clients import (
 )
 from tests.kube.scenarios.objects import NAME, container
 from tests.kube.testbed import buildah, layout
-from tests.kube.testbed.commands import run
 from tests.programs import program
 from tests.support.postgres import running_postgres
+from tests.support.sdks import typescript_app
 
 pytestmark = [pytest.mark.slow_on_kube, pytest.mark.timeout(900)]
 IMAGE = "localhost/parti/counter:test"
-APP = layout.REPOSITORY / "tests" / "kube" / "app"
+APP = layout.REPOSITORY / "tests" / "kube" / "app" / "counter"
 DATABASE_PORT = 5432
 
 
@@ -35,17 +35,10 @@ DATABASE_PORT = 5432
 def counter_image(cluster, images, tmp_path_factory):
     """Compile the entity against the SDK, and load an image with it and this machine's node."""
     context = tmp_path_factory.mktemp("counter")
-    sdk, package = layout.REPOSITORY / "sdk" / "typescript", context / "package"
-    shutil.copytree(sdk / "src", package / "src")
-    for name in ("package.json", "tsconfig.json"):
-        shutil.copy(sdk / name, package)
-    shutil.copy(APP / "counter.ts", package / "src")  # inside the package, "parti" names itself
-    tools = package / "node_modules"
-    tools.symlink_to(program("typescript-tools"))
-    run([tools / ".bin" / "tsc"], folder=package, deadline_s=DEADLINE_S)
-    tools.unlink()
-    shutil.copy(shutil.which("node"), context / "node")
-    buildah.build(context, "", IMAGE, APP / "counter.Dockerfile")
+    node, script = typescript_app(APP)
+    shutil.copytree(Path(script).parent, context / "counter")
+    shutil.copy(shutil.which(node), context / "node")
+    buildah.build(context, "", IMAGE, APP / "Dockerfile")
     cluster.nodes().load_built((IMAGE,))
     return IMAGE
 

@@ -2,5 +2,5 @@
 ARG APP=localhost/parti/app:test
 FROM ${APP}
 COPY node /usr/local/bin/node
-COPY package /package
-ENTRYPOINT ["node", "/package/build/src/counter.js"]
+COPY counter /counter
+ENTRYPOINT ["node", "/counter/app.mjs"]
