@@ -9,6 +9,7 @@ from tests.mutants.entities import ENTITIES
 from tests.mutants.feeds import FEEDS
 from tests.mutants.leases import LEASES
 from tests.mutants.levels import LEVELS
+from tests.mutants.memory import MEMORY
 from tests.mutants.messages import MESSAGES
 from tests.mutants.operating import OPERATING
 from tests.mutants.ownership import OWNERSHIP
@@ -28,6 +29,7 @@ MUTANTS: Final = (
     *LEVELS,
     *MESSAGES,
     *SPLITS,
+    *MEMORY,
     *STORES,
     *ENTITIES,
     *FEEDS,

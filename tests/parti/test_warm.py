@@ -6,7 +6,9 @@ import asyncio
 import json
 import random
 from collections.abc import Awaitable, Callable
+from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -163,6 +165,23 @@ async def test_a_split_keeps_every_key_exactly_once(sidecar: FakeSidecar) -> Non
         await sidecar.move(13)
         assert len(held) == 32
         assert sorted(key for each in held.values() for key in each) == sorted(keys)
+
+
+async def test_the_example_of_the_manual_loads_each_cart_once(
+    sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PARTI_ADDRESS", sidecar.address)
+    page = (Path(__file__).parents[2] / "docs/moves.md").read_text(encoding="utf-8")
+    load_carts, load_model = AsyncMock(return_value={"ann": 1}), AsyncMock(return_value="model")
+    names: dict[str, Any] = {"json": json, "parti": parti, "handle": nothing}
+    names |= {"load_carts": load_carts, "load_model": load_model}
+    exec(page.split("```python\n")[1].split("```")[0], names)
+    async with names["worker"]:
+        await sidecar.wait_started()
+        names["carts"][3]["bob"] = 2
+        await sidecar.move(3)
+        assert (names["carts"][3], names["models"][3]) == ({"ann": 1, "bob": 2}, "model")
+        assert load_carts.await_count == 8
 
 
 # -- prepare

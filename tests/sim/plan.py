@@ -121,6 +121,8 @@ def _warm_plan(seed: int) -> Plan:
     return replace(
         plan,
         warm=True,
+        initial_level=NEWEST_LEVEL,
+        policy=replace(plan.policy, move_patience_ms=rng.choice((0, 150, 400))),
         disruptions=("pin", "intent", "worker crash", "reset streams", *rng.sample(FAULTS, 2)),
         disruption_every_us=(20 * MS, 200 * MS),
         disruption_for_us=3 * S,

@@ -269,6 +269,7 @@ class Router:
     def move_call_ended(self, call: Transfer | PrepareCall, now_ms: int, *, ok: bool) -> None:
         """Record the end of one of `warm.calls()`, and continue the moves that waited for it."""
         self.warm.call_ended(call, now_ms, ok=ok)
+        self._owner.advance_moves(now_ms)
         self._run_local(now_ms)
 
     def take_released(self) -> list[tuple[PartitionId, Epoch]]:

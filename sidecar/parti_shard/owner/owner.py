@@ -47,6 +47,7 @@ class Owner:
         self._backing_off: dict[PartitionId, Holding] = {}
         self.released: list[tuple[PartitionId, Epoch]] = []
         self.warm = WarmMoves(core, self._report_release)
+        self.moves.may_begin = self.warm.may_begin
 
     @property
     def worker_ready(self) -> bool:
@@ -253,6 +254,8 @@ class Owner:
         for partition, epoch in frame.released:
             error = frame.errors.get(partition, "")
             self._released_by(worker, PartitionId(partition), Epoch(epoch), error, now_ms)
+        if frame.released and self.warm.paces:
+            self.moves.advance(now_ms)
         if frame.closing:
             worker.closing = True
             self._close_if_drained(worker)
@@ -320,15 +323,20 @@ class Owner:
 
     def _wake_worker(self) -> None:
         worker = self.current
-        if worker is not None and (
+        if worker is not None and self._has_output(worker):
+            self._core.dirty[worker.destination] = None
+
+    def _has_output(self, worker: Worker) -> bool:
+        return bool(
             worker.assign
             or worker.cancel
             or worker.revoke
             or worker.closed
+            or worker.windows
+            or worker.has_warm_output
             or worker.lease_sent_ms != self._gate.live_until_ms
             or (self._intake.ring and worker.credits > 0)
-        ):
-            self._core.dirty[worker.destination] = None
+        )
 
     def wake_for_messages(self) -> None:
         """Mark the worker dirty if messages can be delivered; a cheaper `_wake_worker`."""
@@ -343,6 +351,8 @@ class Owner:
         if worker is not self.current:
             del self.workers[worker_id]
             return WorkerOutput(closed=worker.closed, closed_reason=worker.closed_reason)
+        if not self._has_output(worker):
+            return None
         out = WorkerOutput(taken_ms=now_ms)
         items_max = self._core.limits.frame_items_max
         found = worker.take_orders(out, self._gate.live_until_ms, items_max)

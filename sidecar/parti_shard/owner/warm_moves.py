@@ -99,9 +99,14 @@ class WarmMoves:
             return False
         return self._has_room_for_handover()
 
+    @property
+    def paces(self) -> bool:
+        """Whether the worker may leave memory, so that the end of a handover lets others begin."""
+        return bool(self._format)
+
     def _has_room_for_handover(self) -> bool:
         worker, size_bytes = self._worker, self._last_size_bytes
-        if worker is None or not self._format or not (self._uses_memory or size_bytes is None):
+        if worker is None or not self.paces or not (self._uses_memory or size_bytes is None):
             return True
         allowed = 1 if size_bytes is None else PACE_BYTES // max(size_bytes, 1)
         # A handover that waits for a long call moves no memory yet.
