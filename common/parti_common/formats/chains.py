@@ -19,7 +19,7 @@ from parti_proto import app_pb2
 HEADER: Final = "parti-chain"
 LINKS_MAX: Final = 64  # a longer chain keeps only its newest links
 _DIGITS_MAX: Final = 10  # enough for any partition; `int` raises on thousands of digits
-_MARK: Final = HEADER.encode()
+MARK: Final = HEADER.encode()  # serialized headers without these bytes have no chain
 
 
 def link_of(partition: int, key: bytes | None = None) -> str:
@@ -38,7 +38,7 @@ def waiting_partitions(headers: bytes) -> dict[int, str]:
     """Return the wholly blocked partitions in a message's serialized headers, each mapped to the
     error text for a message sent to it.
     """
-    if _MARK not in headers:
+    if MARK not in headers:
         return {}
     try:
         chain = app_pb2.Headers.FromString(headers).values.get(HEADER, "")

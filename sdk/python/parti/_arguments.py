@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from parti import _limits as limits
 from parti._errors import NotExecuted, Reason
-from parti_proto import app_pb2
+from parti_common.formats.headers import encode_headers
 
 REVISION_MAX: Final = (1 << 64) - 1
 _TIMEOUT_S_MAX: Final = limits.TIMEOUT_MS_MAX // 1000
@@ -72,15 +72,21 @@ def header_texts(headers: Mapping[Any, Any]) -> dict[str, str]:
     except (TypeError, ValueError):
         text = f"the headers must be a mapping of names to text, not {kind_of(headers)}"
         raise TypeError(text) from None
+    if all(_is_ascii(name) and _is_ascii(value) for name, value in pairs.items()):
+        return pairs
     return {
         as_text(name, "name of a header"): as_text(value, f"header {name!r}")
         for name, value in pairs.items()
     }
 
 
+def _is_ascii(value: object) -> bool:
+    return type(value) is str and value.isascii()
+
+
 def header_bytes(headers: Mapping[Any, Any], bytes_max: int = limits.HEADERS_BYTES_MAX) -> bytes:
     """Serialize the headers and check their size. Sidecars relay these bytes unchanged."""
-    data = app_pb2.Headers(values=header_texts(headers)).SerializeToString()
+    data = encode_headers(header_texts(headers))
     if len(data) > bytes_max:
         text = f"the headers have {len(data)} bytes, the limit is {bytes_max}"
         raise NotExecuted(text, Reason.PAYLOAD_TOO_LARGE)

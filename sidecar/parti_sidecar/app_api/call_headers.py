@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import grpc.aio
 
+from parti_common.formats.headers import encode_headers
 from parti_common.formats.trace_context import TRACEPARENT, trace_headers
 from parti_proto import app_pb2
 
@@ -15,7 +16,7 @@ def headers_of(own: app_pb2.Headers, context: grpc.aio.ServicerContext, bytes_ma
     """
     serialized = own.SerializeToString()
     trace = trace_headers(dict(context.invocation_metadata() or ()))
-    if TRACEPARENT not in trace or TRACEPARENT in trace_headers(own.values):
+    if TRACEPARENT not in trace or (serialized and TRACEPARENT in trace_headers(own.values)):
         return serialized
-    longer = app_pb2.Headers(values=trace).SerializeToString() + serialized
+    longer = encode_headers(trace) + serialized
     return longer if len(longer) <= bytes_max else serialized

@@ -18,7 +18,7 @@ from typing import Any, Protocol
 from parti._context.tracing import with_trace
 from parti._runtime.loop import running_loop
 from parti_common.formats import chains
-from parti_proto import app_pb2
+from parti_common.formats.headers import encode_headers
 
 # Returns the chain for a message that is sent now: empty outside a handler's own task or thread.
 CALLER: ContextVar[Callable[[], str] | None] = ContextVar("parti-caller", default=None)
@@ -34,7 +34,7 @@ def with_chain(headers: bytes, bytes_max: int) -> bytes:
     """Add the current chain and trace to serialized headers, as far as `bytes_max` allows."""
     chain = current_chain()
     if chain:
-        longer = headers + app_pb2.Headers(values={chains.HEADER: chain}).SerializeToString()
+        longer = headers + encode_headers({chains.HEADER: chain})
         headers = longer if len(longer) <= bytes_max else headers
     return with_trace(headers, bytes_max)
 

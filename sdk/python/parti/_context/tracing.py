@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from contextvars import ContextVar
 from typing import Any, Final
 
+from parti_common.formats.headers import encode_headers
 from parti_common.formats.trace_context import (
     BAGGAGE,
     SERIALIZED_NAME,
@@ -23,7 +24,6 @@ from parti_common.formats.trace_context import (
     read_parent,
     trace_headers,
 )
-from parti_proto import app_pb2
 
 _API: Final = "opentelemetry.trace"
 _BAGGAGE_API: Final = "opentelemetry.baggage"
@@ -112,4 +112,4 @@ def _baggage_propagator() -> Any:
 
 
 def _serialized(name: str, value: str) -> bytes:
-    return app_pb2.Headers(values={name: value}).SerializeToString()
+    return encode_headers({name: value})
