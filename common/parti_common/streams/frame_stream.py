@@ -1,9 +1,10 @@
 """A bidirectional stream of frames between two processes, driven by callbacks instead of tasks.
 
 Received frames go to the `StreamUser` in the loop iteration that read them. Outgoing frames are
-pulled from the user with `take` after `wake`: at once if nothing was pulled in this iteration,
-otherwise in the next one, so that messages produced in between share a frame. Nothing is pulled
-while the transport's write buffer is full, which bounds buffering and forms batches under load.
+pulled from the user with `take` after `wake`: at once if the peer has sent something since the last
+frame, otherwise in the next iteration, so that messages produced in between share a frame. A lone
+request and its reply thus need no callback. Nothing is pulled while the transport's write buffer is
+full, which bounds buffering and forms batches under load.
 
 A stream ends once, and the user gets the reason. A local reason is sent to the peer in an END
 frame. Incoming bytes are then read and discarded for a moment, because closing with unread bytes
@@ -80,8 +81,8 @@ class FrameStream(asyncio.Protocol):
         # the next liveness check, or the final abort
         self._timer: asyncio.TimerHandle | None = None
         self._paused = False
-        self._pumped = False  # outgoing frames were already fetched in this loop iteration
-        self._woken = False  # `wake` was called after outgoing frames were fetched
+        self._sent_last = False  # a frame was sent, or is being pulled, since the last bytes came
+        self._scheduled = False  # frames will be pulled in the next loop iteration
         self._heard = False  # bytes arrived since the last liveness check
         self._silent_ms = 0
         self._stalled_ms = 0
@@ -108,17 +109,16 @@ class FrameStream(asyncio.Protocol):
 
     def wake(self) -> None:
         """Notify the stream that the user may have frames to send."""
-        if self._pumped:
-            self._woken = True
+        if self._sent_last or self._scheduled:
+            self.wake_soon()
         else:
-            self._pump()
+            self.flush()
 
     def wake_soon(self) -> None:
         """Like `wake`, but pull frames in the next loop iteration, so that more can be batched."""
-        if not self._pumped:
-            self._pumped = True
+        if not self._scheduled:
+            self._scheduled = True
             self._loop.call_soon(self._next_iteration)
-        self._woken = True
 
     async def all_read(self) -> None:
         """Wait until the peer has read all pending frames, or the stream is closed.
@@ -173,7 +173,7 @@ class FrameStream(asyncio.Protocol):
             self._fail(error)
 
     def data_received(self, data: bytes) -> None:
-        self._heard = True
+        self._heard, self._sent_last = True, False
         if not self._over:
             self._frames = self._splitter.feed(data)
             self._dispatch_all()
@@ -243,19 +243,23 @@ class FrameStream(asyncio.Protocol):
 
     # -- writing
 
-    def _pump(self) -> None:
-        """Pull frames from the user and write them until none is left or the buffer is full."""
+    def flush(self) -> None:
+        """Pull frames and write them now, until none is left or the buffer is full.
+
+        A user that forms its own batches calls this instead of `wake`, but never from `take`.
+        """
         transport = self._transport
         if self._over or self._paused or transport is None:
             return
-        self._pumped = True
-        self._loop.call_soon(self._next_iteration)
+        sent_last, self._sent_last = self._sent_last, True  # so a `wake` from `take` is deferred
         try:
             while not self._paused:
                 body = self._user.take()
                 if body is None:
+                    self._sent_last = sent_last
                     self._ask_if_read()
                     return
+                sent_last = True
                 transport.write(framed(FrameKind.DATA, body))
         except Exception as error:  # noqa: BLE001  # reported through `ended`
             self._fail(error)
@@ -270,10 +274,8 @@ class FrameStream(asyncio.Protocol):
         self.send_frame(FrameKind.PING)
 
     def _next_iteration(self) -> None:
-        self._pumped = False
-        if self._woken:
-            self._woken = False
-            self._pump()
+        self._scheduled = False
+        self.flush()
 
     # -- liveness
 
