@@ -150,7 +150,7 @@ class OwnSession:
 
     def renewal_due(self, now_ms: int, *, worker_ready: bool) -> bool:
         """Return whether to renew now: the interval has passed, or there is a change to report."""
-        return self.session != NO_SESSION and (
+        return self.holder.session != NO_SESSION and (
             (self._renew_from_ms is not None and now_ms >= self._renew_from_ms)
             or self._reported != (worker_ready, self.draining)
             or self.holder.renewal_due(now_ms)

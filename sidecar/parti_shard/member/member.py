@@ -237,18 +237,20 @@ class Member:
 
     def collect_router_reports(self, now_ms: int) -> bool:
         """Pass the router's releases to the session; return whether a renewal is due now."""
-        released = self.router.take_released()
-        if released:
-            self.session.released(released)
+        self._collect_releases()
         due = self.session.renewal_due(now_ms, worker_ready=self.router.worker_ready)
         return due and self._recipient(now_ms) != NO_MEMBER
+
+    def _collect_releases(self) -> None:
+        if released := self.router.take_released():
+            self.session.released(released)
 
     # --- turns ------------------------------------------------------------------------------------
 
     def turn(self, now_ms: int) -> Effects:
         """Process all pending input and return the resulting effects."""
         for _ in range(TURN_ROUNDS_MAX):
-            self.collect_router_reports(now_ms)
+            self._collect_releases()
             self.leadership.act(now_ms)
             moved = self._take(self.replica.turn(), now_ms)
             self._send_due(now_ms)
