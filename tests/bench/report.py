@@ -5,8 +5,10 @@ from __future__ import annotations
 import os
 import platform
 import sys
+import sysconfig
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from statistics import median
 from typing import Any
 
@@ -20,10 +22,29 @@ def say(line: str) -> None:
     sys.stderr.flush()
 
 
+def interpreter() -> str:
+    """Name the interpreter, and whether it was built with profile-guided optimisation.
+
+    The image's interpreter is; a plain build lowers parti's ratios to its peers by about a fifth.
+    """
+    flags = " ".join(str(sysconfig.get_config_var(name)) for name in ("CONFIG_ARGS", "PY_CFLAGS"))
+    # Debian optimises only its statically linked program, and reports the flags of its library.
+    optimised = "--enable-optimizations" in flags or "-fprofile-use" in flags or _is_debians()
+    build = (
+        "optimised" if optimised else "not optimised: prefer `make bench PYTHON=/usr/bin/python3`"
+    )
+    return f"{Path(sys.executable).resolve()}, {build}"
+
+
+def _is_debians() -> bool:
+    return sys.base_prefix == "/usr" and Path("/etc/debian_version").exists()
+
+
 def machine() -> dict[str, Any]:
     """Describe the machine that runs the benchmark."""
     return {
         "python": platform.python_version(),
+        "interpreter": interpreter(),
         "system": f"{platform.system()} {platform.release()} {platform.machine()}",
         "compiled": all(map(is_compiled, MODULES)),
         "cores": os.cpu_count(),
