@@ -217,15 +217,17 @@ class StreamAddressRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StreamAddressReply(_message.Message):
-    __slots__ = ("port", "socket_name")
+    __slots__ = ("port", "socket_name", "abstract_name")
     PORT_FIELD_NUMBER: _ClassVar[int]
     SOCKET_NAME_FIELD_NUMBER: _ClassVar[int]
+    ABSTRACT_NAME_FIELD_NUMBER: _ClassVar[int]
     port: int
     socket_name: str
-    def __init__(self, port: _Optional[int] = ..., socket_name: _Optional[str] = ...) -> None: ...
+    abstract_name: str
+    def __init__(self, port: _Optional[int] = ..., socket_name: _Optional[str] = ..., abstract_name: _Optional[str] = ...) -> None: ...
 
 class Welcome(_message.Message):
-    __slots__ = ("protocol_version", "cluster_id", "member_id", "member_name", "partitions", "payload_bytes_max", "in_flight_max", "key_bytes_max", "headers_bytes_max", "drain_ms", "streams_max", "boottime_ms", "memory_bytes_max")
+    __slots__ = ("protocol_version", "cluster_id", "member_id", "member_name", "partitions", "payload_bytes_max", "in_flight_max", "key_bytes_max", "headers_bytes_max", "drain_ms", "streams_max", "boottime_ms", "memory_bytes_max", "packed")
     PROTOCOL_VERSION_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -239,6 +241,7 @@ class Welcome(_message.Message):
     STREAMS_MAX_FIELD_NUMBER: _ClassVar[int]
     BOOTTIME_MS_FIELD_NUMBER: _ClassVar[int]
     MEMORY_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
+    PACKED_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
     cluster_id: str
     member_id: int
@@ -252,7 +255,8 @@ class Welcome(_message.Message):
     streams_max: int
     boottime_ms: int
     memory_bytes_max: int
-    def __init__(self, protocol_version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., member_name: _Optional[str] = ..., partitions: _Optional[int] = ..., payload_bytes_max: _Optional[int] = ..., in_flight_max: _Optional[int] = ..., key_bytes_max: _Optional[int] = ..., headers_bytes_max: _Optional[int] = ..., drain_ms: _Optional[int] = ..., streams_max: _Optional[int] = ..., boottime_ms: _Optional[int] = ..., memory_bytes_max: _Optional[int] = ...) -> None: ...
+    packed: bool
+    def __init__(self, protocol_version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., member_name: _Optional[str] = ..., partitions: _Optional[int] = ..., payload_bytes_max: _Optional[int] = ..., in_flight_max: _Optional[int] = ..., key_bytes_max: _Optional[int] = ..., headers_bytes_max: _Optional[int] = ..., drain_ms: _Optional[int] = ..., streams_max: _Optional[int] = ..., boottime_ms: _Optional[int] = ..., memory_bytes_max: _Optional[int] = ..., packed: _Optional[bool] = ...) -> None: ...
 
 class WorkerFrame(_message.Message):
     __slots__ = ("hello", "started", "results", "released", "closing", "closing_within_ms", "busy", "load", "memory", "prepared", "entity_counts")

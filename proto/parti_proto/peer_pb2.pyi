@@ -163,7 +163,7 @@ class PrepareReply(_message.Message):
     def __init__(self) -> None: ...
 
 class ForwardFrame(_message.Message):
-    __slots__ = ("id", "partition", "epoch", "key", "payload", "timeout_ms", "headers_at", "headers", "ping_at", "streams")
+    __slots__ = ("id", "partition", "epoch", "key", "payload", "timeout_ms", "headers_at", "headers", "ping_at", "packed", "streams")
     ID_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -173,6 +173,7 @@ class ForwardFrame(_message.Message):
     HEADERS_AT_FIELD_NUMBER: _ClassVar[int]
     HEADERS_FIELD_NUMBER: _ClassVar[int]
     PING_AT_FIELD_NUMBER: _ClassVar[int]
+    PACKED_FIELD_NUMBER: _ClassVar[int]
     STREAMS_FIELD_NUMBER: _ClassVar[int]
     id: _containers.RepeatedScalarFieldContainer[int]
     partition: _containers.RepeatedScalarFieldContainer[int]
@@ -183,22 +184,25 @@ class ForwardFrame(_message.Message):
     headers_at: _containers.RepeatedScalarFieldContainer[int]
     headers: _containers.RepeatedScalarFieldContainer[bytes]
     ping_at: _containers.RepeatedScalarFieldContainer[int]
+    packed: bytes
     streams: _app_pb2.Streams
-    def __init__(self, id: _Optional[_Iterable[int]] = ..., partition: _Optional[_Iterable[int]] = ..., epoch: _Optional[_Iterable[int]] = ..., key: _Optional[_Iterable[bytes]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., headers_at: _Optional[_Iterable[int]] = ..., headers: _Optional[_Iterable[bytes]] = ..., ping_at: _Optional[_Iterable[int]] = ..., streams: _Optional[_Union[_app_pb2.Streams, _Mapping]] = ...) -> None: ...
+    def __init__(self, id: _Optional[_Iterable[int]] = ..., partition: _Optional[_Iterable[int]] = ..., epoch: _Optional[_Iterable[int]] = ..., key: _Optional[_Iterable[bytes]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., headers_at: _Optional[_Iterable[int]] = ..., headers: _Optional[_Iterable[bytes]] = ..., ping_at: _Optional[_Iterable[int]] = ..., packed: _Optional[bytes] = ..., streams: _Optional[_Union[_app_pb2.Streams, _Mapping]] = ...) -> None: ...
 
 class ForwardResults(_message.Message):
-    __slots__ = ("id", "epoch", "payload", "errors", "chunks")
+    __slots__ = ("id", "epoch", "payload", "errors", "packed", "chunks")
     ID_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     ERRORS_FIELD_NUMBER: _ClassVar[int]
+    PACKED_FIELD_NUMBER: _ClassVar[int]
     CHUNKS_FIELD_NUMBER: _ClassVar[int]
     id: _containers.RepeatedScalarFieldContainer[int]
     epoch: _containers.RepeatedScalarFieldContainer[int]
     payload: _containers.RepeatedScalarFieldContainer[bytes]
     errors: _containers.RepeatedCompositeFieldContainer[_errors_pb2.ItemError]
+    packed: bytes
     chunks: _app_pb2.Chunks
-    def __init__(self, id: _Optional[_Iterable[int]] = ..., epoch: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., errors: _Optional[_Iterable[_Union[_errors_pb2.ItemError, _Mapping]]] = ..., chunks: _Optional[_Union[_app_pb2.Chunks, _Mapping]] = ...) -> None: ...
+    def __init__(self, id: _Optional[_Iterable[int]] = ..., epoch: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., errors: _Optional[_Iterable[_Union[_errors_pb2.ItemError, _Mapping]]] = ..., packed: _Optional[bytes] = ..., chunks: _Optional[_Union[_app_pb2.Chunks, _Mapping]] = ...) -> None: ...
 
 class JoinRequest(_message.Message):
     __slots__ = ("protocol_version", "cluster_id", "member_id", "name", "address", "zone", "returning", "level", "run")

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15parti/v1/stream.proto\x12\x08parti.v1\"F\n\x0e\x41ppStreamHello\x12%\n\x04kind\x18\x01 \x01(\x0e\x32\x17.parti.v1.AppStreamKind\x12\r\n\x05\x66irst\x18\x02 \x01(\x0c*~\n\rAppStreamKind\x12\x1f\n\x1b\x41PP_STREAM_KIND_UNSPECIFIED\x10\x00\x12\x18\n\x14\x41PP_STREAM_KIND_SEND\x10\x01\x12\x1a\n\x16\x41PP_STREAM_KIND_WORKER\x10\x02\x12\x16\n\x12\x41PP_STREAM_KIND_KV\x10\x03\x42\x33Z1github.com/parti-dev/parti/proto/parti/v1;partiv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15parti/v1/stream.proto\x12\x08parti.v1\"V\n\x0e\x41ppStreamHello\x12%\n\x04kind\x18\x01 \x01(\x0e\x32\x17.parti.v1.AppStreamKind\x12\r\n\x05\x66irst\x18\x02 \x01(\x0c\x12\x0e\n\x06packed\x18\x03 \x01(\x08*~\n\rAppStreamKind\x12\x1f\n\x1b\x41PP_STREAM_KIND_UNSPECIFIED\x10\x00\x12\x18\n\x14\x41PP_STREAM_KIND_SEND\x10\x01\x12\x1a\n\x16\x41PP_STREAM_KIND_WORKER\x10\x02\x12\x16\n\x12\x41PP_STREAM_KIND_KV\x10\x03\x42\x33Z1github.com/parti-dev/parti/proto/parti/v1;partiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,8 +32,8 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'parti.v1.stream_pb2', _glob
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z1github.com/parti-dev/parti/proto/parti/v1;partiv1'
-  _globals['_APPSTREAMKIND']._serialized_start=107
-  _globals['_APPSTREAMKIND']._serialized_end=233
+  _globals['_APPSTREAMKIND']._serialized_start=123
+  _globals['_APPSTREAMKIND']._serialized_end=249
   _globals['_APPSTREAMHELLO']._serialized_start=35
-  _globals['_APPSTREAMHELLO']._serialized_end=105
+  _globals['_APPSTREAMHELLO']._serialized_end=121
 # @@protoc_insertion_point(module_scope)

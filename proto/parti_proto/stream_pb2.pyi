@@ -17,9 +17,11 @@ APP_STREAM_KIND_WORKER: AppStreamKind
 APP_STREAM_KIND_KV: AppStreamKind
 
 class AppStreamHello(_message.Message):
-    __slots__ = ("kind", "first")
+    __slots__ = ("kind", "first", "packed")
     KIND_FIELD_NUMBER: _ClassVar[int]
     FIRST_FIELD_NUMBER: _ClassVar[int]
+    PACKED_FIELD_NUMBER: _ClassVar[int]
     kind: AppStreamKind
     first: bytes
-    def __init__(self, kind: _Optional[_Union[AppStreamKind, str]] = ..., first: _Optional[bytes] = ...) -> None: ...
+    packed: bool
+    def __init__(self, kind: _Optional[_Union[AppStreamKind, str]] = ..., first: _Optional[bytes] = ..., packed: _Optional[bool] = ...) -> None: ...

@@ -44,6 +44,7 @@ LEVELS: Final = {
             "replies can be streamed",
             "memory can be handed from owner to owner",
             "load can be measured by handler time or by charges",
+            "frames of messages and results between members are packed",
             "members exchange their frames over gRPC streams",
         ),
     ),

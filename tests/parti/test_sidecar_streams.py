@@ -128,7 +128,7 @@ async def test_a_client_survives_a_sidecar_that_violates_the_protocol(
         assert reply.epoch == 1
         assert len(hellos) == 2
         sent = stream_pb2.AppStreamHello.FromString(hellos[0])
-        assert sent == stream_pb2.AppStreamHello(kind=stream_pb2.APP_STREAM_KIND_SEND)
+        assert sent == stream_pb2.AppStreamHello(kind=stream_pb2.APP_STREAM_KIND_SEND, packed=True)
 
 
 async def test_a_sidecar_that_sends_no_welcome_is_disconnected(

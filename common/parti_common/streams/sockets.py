@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import secrets
 import socket
 import ssl
+import sys
 from collections.abc import Callable
 
 # Above this write buffer size, a stream stops fetching frames to send.
@@ -28,6 +30,42 @@ async def dial(
 async def dial_unix(path: str, make: Make) -> None:
     """Connect to a unix socket. Raises OSError."""
     await asyncio.get_running_loop().create_unix_connection(make, path)
+
+
+async def dial_abstract(name: str, make: Make) -> bool:
+    """Connect to an abstract unix socket; return False if this process cannot reach it now."""
+    if sys.platform != "linux":
+        return False
+    connection = None
+    try:
+        connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        connection.setblocking(False)
+        connection.connect(f"\0{name}")  # succeeds or fails at once
+    except OSError:
+        if connection is not None:
+            connection.close()
+        return False
+    await asyncio.get_running_loop().create_unix_connection(make, sock=connection)
+    return True
+
+
+def abstract_socket() -> tuple[socket.socket, str] | None:
+    """Return a bound abstract unix socket and its name; None if the system has or allows none.
+
+    Like a loopback port, it is open to its network namespace. The name is random, so that a client
+    in another namespace, as behind a forwarded port, finds no other sidecar under it.
+    """
+    if sys.platform != "linux":
+        return None
+    name, bound = f"parti-{secrets.token_hex(16)}", None
+    try:
+        bound = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        bound.bind(f"\0{name}")
+    except OSError:
+        if bound is not None:
+            bound.close()
+        return None
+    return bound, name
 
 
 def tune(transport: asyncio.Transport, unconfirmed_ms: int) -> None:

@@ -13,11 +13,11 @@ from parti_proto import app_pb2
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import StreamId
 from parti_shard.member.router import Router
-from parti_shard.messages.batches import SendBatch
+from parti_shard.messages.batches import ResultBatch, SendBatch
 from parti_shard.messages.outboxes import CLIENT, Destination
 from parti_sidecar.app_api.stream_transports import SEND_STREAM, Wire
 from parti_sidecar.host.host import Host
-from parti_sidecar.rpc.frame_codec import result_frame, send_batch
+from parti_sidecar.rpc.frame_codec import pack_results, result_frame, send_batch, unpack_send
 from parti_sidecar.rpc.meter import RpcMeter
 
 LEAVING = Failure(
@@ -67,9 +67,20 @@ class ClientStream:
         self._wire.wake()
         asyncio.get_running_loop().call_later(LEAVING_MS / 1000, self._stop_accepting)
 
+    def use_packed(self) -> None:
+        """Announce packed frames in the welcome."""
+        assert self._welcome is not None
+        self._welcome.packed = True
+
     def received(self, frame: app_pb2.SendFrame) -> None:
         """Route the messages of a frame."""
-        batch = send_batch(frame)
+        self._route(send_batch(frame))
+
+    def received_packed(self, body: bytes) -> None:
+        """Route the messages of a packed frame."""
+        self._route(unpack_send(body))
+
+    def _route(self, batch: SendBatch) -> None:
         if not self._accepting:
             # Streamed replies that are still open need their windows.
             batch = SendBatch([], [], [], [], [], windows=batch.windows)
@@ -91,6 +102,20 @@ class ClientStream:
         if self._leaving and not self._draining_sent:
             self._draining_sent = True
             return app_pb2.ResultFrame(draining=True)
+        batch = self._take_results()
+        return None if batch is None else result_frame(batch)
+
+    def take_bytes(self) -> bytes | None:
+        """Return the next frame after the welcome, packed if possible."""
+        if self._leaving:
+            frame = self.take()
+            return None if frame is None else frame.SerializeToString()
+        batch = self._take_results()
+        if batch is None:
+            return None
+        return pack_results(batch) or result_frame(batch).SerializeToString()
+
+    def _take_results(self) -> ResultBatch | None:
         batch = self._router.take_client(self._stream)
         if batch is None:
             return None
@@ -98,7 +123,7 @@ class ClientStream:
         self._meter.frame_out(SEND_STREAM, len(batch.ids))
         if self._half_closed or not self._accepting:
             self._end_when_answered()
-        return result_frame(batch)
+        return batch
 
     def close(self) -> None:
         """Unregister the ended stream from the router."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
-from typing import Any, Protocol
+from typing import Any, Protocol, runtime_checkable
 
 import grpc.aio
 import msgspec
@@ -16,6 +16,7 @@ from google.protobuf.message import Message
 from msgspec.structs import replace
 
 from parti_common.streams.frame_stream import FrameStream
+from parti_common.streams.packed import is_packed
 from parti_proto import app_pb2, kv_pb2, stream_pb2
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError
 from parti_shard.limits import RouterLimits
@@ -73,6 +74,23 @@ class AppStream(Protocol):
 
     def close(self) -> None:
         """Clean up after the stream has ended."""
+        ...
+
+
+@runtime_checkable
+class PackedStream(Protocol):
+    """An `AppStream` that can exchange packed frames, which only a socket carries."""
+
+    def use_packed(self) -> None:
+        """Agree to packed frames; call it before the first `take`."""
+        ...
+
+    def received_packed(self, body: bytes) -> None:
+        """Handle a packed frame. Raises PartiError to end the stream."""
+        ...
+
+    def take_bytes(self) -> bytes | None:
+        """Return the next frame to send, packed if possible, or None if there is none now."""
         ...
 
 
@@ -138,6 +156,7 @@ class SocketWire:
         self._frames = frames
         self._carrier = stream
         self._stream: AppStream | None = None
+        self._packed: PackedStream | None = None  # the same stream, if both sides agreed
         self._finishing = False
         self._failure: Failure | None = None
         self._lingering: asyncio.TimerHandle | None = None
@@ -146,8 +165,11 @@ class SocketWire:
         self.hold = stream.hold
         self.resume = stream.resume
 
-    def carry(self, stream: AppStream) -> None:
-        """Attach the `AppStream` that this wire transports."""
+    def carry(self, stream: AppStream, *, packed: bool) -> None:
+        """Attach the `AppStream` that this wire transports; `packed` is the application's offer."""
+        if packed and isinstance(stream, PackedStream):
+            self._packed = stream
+            stream.use_packed()
         self._stream = stream
         self.executes = stream.executes
 
@@ -168,7 +190,10 @@ class SocketWire:
         assert self._stream is not None
         if self._lingering is not None:
             raise MalformedFrameError("received a frame after DONE")
-        self._stream.received(decoded(self._frames, body))
+        if self._packed is not None and is_packed(body):
+            self._packed.received_packed(body)
+        else:
+            self._stream.received(decoded(self._frames, body))
 
     def done(self) -> None:
         assert self._stream is not None
@@ -180,8 +205,10 @@ class SocketWire:
 
     def take(self) -> bytes | None:
         assert self._stream is not None
-        frame = self._stream.take()
-        if frame is not None:
+        if self._packed is not None:
+            if (body := self._packed.take_bytes()) is not None:
+                return body
+        elif (frame := self._stream.take()) is not None:
             return frame.SerializeToString()
         if self._finishing:
             # Deferred, because the caller of `take` may be iterating over other streams.
@@ -260,7 +287,7 @@ class Applications:
         kind = self._kinds.get(message.kind)
         if kind is None:
             raise MalformedFrameError(f"unknown stream kind {message.kind}")
-        return AppHello(kind, message.first)
+        return AppHello(kind, message.first, message.packed)
 
 
 class AppHello(msgspec.Struct, frozen=True):
@@ -268,6 +295,7 @@ class AppHello(msgspec.Struct, frozen=True):
 
     kind: _Kind
     first: bytes
+    packed: bool
 
     @property
     def rpc(self) -> str:
@@ -279,5 +307,5 @@ class AppHello(msgspec.Struct, frozen=True):
         if self.kind.silence_ms_max:
             stream.set_silence_timeout(self.kind.silence_ms_max)
         wire = SocketWire(stream, self.kind.frames)
-        wire.carry(self.kind.open_stream(self.first, wire))
+        wire.carry(self.kind.open_stream(self.first, wire), packed=self.packed)
         return wire

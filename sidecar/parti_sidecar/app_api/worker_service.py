@@ -17,13 +17,14 @@ from parti_shard.errors import MalformedFrameError, PartiError, Reason, refuse
 from parti_shard.ids import WorkerId
 from parti_shard.limits import PROTOCOL_VERSION, RouterLimits
 from parti_shard.member.router import Router
+from parti_shard.messages.batches import WorkerInput, WorkerOutput
 from parti_shard.messages.outboxes import WORKER, Destination
 from parti_shard.owner.memory import FORMAT_CHARACTERS_MAX, is_format
 from parti_sidecar.app_api.router_service import make_welcome
 from parti_sidecar.app_api.stream_transports import ATTACH, GrpcWire, Wire
 from parti_sidecar.app_api.table_messages import add_lineage, table_of
 from parti_sidecar.host.host import NOT_READY, Host
-from parti_sidecar.rpc.frame_codec import sidecar_frame, worker_input
+from parti_sidecar.rpc.frame_codec import pack_deliver, sidecar_frame, unpack_worker, worker_input
 from parti_sidecar.rpc.grpc_streams import first_frame
 from parti_sidecar.rpc.meter import RpcMeter
 
@@ -107,14 +108,25 @@ class AttachedWorker:
         event(_log, "worker attached", worker=self._name)
         self._host.settle()
 
+    def use_packed(self) -> None:
+        """Announce packed frames in the welcome."""
+        assert self._welcome is not None
+        self._welcome.packed = True
+
     def received(self, frame: app_pb2.WorkerFrame) -> None:
         """Pass a frame from the worker to the router."""
-        decoded_input = worker_input(frame)
-        results = decoded_input.results
-        self._meter.frame_in(ATTACH, len(results.ids) if results is not None else 0)
+        self._pass_on(worker_input(frame))
         if frame.HasField("entity_counts"):
             self._serves_entities = True
             self._meter.entities_reported(frame.entity_counts)
+
+    def received_packed(self, body: bytes) -> None:
+        """Pass a packed frame of results to the router."""
+        self._pass_on(unpack_worker(body))
+
+    def _pass_on(self, decoded_input: WorkerInput) -> None:
+        results = decoded_input.results
+        self._meter.frame_in(ATTACH, len(results.ids) if results is not None else 0)
         self._router.worker_input(self._worker, decoded_input, self._host.now_ms())
         self._host.settle()
 
@@ -128,6 +140,17 @@ class AttachedWorker:
         if self._welcome is not None:
             welcome, self._welcome = self._welcome, None
             return app_pb2.SidecarFrame(welcome=welcome)
+        output = self._take_output()
+        return None if output is None else self._frame(output)
+
+    def take_bytes(self) -> bytes | None:
+        """Return the next frame after the welcome, packed if possible."""
+        output = self._take_output()
+        if output is None:
+            return None
+        return pack_deliver(output) or self._frame(output).SerializeToString()
+
+    def _take_output(self) -> WorkerOutput | None:
         if self._dismissed:
             return None
         output = self._router.take_worker(self._worker, self._host.now_ms())
@@ -138,6 +161,9 @@ class AttachedWorker:
             self._left_because = output.closed
             self._wire.finish()
         self._meter.frame_out(ATTACH, len(output.deliver.ids) if output.deliver is not None else 0)
+        return output
+
+    def _frame(self, output: WorkerOutput) -> app_pb2.SidecarFrame:
         frame = sidecar_frame(output)
         if output.assign:
             for assign in frame.assign:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 
+from parti_common.streams.packed import is_packed
 from parti_proto import peer_pb2
 from parti_shard.ids import MemberId
 from parti_shard.member.router import Router
@@ -15,9 +16,16 @@ from parti_shard.messages.outboxes import PEER, Destination
 from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.link import LinkStats, MemberLink
-from parti_sidecar.rpc.frame_codec import forward_frame, result_batch
+from parti_sidecar.rpc.frame_codec import (
+    forward_frame,
+    pack_forward,
+    result_batch,
+    unpack_forward_results,
+)
 from parti_sidecar.rpc.grpc_streams import decoded
 from parti_sidecar.rpc.message_stream import Duplex
+
+PACKED_LEVEL = 3  # from this level on, every member reads packed frames
 
 
 class ForwardLink(MemberLink):
@@ -49,7 +57,10 @@ class ForwardLink(MemberLink):
         self.host.settle()
 
     def received(self, body: bytes) -> None:
-        batch = result_batch(decoded(peer_pb2.ForwardResults, body))
+        if is_packed(body):
+            batch = unpack_forward_results(body)
+        else:
+            batch = result_batch(decoded(peer_pb2.ForwardResults, body))
         self._router.peer_results(self.member, batch, self.host.now_ms())
         self.host.settle()
 
@@ -60,7 +71,11 @@ class ForwardLink(MemberLink):
         if self.holding:
             return None
         batch = self._router.take_peer(self.member, self.host.now_ms())
-        return None if batch is None else forward_frame(batch).SerializeToString()
+        if batch is None:
+            return None
+        member = self.host.member
+        may_pack = member is not None and member.table.level >= PACKED_LEVEL
+        return (may_pack and pack_forward(batch)) or forward_frame(batch).SerializeToString()
 
     def closed(self) -> None:
         super().closed()

@@ -13,13 +13,19 @@ from contextlib import suppress
 import msgspec
 
 from parti_common.streams.errors import BadFrameError
+from parti_common.streams.packed import is_packed
 from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError, Reason
 from parti_shard.ids import MemberId
 from parti_shard.messages.outboxes import INBOUND, Destination
 from parti_sidecar.host.host import NOT_READY, Host
 from parti_sidecar.peer_api.handshake import accept_handshake
-from parti_sidecar.rpc.frame_codec import forward_batch, forward_results
+from parti_sidecar.rpc.frame_codec import (
+    forward_batch,
+    forward_results,
+    pack_results,
+    unpack_forward,
+)
 from parti_sidecar.rpc.grpc_streams import decoded
 from parti_sidecar.rpc.message_stream import Duplex
 from parti_sidecar.rpc.meter import RpcMeter
@@ -151,12 +157,16 @@ class InboundForward(MemberStream):
         self._meter = meter
         self._stream = host.new_stream_id()
         self._destination = Destination(INBOUND, self._stream)
+        self._packed = False  # the origin has sent a packed frame, so it also reads them
         self._router.open_inbound(self._stream, origin)
         host.add_writer(self._destination, wake)
 
     def received(self, body: bytes) -> None:
         """Pass a frame of forwarded messages to the router."""
-        batch = forward_batch(decoded(peer_pb2.ForwardFrame, body))
+        if is_packed(body):
+            batch, self._packed = unpack_forward(body), True
+        else:
+            batch = forward_batch(decoded(peer_pb2.ForwardFrame, body))
         self._meter.frame_in(FORWARD, len(batch.ids))
         self._router.inbound_frame(self._stream, batch, self._host.now_ms())
         self._host.settle()
@@ -167,7 +177,7 @@ class InboundForward(MemberStream):
         if batch is None:
             return None
         self._meter.frame_out(FORWARD, len(batch.ids))
-        return forward_results(batch).SerializeToString()
+        return (self._packed and pack_results(batch)) or forward_results(batch).SerializeToString()
 
     def close(self) -> None:
         """Unregister the ended stream from the router."""

@@ -247,6 +247,7 @@ class ApiServers:
         )
         bound = bind(server, addresses.app)
         address.port = await _beside(streams, bound)
+        address.abstract_name = await streams.start_abstract()
         if addresses.app_socket:
             self._socket = UnixSocket(addresses.app_socket)
             self._socket.bind(server)

@@ -1,4 +1,4 @@
-"""Converts between protobuf frames and the router's batches.
+"""Converts between frames, in protobuf or packed, and the router's batches.
 
 An empty array means the default for every item; any other length mismatch raises
 MalformedFrameError with the array's name.
@@ -15,6 +15,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Protocol, TypeVar
 
 from parti_common.formats import chains
+from parti_common.streams.errors import BadFrameError
+from parti_common.streams.packed import pack, unpack_messages, unpack_results
+from parti_common.streams.packed_types import Messages, Results
 from parti_proto import app_pb2, errors_pb2, peer_pb2
 from parti_shard.errors import Failure, MalformedFrameError
 from parti_shard.ids import BY_KEY
@@ -69,7 +72,8 @@ def send_batch(frame: app_pb2.SendFrame) -> SendBatch:
 
 def waiting_for(headers: Mapping[int, bytes]) -> dict[int, dict[int, str]]:
     """Return `SendBatch.waiting`: by position, the partitions blocked on each message's reply."""
-    found = {at: chains.waiting_partitions(each) for at, each in headers.items()}
+    mark = chains.MARK
+    found = {at: chains.waiting_partitions(each) for at, each in headers.items() if mark in each}
     return {at: partitions for at, partitions in found.items() if partitions}
 
 
@@ -259,6 +263,97 @@ def _item_errors(failures: dict[int, Failure]) -> Iterable[errors_pb2.ItemError]
     )
 
 
+# --- packed frames; `pack_...` returns None for a batch that needs protobuf ------------------
+
+
+def unpack_send(body: bytes) -> SendBatch:
+    """Read packed messages of a client."""
+    ids, partitions, idempotent_at, keys, payloads, timeouts_ms, at, values = _messages(body)
+    count = len(ids)
+    headers = _by_position(at, values, count)
+    return SendBatch(
+        ids,
+        _full(partitions, count, BY_KEY, "partition"),
+        _checked(keys, count, "key"),
+        _full(payloads, count, b"", "payload"),
+        _checked(timeouts_ms, count, "timeout_ms"),
+        _positions(idempotent_at, count, "idempotent_at"),
+        headers,
+        waiting_for(headers) if headers else {},
+    )
+
+
+def unpack_forward(body: bytes) -> ForwardBatch:
+    """Read packed messages of an origin."""
+    ids, partitions, epochs, keys, payloads, timeouts_ms, at, values = _messages(body)
+    count = len(ids)
+    return ForwardBatch(
+        ids,
+        _exact(partitions, count, "partition"),
+        _checked(epochs, count, "epoch"),
+        _checked(keys, count, "key"),
+        _full(payloads, count, b"", "payload"),
+        _checked(timeouts_ms, count, "timeout_ms"),
+        _by_position(at, values, count),
+    )
+
+
+def unpack_forward_results(body: bytes) -> ResultBatch:
+    """Read packed results of an owner."""
+    ids, epochs, payloads = _results(body)
+    count = len(ids)
+    return ResultBatch(
+        ids, _checked(epochs, count, "epoch"), _full(payloads, count, b"", "payload")
+    )
+
+
+def unpack_worker(body: bytes) -> WorkerInput:
+    """Read packed results of a worker."""
+    ids, epochs, payloads = _results(body)
+    _exact(epochs, 0, "results.epoch")
+    return WorkerInput([], WorkerResults(ids, _full(payloads, len(ids), b"", "results.payload")))
+
+
+def pack_results(batch: ResultBatch) -> bytes | None:
+    """Write outcomes for a client or an origin."""
+    if batch.failures or batch.chunks is not None:
+        return None
+    return pack((batch.ids, batch.epochs, batch.payloads))
+
+
+def pack_forward(batch: ForwardBatch) -> bytes | None:
+    """Write messages for an owner or a worker."""
+    if batch.ping_at or batch.stream_at or batch.windows:
+        return None
+    at, values = list(batch.headers), list(batch.headers.values())
+    ids, keys, timeouts_ms = batch.ids, batch.keys, batch.timeouts_ms
+    return pack(
+        (ids, batch.partitions, batch.epochs, keys, batch.payloads, timeouts_ms, at, values)
+    )
+
+
+def pack_deliver(output: WorkerOutput) -> bytes | None:
+    """Write a frame for a worker."""
+    orders = output.assign or output.cancel or output.revoke or output.prepare or output.windows
+    if orders or output.lease_until_ms or output.closed or output.memory is not None:
+        return None
+    return None if output.deliver is None else pack_forward(output.deliver)
+
+
+def _messages(body: bytes) -> Messages:
+    try:
+        return unpack_messages(body)
+    except BadFrameError as error:
+        raise MalformedFrameError(str(error)) from error
+
+
+def _results(body: bytes) -> Results:
+    try:
+        return unpack_results(body)
+    except BadFrameError as error:
+        raise MalformedFrameError(str(error)) from error
+
+
 # --- checks ----------------------------------------------------------------------------------
 
 
@@ -293,11 +388,14 @@ def _positions(values: list[int], count: int, name: str) -> list[int]:
 
 
 def _headers(frame: _HeadersArrays, count: int) -> dict[int, bytes]:
-    positions, values = frame.headers_at[:], frame.headers[:]
+    return _by_position(list(frame.headers_at[:]), list(frame.headers[:]), count)
+
+
+def _by_position(positions: list[int], values: list[bytes], count: int) -> dict[int, bytes]:
     if not positions and not values:
         return {}
-    _exact(list(values), len(positions), "headers")
-    _positions(list(positions), count, "headers_at")
+    _exact(values, len(positions), "headers")
+    _positions(positions, count, "headers_at")
     return dict(zip(positions, values, strict=True))
 
 

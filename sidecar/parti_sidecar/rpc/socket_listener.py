@@ -12,11 +12,17 @@ from typing import Protocol
 
 from parti_common.logs import event
 from parti_common.net.credentials import Caller
-from parti_common.net.grpc_transport import MESSAGE_BYTES_MAX, UnixSocket, listen_for_streams
+from parti_common.net.grpc_transport import (
+    ACCEPT_BACKLOG,
+    MESSAGE_BYTES_MAX,
+    UnixSocket,
+    listen_for_streams,
+)
 from parti_common.net.listening_sockets import stop_listening
 from parti_common.streams.errors import BadFrameError, Side
 from parti_common.streams.frame_stream import FrameStream
 from parti_common.streams.framing import FrameKind
+from parti_common.streams.sockets import abstract_socket
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError, Reason, refuse
 from parti_sidecar.rpc.grpc_streams import FIRST_FRAME_MS
 from parti_sidecar.rpc.message_stream import Duplex
@@ -107,6 +113,16 @@ class StreamListener:
     async def start_unix(self, held: UnixSocket) -> None:
         """Listen on a unix socket, too. Raises BindError."""
         self._servers.append(await held.listen_for_streams(self._make))
+
+    async def start_abstract(self) -> str:
+        """Listen on an abstract unix socket, too; return its name, or "" if there can be none."""
+        found = abstract_socket()
+        if found is None:
+            return ""
+        loop = asyncio.get_running_loop()
+        server = await loop.create_unix_server(self._make, sock=found[0], backlog=ACCEPT_BACKLOG)
+        self._servers.append(server)
+        return found[1]
 
     async def stop(self) -> None:
         """Close the sockets, end the streams, and wait until nothing of them is left."""

@@ -28,7 +28,8 @@ from parti._errors import (
     error_from_detail,
 )
 from parti._values import Reply
-from parti_proto import app_pb2
+from parti_common.streams.packed import pack, unpack_results
+from parti_proto import app_pb2, errors_pb2
 
 BY_KEY: Final = 0xFFFFFFFF
 NEVER: Final = float("inf")
@@ -173,9 +174,16 @@ class Pending:
 
     def take_frame(self, now: float, in_flight_max: int) -> app_pb2.SendFrame | None:
         """Move queued messages to `sent` and return their frame; None if none can be sent."""
+        taken = self._take(now, in_flight_max) if self.queued else None
+        return build_frame(taken, now) if taken else None
+
+    def take_packed(self, now: float, in_flight_max: int) -> bytes | None:
+        """Like `take_frame`, but return the frame's bytes, packed if possible."""
+        taken = self._take(now, in_flight_max) if self.queued else None
+        return pack_frame(taken, now) if taken else None
+
+    def _take(self, now: float, in_flight_max: int) -> list[Item]:
         queued, sent = self.queued, self.sent
-        if not queued:
-            return None
         # Take at most half, so that two frames are in flight and client and sidecar work in
         # parallel.
         half = max(limits.FRAME_ITEMS_SPLIT, self.items_count // 2)
@@ -207,21 +215,35 @@ class Pending:
             sent[item.id] = item
             taken.append(item)
             size_bytes += item.size_bytes
-        return build_frame(taken, now) if taken else None
+        return taken
 
     def answer(self, frame: app_pb2.ResultFrame, now: float) -> list[tuple[Item, float]]:
         """Settle the answered messages; return those to retry, each with its pause in seconds."""
-        ids = frame.id[:]
+        if frame.HasField("chunks"):
+            self._pass_chunks(frame.chunks)
+        failed = {error.position: error.detail for error in frame.errors[:]}
+        return self._settle(frame.id[:], frame.epoch[:], frame.payload[:], failed, now)
+
+    def answer_packed(self, body: bytes) -> None:
+        """Settle the messages that a packed frame answers; it has only successes."""
+        ids, epochs, payloads = unpack_results(body)
+        self._settle(ids, epochs, payloads, {}, 0.0)
+
+    def _settle(
+        self,
+        ids: list[int],
+        epochs: list[int],
+        payloads: list[bytes],
+        failed: dict[int, errors_pb2.ErrorDetail],
+        now: float,
+    ) -> list[tuple[Item, float]]:
         count = len(ids)
-        epochs = frame.epoch[:] or [0] * count
-        payloads = frame.payload[:] or [b""] * count
+        epochs = epochs or [0] * count
+        payloads = payloads or [b""] * count
         if len(epochs) != count or len(payloads) != count:
             raise UnknownOutcome(
                 "the sidecar sent results with arrays of different length", Reason.MALFORMED_FRAME
             )
-        if frame.HasField("chunks"):
-            self._pass_chunks(frame.chunks)
-        failed = {error.position: error.detail for error in frame.errors[:]}
         again: list[tuple[Item, float]] = []
         for position, item_id in enumerate(ids):
             item = self.sent.pop(item_id, None)
@@ -403,3 +425,26 @@ def build_frame(items: list[Item], now: float) -> app_pb2.SendFrame:
         if item.on_chunk is not None:
             frame.streams.at.append(position)
     return frame
+
+
+def pack_frame(items: list[Item], now: float) -> bytes:
+    """Encode unexpired items as a packed frame, or in protobuf if a reply is to be streamed."""
+    keys: list[bytes] = []
+    idempotent_at: list[int] = []
+    headers_at: list[int] = []
+    headers: list[bytes] = []
+    for position, item in enumerate(items):
+        if item.on_chunk is not None:
+            serialized: bytes = build_frame(items, now).SerializeToString()
+            return serialized
+        if item.key and not keys:
+            keys = [each.key for each in items]
+        if item.idempotent:
+            idempotent_at.append(position)
+        if item.headers:
+            headers_at.append(position)
+            headers.append(item.headers)
+    ids, partitions = [item.id for item in items], [item.partition for item in items]
+    payloads = [item.payload for item in items]
+    timeouts_ms = [int((item.deadline - now) * 1000) or 1 for item in items]
+    return pack((ids, partitions, idempotent_at, keys, payloads, timeouts_ms, headers_at, headers))

@@ -21,6 +21,7 @@ from parti._transport.connection import Sidecar, decoded
 from parti._transport.reconnect import StreamKeeper
 from parti._values import Reply
 from parti_common.streams.framing import FrameKind
+from parti_common.streams.packed import is_packed
 from parti_proto import app_pb2, stream_pb2
 
 
@@ -50,6 +51,8 @@ class Link(StreamKeeper):
         self.connects_count = 0
         # Whether the open stream accepts no more messages, so that they wait for the next stream.
         self._draining = False
+        self._packed = False  # whether the open stream may carry packed frames
+        self._in_flight_max = 0
         self._changed = asyncio.Event()  # set when the sidecar accepts or refuses this client
         self._sweep_at = NEVER
         self._sweep_timer: asyncio.TimerHandle | None = None
@@ -136,6 +139,7 @@ class Link(StreamKeeper):
         self.welcome = frame.welcome
         self.pending.limits = MessageLimits.of(frame.welcome)
         self.pending.can_stream = frame.welcome.streams_max > 0
+        self._packed, self._in_flight_max = frame.welcome.packed, frame.welcome.in_flight_max
         self.connects_count += 1
         self._draining = False
         self._changed.set()
@@ -143,9 +147,13 @@ class Link(StreamKeeper):
     def take(self) -> bytes | None:
         if self.welcome is None:
             return None
+        if not (self.pending.queued or self.pending.windows):
+            return None
+        if self._packed and not (self._draining or self.pending.windows):
+            return self.pending.take_packed(self.loop.time(), self._in_flight_max)
         frame: app_pb2.SendFrame | None = None
         if not self._draining:
-            frame = self.pending.take_frame(self.loop.time(), self.welcome.in_flight_max)
+            frame = self.pending.take_frame(self.loop.time(), self._in_flight_max)
         if self.pending.windows:
             if frame is None:
                 frame = app_pb2.SendFrame()
@@ -153,6 +161,11 @@ class Link(StreamKeeper):
         return None if frame is None else frame.SerializeToString()
 
     def received(self, body: bytes) -> None:
+        if is_packed(body):
+            self.pending.answer_packed(body)
+            if self.pending.queued:
+                self.wake()
+            return
         frame = decoded(app_pb2.ResultFrame, body)
         for item, pause_s in self.pending.answer(frame, self.loop.time()):
             self.loop.call_later(pause_s, self._requeue, item)

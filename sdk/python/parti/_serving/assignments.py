@@ -21,8 +21,6 @@ import logging
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
-from google.protobuf.message import DecodeError
-
 from parti import _limits as limits
 from parti._errors import Executed, NotExecuted, Reason, UnknownOutcome
 from parti._serving.assignment_state import SERVING, Assignment, Concurrency, Lane, State
@@ -37,6 +35,8 @@ from parti._serving.partition_tasks import PartitionTask
 from parti._serving.preparations import Ahead, AsyncPrepare, Preparations
 from parti._values import Message, WorkerCounts, boottime_ms
 from parti_common.formats import chains
+from parti_common.formats.headers import decode_headers
+from parti_common.streams.packed_types import Messages
 from parti_proto import app_pb2
 
 logger = logging.getLogger("parti.worker")
@@ -177,16 +177,16 @@ class Assignments:
         """Refuse new assignments; the sidecar revokes the existing ones."""
         self.closing = True
 
-    def deliver(self, frame: app_pb2.Deliver) -> None:
+    def deliver(self, arrays: Messages) -> None:
         """Put the messages of a frame into their lanes."""
-        ids = frame.id[:]
+        ids, partitions, epochs, keys, payloads, timeouts, headers_at, serialized = arrays
         count = len(ids)
-        keys = frame.key[:] or (b"",) * count
-        payloads = frame.payload[:] or (b"",) * count
-        timeouts = frame.timeout_ms[:] or (0,) * count
-        partitions = frame.partition[:] or (0,) * count
-        epochs = frame.epoch[:] or (0,) * count
-        headers = parse_headers(frame) if frame.headers_at else None
+        keys = keys or [b""] * count
+        payloads = payloads or [b""] * count
+        timeouts = timeouts or [0] * count
+        partitions = partitions or [0] * count
+        epochs = epochs or [0] * count
+        headers = parse_headers(headers_at, serialized) if headers_at else None
         now_ms = boottime_ms()
         by_partition, check_key = self.by_partition, self._ownership.check_key
         items = zip(ids, partitions, epochs, keys, payloads, timeouts, strict=True)
@@ -378,21 +378,12 @@ class Assignments:
         return task
 
 
-def parse_headers(frame: app_pb2.Deliver) -> dict[int, dict[str, str] | None]:
+def parse_headers(
+    positions: list[int], serialized: list[bytes]
+) -> dict[int, dict[str, str] | None]:
     """Return a frame's headers by message position; None for headers that cannot be decoded."""
-    if len(frame.headers_at) != len(frame.headers):
+    if len(positions) != len(serialized):
         raise UnknownOutcome(
             "the sidecar sent header arrays of different length", Reason.MALFORMED_FRAME
         )
-    return {
-        position: _read_headers(data)
-        for position, data in zip(frame.headers_at, frame.headers, strict=True)
-    }
-
-
-def _read_headers(data: bytes) -> dict[str, str] | None:
-    """Decode headers, or return None if they are malformed: sidecars relay them unchecked."""
-    try:
-        return dict(app_pb2.Headers.FromString(data).values)
-    except DecodeError:
-        return None
+    return dict(zip(positions, map(decode_headers, serialized), strict=True))

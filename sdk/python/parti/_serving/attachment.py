@@ -28,6 +28,8 @@ from parti._transport.connection import Sidecar, decoded
 from parti._values import boottime_ms
 from parti_common.streams.frame_stream import FrameStream
 from parti_common.streams.framing import FrameKind
+from parti_common.streams.packed import is_packed, unpack_messages
+from parti_common.streams.packed_types import Messages
 from parti_proto import app_pb2, errors_pb2, stream_pb2
 
 
@@ -96,6 +98,7 @@ class Attachment:
         transport.check_welcome(frame.welcome)
         self.runners.payload_bytes_max = frame.welcome.payload_bytes_max
         self.assignments.memory_outbox.bytes_max = frame.welcome.memory_bytes_max
+        self.outbox.packed = frame.welcome.packed
         self._ownership.cluster_id = frame.welcome.cluster_id
         self._ownership.partition_count = frame.welcome.partitions
         self._ownership.sidecar_drain_s = frame.welcome.drain_ms / 1000
@@ -107,8 +110,11 @@ class Attachment:
         self._on_welcome()
 
     def received(self, body: bytes) -> None:
-        self._handle(decoded(app_pb2.SidecarFrame, body))
-        self._wake()
+        if is_packed(body):
+            self.assignments.deliver(unpack_messages(body))
+        else:
+            self._handle(decoded(app_pb2.SidecarFrame, body))
+            self._wake()
 
     def take(self) -> bytes | None:
         assignments = self.assignments
@@ -119,7 +125,7 @@ class Attachment:
             or assignments.memory_outbox.take()
         )
         if frame is not None:
-            return frame.SerializeToString()
+            return frame if isinstance(frame, bytes) else frame.SerializeToString()
         if self._handed_over() and not self._done:
             assert self._stream is not None
             self._done = True
@@ -165,7 +171,7 @@ class Attachment:
             deliver = frame.deliver
             if deliver.HasField("streams"):
                 control_streams(deliver, self.outbox, assignments.by_partition)
-            assignments.deliver(deliver)
+            assignments.deliver(_arrays_of(deliver))
         for cancel in frame.cancel[:]:
             assignments.cancel(cancel.partition, cancel.epoch)
         for revoke in frame.revoke[:]:
@@ -176,6 +182,19 @@ class Attachment:
             assignments.preparations.follow(order)
         if frame.closed and not assignments.closing:
             raise closed_error(frame)
+
+
+def _arrays_of(frame: app_pb2.Deliver) -> Messages:
+    return (
+        frame.id[:],
+        frame.partition[:],
+        frame.epoch[:],
+        frame.key[:],
+        frame.payload[:],
+        frame.timeout_ms[:],
+        frame.headers_at[:],
+        frame.headers[:],
+    )
 
 
 def closed_error(frame: app_pb2.SidecarFrame) -> NotExecuted:

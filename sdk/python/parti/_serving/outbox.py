@@ -11,6 +11,7 @@ from collections.abc import Callable
 
 from parti import _limits as limits
 from parti._errors import Executed, Reason
+from parti_common.streams.packed import pack
 from parti_proto import app_pb2, errors_pb2
 
 
@@ -19,6 +20,7 @@ class Outbox:
 
     def __init__(self, wake: Callable[[], None]) -> None:
         self.results_count = 0
+        self.packed = False  # whether the sidecar reads packed frames
         # The state of each unanswered message that asked for a streamed reply, by id.
         self.flows: dict[int, object] = {}
         self._wake = wake
@@ -28,7 +30,7 @@ class Outbox:
         self._payloads: list[bytes] = []
         self._errors: list[errors_pb2.ItemError] = []
         self._size_bytes = 0
-        self._full: deque[app_pb2.WorkerFrame] = deque()  # sealed frames, oldest first
+        self._full: deque[app_pb2.WorkerFrame | bytes] = deque()  # sealed frames, oldest first
         self._started: list[app_pb2.Started] = []
         self._released: list[app_pb2.Released] = []
         self._closing = False
@@ -103,13 +105,15 @@ class Outbox:
         self._closing, self._closing_within_ms = True, within_ms
         self._wake()
 
-    def take(self) -> app_pb2.WorkerFrame | None:
-        """Return the next frame, or None if there is nothing to send."""
+    def take(self) -> app_pb2.WorkerFrame | bytes | None:
+        """Return the next frame, as bytes if it is packed, or None if there is nothing to send."""
         if self._ids or self._chunk_ids:
             self._seal()
         if not (self._full or self._started or self._released or self._closing):
             return None
         frame = self._full.popleft() if self._full else app_pb2.WorkerFrame()
+        if isinstance(frame, bytes):
+            return frame
         if self._started:
             frame.started.extend(self._started)
             self._started = []
@@ -120,6 +124,18 @@ class Outbox:
         return frame
 
     def _seal(self) -> None:
+        if self.packed and not (self._errors or self._chunk_ids):
+            no_epochs: list[int] = []
+            self._full.append(pack((self._ids, no_epochs, self._payloads)))
+        else:
+            self._full.append(self._results_frame())
+        if self.flows:
+            for message_id in self._ids:
+                self.flows.pop(message_id, None)
+        self._ids, self._payloads, self._errors = [], [], []
+        self._size_bytes = 0
+
+    def _results_frame(self) -> app_pb2.WorkerFrame:
         frame = app_pb2.WorkerFrame()
         results = frame.results  # filled in place: payloads are copied once
         results.id.extend(self._ids)
@@ -130,9 +146,4 @@ class Outbox:
             results.chunks.id.extend(self._chunk_ids)
             results.chunks.payload.extend(self._chunks)
             self._chunk_ids, self._chunks = [], []
-        if self.flows:
-            for message_id in self._ids:
-                self.flows.pop(message_id, None)
-        self._full.append(frame)
-        self._ids, self._payloads, self._errors = [], [], []
-        self._size_bytes = 0
+        return frame

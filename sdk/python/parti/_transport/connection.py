@@ -2,6 +2,7 @@
 
 The sockets carry the same frames as the gRPC streams of the same name, at a fraction of the cost.
 The stream address is requested before every attempt, because a restarted sidecar has a new port.
+Within a pod, a stream uses the sidecar's abstract unix socket, which is cheaper than loopback TCP.
 """
 
 from __future__ import annotations
@@ -21,10 +22,13 @@ from parti._transport import calls as transport
 from parti_common.net.addresses import UNIX, host_of
 from parti_common.streams.dialled_stream import DialledStream, StreamOwner
 from parti_common.streams.errors import Side
-from parti_common.streams.sockets import Make, dial, dial_unix
+from parti_common.streams.sockets import Make, dial, dial_abstract, dial_unix
 from parti_proto import errors_pb2, stream_pb2
 
 Decoded = TypeVar("Decoded", bound=Message)
+
+# Any other host may be a proxy, which the streams must not bypass.
+_LOCAL_HOSTS = frozenset({"127.0.0.1", "::1", "localhost"})
 
 
 def detail_of(error: Exception) -> errors_pb2.ErrorDetail:
@@ -72,7 +76,7 @@ class Sidecar:
         self, owner: StreamOwner, kind: stream_pb2.AppStreamKind, first: bytes = b""
     ) -> None:
         """Open a stream and run it until it ends; raise the error that ended it."""
-        hello = stream_pb2.AppStreamHello(kind=kind, first=first).SerializeToString()
+        hello = stream_pb2.AppStreamHello(kind=kind, first=first, packed=True).SerializeToString()
         stream = DialledStream(owner, SIDE, hello=hello, bytes_max=limits.GRPC_MESSAGE_BYTES_MAX)
         await stream.run(self._dial, handshake_ms=limits.CONNECT_MS_MAX)
 
@@ -87,8 +91,11 @@ class Sidecar:
         if self.address.startswith(UNIX):
             beside = Path(self.address.removeprefix(UNIX)).with_name(reply.socket_name)
             await dial_unix(str(beside), make)
-        else:
-            await dial(host_of(self.address), reply.port, make)
+            return
+        host = host_of(self.address)
+        local = reply.abstract_name and host in _LOCAL_HOSTS
+        if not (local and await dial_abstract(reply.abstract_name, make)):
+            await dial(host, reply.port, make)
 
 
 def decoded(message: type[Decoded], data: bytes) -> Decoded:

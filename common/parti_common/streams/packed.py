@@ -1,0 +1,66 @@
+"""The packed form of frames that hold only messages, or only successful results.
+
+A packed frame is a protobuf message with the single field 14, whose bytes are one MessagePack array
+of parallel arrays; `stream.proto` lists them. msgspec converts these to and from Python lists in
+one call, where protobuf needs a call per array. Decoding checks types and the ranges of the
+protobuf fields; the receiver checks lengths and positions, as it does for protobuf.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import msgspec
+
+from parti_common.streams.errors import BadFrameError
+from parti_common.streams.packed_types import MESSAGES, RESULTS, Messages, Results
+
+_TAG: Final = 14 << 3 | 2  # field 14, length-delimited
+_VARINT_BYTES_MAX: Final = 5
+_LOW_BITS: Final = 0x7F  # of a byte of a varint
+_MORE: Final = 0x80
+_encode: Final = msgspec.msgpack.Encoder().encode
+
+
+def is_packed(body: bytes) -> bool:
+    """Return whether a frame is in the packed form."""
+    return len(body) > 0 and body[0] == _TAG
+
+
+def pack(arrays: Messages | Results) -> bytes:
+    """Return the packed frame of these arrays."""
+    data: bytes = _encode(arrays)
+    size = len(data)
+    head = [_TAG]
+    while size > _LOW_BITS:
+        head.append(size & _LOW_BITS | _MORE)
+        size >>= 7
+    head.append(size)
+    return bytes(head) + data
+
+
+def unpack_messages(body: bytes) -> Messages:
+    """Decode a packed frame of messages. Raises BadFrameError."""
+    arrays: Messages = _unpack(MESSAGES, body)
+    return arrays
+
+
+def unpack_results(body: bytes) -> Results:
+    """Decode a packed frame of results. Raises BadFrameError."""
+    arrays: Results = _unpack(RESULTS, body)
+    return arrays
+
+
+def _unpack(decode: Any, body: bytes) -> Any:
+    size, end = 0, len(body)
+    for at in range(1, min(end, 1 + _VARINT_BYTES_MAX)):
+        byte = body[at]
+        size |= (byte & _LOW_BITS) << 7 * (at - 1)
+        if byte < _MORE:
+            if size != end - at - 1:
+                break
+            try:
+                return decode(memoryview(body)[at + 1 :])
+            except msgspec.DecodeError as error:
+                raise BadFrameError(f"a packed frame cannot be decoded: {error}") from None
+    raise BadFrameError(f"a packed frame of {end} bytes declares a length of {size}")

@@ -1,0 +1,27 @@
+"""The types of packed frames and their decoders, apart from the compiled `packed.py`."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final, TypeAlias
+
+import msgspec
+
+Uint32: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=(1 << 32) - 1)]
+Uint64: TypeAlias = Annotated[int, msgspec.Meta(ge=0)]  # MessagePack has no larger integers
+
+# id, partition, epoch (from a client: idempotent_at), key, payload, timeout_ms, headers_at, headers
+Messages: TypeAlias = tuple[
+    list[Uint64],
+    list[Uint32],
+    list[Uint64],
+    list[bytes],
+    list[bytes],
+    list[Uint32],
+    list[Uint32],
+    list[bytes],
+]
+# id, epoch (empty from a worker), payload
+Results: TypeAlias = tuple[list[Uint64], list[Uint64], list[bytes]]
+
+MESSAGES: Final = msgspec.msgpack.Decoder(Messages).decode
+RESULTS: Final = msgspec.msgpack.Decoder(Results).decode
