@@ -1,9 +1,9 @@
 """One end of a bidirectional gRPC call that is driven by callbacks, like a `FrameStream`.
 
 Received messages are handled in the loop iteration that read them. Outgoing messages are pulled
-after `wake`: at once if none was pulled in this iteration, otherwise in the next one. Nothing is
-pulled while the socket or the stream's flow-control window is full, which bounds buffering and
-forms batches under load.
+after `wake`: at once if the peer has sent something since the last one, otherwise in the next
+iteration. Nothing is pulled while the socket or the stream's flow-control window is full, which
+bounds buffering and forms batches under load.
 """
 
 from __future__ import annotations
@@ -28,6 +28,10 @@ class Duplex(Protocol):
 
     def wake(self) -> None:
         """Notify the stream that there may be messages to send."""
+        ...
+
+    def flush(self) -> None:
+        """Pull messages and write them now; for a caller that forms its own batches."""
         ...
 
     async def all_read(self) -> None:
@@ -57,17 +61,25 @@ class MessageStream(ABC):
         self._inbox = Inbox(carrier.connection, carrier.budget, stream, encoding)
         self._open = False  # from the acceptance of the call until its end
         self._over = False
-        self._pumped = False  # messages were already pulled in this loop iteration
-        self._woken = False  # `wake` was called after that
+        self._sent_last = False  # a message was sent, or is being pulled, since the last data came
+        self._scheduled = False  # messages will be pulled in the next loop iteration
         self._readers: list[asyncio.Future[None]] = []  # of `all_read`, until their ping is sent
 
     # -- Duplex
 
     def wake(self) -> None:
         """Notify the stream that there may be messages to send."""
-        if self._pumped:
-            self._woken = True
-        elif self._open:
+        if self._scheduled:
+            return
+        if self._sent_last:
+            self._scheduled = True
+            self._carrier.loop.call_soon(self._next_iteration)
+        else:
+            self.flush()
+
+    def flush(self) -> None:
+        """Pull messages and write them now; for a caller that forms its own batches."""
+        if self._open:
             self._pump()
 
     async def all_read(self) -> None:
@@ -96,7 +108,7 @@ class MessageStream(ABC):
 
     def received(self, data: bytes, *, ended: bool) -> None:
         """Handle the messages that this data completes."""
-        inbox = self._inbox
+        inbox, self._sent_last = self._inbox, False
         if self._open:
             inbox.feed(data, ended=ended)
         try:
@@ -135,22 +147,21 @@ class MessageStream(ABC):
     def _pump(self) -> None:
         """Pull messages and write them until none is left or no more fit."""
         carrier, stream = self._carrier, self._stream
-        self._pumped = True
-        carrier.loop.call_soon(self._next_iteration)
+        sent_last, self._sent_last = self._sent_last, True  # so a `wake` from `_take` is deferred
         try:
             while not stream.unsent and not stream.closed and carrier.writable():
                 message = self._take()
                 if message is None:
+                    self._sent_last = sent_last
                     while self._readers:
                         carrier.ping(self._readers.pop())
                     return
+                sent_last = True
                 carrier.connection.send_data(stream, prefixed(message))
                 carrier.write()
         except Exception as error:  # noqa: BLE001  # reported through `_ended`
             self.end(error)
 
     def _next_iteration(self) -> None:
-        self._pumped = False
-        if self._woken:
-            self._woken = False
-            self.wake()
+        self._scheduled = False
+        self.flush()
