@@ -99,6 +99,10 @@ class Inbox:
             return -1
         return data[1] << 24 | data[2] << 16 | data[3] << 8 | data[4]
 
+    def has_message(self) -> bool:
+        """Return whether the next message has arrived completely."""
+        return len(self._buffer) >= PREFIX_BYTES + max(self.next_size_bytes(), 0)
+
     def next_is_compressed(self) -> bool:
         """Return whether the next message has begun to arrive and is compressed."""
         return len(self._buffer) > 0 and self._buffer[0] != 0

@@ -9,6 +9,7 @@ from parti_http2.hpack import Field, encode_fields
 from parti_http2.statuses import is_grpc_type, to_base64
 
 _CONTENT_LENGTH_DIGITS_MAX: Final = 18
+_OF_TRANSPORT: Final = frozenset({b"te", b"user-agent", b"grpc-accept-encoding"})
 
 
 class Request:
@@ -23,7 +24,7 @@ class Request:
         self.content_length = -1
         self.timeout = b""
         self.encoding = b""
-        self.metadata: list[Field] = []  # all other fields
+        self.metadata: list[Field] = []  # the application's fields
 
     def is_grpc(self) -> bool:
         """Return whether this is a gRPC call."""
@@ -89,6 +90,6 @@ def _set_regular(request: Request, field: Field) -> bool:
         if not value.isdigit() or len(value) > _CONTENT_LENGTH_DIGITS_MAX:
             return False
         request.content_length = int(value)
-    elif name != b"te":
+    elif name not in _OF_TRANSPORT:
         request.metadata.append(field)
     return True

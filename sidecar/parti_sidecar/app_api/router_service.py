@@ -25,6 +25,7 @@ from parti_sidecar.app_api.table_watch import TableWatch
 from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
 from parti_sidecar.host.host import NOT_READY, Host
 from parti_sidecar.rpc.deadlines import timeout_ms_of
+from parti_sidecar.rpc.http2_call import Call
 from parti_sidecar.rpc.meter import RpcMeter
 
 WATCHERS_MAX = 64
@@ -115,7 +116,10 @@ class RouterService:
     async def send_stream(self, context: grpc.aio.ServicerContext) -> None:
         """Route the messages of one client stream."""
         wire = GrpcWire(context)
-        await wire.run(self.open_stream(wire))
+        stream = self.open_stream(wire)
+        if isinstance(context, Call):
+            stream.next_frame_is_here = context.has_message
+        await wire.run(stream)
 
     def open_stream(self, wire: Wire) -> ClientStream:
         """Open a client stream on either transport."""

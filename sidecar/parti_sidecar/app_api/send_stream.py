@@ -41,6 +41,8 @@ class ClientStream:
         *,
         closed: Callable[[ClientStream], None],
     ) -> None:
+        # Set by a transport that knows whether it passes another frame in this loop iteration.
+        self.next_frame_is_here: Callable[[], bool] = bool
         self._host = host
         self._router = router
         self._meter = meter
@@ -87,7 +89,8 @@ class ClientStream:
         self._unanswered += len(batch.ids)
         self._meter.frame_in(SEND_STREAM, len(batch.ids))
         self._router.client_frame(self._stream, batch, self._host.now_ms())
-        self._host.settle()
+        if not self.next_frame_is_here():  # frames that arrive together are forwarded together
+            self._host.settle()
 
     def half_closed(self) -> None:
         """End the stream once all received messages are answered."""

@@ -101,6 +101,8 @@ class Call:
         elif self._stream.closed:
             # The client cancelled the call in the same socket read; that event is handled next.
             return
+        elif self._shortcut is not None and not data and not ended:
+            self._stream.awaits_data = True  # the initial window is open for a small request
         elif (
             self._shortcut is None
             or inbox.next_size_bytes() > SMALL_BYTES_MAX
@@ -120,6 +122,10 @@ class Call:
         self._forget()
         if on_cancel is not None:
             on_cancel()
+
+    def has_message(self) -> bool:
+        """Return whether the next `read` finds a complete message, and so does not wait."""
+        return self._inbox.has_message()
 
     # -- called by shortcuts
 

@@ -158,6 +158,38 @@ async def test_an_unread_stream_is_ended_and_then_reset(start, monkeypatch):
     assert raw.resets == {stream: errors.CANCEL}
 
 
+async def test_frames_that_arrive_together_are_routed_together_and_a_partial_one_delays_none(
+    start, monkeypatch
+):
+    rig = await start()
+    worker, raw, settled = await rig.worker(), await rig.raw(), []
+    stream = raw.call("/parti.v1.Router/SendStream", end=False)
+    await raw.field(stream, b":status")
+    counts, settle = rig.node.meter.frames, rig.node.host.settle
+
+    def recording():
+        settled.append(counts["Router.SendStream", "in"])
+        settle()
+
+    rig.node._ticker.cancel()  # it settles too
+    monkeypatch.setattr(rig.node.host, "settle", recording)
+    sent = [app_pb2.SendFrame(id=[n], partition=[0], payload=[b"%d" % n]) for n in (1, 2, 3, 4)]
+    raw.h2.send_data(stream, b"".join(prefixed(each.SerializeToString()) for each in sent)[:-1])
+    raw.flush()
+    await until(lambda: worker.delivered == [b"1", b"2", b"3"])
+    assert set(settled) - {0} == {3}
+
+
+async def test_a_send_whose_request_never_begins_is_reset(start):
+    rig = await start(limits=RouterLimits(worker_silence_ms=60_000))
+    raw = await rig.raw()
+    send = raw.call("/parti.v1.Router/Send", end=False)
+    await raw.field(raw.call("/none"))
+    rig.tick(11)
+    await raw.until(lambda: send in raw.resets)
+    assert raw.resets[send] == errors.CANCEL
+
+
 async def test_a_cancelled_send_does_not_delay_leaving(start):
     rig = await start()
     worker, raw = await rig.worker(answers=False), await rig.raw()
