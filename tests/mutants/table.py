@@ -11,6 +11,7 @@ from tests.mutants.leases import LEASES
 from tests.mutants.levels import LEVELS
 from tests.mutants.memory import MEMORY
 from tests.mutants.messages import MESSAGES
+from tests.mutants.moves import MOVES
 from tests.mutants.operating import OPERATING
 from tests.mutants.ownership import OWNERSHIP
 from tests.mutants.raft_elections import RAFT_ELECTIONS
@@ -28,6 +29,7 @@ MUTANTS: Final = (
     *OWNERSHIP,
     *LEVELS,
     *MESSAGES,
+    *MOVES,
     *SPLITS,
     *MEMORY,
     *STORES,

@@ -316,7 +316,8 @@ class Harness:
     # --- what tests ask
 
     def propose(self, member: MemberId, tag: str, *commands: Command) -> None:
-        self.nodes[member].up.propose(tag, encode_batch(self.now_ms, commands, 1))
+        up = self.nodes[member].up
+        up.propose(tag, encode_batch(self.now_ms, commands, up.table.level))
         self.turn(self.nodes[member])
 
     @property

@@ -27,7 +27,7 @@ from parti_shard.state_machine.commands import (
     SetIntent,
     SetPolicy,
 )
-from parti_shard.state_machine.policy import Policy
+from parti_shard.state_machine.policy import LoadBy, Policy
 from parti_shard.state_machine.table import Phase, Table
 
 TIMES = LeaseTimes(ttl_ms=1_000)
@@ -302,6 +302,18 @@ def test_a_new_leader_moves_nothing_for_the_load_before_it_has_measured_it() -> 
         scene.renew(2, load=tuple((partition, 100) for partition in range(1, 6)))
         revokes += scene.turn(200)
     assert revokes == []
+
+
+def test_loads_of_different_measures_are_not_averaged() -> None:
+    scene = settled()
+    scene.apply([SetPolicy(replace(POLICY, load_aware=True))])
+    for _ in range(51):
+        scene.renew(1, load=((0, 1),))
+        scene.renew(2)
+        scene.settle(200)
+    assert scene.coordinator._load.loads[0] > 0
+    scene.apply([SetPolicy(replace(POLICY, load_aware=True, load_by=LoadBy.TIME))])
+    assert (scene.coordinator._load.measured, scene.coordinator._load.loads[0]) == (False, 0)
 
 
 def test_a_shorter_cooldown_counts_at_once() -> None:

@@ -15,7 +15,7 @@ from parti_proto import admin_pb2, app_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.ids import NO_MEMBER, LogIndex, MemberId, PartitionId
 from parti_shard.state_machine.commands import DescribeMember, Intent, Pin, SetIntent, SetPolicy
-from parti_shard.state_machine.policy import Policy, Strategy
+from parti_shard.state_machine.policy import LoadBy, Policy, Strategy
 from parti_sidecar.admin_api.requests import policy_from, policy_message
 from parti_sidecar.admin_api.service import AdminService
 from parti_sidecar.tls.listeners import TlsListeners
@@ -422,3 +422,13 @@ async def test_a_move_to_a_router_only_member_is_refused(client: Client, leader:
     assert failure.reason is Reason.CONFLICT
     assert "member m2 only routes" in failure.message
     assert not leader.proposed
+
+
+def test_the_fields_of_level_3_are_kept_if_a_caller_omits_them() -> None:
+    current = Policy(move_patience_ms=0, load_by=LoadBy.TIME)
+    assert policy_from(policy_message(current), Policy()) == current
+    assert policy_from(policy_message(Policy(), level=2), current) == current
+    unknown = policy_message(current)
+    unknown.load_by = "cpu"
+    with pytest.raises(PartiError, match="'cpu' is not one of messages, time, charges"):
+        policy_from(unknown)

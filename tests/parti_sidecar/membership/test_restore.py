@@ -22,7 +22,7 @@ from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.state_machine.cluster_machine import split_snapshot
 from parti_shard.state_machine.commands import Pin, Raise, SetPolicy, Split
 from parti_shard.state_machine.forced_quorum import EPOCHS_SKIPPED
-from parti_shard.state_machine.policy import Policy
+from parti_shard.state_machine.policy import LoadBy, Policy
 from parti_shard.state_machine.table_codec import decode_state
 from parti_sidecar.admin_api import backups
 from parti_sidecar.admin_api.backups import Backups
@@ -142,6 +142,17 @@ async def test_a_backup_of_a_lower_level_is_restored_at_the_initial_level(
     run = await restore(harness, 2, file, initial_level=NEWEST_LEVEL)
     assert (run.member.table.level, run.member.store.level) == (NEWEST_LEVEL, NEWEST_LEVEL)
     assert await put(run, b"key") > revision
+
+
+async def test_patience_and_load_by_are_restored_unless_a_setting_differs_from_its_default(
+    harness: DriverHarness, file: Path
+) -> None:
+    saved = {"initial_level": NEWEST_LEVEL, "move_patience_ms": 7, "load_by": LoadBy.TIME}
+    old = await harness.start(1, bootstrap=True, cluster_id="c", **saved)
+    await until(lambda: not old.driver.ready_missing())
+    await save(old, file)
+    policy = (await restore(harness, 2, file, move_patience_ms=9)).member.table.policy
+    assert (policy.move_patience_ms, policy.load_by) == (9, LoadBy.TIME)
 
 
 async def test_the_level_and_a_split_in_progress_survive_a_restore_and_a_restart(
