@@ -332,20 +332,24 @@ class GetTrafficReply(_message.Message):
     def __init__(self, members: _Optional[_Iterable[_Union[MemberTraffic, _Mapping]]] = ..., total: _Optional[_Union[Traffic, _Mapping]] = ...) -> None: ...
 
 class MemberTraffic(_message.Message):
-    __slots__ = ("member_id", "name", "traffic", "http_port", "worker_attached", "gateway")
+    __slots__ = ("member_id", "name", "traffic", "http_port", "worker_attached", "load_partition", "load_per_s", "gateway")
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     TRAFFIC_FIELD_NUMBER: _ClassVar[int]
     HTTP_PORT_FIELD_NUMBER: _ClassVar[int]
     WORKER_ATTACHED_FIELD_NUMBER: _ClassVar[int]
+    LOAD_PARTITION_FIELD_NUMBER: _ClassVar[int]
+    LOAD_PER_S_FIELD_NUMBER: _ClassVar[int]
     GATEWAY_FIELD_NUMBER: _ClassVar[int]
     member_id: int
     name: str
     traffic: Traffic
     http_port: int
     worker_attached: bool
+    load_partition: _containers.RepeatedScalarFieldContainer[int]
+    load_per_s: _containers.RepeatedScalarFieldContainer[float]
     gateway: GatewayTraffic
-    def __init__(self, member_id: _Optional[int] = ..., name: _Optional[str] = ..., traffic: _Optional[_Union[Traffic, _Mapping]] = ..., http_port: _Optional[int] = ..., worker_attached: _Optional[bool] = ..., gateway: _Optional[_Union[GatewayTraffic, _Mapping]] = ...) -> None: ...
+    def __init__(self, member_id: _Optional[int] = ..., name: _Optional[str] = ..., traffic: _Optional[_Union[Traffic, _Mapping]] = ..., http_port: _Optional[int] = ..., worker_attached: _Optional[bool] = ..., load_partition: _Optional[_Iterable[int]] = ..., load_per_s: _Optional[_Iterable[float]] = ..., gateway: _Optional[_Union[GatewayTraffic, _Mapping]] = ...) -> None: ...
 
 class GatewayTraffic(_message.Message):
     __slots__ = ("requests_per_s", "failed_per_s", "http_connections", "websockets", "waiting", "server_connections")

@@ -39,6 +39,7 @@ from parti_shard.owner.owner import Owner
 from parti_shard.owner.preparations import PrepareCall
 from parti_shard.owner.quiet_moves import QuietMoves
 from parti_shard.owner.streams import OwnerStreams
+from parti_shard.state_machine.policy import LoadBy
 
 __all__ = ["Destination", "Router", "RouterStats"]
 
@@ -306,6 +307,10 @@ class Router:
     def load_per_second(self) -> float:
         """Return this member's recent load per second, measured as the policy asks."""
         return self._owner.load.per_second()
+
+    def load_totals(self) -> tuple[LoadBy, dict[int, float]]:
+        """Return the policy's measure, and each partition's load by it since the start."""
+        return self._owner.load.totals()
 
     @property
     def moves(self) -> QuietMoves:

@@ -6,7 +6,7 @@ and the policy's `load_by` selects one of the three.
 
 from __future__ import annotations
 
-from collections import deque
+from collections import defaultdict, deque
 from typing import Final
 
 from parti_shard.errors import MalformedFrameError
@@ -29,6 +29,10 @@ class ReportedLoad:
         self._intake = intake
         self._unsent: dict[PartitionId, float] = {}  # milliseconds or charges, as the policy asks
         self._messages = 0  # only those that the worker reports
+        # Each partition's load since the start. Messages are added when they are taken.
+        self._totals: dict[LoadBy, defaultdict[int, float]] = {
+            each: defaultdict(float) for each in LoadBy
+        }
         self._seconds = 0.0
         self._charges = 0.0
         # (time, totals of messages, seconds and charges), oldest first.
@@ -43,15 +47,27 @@ class ReportedLoad:
             if index in self._intake.holdings:
                 self._intake.holdings[PartitionId(index)].load += count
                 self._messages += count
-        policy = self._core.table.policy
-        if not policy.load_aware or policy.load_by is LoadBy.MESSAGES:
-            return
-        by_time = policy.load_by is LoadBy.TIME
-        amounts = [1_000 * each for each in report.seconds] if by_time else report.charges
-        for number, amount in zip(report.partitions, amounts, strict=False):
-            if amount and number in self._intake.holdings:
-                partition = PartitionId(number)
-                self._unsent[partition] = min(self._unsent.get(partition, 0.0) + amount, AMOUNT_MAX)
+        policy, holdings = self._core.table.policy, self._intake.holdings
+        measures = ((LoadBy.TIME, report.seconds, 1_000), (LoadBy.CHARGES, report.charges, 1))
+        for load_by, amounts, scale in measures:
+            totals, wanted = self._totals[load_by], policy.load_aware and policy.load_by is load_by
+            for number, amount in zip(report.partitions, amounts, strict=False):
+                if not amount or number not in holdings:
+                    continue
+                totals[number] += amount
+                if wanted:
+                    unsent = self._unsent.get(PartitionId(number), 0.0) + scale * amount
+                    self._unsent[PartitionId(number)] = min(unsent, AMOUNT_MAX)
+
+    def totals(self) -> tuple[LoadBy, dict[int, float]]:
+        """Return the policy's measure, and each partition's load by it since the start."""
+        load_by = self._core.table.policy.load_by
+        totals = dict(self._totals[load_by])
+        if load_by is LoadBy.MESSAGES:
+            for partition, holding in self._intake.holdings.items():
+                if holding.load:
+                    totals[partition] = totals.get(partition, 0.0) + holding.load
+        return load_by, totals
 
     def take(self) -> dict[PartitionId, int]:
         """Return the load per partition since the last call, and keep the fractions.
@@ -61,6 +77,7 @@ class ReportedLoad:
         messages = {}
         for holding in self._intake.holdings.values():
             if holding.load:
+                self._totals[LoadBy.MESSAGES][holding.partition] += holding.load
                 messages[holding.partition], holding.load = holding.load, 0
         if self._core.table.policy.load_by is LoadBy.MESSAGES:
             self._unsent.clear()

@@ -45,6 +45,9 @@ class Survey:
             reply = admin_pb2.GetTrafficReply(members=[self._own()])
         else:
             reply = copy.deepcopy(await self.cluster())
+            for member in reply.members:  # only the live page shows these
+                member.ClearField("load_partition")
+                member.ClearField("load_per_s")
         if not request.keys:
             for traffic in (reply.total, *(member.traffic for member in reply.members)):
                 if traffic.top_keys:
@@ -103,11 +106,14 @@ class Survey:
     def _own(self) -> admin_pb2.MemberTraffic:
         table, router = table_of(self._host), self._host.router
         assert router is not None, "there is a table"
+        loads = self._meter.partition_rates.per_second()
         return admin_pb2.MemberTraffic(
             member_id=self._host.me,
             name=member_name(table, self._host.me),
             http_port=self.http_port,
             worker_attached=router.worker_attached,
             traffic=self._meter.read(router),
+            load_partition=loads.keys(),
+            load_per_s=loads.values(),
             gateway=self.gateway,
         )

@@ -9,16 +9,19 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from parti_proto import admin_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason
-from parti_shard.state_machine.commands import Cause
+from parti_shard.state_machine.commands import Cause, Split
 from parti_shard.state_machine.history import Change, PartitionChange
 from parti_sidecar.config.settings import PageControls, SidecarConfig
 from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
 from parti_sidecar.http_api.live.cluster_page import ClusterPage
 from parti_sidecar.http_api.live.moves import LastMoves
+from parti_sidecar.http_api.live.partition_map import partition_map
 from parti_sidecar.http_api.live.routes import VIEWERS_MAX, LivePage
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 from parti_sidecar.traffic.survey import Survey
+from tests.parti_shard.leader.test_announcements import draining
 from tests.parti_sidecar.fake_host import FakeCluster
 
 WAITING = ClusterPage("", "m1", "waiting", 0, 0, 0, 0, 0, ())
@@ -132,3 +135,20 @@ async def test_the_newest_moves_of_a_large_table_come_first() -> None:
     grant(5, 2, 3)
     found = [(each.partition, each.source, each.target) for each in await last.of(table)]
     assert found[:3] == [(5, "m1", "m2"), (2_000, "m1", "(removed)"), (2_999, "", "m1")]
+
+
+def test_the_map_shows_owners_targets_and_the_load_from_both_owners_of_a_move() -> None:
+    table = draining().table
+    table.apply(table.applied_index, 0, Split(3))
+    members = [
+        admin_pb2.MemberTraffic(load_partition=[0, 1, 99], load_per_s=[30, 1, 500]),
+        admin_pb2.MemberTraffic(load_partition=[0], load_per_s=[70]),
+    ]
+    assert partition_map(table, admin_pb2.GetTrafficReply(members=members)) == {
+        "members": ["a-1", "a-2"],
+        "owners": [0, -1, -1],
+        "targets": {0: 1},
+        "shades": [100, 10, 0],
+        "heaviest": 100,
+        "unit": "messages/s",
+    }

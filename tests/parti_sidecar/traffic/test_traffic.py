@@ -10,10 +10,12 @@ from parti_common.net.credentials import Role
 from parti_common.text.traffic import key_text, latency_text, rate_text
 from parti_proto import admin_pb2
 from parti_shard.ids import BY_KEY
-from parti_shard.messages.batches import SendBatch
+from parti_shard.messages.batches import SendBatch, WorkerInput, WorkerLoad
+from parti_shard.state_machine.policy import LoadBy, Policy
 from parti_sidecar.rpc.access import needed_role
 from parti_sidecar.traffic import meter, survey
 from parti_sidecar.traffic.figures import of_members, of_periods
+from parti_sidecar.traffic.partition_load import PartitionRates
 from parti_sidecar.traffic.sampler import SAMPLES_PER_SECOND, Period, Sampler
 from tests.parti_shard import router_fakes as fakes
 from tests.parti_sidecar.fake_host import FakeCluster
@@ -107,6 +109,23 @@ async def test_a_reply_from_another_member_at_the_address_is_ignored(
         await cluster.stop()
     reported = [(each.name, each.HasField("traffic")) for each in reply.members]
     assert reported == [("m1", True), ("m2", True), ("m3", False), ("m4", False)]
+
+
+def test_the_load_of_partitions_is_measured_beside_the_reports_to_the_leader() -> None:
+    bench, rates = fakes.serving(), PartitionRates()
+    for second in range(3):
+        rates.add(*bench.router.load_totals(), second)
+        bench.router.load()
+        bench.arrive(fakes.forward(b"a", b"b", epoch=1, first=1 + 2 * second))
+        bench.delivered()
+        bench.worker_sends(WorkerInput(load=WorkerLoad([0], [0.5])))
+    assert rates.per_second() == {0: 2}
+    bench.table.policy = Policy(load_by=LoadBy.TIME)
+    rates.add(*bench.router.load_totals(), 3)
+    assert rates.per_second() == {}
+    bench.worker_sends(WorkerInput(load=WorkerLoad([0], [0.5])))
+    rates.add(*bench.router.load_totals(), 4)
+    assert rates.per_second() == {0: 0.5}
 
 
 def test_listing_keys_needs_the_admin_role() -> None:

@@ -34,6 +34,12 @@ ONLY_LOOPBACK = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
 READABLE = """() => ![...document.querySelectorAll('html, dd, section, section > div, th, td, p')]
   .some(each => each.scrollWidth > each.clientWidth + 1
     || parseFloat(getComputedStyle(each).fontSize) < 12)"""
+# A script clicks, because the map may shift while a real click is under way.
+CLICK_SIXTH_CELL = """map => {
+  const { x, y, height } = map.getBoundingClientRect();
+  const at = { clientX: x + 5.5 * height, clientY: y + height / 2 };
+  map.dispatchEvent(new MouseEvent("click", at));
+}"""
 
 
 async def handle(message: Message) -> None:
@@ -110,6 +116,7 @@ async def shows_the_traffic(page: Page, picture: Path) -> None:
     await expect(page.locator("#keys td.key")).to_contain_text([key[:20] for key in KEYS])
     await expect(page.locator("#keys tbody tr").first).to_contain_text("m2")
     await expect(page.locator("#sent")).to_have_attribute("d", re.compile(r"L[\d. ]+L"))
+    await expect(page.locator("#map-legend")).to_contain_text(re.compile(r"m\d: [1-9].*messages/s"))
     assert await page.locator("img").count() == 0
     await page.screenshot(path=picture, full_page=True)
     await eventually(lambda: page.evaluate(READABLE), "all of it can be read")
@@ -131,7 +138,9 @@ async def controls_work(page: Page, cluster: DevCluster) -> None:
     await page.locator("#member").select_option(label="m1")
     await page.locator("#partition").fill("99")
     await press(page, "Move", "refused.*99")
-    await page.locator("#partition").fill("5")
+    await page.locator("#map").evaluate(CLICK_SIXTH_CELL)
+    await expect(page.locator("#map-note")).to_contain_text(re.compile(r"Partition 5: m\d"))
+    await expect(page.locator("#partition")).to_have_value("5")
     await press(page, "Move")
     await eventually(lambda: asyncio.to_thread(owns, cluster, "m1", 5), "the move")
     await page.locator("#member").select_option(label="m2")

@@ -1,4 +1,6 @@
 // Displays the sidecar's server-sent events. The sidecar renders and escapes all markup.
+import { showMap } from "./map.js";
+
 const CHART_S = 120;
 const SILENCE_S = 12; // reconnect after this long without an event: a frozen sidecar keeps the connection open
 
@@ -46,7 +48,7 @@ function draw(rates) {
   element("scale").textContent = `0 to ${top.toLocaleString("en")}/s`;
 }
 
-function update({ parts, rates, controls }) {
+function update({ parts, rates, map, controls }) {
   const members = element("member");
   const [chosen, hadMembers] = [members.value, members.length > 0];
   for (const [id, html] of Object.entries(parts)) {
@@ -60,6 +62,7 @@ function update({ parts, rates, controls }) {
   element("off").hidden = controls;
   element("refused").hidden = true;
   setState("live");
+  if (map) showMap(map); // after the state, because a hidden map has no width
 }
 
 function lost() {

@@ -23,11 +23,13 @@ from parti_sidecar.http_api.live.cluster_page import ClusterPage
 from parti_sidecar.http_api.live.controls import Controls
 from parti_sidecar.http_api.live.markup import asset, parts
 from parti_sidecar.http_api.live.moves import LastMoves
+from parti_sidecar.http_api.live.partition_map import partition_map
 from parti_sidecar.http_api.local_callers import why_not_local
 from parti_sidecar.traffic.survey import Survey
 
 EVERY_S: Final = 1.0
 VIEWERS_MAX: Final = 16
+_COMPACT: Final = (",", ":")
 
 
 class LivePage:
@@ -52,6 +54,7 @@ class LivePage:
             "/live/page.css": {"GET": _file("page.css", "text/css")},
             "/live/page.js": {"GET": _file("page.js", "text/javascript")},
             "/live/entities.js": {"GET": _file("entities.js", "text/javascript")},
+            "/live/map.js": {"GET": _file("map.js", "text/javascript")},
             "/live/events": {"GET": self._watch},
             "/live/order": {"POST": self._controls.answer},
         }
@@ -82,18 +85,20 @@ class LivePage:
             self._viewers -= 1
 
     async def _new_event(self) -> bytes:
-        traffic, moves = admin_pb2.GetTrafficReply(), []
+        traffic, moves, cells = admin_pb2.GetTrafficReply(), [], None
         with suppress(PartiError):  # not in a cluster yet; the page shows that
             traffic = await self._survey.cluster()
             moves = await self._moves.of(table_of(self._host))
+            cells = partition_map(table_of(self._host), traffic)
         total = traffic.total
         rates = {"sent": total.sent_per_s, "failed": sum(total.failed_per_s.values())}
         data = {
             "parts": parts(self._page(), traffic, moves, wall_clock_unix_ms()),
             "rates": rates if total.measured_ms else None,
+            "map": cells,
             "controls": self._controls.enabled,
         }
-        return f"data: {json.dumps(data)}\n\n".encode()
+        return f"data: {json.dumps(data, separators=_COMPACT)}\n\n".encode()
 
 
 def _file(name: str, kind: str) -> Handler:
