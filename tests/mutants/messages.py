@@ -63,8 +63,8 @@ MESSAGES: Final = (
         "messages reach a worker before it has started the partition",
         "parti_shard/owner/delivery.py",
         "Delivery.admit",
-        "if holding.stage is not Stage.STARTED:",
-        "if holding.stage is Stage.LOST:",
+        "if holding.stage is not Stage.STARTED or holding.paused:",
+        "if holding.stage is Stage.LOST or holding.paused:",
         (_OWNER + "a_ring_entry_of_an_older_epoch_delivers_nothing_before_the_start",),
     ),
     Mutant(
