@@ -18,8 +18,8 @@ MOVES: Final = (
         "the owner revokes its epoch while a long call runs",
         _QUIET_MOVES,
         "QuietMoves.hand_over_idle",
-        "if move is not None and not move.holding.in_worker and self._is_free(move, now_ms):",
-        "if move is not None and self._is_free(move, now_ms):",
+        "and not move.holding.running_calls()",
+        "and True",
         (_OWNER + "a_partition_with_a_long_call_keeps_serving_and_moves_when_that_call_ends",),
     ),
     Mutant(
