@@ -21,6 +21,7 @@ kind: PartiCluster
 metadata: {name: orders}
 spec:
   tls: {secretName: database}
+  entities: {store: {secretKeyRef: {name: database, key: url}}}
   sidecar:
     image: ghcr.io/parti-dev/parti-sidecar:1
     env:
