@@ -26,7 +26,7 @@ FIRST_RESULTS = {
     "autoscaling": "moves",
     "streaming": "streaming",
     "WebSocket": "faq",
-    "agent": "faq",
+    "agent": "examples/agent/index",
 }
 
 

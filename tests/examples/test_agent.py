@@ -1,0 +1,127 @@
+"""The agent example: two tabs in Chromium, against a real cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import subprocess
+import sys
+from collections.abc import AsyncIterator
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+
+import jsonschema
+import pytest
+import yaml
+from playwright.async_api import Page, async_playwright, expect
+
+from parti_cli.dev.cluster import DevCluster
+from parti_operator.children import children
+from parti_operator.spec import parse
+from tests.charts import crd
+from tests.examples.test_cart_and_twin import ROOT
+from tests.manual.pages import blocks
+from tests.manual.terminal import type_in
+from tests.parti_operator import kubernetes_schemas
+from tests.parti_operator.defaults import SIDECAR_IMAGE, with_defaults
+from tests.programs import program
+
+EXAMPLE = ROOT / "examples" / "agent"
+ONLY_LOOPBACK = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
+WAIT_MS = 120_000
+PREFIX = "I only stand in for a language model. You asked: "
+
+
+@dataclass
+class Running:
+    cluster: DevCluster
+    tabs: list[Page]
+
+    @property
+    def model_calls(self) -> int:
+        logs = self.cluster.files.directory.glob("members/*/worker.log")
+        return sum(log.read_text().count("the model is called") for log in logs)
+
+    async def ask(self, text: str) -> None:
+        await expect(self.tabs[0].get_by_role("button", name="Ask")).to_be_enabled()
+        await self.tabs[0].get_by_label("Question").fill(text)
+        await self.tabs[0].get_by_role("button", name="Ask").click()
+
+    async def shows(self, selector: str, text: str | list[str]) -> None:
+        for tab in self.tabs:
+            await expect(tab.locator(selector)).to_contain_text(text, timeout=WAIT_MS)
+
+
+@pytest.fixture
+async def running(tmp_path: Path) -> AsyncIterator[Running]:
+    """Start the cluster with the README's command, the web server, and two tabs."""
+    chromium, up = program("chromium"), blocks(EXAMPLE / "README.md", "sh")[0].splitlines()[0]
+    (tmp_path / "examples").symlink_to(ROOT / "examples")
+    expect.set_options(timeout=WAIT_MS)
+    with DevCluster(tmp_path / ".parti" / "dev") as cluster, ExitStack() as stack:
+        await asyncio.to_thread(type_in, tmp_path, f"{up} -n 2")
+        listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        web = [sys.executable, "-m", "uvicorn", "examples.agent.web:app"]
+        server = subprocess.Popen(  # noqa: ASYNC220 - returns at once
+            [*web, f"--fd={listener.fileno()}"],
+            cwd=tmp_path,
+            env={"PARTI_ADDRESS": cluster.addresses("m1").app},
+            pass_fds=[listener.fileno()],
+        )
+        stack.enter_context(server)
+        stack.callback(server.kill)
+        async with async_playwright() as driver:
+            browser = await driver.chromium.launch(executable_path=chromium, args=[ONLY_LOOPBACK])
+            tabs = [await browser.new_page() for _ in range(2)]
+            for tab in tabs:
+                tab.set_default_timeout(WAIT_MS)
+                await tab.goto(f"http://127.0.0.1:{listener.getsockname()[1]}/#zoë")
+            yield Running(cluster, tabs)
+            await browser.close()
+
+
+@pytest.mark.process
+@pytest.mark.external
+@pytest.mark.timeout(400)
+async def test_two_tabs_show_the_same_tokens_and_either_can_cancel(running: Running) -> None:
+    endless = "and " * 240  # its reply would take 50 s
+    await running.ask(endless)
+    await running.shows("#reply", "I only stand in")
+    await running.tabs[1].get_by_role("button", name="Cancel").click()
+    await running.shows("#history p", [endless, "(cancelled)"])
+    await running.ask("<b>why?</b>")
+    history = [endless, "(cancelled)", "<b>why?</b>", f"{PREFIX}<b>why?</b>"]
+    await running.shows("#history p", history)
+    await running.tabs[1].reload()
+    await running.shows("#history p", history)
+    assert running.model_calls == 2
+
+
+@pytest.mark.process
+@pytest.mark.external
+@pytest.mark.long
+@pytest.mark.timeout(400)
+async def test_a_reload_during_a_turn_of_20_seconds_calls_the_model_once(running: Running) -> None:
+    question = " ".join(map(str, range(90)))
+    await running.ask(question)
+    await running.shows("#reply", "I only")
+    # `parti dev reload` without the start of an interpreter, which could outlast the turn.
+    reloading = asyncio.create_task(asyncio.to_thread(running.cluster.reload_workers))
+    await running.shows("#history p", [question, PREFIX + question])
+    await reloading
+    assert running.model_calls == 1
+    await running.ask("again")
+    await running.shows("#history p", [f"{PREFIX}again"])
+
+
+def test_the_example_has_at_most_80_lines_of_python() -> None:
+    assert sum(len(path.read_text().splitlines()) for path in EXAMPLE.glob("*.py")) <= 80
+
+
+def test_its_cluster_becomes_valid_objects() -> None:
+    resource = yaml.safe_load((EXAMPLE / "cluster.yaml").read_text())
+    jsonschema.Draft202012Validator(crd.schema()).validate(resource)
+    resource["metadata"] |= {"uid": "a-uid", "generation": 1, "namespace": "default"}
+    for wanted in children(parse(with_defaults(resource), SIDECAR_IMAGE), replicas=3):
+        kubernetes_schemas.validate(wanted)
