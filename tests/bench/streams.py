@@ -22,7 +22,8 @@ from parti_cli.dev.cluster import DevCluster
 
 STREAMS = 500
 TOKEN = b"x" * 16
-PAUSE_S = 0.05  # between the tokens of a slow stream, and between the messages of a slow caller
+SLOW_TOKEN = b"s" * 16
+PAUSE_S = 0.05  # what the worker waits for each chunk or reply in the slow case
 ROUNDS = 3
 _cancelled_at = [0.0]  # in the worker: when a generator's `finally` block last ran
 
@@ -38,8 +39,8 @@ async def produce(count: int, pause_s: float) -> AsyncIterator[bytes]:
 
 
 async def handle(message: parti.Message) -> bytes | AsyncIterator[bytes]:
-    if message.payload == TOKEN:
-        return TOKEN
+    if message.payload in (TOKEN, SLOW_TOKEN):
+        return await asyncio.sleep(PAUSE_S, TOKEN) if message.payload == SLOW_TOKEN else TOKEN
     if not message.payload:
         return repr(_cancelled_at[0]).encode()
     count, pause_s = message.payload.split()
@@ -66,9 +67,7 @@ async def compare(client: parti.Client, pids: list[int], count: int, pause_s: fl
 
     async def send(key: str) -> None:
         for _ in range(count):
-            await client.send(key=key, payload=TOKEN)
-            if pause_s:
-                await asyncio.sleep(pause_s)
+            await client.send(key=key, payload=SLOW_TOKEN if pause_s else TOKEN)
 
     costs = [[await cost_us(pids, count, run) for run in (stream, send)] for _ in range(ROUNDS)]
     chunk_us, message_us = map(statistics.median, zip(*costs, strict=True))

@@ -356,5 +356,22 @@ async def test_the_blocking_client_reads_a_plain_generator() -> None:
         await asyncio.to_thread(read, setup.client.address)
 
 
+async def test_a_chunk_leaves_although_its_generator_never_suspends() -> None:
+    arrived = threading.Event()
+
+    async def handle(_message: parti.Message) -> AsyncIterator[str]:
+        while not arrived.wait(0.01):  # blocks the loop, as a model's library may
+            yield "a"
+        yield "arrived"
+
+    async with serving("fake", handle) as setup:
+        chunks = setup.client.stream(key="k")
+        await anext(chunks)
+        arrived.set()
+        rest, _ = await outcome(chunks)
+    assert rest[-1] == b"arrived"
+    assert len(rest) < STREAM_WINDOW_BYTES // (1 + CHUNK_OVERHEAD_BYTES)
+
+
 async def test_run_handler_joins_chunks() -> None:
     assert await run_handler(Script(), "a,b") == b"ab"

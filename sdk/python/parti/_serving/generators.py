@@ -169,7 +169,7 @@ async def _stream(
     chunks: AsyncIterator[object], message_id: int, flow: _Flow, outbox: Outbox, bytes_max: int
 ) -> None:
     """Send each chunk within the window, until the generator ends or the stream is cancelled."""
-    flush_at = 0.0  # 0 until the first chunk
+    begun, flush_at, sealed_count = False, 0.0, outbox.sealed_count
     try:
         async with asyncio.timeout(None) as flow.scope:
             while not flow.cancelled and (chunk := await anext(chunks, _END)) is not _END:
@@ -178,13 +178,17 @@ async def _stream(
                     flow.widened.clear()
                     await flow.widened.wait()
                 flow.room_bytes -= len(payload) + limits.CHUNK_OVERHEAD_BYTES
+                # A frame has left since the last chunk, so the generator suspends by itself.
+                suspends = begun and outbox.sealed_count != sealed_count
                 outbox.add_chunk(message_id, payload)
-                if time.monotonic() >= flush_at:
+                begun = True
+                if not suspends and time.monotonic() >= flush_at:
                     await asyncio.sleep(0)
                     flush_at = time.monotonic() + FLUSH_AFTER_S
+                sealed_count = outbox.sealed_count
     except GiveBack as request:
         if not flow.cancelled:
-            raise _too_late(request) if flush_at else request from None
+            raise _too_late(request) if begun else request from None
     except TimeoutError:
         if not flow.cancelled:
             raise

@@ -20,6 +20,7 @@ class Outbox:
 
     def __init__(self, wake: Callable[[], None]) -> None:
         self.results_count = 0
+        self.sealed_count = 0
         self.packed = False  # whether the sidecar reads packed frames
         # The state of each unanswered message that asked for a streamed reply, by id.
         self.flows: dict[int, object] = {}
@@ -124,6 +125,7 @@ class Outbox:
         return frame
 
     def _seal(self) -> None:
+        self.sealed_count += 1
         if self.packed and not (self._errors or self._chunk_ids):
             no_epochs: list[int] = []
             self._full.append(pack((self._ids, no_epochs, self._payloads)))
