@@ -23,6 +23,7 @@ WINDOW_UPDATE_BYTES: Final = 64 << 10  # consumed bytes are acknowledged in step
 HEAD_MS: Final = 10_000  # for a complete request head
 IDLE_MS: Final = 75_000  # between two requests
 STALL_MS: Final = 60_000  # without progress in a request body, or in writing to a socket
+TRICKLE_MS: Final = 1_000  # at `CLIENTS_MAX`, a body that pauses this long makes room
 LINGER_MS: Final = 2_000  # for a peer to close its side after the gateway has closed its own
 CLOSE_MS: Final = 1_000  # for a WebSocket client to answer Close 1012
 LEASE_MARGIN_MS: Final = 100  # the gateway treats the lease as ending this much earlier

@@ -120,6 +120,16 @@ async def test_at_the_limit_silent_clients_make_room_and_busy_ones_do_not():
         assert (await refused.read_response()).failure == (503, "OVERLOADED", "no")
 
 
+async def test_at_the_limit_a_body_that_pauses_makes_room():
+    async with running_rig(clients_max=1) as rig:
+        slow = await rig.origin.send("/docs/a", "PUT", "Content-Length: 9\r\n")
+        await (await rig.owner.accept()).read_until(b"\r\n\r\n")
+        assert (await (await rig.origin.connect()).read_response()).status == 503
+        await rig.advance(limits.TRICKLE_MS)
+        await rig.websocket()
+        assert await slow.ending() == (b"", "reset")
+
+
 async def test_requests_beyond_the_waiting_limit_are_refused_at_once(rig, monkeypatch):
     monkeypatch.setattr(dispatch, "WAITING_MAX", 1)
     rig.publish(None)

@@ -36,9 +36,9 @@ class Clients:
         self.going: Deadlines[Client] = Deadlines(limits.CLOSE_MS, lambda c: c.cut("close_timeout"))
 
     def make_room(self) -> bool:
-        """Return whether one more client fits, closing the oldest that has no request if needed.
+        """Return whether one more client fits, closing the longest silent one if needed.
 
-        Connections that send nothing therefore cannot lock other clients out.
+        Connections that send no request, or trickle its body, therefore cannot lock others out.
         """
         if len(self.open) < self._count_max:
             return True
@@ -47,7 +47,11 @@ class Clients:
                 if not client.unsent_bytes():
                     client.cut("crowded")
                     return True
-        return False
+        slowest, due_ms = next(iter(self.bodies.due.items()), (None, 0))
+        if slowest is None or self.context.now_ms() < due_ms - limits.STALL_MS + limits.TRICKLE_MS:
+            return False
+        slowest.cut("crowded")
+        return True
 
     def tick(self, now_ms: int) -> None:
         """Apply the timeouts."""

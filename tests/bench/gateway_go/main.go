@@ -79,6 +79,20 @@ func repeat(count int, seconds float64, step func(index int, call int64)) int64 
 	return calls.Load()
 }
 
+// each calls `step` for every index below `count`, 128 at a time.
+func each(count int, step func(index int)) {
+	var next atomic.Int64
+	var group sync.WaitGroup
+	for range 128 {
+		group.Go(func() {
+			for index := int(next.Add(1)) - 1; index < count; index = int(next.Add(1)) - 1 {
+				step(index)
+			}
+		})
+	}
+	group.Wait()
+}
+
 func echo(connection net.Conn) {
 	must(connection.Write(message))
 	frame := make([]byte, len(message))
@@ -95,13 +109,13 @@ func main() {
 	connections := make([]net.Conn, must(strconv.Atoi(os.Args[3])))
 	readers := make([]*bufio.Reader, len(connections))
 	seconds := must(strconv.ParseFloat(os.Args[len(os.Args)-1], 64))
-	for index := range connections {
+	each(len(connections), func(index int) {
 		connections[index] = must(net.Dial("tcp", os.Args[2]))
 		readers[index] = bufio.NewReaderSize(connections[index], 512)
 		if mode == "sockets" {
 			get(connections[index], readers[index], int64(index), upgrade, 101)
 		}
-	}
+	})
 	if mode == "requests" {
 		fmt.Println(repeat(len(connections), seconds, func(index int, call int64) {
 			get(connections[index], readers[index], call, "", 200)
@@ -112,8 +126,6 @@ func main() {
 	must(bufio.NewReader(os.Stdin).ReadString('\n'))
 	busy := must(strconv.Atoi(os.Args[4]))
 	messages := repeat(busy, seconds, func(index int, _ int64) { echo(connections[index]) })
-	for _, connection := range connections {
-		echo(connection)
-	}
+	each(len(connections), func(index int) { echo(connections[index]) })
 	fmt.Println(messages)
 }

@@ -106,7 +106,7 @@ async def test_a_leaders_death_and_a_renewed_certificate_close_no_websocket(tmp_
     async with gateway_cluster(tmp_path, 3, f"tls_dir={tls}", "lease_ttl_ms=6s") as harness:
 
         async def all_vote() -> bool:
-            return all(member.voter for member in await harness.member_list("m1"))
+            return all(member.role == "voter" for member in await harness.member_list("m1"))
 
         await eventually(all_vote, "every member votes")
         leader = await harness.leader("m1")
