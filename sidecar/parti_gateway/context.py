@@ -9,12 +9,9 @@ from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Final
 
 from parti_gateway.buffers import Buffers
 from parti_gateway.control import FinishedSpan, Notice, Settings
-
-_RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 
 
 @dataclass(slots=True)
@@ -40,9 +37,14 @@ class Context:
     buffers: Buffers = field(default_factory=Buffers)
 
 
-def reset(transport: asyncio.Transport) -> None:
-    """Close a connection with a TCP reset, so that its peer cannot mistake it for a clean end."""
+def reset_on_close(transport: asyncio.Transport, *, enabled: bool) -> None:
+    """Choose whether closing the socket, also by this process's death, sends a TCP reset."""
     with suppress(OSError):  # the socket may be closed already
         if (held := transport.get_extra_info("socket")) is not None:
-            held.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
+            held.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", enabled, 0))
+
+
+def reset(transport: asyncio.Transport) -> None:
+    """Close a connection with a TCP reset, so that its peer cannot mistake it for a clean end."""
+    reset_on_close(transport, enabled=True)
     transport.abort()

@@ -34,13 +34,13 @@ http {{
   access_log off; keepalive_requests 1000000;
   client_body_temp_path temp; proxy_temp_path temp; fastcgi_temp_path temp;
   uwsgi_temp_path temp; scgi_temp_path temp;
-  upstream app {{
+  upstream a {{
     hash $uri consistent; server 127.0.0.1:{server}; keepalive 128; keepalive_requests 1000000;
   }}
   server {{
     listen 127.0.0.1:{port};
     location / {{
-      proxy_pass http://app; proxy_http_version 1.1; proxy_set_header Connection "";
+      proxy_pass http://a; proxy_http_version 1.1; proxy_set_header Connection "";
       proxy_set_header Host $host; proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
     }}
   }}

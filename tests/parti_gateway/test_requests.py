@@ -82,6 +82,16 @@ async def test_an_http_1_0_client_gets_no_chunks(rig):
     assert await client.ending() == (b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\na", "closed")
 
 
+async def test_the_death_of_the_gateway_does_not_complete_an_http_1_0_response(rig):
+    client = await rig.origin.connect()
+    client.send(b"GET /docs/a HTTP/1.0\r\n\r\n")
+    (await rig.owner.receive())[0].send(b"HTTP/1.1 200 OK\r\n\r\nabc")
+    await client.read_until(b"abc")
+    (connection,) = rig.origin.gateway.clients.open
+    connection._transport.abort()  # closes the socket as the kernel does for a dead process
+    assert await client.ending() == (b"", "reset")
+
+
 async def test_the_server_decides_about_expect(rig):
     client = await rig.origin.send(
         "/docs/a", "PUT", "Expect: 100-continue\r\nContent-Length: 2\r\n"

@@ -8,7 +8,7 @@ from typing import cast
 
 from parti_common.formats.gateway_routes import MINTED_KEY_BYTES, routes_from_json
 from parti_gateway import limits
-from parti_gateway.context import Context, reset
+from parti_gateway.context import Context, reset, reset_on_close
 from parti_gateway.deadlines import Deadlines
 from parti_gateway.http.refusals import RefusalError, no_route, unavailable
 from parti_gateway.http.requests import Request, RequestReader
@@ -220,6 +220,8 @@ class Client(asyncio.Protocol):
             self._keeps_alive = False
             self._set_timer(None)
             extra_headers += b"Connection: close\r\n"
+            # For an HTTP/1.0 client, an orderly close would mark the response as complete.
+            reset_on_close(self._transport, enabled=True)
         self.write(data.replace(b"\r\n", b"\r\n" + extra_headers, 1) if extra_headers else data)
 
     def tunnel_opened(self, head: bytes, extra_headers: bytes) -> None:
@@ -259,6 +261,7 @@ class Client(asyncio.Protocol):
         self._stop_serving()
         self.write(response)
         if not self._transport.is_closing():
+            reset_on_close(self._transport, enabled=False)
             self._transport.write_eof()
             self._set_timer(self._all.lingering)
             self.update_reading()
