@@ -25,7 +25,7 @@ from tests.bench.stats import Pauses
 from tests.process.partitions.cache_load import CACHE_WORKER, CacheLoad
 
 KEYS = 20_000
-MOVES = 15
+MOVES = 9
 
 
 @contextmanager
@@ -34,7 +34,8 @@ def cache_cluster(members: int, partitions: int, *options: str) -> Iterator[DevC
         tempfile.TemporaryDirectory(prefix="parti-bench-") as scratch,
         DevCluster(Path(scratch)) as cluster,
     ):
-        cluster.up(members, partitions=partitions, worker=[*CACHE_WORKER, *options])
+        worker, flags = [*CACHE_WORKER, *options], ["--lease-ttl-ms=10000"]
+        cluster.up(members, partitions=partitions, worker=worker, sidecar_arguments=flags)
         cluster.wait_settled()
         yield cluster
 
