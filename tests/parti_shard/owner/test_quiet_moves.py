@@ -27,8 +27,9 @@ FIRST = PartitionId(0)
 def call(bench: Bench, number: int, partition: int = 0) -> int:
     """Deliver one message to the worker, and return the id with which the worker answers it."""
     bench.arrive(forward(b"call", epoch=1, first=number, partition=partition, timeout_ms=600_000))
-    ((delivery, _),) = bench.delivered()
-    return delivery
+    delivered = bench.delivered()
+    assert len(delivered) == 1, f"message {number} is held back"
+    return delivered[0][0]
 
 
 def wait(bench: Bench, for_ms: int) -> None:
