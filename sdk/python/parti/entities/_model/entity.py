@@ -33,7 +33,6 @@ T = TypeVar("T")
 E = TypeVar("E", bound="Entity")
 P = ParamSpec("P")
 Ts = TypeVarTuple("Ts")
-Called = Awaitable[object] | AsyncIterator[object]  # what calling a method returns
 
 
 class Surroundings(NamedTuple):
@@ -137,7 +136,7 @@ class Entity:
 
     def tell(
         self,
-        method: Callable[Concatenate[Any, P], Called],
+        method: Callable[Concatenate[Any, P], Awaitable[object]],
         key: str,
         /,
         *args: P.args,
@@ -152,7 +151,7 @@ class Entity:
 
     def remind(
         self,
-        method: Callable[[Self, *Ts], Called],
+        method: Callable[[Self, *Ts], Awaitable[object]],
         /,
         *args: *Ts,
         after: float | timedelta | None = None,
@@ -190,7 +189,7 @@ class Entity:
         at_ms = max(0, _moment_ms(self._parti_surroundings.now_ms(), after, at))
         turn.reminders[name] = at_ms, _plan(turn, target, args, {}, at_ms, every_ms)
 
-    def cancel_reminder(self, which: str | Callable[..., Called]) -> None:
+    def cancel_reminder(self, which: str | Callable[..., Awaitable[object]]) -> None:
         """Delete a reminder by its name or its method, if there is one."""
         name = which if isinstance(which, str) else _method(which, type(self)).name
         _turn("cancel_reminder").reminders[checked_name(name, "name of a reminder")] = None
