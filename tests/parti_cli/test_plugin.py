@@ -14,11 +14,13 @@ from typing import Any
 import pytest
 from click.testing import CliRunner, Result
 
+from parti.entities.testing import Sandbox
 from parti.testing import FakeSidecar
 from parti_cli.kube.kubectl import PARTI_CLUSTERS
 from parti_cli.plugin import plugin
 from parti_operator.children import pod_template
 from parti_operator.names import APP_PORT, FORCE_SPLIT_ANNOTATION, MANAGED_BY_LABEL, OPERATOR
+from tests.parti.entities.kinds import Log
 from tests.parti_cli.fakes import FakeCluster, served
 from tests.parti_operator.defaults import cluster_spec
 
@@ -176,12 +178,24 @@ async def test_items_and_feeds_go_to_the_app_port(run: Run, kubectl: Kubectl) ->
             ("items orders", "tenants"),
             ("items orders add --help", "--weight"),
             ("items --help", "explain"),
-            ("entities orders show --help", "KIND KEY"),
             ("feeds orders list", "feed"),
         ]:
             result = await asyncio.to_thread(run, *line.split())
             assert (result.exit_code, words in result.output.lower()) == (0, True), result.output
     assert {call[-1] for call in kubectl.calls if "port-forward" in call} == {f":{APP_PORT}"}
+
+
+async def test_entities_are_called_and_shown(run: Run, kubectl: Kubectl) -> None:
+    async with Sandbox(Log) as box:
+        (kubectl.folder / "port").write_text(box.sidecar.address.rpartition(":")[2])
+        for line, code, words in [
+            ("call Log a add apple", 0, "1"),
+            ("show Log a", 0, '"apple"'),
+            ("call Log a nope", 1, "'nope'"),
+        ]:
+            arguments = f"entities orders {line} --timeout 60".split()
+            result = await asyncio.to_thread(run, *arguments)
+            assert (result.exit_code, words in result.output) == (code, True), result.output
 
 
 def test_the_help_of_a_command_needs_no_cluster(run: Run, kubectl: Kubectl) -> None:
