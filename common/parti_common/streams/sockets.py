@@ -8,10 +8,12 @@ import socket
 import ssl
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 
 # Above this write buffer size, a stream stops fetching frames to send.
 UNWRITTEN_BYTES_HIGH = 256 << 10
 UNWRITTEN_BYTES_LOW = 64 << 10  # Below this write buffer size, a stream resumes sending.
+UNIX_BUFFER_BYTES = 2 << 20
 
 Make = Callable[[], asyncio.Protocol]
 
@@ -69,10 +71,13 @@ def abstract_socket() -> tuple[socket.socket, str] | None:
 
 
 def tune(transport: asyncio.Transport, unconfirmed_ms: int) -> None:
-    """Set the write buffer limits and TCP options of a stream's connection."""
+    """Set the write buffer limits and socket options of a stream's connection."""
     transport.set_write_buffer_limits(high=UNWRITTEN_BYTES_HIGH, low=UNWRITTEN_BYTES_LOW)
     connection = transport.get_extra_info("socket")
     if connection.family not in {socket.AF_INET, socket.AF_INET6}:
+        # TCP grows its buffer by itself; a unix socket would need five wake-ups per megabyte.
+        with suppress(OSError):  # Linux caps the size, other systems refuse it
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, UNIX_BUFFER_BYTES)
         return
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     # Linux only. The timeout also disconnects a peer that does not read for this long.
