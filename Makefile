@@ -154,7 +154,7 @@ test-compiled: compiled ## `make unit`, with the simulator's seeds, on compiled 
 	PYTHONPATH=$(COMPILED) \
 	  PYTEST_ADDOPTS="-p tests.compiled -o pythonpath=. --deselect tests/mutants" $(MAKE) unit
 
-dist: $(STAMP) ## Wheels, source distribution, chart, images and SBOMs in dist/
+dist: $(STAMP) ## Wheels, source distribution, SDKs, chart, images and SBOMs in dist/
 	rm -rf dist
 	$(BIN)/python -m tools.dist
 

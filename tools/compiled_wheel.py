@@ -32,8 +32,12 @@ class CompiledWheel(BuildHookInterface):  # type: ignore[type-arg]  # its parame
         return list(self.config["compiler"]) if is_wanted() else []
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """Compile. An editable install stays plain, so that edits take effect."""
-        if version == "editable" or not is_wanted():
+        """Add the `.proto` files and compile. An editable install stays plain, for edits."""
+        if version == "editable":
+            return
+        protocol = Path(self.root, "proto", "parti")
+        build_data["force_include"][str(protocol)] = "parti_proto/include/parti"
+        if not is_wanted():
             return
         folder = Path(self.root, "build", "compiled")
         tool = Path(self.root, "tools", "compile_modules.py")

@@ -20,6 +20,7 @@ import helm_python
 
 from parti_common.version import VERSION
 from tools.render_manifests import CHART
+from tools.sdk_packages import go, npm
 
 ROOT = Path(__file__).resolve().parent.parent
 IMAGES = ("sidecar", "operator", "example")
@@ -96,16 +97,17 @@ def images(out: Path) -> None:
 
 
 PARTS: dict[str, Callable[[Path], None]] = {
-    part.__name__: part for part in (packages, compiled, chart, images)
+    part.__name__: part for part in (packages, compiled, npm, go, chart, images)
 }
 
 
 def write_sums(out: Path) -> None:
     """Write the checksums of all files, in the format of `sha256sum --check`."""
     lines = []
-    for path in sorted(filter(Path.is_file, out.iterdir())):
+    for path in sorted(filter(Path.is_file, out.rglob("*"))):
         with path.open("rb") as file:
-            lines.append(f"{hashlib.file_digest(file, 'sha256').hexdigest()}  {path.name}\n")
+            digest = hashlib.file_digest(file, "sha256").hexdigest()
+        lines.append(f"{digest}  {path.relative_to(out).as_posix()}\n")
     (out / SUMS).write_text("".join(lines))
 
 
@@ -120,6 +122,8 @@ def main() -> None:
         parser.error(f"{out} is not empty: files of another build would be published with these")
     if "images" in arguments.only and not shutil.which(engine()[0]):
         parser.error(f"{engine()[0]} is not installed; ENGINE may name docker, podman or buildah")
+    if "npm" in arguments.only and not shutil.which("npm"):
+        parser.error("npm is not installed; --only selects the other parts")
     out.mkdir(parents=True, exist_ok=True)
     for part in arguments.only:
         try:

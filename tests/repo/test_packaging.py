@@ -56,13 +56,16 @@ def test_links_of_the_package_description_are_absolute(built: Path) -> None:
         assert (ROOT / path).exists(), link
 
 
-def test_the_source_distribution_has_the_protocol(built: Path) -> None:
+def test_the_source_distribution_and_the_wheel_have_the_protocol(built: Path) -> None:
     (archive,) = built.glob("*.tar.gz")
     with tarfile.open(archive) as opened:
         names = {name.partition("/")[2] for name in opened.getnames()}
     protocol = {str(path.relative_to(ROOT)) for path in ROOT.glob("proto/parti/v1/*.proto")}
     assert len(protocol) >= 6
     assert protocol <= names
+    with zipfile.ZipFile(next(built.glob("*.whl"))) as wheel:
+        carried = {name.replace("parti_proto/include/", "proto/") for name in wheel.namelist()}
+    assert protocol <= carried
 
 
 def test_kopf_is_bounded_because_the_operator_knows_the_names_of_its_tasks(built: Path) -> None:

@@ -15,10 +15,10 @@ from tests.kube.testbed.commands import run
 from tests.programs import BUILD_S, Built, program
 from tests.support.layout import ROOT
 from tests.support.optional import require_external
+from tools.sdk_packages import GO_MODULE
 
 TYPESCRIPT: Final = ROOT / "sdk" / "typescript"
 GO: Final = ROOT / "sdk" / "go"
-GO_MODULE: Final = "github.com/parti-dev/parti/sdk/go"
 _STRICT: Final = ("--strict", "--skipLibCheck", "--module", "nodenext", "--target", "es2022")
 
 
