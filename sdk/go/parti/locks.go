@@ -16,7 +16,7 @@ import (
 const (
 	lockTTL     = 10 * time.Second
 	lockWait    = 10 * time.Second // of one request
-	releaseWait = 2 * time.Second
+	releaseWait = 5 * time.Second
 	lockRetry   = 50 * time.Millisecond
 )
 
@@ -37,7 +37,8 @@ type acquisition struct {
 type grant struct {
 	Held           bool
 	Session, Token int64
-	ValidMs        int64 `json:"valid_ms"` // counted from before the request
+	ValidMs        int64 `json:"valid_ms"`
+	until          time.Time
 }
 
 // Lock is a held lock. It is renewed in the background until Release.
@@ -122,22 +123,27 @@ func (a *acquisition) ask(ctx context.Context, wait time.Duration) (*Lock, error
 	r.query.Set("wait_ms", strconv.FormatInt(wait.Milliseconds(), 10))
 	// Without waiting, a repeat would find the lock taken by the first attempt.
 	r.body, r.repeatable = a.value, wait > 0
-	var got grant
-	sentAt := time.Now()
-	if err := a.transport.json(ctx, r, &got); err != nil {
+	got, err := a.grant(ctx, r)
+	if err != nil {
 		return nil, err
 	}
 	if a.session = got.Session; !got.Held {
 		return nil, nil
 	}
-	lock := &Lock{Token: got.Token, acquisition: *a, validUntil: got.until(sentAt)}
+	lock := &Lock{Token: got.Token, acquisition: *a, validUntil: got.until}
 	lock.ctx, lock.end = context.WithCancelCause(context.WithoutCancel(ctx))
 	go lock.renew()
 	return lock, nil
 }
 
-func (g grant) until(sentAt time.Time) time.Time {
-	return sentAt.Add(time.Duration(g.ValidMs) * time.Millisecond)
+// grant acquires or renews. The validity counts from before the attempt that was answered.
+func (a *acquisition) grant(ctx context.Context, r request) (g grant, err error) {
+	got, err := a.transport.do(ctx, r)
+	if err == nil {
+		err = readJSON(got.data, &g)
+	}
+	g.until = got.sentAt.Add(time.Duration(g.ValidMs) * time.Millisecond)
+	return g, err
 }
 
 // release ends the session. A failure is ignored, because the session then expires.
@@ -186,16 +192,14 @@ func (l *Lock) renew() {
 	expiry := time.AfterFunc(l.left(), func() { l.lose("it was not renewed in time") })
 	defer expiry.Stop()
 	for pause := l.left() / 3; sleep(l.ctx, pause) == nil && l.Held(); {
-		var got grant
-		sentAt := time.Now()
 		attempt, cancel := context.WithTimeout(l.ctx, max(lockRetry, l.left()/2))
-		err := l.transport.json(attempt, l.request("renew"), &got)
+		got, err := l.grant(attempt, l.request("renew"))
 		cancel()
 		if pause = lockRetry; hasReason(err, "SESSION_OVER") {
 			l.lose("its session has expired")
 		} else if err == nil {
 			l.mutex.Lock()
-			l.validUntil = got.until(sentAt)
+			l.validUntil = got.until
 			l.mutex.Unlock()
 			expiry.Reset(l.left())
 			pause = l.left() / 3

@@ -42,7 +42,8 @@ type request struct {
 
 type response struct {
 	*http.Response
-	data []byte
+	data   []byte
+	sentAt time.Time // before the attempt that was answered
 }
 
 type transport struct {
@@ -159,6 +160,7 @@ func (t *transport) roundTrip(ctx context.Context, r request, left time.Duration
 		return got, err
 	}
 	maps.Copy(outgoing.Header, r.header)
+	got.sentAt = time.Now()
 	if r.unqueued || r.streamed {
 		got.Response, err = t.unqueued.RoundTrip(outgoing)
 	} else {

@@ -202,6 +202,8 @@ func (in *invocation) nest(c *call) error {
 
 // fail reports an unexpected error, and returns its answer.
 func (in *invocation) fail(err error) *answer {
-	in.dispatcher.report(in.title(), err)
-	return &answer{Failed: fmt.Sprintf("%s: %.1000s", in.title(), err.Error())}
+	if !errors.Is(in.ctx.Err(), context.Canceled) { // a caller may leave a stream at any time
+		in.dispatcher.report(in.title(), err)
+	}
+	return &answer{Failed: fmt.Sprintf("%.1000s", err.Error())}
 }

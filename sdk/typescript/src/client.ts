@@ -121,7 +121,8 @@ export class Client extends Caller {
 
   /** @internal Subscribes again after a move and after each timeout, if there was a result. */
   protected async *performWatch(call: Call): AsyncGenerator<unknown, void> {
-    for (let last: string | undefined; ; await pause(RECONNECT_MS, call.signal)) {
+    let last: string | undefined;
+    for (;;) {
       let answered = false;
       try {
         for await (const result of this.performStream(call)) {
@@ -134,6 +135,7 @@ export class Client extends Caller {
         const lost = error instanceof PartiError && /^(OWNER|WORKER)_LOST$/.test(error.reason);
         if (!answered || !(lost || isTransient(error))) throw error;
       }
+      await pause(RECONNECT_MS, call.signal);
     }
   }
 

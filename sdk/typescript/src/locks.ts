@@ -7,7 +7,7 @@ import type { Bytes } from "./values.js";
 
 const TTL_MS = 10_000;
 const WAIT_MS = 10_000;
-const RELEASE_MS = 2000;
+const RELEASE_MS = 5000;
 const RETRY_MS = 50;
 
 export interface LockOptions {
@@ -29,7 +29,8 @@ interface Grant {
   held: boolean;
   session?: number;
   token: number;
-  valid_ms: number;
+  /** On the clock of `performance.now()`. */
+  validUntil: number;
 }
 
 /** A held lock. It is renewed in the background until `release`. */
@@ -41,15 +42,14 @@ export class Lock {
   #validUntil = 0;
   #expiry?: NodeJS.Timeout;
 
-  /** @internal `sentAt` is the time before the request that was granted. */
+  /** @internal */
   constructor(
     readonly name: string,
     transport: Transport,
     grant: Grant,
-    sentAt: number,
   ) {
     [this.#transport, this.#grant] = [transport, grant];
-    this.#extend(sentAt + grant.valid_ms);
+    this.#extend(grant.validUntil);
     void this.#renew();
   }
 
@@ -84,10 +84,9 @@ export class Lock {
     while (this.held) {
       try {
         await pause(pauseMs, signal);
-        const sentAt = performance.now();
-        const timeoutMs = Math.max(RETRY_MS, (this.#validUntil - sentAt) / 2);
+        const timeoutMs = Math.max(RETRY_MS, (this.#validUntil - performance.now()) / 2);
         const request = { ...post("renew", { session: this.#grant.session }), timeoutMs, signal };
-        this.#extend(sentAt + (await this.#transport.json<Grant>(request)).valid_ms);
+        this.#extend((await ask(this.#transport, request)).validUntil);
         pauseMs = (this.#validUntil - performance.now()) / 3;
       } catch (error) {
         if (isSessionOver(error)) this.#lose("its session has expired");
@@ -119,11 +118,10 @@ export class Lock {
 /** @internal Returns the lock if it is free. */
 export async function tryAcquire(transport: Transport, name: string, options: LockOptions) {
   options.signal?.throwIfAborted();
-  const sentAt = performance.now();
   // Not repeatable: a repeat would find the lock taken by the first attempt.
   const request = { ...acquisition(name, options, { wait_ms: 0 }), repeatable: false };
-  const grant = await transport.json<Grant>(request);
-  return grant.held ? new Lock(name, transport, grant, sentAt) : undefined;
+  const grant = await ask(transport, request);
+  return grant.held ? new Lock(name, transport, grant) : undefined;
 }
 
 /** @internal Waits in the lock's queue, and leaves the queue if the wait fails. */
@@ -133,17 +131,16 @@ export async function acquire(transport: Transport, name: string, options: LockO
   try {
     for (;;) {
       options.signal?.throwIfAborted();
-      const sentAt = performance.now();
       // The first request hardly waits and is not aborted, so that its session can be released.
       const request = acquisition(name, options, { session, wait_ms: session ? WAIT_MS : 1 });
       if (session) Object.assign(request, { timeoutMs: 2 * WAIT_MS, signal: options.signal });
       try {
-        const grant = await transport.json<Grant>(request);
-        if (grant.held) return new Lock(name, transport, grant, sentAt);
+        const grant = await ask(transport, request);
+        if (grant.held) return new Lock(name, transport, grant);
         [session, answeredAt] = [grant.session, performance.now()];
       } catch (error) {
         if (isSessionOver(error)) session = undefined;
-        else if (!isTransient(error) || sentAt - answeredAt > OUTAGE_MS_MAX) throw error;
+        else if (!isTransient(error) || performance.now() - answeredAt > OUTAGE_MS_MAX) throw error;
         await pause(RETRY_MS, options.signal);
       }
     }
@@ -151,6 +148,14 @@ export async function acquire(transport: Transport, name: string, options: LockO
     if (session) await release(transport, session);
     throw error;
   }
+}
+
+/** Acquires or renews. The validity counts from before the attempt that was answered. */
+async function ask(transport: Transport, request: Request): Promise<Grant> {
+  let sentAt = 0;
+  const onAttempt = () => (sentAt = performance.now());
+  const grant = await transport.json<Grant & { valid_ms: number }>({ ...request, onAttempt });
+  return { ...grant, validUntil: sentAt + grant.valid_ms };
 }
 
 /** Ends a session. A failure is ignored, because the session then expires. */

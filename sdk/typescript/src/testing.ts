@@ -106,7 +106,10 @@ export class Sandbox extends Caller {
     let resume: (() => void) | undefined;
     const nextLine = () => new Promise<string>((resolve) => (arrive = resolve));
     const emit = (line: string) =>
-      new Promise<void>((resolve) => ((resume = resolve), arrive(line)));
+      new Promise<void>((resolve) => {
+        resume = resolve;
+        arrive(line);
+      });
     let next = nextLine();
     const done = this.#alone(call, () => this.#once(call, emit)).then(
       (text) => void resultOf(text),

@@ -44,6 +44,8 @@ export interface Request extends RequestOptions {
   repeatable?: boolean;
   /** Whether it bypasses the limit on connections, because other requests may wait for it. */
   unqueued?: boolean;
+  /** Is called before each attempt. */
+  onAttempt?: () => void;
 }
 
 export interface Response {
@@ -104,6 +106,7 @@ export class Transport {
   async #attempt<T>(request: Request, leftMs: number, read: (m: IncomingMessage) => Promise<T>) {
     const { method, headers, signal } = request;
     signal?.throwIfAborted();
+    request.onAttempt?.();
     const query = encodeQuery({ ...request.query, timeout_ms: Math.max(1, Math.ceil(leftMs)) });
     const body = toBytes(request.body ?? "", "the data");
     const agent = request.unqueued ? this.#unqueued : this.#queued;
@@ -114,7 +117,8 @@ export class Transport {
       if (socket.connecting) socket.once("connect", () => (executed = "unknown"));
       else executed = "unknown";
     });
-    let [timer, abort]: [NodeJS.Timeout?, (() => void)?] = [];
+    let timer: NodeJS.Timeout | undefined;
+    let abort = () => {};
     try {
       return await new Promise<T>((resolve, reject) => {
         const fail = (reason: string, text: string) => {
@@ -137,7 +141,7 @@ export class Transport {
       });
     } finally {
       clearTimeout(timer);
-      if (abort) signal?.removeEventListener("abort", abort);
+      signal?.removeEventListener("abort", abort);
     }
   }
 }

@@ -26,11 +26,12 @@ export const LOSSY: Record<string, [make: () => unknown, words: RegExp]> = {
   circle: [() => ((list: unknown[]) => (list.push(list), list))([]), /deep\[0\].* is circular/],
 };
 
+const NOTHING: unknown = null;
 const lossy = (name: string) => ({ deep: [LOSSY[name]?.[0]()] });
 const Self = remote<{ add(n: number): number; descend(): number }>("Probe");
 
 export const Probe = entity("Probe", {
-  state: { count: 0, kept: null as unknown, ticks: [] as number[] },
+  state: { count: 0, kept: NOTHING, ticks: [] as number[] },
   turns: {
     add: (c, n: number) => (c.state.count += n),
     async slowlyAdd(c) {

@@ -114,3 +114,14 @@ test("a renewal extends a lock, and a failed one is repeated", async (t) => {
   const { client } = await scripted(t, granted, refuse("INTERNAL"), answer('{"valid_ms":600000}'));
   await client.withLock("a", () => sleep(6100));
 });
+
+test("a lock is valid from the attempt that acquired it", async (t) => {
+  let now = 0;
+  t.mock.method(performance, "now", () => now);
+  const late: Step = (response) => {
+    now = 9000;
+    refuse("NO_LEADER")(response);
+  };
+  const { client } = await scripted(t, late, answer('{"held":true,"session":1,"valid_ms":8000}'));
+  await (await client.lock("a")).release();
+});
