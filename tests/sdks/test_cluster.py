@@ -1,0 +1,98 @@
+"""The SDKs and the shops against real clusters."""
+
+from __future__ import annotations
+
+import json
+import re
+import sys
+import time
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from tests.manual.pages import blocks
+from tests.sdks.deployment import Deployment, wait_until
+from tests.sdks.suites import output, run_go, run_typescript
+from tests.support.layout import ROOT
+from tests.support.sdks import compile_typescript, go_app, go_tests, typescript_app, typescript_sdk
+
+pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(900)]
+
+SHOP = ROOT / "examples" / "shop"
+SCENARIOS = json.loads((SHOP / "scenarios.json").read_text(encoding="utf-8"))
+
+
+def test_the_entities_of_typescript_behave_as_in_its_sandbox(hosted):
+    hosted.deploy(["node", typescript_sdk() / "build/test/app.js"], serves="Probe.read")
+    run_typescript("entities", hosted.url)
+
+
+def test_the_entities_of_go_behave_as_in_its_sandbox(hosted):
+    hosted.deploy([go_tests()], serves="Gauge.read")
+    run_go("TestEntities", hosted.url)
+
+
+@pytest.mark.parametrize(("run", "tests"), [(run_typescript, "cluster"), (run_go, "TestCluster")])
+def test_every_call_of_the_client(plain, run, tests):
+    plain.deploy([sys.executable, Path(__file__).with_name("echo.py")])
+    run(tests, plain.url)
+
+
+@pytest.mark.parametrize(("language", "build"), [("typescript", typescript_app), ("go", go_app)])
+def test_a_hosted_shop_passes_the_scenarios(hosted, language, build):
+    hosted.deploy(build(SHOP / language), serves="Article.pieces")
+    play(hosted, language)
+
+
+def test_the_python_shop_passes_the_scenarios(plain):
+    plain.deploy([sys.executable, SHOP / "python" / "shop.py"], serves="Article.pieces")
+    play(plain, "python")
+
+
+def install(language: str, part: str, fence: str, folder: Path) -> None:
+    """Build a package, write the files of its README into a folder, and install it as described."""
+    output([sys.executable, "-m", "tools.dist", "--only", part, f"--out={folder}/dist"], ROOT)
+    readme = ROOT / "sdk" / language / "README.md"
+    for code in blocks(readme, fence):
+        [name] = re.findall(r"\A// (\S+)\n", code)
+        (folder / name).write_text(code)
+    # An empty module cache: the shared one would keep an earlier package of the same version.
+    go = {"GOMODCACHE": f"{folder}/.go", "GOFLAGS": "-modcacherw -trimpath", "CGO_ENABLED": "0"}
+    [commands] = blocks(readme, "sh")
+    output(["sh", "-ec", commands], folder, DIST=f"{folder}/dist", npm_config_offline="true", **go)
+
+
+def test_the_readme_of_the_npm_package_runs(hosted, tmp_path):
+    (tmp_path / "package.json").write_text("{}")
+    install("typescript", "npm", "ts", tmp_path)
+    compile_typescript(tmp_path)
+    hosted.deploy(["node", tmp_path / "app.mjs"], serves="Counter.read")
+    assert output(["node", "ask.mjs"], tmp_path, PARTI_URL=hosted.url) == "2\n2\n"
+
+
+def test_the_readme_of_the_go_module_runs(hosted, tmp_path):
+    install("go", "go", "go", tmp_path)
+    hosted.deploy([tmp_path / "app"], serves="Visits.read")
+    assert output([tmp_path / "app", "ask"], tmp_path, PARTI_URL=hosted.url) == "2 <nil>\n"
+
+
+def play(shop: Deployment, language: str) -> None:
+    """Run all scenarios. Every text in them is a key, which gets the language as a prefix."""
+
+    def prefixed(values):
+        return [f"{language} {each}" if isinstance(each, str) else each for each in values]
+
+    for steps in SCENARIOS.values():
+        for before, step in zip([{}, *steps], steps, strict=False):
+            if "restart" in step:
+                shop.cluster.reload_workers()
+            elif "advance" in step:
+                time.sleep(step["advance"])
+            else:
+                key, *args = prefixed([step["key"], *step.get("args", [])])
+                call = partial(shop.call, step["call"], key, args, step.get("id", ""))
+                expected = {k: prefixed(v) if k == "args" else v for k, v in step["expect"].items()}
+                if "advance" in before:  # a read, which waits for reminders and tells
+                    wait_until(lambda call=call, expected=expected: call() == expected)
+                assert call() == expected, step
