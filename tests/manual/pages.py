@@ -16,7 +16,7 @@ ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 PAGES = [
     page
-    for pattern in ("*.md", "docs/**/*.md", "charts/*/*.md", "examples/*/*.md")
+    for pattern in ("*.md", "docs/**/*.md", "charts/*/*.md", "examples/*/*.md", "sdk/*/README.md")
     for page in sorted(ROOT.glob(pattern))
 ]
 SHELLS = ("sh", "bash", "console")

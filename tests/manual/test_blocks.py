@@ -76,6 +76,8 @@ RUN: dict[str, dict[str, str]] = {
         "console": "examples/test_tutorial.py",
     },
     "examples/docs/README.md": {"sh": "examples/docs/test_browser.py"},
+    "sdk/go/README.md": {"go": "sdks/test_cluster.py", "sh": "sdks/test_cluster.py"},
+    "sdk/typescript/README.md": {"ts": "sdks/test_cluster.py", "sh": "sdks/test_cluster.py"},
 }
 
 
