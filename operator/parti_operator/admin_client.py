@@ -282,11 +282,11 @@ def _partition_counts(status: admin_pb2.Status) -> PartitionCounts:
 
 def policy_seen(policy: admin_pb2.Policy) -> Policy:
     """Convert a policy. Optional fields that the leader did not send become None."""
-    known = admin_pb2.Policy.DESCRIPTOR.fields_by_name
-    sent = (
-        name for name in _POLICY_FIELDS if not known[name].has_presence or policy.HasField(name)
+    return replace(
+        Policy(**{name: getattr(policy, name) for name in _POLICY_FIELDS}),
+        move_patience_ms=policy.move_patience_ms if policy.HasField("move_patience_ms") else None,
+        load_by=policy.load_by if policy.HasField("load_by") else None,
     )
-    return Policy(**{name: getattr(policy, name) for name in sent})
 
 
 def policy_message(policy: Policy) -> admin_pb2.Policy:
