@@ -25,7 +25,7 @@ FIRST_RESULTS = {
     "macOS": "getting-started",
     "autoscaling": "moves",
     "streaming": "streaming",
-    "WebSocket": "faq",
+    "WebSocket": "gateway",
     "agent": "examples/agent/index",
 }
 
