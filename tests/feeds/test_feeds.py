@@ -16,6 +16,7 @@ from parti._kv.client import Kv
 from parti.feeds import Feed, FeedMessage, Record, SourceError
 from parti.feeds._commits import interval_s
 from parti.testing import FakeSidecar
+from parti.testing._lease import lease_until
 from parti_common.formats.checkpoints import Checkpoint
 from parti_proto import app_pb2
 from tests.feeds.memory import Memory, Seen, checkpoints, stored
@@ -110,7 +111,7 @@ async def test_a_new_lease_does_not_revive_an_old_epoch(sidecar: FakeSidecar, se
         assert seen.begun == []
         sidecar._lease_until_ms = None  # as after a freeze: both come in one frame
         cancel = app_pb2.Cancel(partition=0, epoch=sidecar.epoch_of(0))
-        sidecar._worker.send(app_pb2.SidecarFrame(lease=sidecar._lease(), cancel=[cancel]))
+        sidecar._worker.send(app_pb2.SidecarFrame(lease=lease_until(None), cancel=[cancel]))
         epoch = await sidecar.assign(0)
         await seen.wait(2)
     assert [one.epoch for one in seen.messages] == [epoch, epoch]
