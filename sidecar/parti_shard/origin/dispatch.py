@@ -116,7 +116,8 @@ class Dispatch:
 
     def _hold_ends(self, lane: Lane, now_ms: int) -> bool:
         table = self._core.table
-        if lane.unsettled or table.applied_index < lane.hold_index:
+        begun = self._begun_streams(lane)
+        if lane.unsettled > begun or table.applied_index < lane.hold_index:
             return False
         moved_on = table.epoch[lane.partition] != lane.epoch
         if not moved_on and now_ms < lane.hold_until_ms:
@@ -124,10 +125,19 @@ class Dispatch:
         lane.held = False
         del self.held[lane]
         if not moved_on:
-            lane.probing, lane.window = True, 1
+            lane.probing, lane.window = True, min(begun + 1, self._core.limits.partition_window)
             lane.hold_until_ms = now_ms + self._core.limits.refusal_retry_ms
             self.probing[lane] = None
         return True
+
+    def _begun_streams(self, lane: Lane) -> int:
+        """Return how many of the lane's unsettled messages have relayed a chunk.
+
+        Those are never sent again, so later messages need not wait for them to keep the order.
+        """
+        if lane.via is None or not (lane.unsettled and self._core.stats.streams_open):
+            return 0
+        return sum(m.lane is lane and m.has_relayed() for m in lane.via.unanswered.values())
 
     def end_probe(self, lane: Lane) -> None:
         lane.probing, lane.window = False, self._core.limits.partition_window
@@ -231,9 +241,14 @@ class Dispatch:
         return members - {NO_MEMBER, self._core.me}
 
     def awaits_answers(self, member: MemberId) -> bool:
-        """Return whether a message that was sent to this member has no outcome yet."""
+        """Return whether a message that was sent to this member has no outcome yet.
+
+        Streams that have begun do not count, because a subscription may last an hour.
+        """
         link = self.links.get(member)
-        return link is not None and any(sent.state != DONE for sent in link.unanswered.values())
+        if link is None:
+            return False
+        return any(m.state != DONE and not m.has_relayed() for m in link.unanswered.values())
 
     # -- frames out and results in
 

@@ -85,6 +85,10 @@ class Outgoing(Arrival):
         self.size_bytes = len(payload) + len(key) + len(headers)
         self.intake_timer = None
 
+    def has_relayed(self) -> bool:
+        """Return whether a chunk of this message's streamed reply was passed to the client."""
+        return self.flow is not None and self.flow.relayed
+
     def for_another_attempt(self) -> Outgoing:
         """Replace this record with a copy for a retry: a local worker may still hold this one."""
         # Copied field by field, because `copy` cannot create an instance of a compiled class.

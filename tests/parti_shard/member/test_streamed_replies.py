@@ -327,3 +327,25 @@ def test_streams_are_refused_below_level_3(level: int) -> None:
     assert described(batch) == {1: "CONFLICT/NO"}
     assert f"level {level}" in batch.failures[0].message
     assert bench.forwarded() == []
+
+
+def test_an_open_stream_does_not_hold_up_the_retry_of_a_refused_message() -> None:
+    bench = sent(timeout_ms=3_600_000)
+    bench.router.peer_results(OTHER, relayed(1, b"a"), bench.now_ms)
+    bench.send(send(b"first", b"second", first=2))
+    assert bench.forwarded() == [(2, b"first"), (3, b"second")]
+    refusal = failed(2, 3, failure=Failure(Reason.LEASE_EXPIRED))
+    bench.router.peer_results(OTHER, refusal, bench.now_ms)
+    bench.tick(RouterLimits().refusal_retry_ms)
+    [(probe, payload)] = bench.forwarded()
+    assert payload == b"first"
+    bench.router.peer_results(OTHER, ok(probe), bench.now_ms)
+    assert [payload for _, payload in bench.forwarded()] == [b"second"]
+    assert read(bench) == ([b"a"], {2: "ok@1"})
+
+
+def test_a_link_can_be_renewed_while_a_stream_that_has_begun_is_open() -> None:
+    bench = sent()
+    assert bench.router.awaits_answers(OTHER)
+    bench.router.peer_results(OTHER, relayed(1, b"a"), bench.now_ms)
+    assert not bench.router.awaits_answers(OTHER)
