@@ -85,6 +85,10 @@ class Located(_Message, frozen=True):
     port: int
 
 
+class Draining(_Message, frozen=True):
+    """The order to keep no connection alive, because this member's server will stop soon."""
+
+
 class Leave(_Message, frozen=True):
     """The order to finish the clients' requests, because this member stops; `Left` confirms it."""
 
@@ -147,7 +151,7 @@ class Report(_Message, frozen=True):
     spans_dropped: int
 
 
-Order = Identity | TableRows | Lease | Start | Revoke | Located | Leave
+Order = Identity | TableRows | Lease | Start | Revoke | Located | Draining | Leave
 Notice = Closed | Locate | Busy | ServerGone | Left | Report
 
 ORDERS: msgspec.msgpack.Decoder[Order] = msgspec.msgpack.Decoder(Order)

@@ -85,6 +85,8 @@ class Gateway:
             case control.Identity():
                 links.identity = order
                 links.up[order.member] = self._local
+            case control.Draining():
+                self.clients.keeps_alive = False
             case control.Leave():
                 self._leaving.begin(self.context.now_ms())
 

@@ -201,6 +201,26 @@ async def test_a_stopping_origin_answers_until_requests_stop_arriving(rig):
     assert rig.origin.noticed(control.Left)
 
 
+async def test_a_stopping_origin_waits_for_a_request_head_that_is_under_way(rig):
+    client, data = await rig.origin.connect(), request("/docs/a")
+    client.send(data[:10])
+    await rig.until(lambda: rig.origin.gateway.clients.heads.due)
+    rig.origin.apply(control.Leave())
+    for _ in range(3):
+        await rig.advance(QUIET_MS)
+    client.send(data[10:])
+    (await rig.owner.receive())[0].send(response())
+    assert (await client.read_response()).status == 200
+
+
+async def test_a_draining_origin_keeps_no_connection_alive(rig):
+    """Otherwise requests of local routes would still arrive when the pod's server has exited."""
+    rig.origin.apply(control.Draining())
+    client = await rig.origin.send("/docs/a")
+    (await rig.owner.receive())[0].send(response())
+    assert (await client.read_response()).headers["connection"] == "close"
+
+
 async def answer_evictions(server, expected: list[str]) -> None:
     for line in expected:
         assert (await server.read_request()).line == line

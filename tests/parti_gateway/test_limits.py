@@ -47,6 +47,17 @@ async def test_a_slow_reader_holds_up_no_other_stream_and_loses_nothing(either_r
     assert (await client.read_response()).body == bytes(LARGE)
 
 
+async def test_a_reader_whose_buffer_has_drained_between_two_ticks_is_not_stalled(rig):
+    _, slow = await stalled_download(rig)
+    await round_trips(rig, 200)
+    await rig.advance()
+    await rig.advance(limits.STALL_MS - 1_000)
+    slow.resume_writing()  # the transport's calls when its buffer empties and fills again
+    slow.pause_writing()
+    await rig.advance(2_000)
+    assert "stalled" not in rig.origin.cuts()
+
+
 async def test_a_slow_server_holds_up_no_other_stream_and_loses_nothing(either_rig):
     rig = either_rig
     await rig.origin.send("/docs/a", "PUT", body=bytes(LARGE))

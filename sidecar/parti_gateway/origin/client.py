@@ -26,6 +26,7 @@ class Clients:
         self.routes = Routes(routes_from_json(context.settings.routes))
         self.open: set[Client] = set()
         self.tunnels = 0
+        self.keeps_alive = True  # False once this member drains
         self.is_leaving = False  # this member is stopping
         self.requests_begun = 0
         self._count_max = count_max
@@ -123,6 +124,9 @@ class Client(asyncio.Protocol):
 
     def resume_writing(self) -> None:
         self.is_write_paused = False
+        # The buffer may fill again before the next tick, which would then see no progress.
+        self._all.context.buffers.forget(self)
+        self._watch()
         if self.exchange is not None:
             self.exchange.acknowledge()
         elif not self._is_closing:
@@ -216,7 +220,8 @@ class Client(asyncio.Protocol):
     def write_head(self, data: bytes, extra_headers: bytes) -> None:
         """Write the start of a response, adding headers after its status line."""
         reader = self._reader
-        if not self._keeps_alive or reader.in_body or reader.has_overrun or self._all.is_leaving:
+        keeps_alive = self._keeps_alive and self._all.keeps_alive
+        if not keeps_alive or reader.in_body or reader.has_overrun:
             self._keeps_alive = False
             self._set_timer(None)
             extra_headers += b"Connection: close\r\n"

@@ -28,7 +28,7 @@ class Leaving:
 
     def begin(self, now_ms: int) -> None:
         """Send Close 1012 to all WebSockets, and start the deadline."""
-        self._clients.is_leaving = True
+        self._clients.is_leaving, self._clients.keeps_alive = True, False
         self._until_ms = now_ms + self._clients.context.settings.finish_ms
         for client in list(self._clients.open):
             client.go_away()
@@ -46,7 +46,8 @@ class Leaving:
             return False  # connections that were just accepted get one tick to send their request
         is_overdue = now_ms >= self._until_ms + CLOSE_MS
         for client in list(clients.open):
-            if client.exchange is None and not client.unsent_bytes():
+            is_idle = client.exchange is None and client not in clients.heads.due
+            if is_idle and not client.unsent_bytes():
                 client.close()
             elif is_overdue:
                 client.cut("stopping")

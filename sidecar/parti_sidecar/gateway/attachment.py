@@ -50,6 +50,7 @@ class Attachment:
         self._hooks: dict[Owned, asyncio.Task[None]] = {}
         self._lease_until_ms = 0
         self._detach_reason = ""
+        self._is_draining = False
 
     async def run(self) -> None:
         """Serve until the server is unhealthy or the process has exited, then detach."""
@@ -120,6 +121,9 @@ class Attachment:
                 epochs.revoke(owned, now_ms)
         if epochs.tick(now_ms):
             self._child.kill("it has not closed the connections of a revoked partition in time")
+        if self._member.session.draining and not self._is_draining:
+            self._is_draining = True
+            epochs.orders.append(control.Draining())
         orders, epochs.orders = epochs.orders, []
         self._child.send(*orders)
         hooks, epochs.hooks = epochs.hooks, []

@@ -7,6 +7,7 @@ import asyncio
 import pytest
 
 import parti
+from parti_proto import admin_pb2
 from tests.parti_gateway.wire import CLOSE, frame, request
 from tests.process.gateway.harness import PATIENT, gateway_cluster
 from tests.process.harness import WAIT_S, eventually
@@ -122,3 +123,17 @@ async def test_a_long_response_delays_its_move_but_not_its_neighbours_and_is_loa
         async with parti.Client(harness.cluster.addresses("m1").app) as client:
             with pytest.raises(parti.NotExecuted, match="gateway"):
                 await client.send(key=key, payload=b"", timeout=WAIT_S)
+
+
+async def test_a_member_that_prepares_to_stop_keeps_no_connection_alive(tmp_path):
+    async def closes():
+        return (await harness.ask("m1", "/static/a")).headers.get("connection") == "close"
+
+    def prepare_to_stop():
+        with harness.cluster.admin("m1", 60) as admin:
+            admin.call(admin.stub.PrepareToStop, admin_pb2.PrepareToStopRequest())
+
+    async with gateway_cluster(tmp_path, 2, *PATIENT) as harness:
+        assert not await closes()
+        await asyncio.to_thread(prepare_to_stop)
+        await eventually(closes, "the gateway closes connections")
