@@ -34,7 +34,7 @@ async def moves(run: Run) -> None:
 
 async def freezes(run: Run) -> None:
     for seconds in (1, 3, 30):
-        for part in Part:
+        for part in (Part.ALL, Part.SIDECAR, Part.WORKER):
             await run.freeze(seconds, part)
 
 

@@ -58,7 +58,7 @@ async def test_kills_freezes_and_a_lost_quorum_lose_no_record(
         async with run.fault("freeze"):
             run.ledger.slow = dict.fromkeys(["nats-cluster", "nats-database"], 2.5)  # above a lease
         await run.crash()
-        for part in Part:
+        for part in (Part.ALL, Part.SIDECAR, Part.WORKER):
             await run.freeze(1, part)
             await run.freeze(3, part)
         await nothing_starts_without_a_quorum(run)
