@@ -165,19 +165,22 @@ def page() -> dict[str, list[str]]:
     section = PAGE.read_text(encoding="utf-8").partition("### What the conditions say\n")[2]
     rows = [line for line in section.partition("\n### ")[0].splitlines() if line[:2] == "| "]
     cells = [[cell.strip() for cell in row.strip("|").split(" | ")] for row in rows]
-    assert cells[0] == ["Situation", "Phase", *COLUMNS]
+    assert cells[0] == ["Situation", "Phase", "Conditions"]
     return {row[0]: row[1:] for row in cells[2:]}
 
 
 def test_the_page_and_the_situations_are_the_same() -> None:
-    assert list(page()) == list(SITUATIONS)
+    assert sorted(page()) == sorted(SITUATIONS)
 
 
 @pytest.mark.parametrize("situation", SITUATIONS)
 def test_the_status_matches_the_page(situation: str) -> None:
     status = plan(SITUATIONS[situation], NOW_MS).status
     rows = {row["type"]: f"{row['status']} `{row['reason']}`" for row in status["conditions"]}
-    assert [status["phase"], *(rows[kind] for kind in COLUMNS)] == page()[situation]
+    phase, differing = page()[situation]
+    listed = f"{page()['at rest'][1]}, {differing}".split(", ")
+    expected = dict(each.split("=") for each in listed)
+    assert (status["phase"], {kind: rows[kind] for kind in COLUMNS}) == (phase, expected)
 
 
 @pytest.mark.parametrize("situation", SITUATIONS)
