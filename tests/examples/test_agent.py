@@ -6,6 +6,7 @@ import asyncio
 import socket
 import subprocess
 import sys
+from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -19,12 +20,15 @@ from playwright.async_api import Page, async_playwright, expect
 from parti_cli.dev.cluster import DevCluster
 from parti_operator.children import children
 from parti_operator.spec import parse
+from parti_proto import app_pb2
 from tests.charts import crd
 from tests.examples.test_cart_and_twin import ROOT
 from tests.manual.pages import blocks
 from tests.manual.terminal import type_in
 from tests.parti_operator import kubernetes_schemas
 from tests.parti_operator.defaults import SIDECAR_IMAGE, with_defaults
+from tests.process.harness import eventually
+from tests.process.insisting import PatientCluster
 from tests.programs import program
 
 EXAMPLE = ROOT / "examples" / "agent"
@@ -53,14 +57,22 @@ class Running:
             await expect(tab.locator(selector)).to_contain_text(text, timeout=WAIT_MS)
 
 
+def is_balanced(cluster: DevCluster) -> bool:
+    """Return whether both members own half of the partitions, so that no move is due."""
+    table = cluster.partitions("m1")
+    owned = Counter(each.owner for each in table if each.phase == app_pb2.PHASE_OWNED)
+    return list(owned.values()) == [len(table) // 2] * 2
+
+
 @pytest.fixture
 async def running(tmp_path: Path) -> AsyncIterator[Running]:
     """Start the cluster with the README's command, the web server, and two tabs."""
     chromium, up = program("chromium"), blocks(EXAMPLE / "README.md", "sh")[0].splitlines()[0]
     (tmp_path / "examples").symlink_to(ROOT / "examples")
     expect.set_options(timeout=WAIT_MS)
-    with DevCluster(tmp_path / ".parti" / "dev") as cluster, ExitStack() as stack:
-        await asyncio.to_thread(type_in, tmp_path, f"{up} -n 2")
+    with PatientCluster(tmp_path / ".parti" / "dev") as cluster, ExitStack() as stack:
+        await asyncio.to_thread(type_in, tmp_path, f"{up} -n 2 --set lease_ttl_ms=20s")
+        await eventually(lambda: asyncio.to_thread(is_balanced, cluster), "balance", WAIT_MS / 1000)
         listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
         web = [sys.executable, "-m", "uvicorn", "examples.agent.web:app"]
         server = subprocess.Popen(  # noqa: ASYNC220 - returns at once

@@ -58,9 +58,9 @@ class Sidecar:
 
 
 @asynccontextmanager
-async def sidecar(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Sidecar]:
+async def sidecar(monkeypatch: pytest.MonkeyPatch, **settings: Any) -> AsyncIterator[Sidecar]:
     async with drivers(monkeypatch) as harness:
-        run = await harness.found()
+        run = await harness.found(**settings)
         with claimed_base_port() as port:  # reserved while the servers are stopped
             made = Sidecar(run.driver, RpcMeter(), replace(ANY_PORTS, app=f"{HOST}:{port}"))
             await made.open()

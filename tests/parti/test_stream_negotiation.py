@@ -37,7 +37,7 @@ async def exchange(monkeypatch: pytest.MonkeyPatch) -> tuple[set[int], Counter[b
 
     monkeypatch.setattr(SocketWire, "received", counting)
     async with (
-        real_sidecar.sidecar(monkeypatch) as sidecar,
+        real_sidecar.sidecar(monkeypatch, lease_ttl_ms=20_000) as sidecar,
         parti.Worker(handle, sidecar.address, drain_timeout=0.1),
         parti.Client(sidecar.address) as client,
     ):

@@ -138,7 +138,7 @@ async def test_a_turn_that_times_out_fails_and_the_host_hangs_up(app):
         with pytest.raises(parti.HandlerFailed, match=r"within 0\.5 s"):
             await box.entity(Log, "a").add_slowly("g")
         await until(lambda: app.hangups == len(app.seen))
-        assert await lines_of(box, ["a"]) == [[]]
+        assert await box._options["store"].keys("Log") == []
 
 
 async def test_a_late_or_doubled_answer_is_ignored(box, app):

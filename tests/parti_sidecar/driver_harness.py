@@ -148,12 +148,12 @@ class DriverHarness:
         await run.driver.membership.start(f"127.0.0.1:{6000 + member}")
         return run
 
-    async def found(self, *joiners: int) -> Run:
+    async def found(self, *joiners: int, **settings: Any) -> Run:
         """Start member 1 and the joiners, and wait until each has a live lease."""
-        first = await self.start(1, bootstrap=True, cluster_id="c")
+        first = await self.start(1, bootstrap=True, cluster_id="c", **settings)
         await until(lambda: not first.driver.ready_missing())
         for joiner in joiners:
-            await self.start(joiner, join=("127.0.0.1:6001",))
+            await self.start(joiner, join=("127.0.0.1:6001",), **settings)
             await until(lambda: not self.runs[MemberId(joiner)].driver.ready_missing())  # noqa: B023
         return first
 

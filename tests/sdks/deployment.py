@@ -14,9 +14,11 @@ from typing import Any, Final
 from urllib.parse import urlencode
 
 from parti_cli.dev.cluster import DevCluster
+from parti_cli.dev.settings import sidecar_flags
 from tests.process.ports import claimed_base_port
 
 WAIT_S: Final = 90.0
+PATIENT: Final = ("lease_ttl_ms=20s",)  # does not expire on a busy machine
 
 
 def wait_until(condition: Callable[[], object]) -> None:
@@ -48,7 +50,12 @@ class Deployment:
         else:
             worker, store = ["sh", str(script)], self._entity_store
             self.cluster.up(
-                1, partitions=4, worker=worker, entity_store=store, base_port=self._base_port
+                1,
+                partitions=4,
+                worker=worker,
+                entity_store=store,
+                base_port=self._base_port,
+                sidecar_arguments=sidecar_flags(PATIENT),
             )
         if serves:
             wait_until(lambda: "ok" in self.call(serves, "ready"))

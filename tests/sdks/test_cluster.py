@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.manual.pages import blocks
-from tests.sdks.deployment import Deployment, wait_until
+from tests.sdks.deployment import WAIT_S, Deployment, wait_until
 from tests.sdks.suites import output, run_go, run_typescript
 from tests.support.layout import ROOT
 from tests.support.sdks import compile_typescript, go_app, go_tests, typescript_app, typescript_sdk
@@ -36,6 +36,8 @@ def test_the_entities_of_go_behave_as_in_its_sandbox(hosted):
 @pytest.mark.parametrize(("run", "tests"), [(run_typescript, "cluster"), (run_go, "TestCluster")])
 def test_every_call_of_the_client(plain, run, tests):
     plain.deploy([sys.executable, Path(__file__).with_name("echo.py")])
+    assert not plain.cluster.workers_ended(timeout_s=WAIT_S)
+    plain.cluster.wait_settled(timeout_s=WAIT_S)
     run(tests, plain.url)
 
 

@@ -9,15 +9,20 @@ from playwright.async_api import async_playwright, expect
 
 from parti_cli.dev.cluster import DevCluster
 from parti_shard.keys import partition_of
-from tests.examples.docs.harness import PARTITIONS, docs_cluster
+from tests.examples.docs.harness import PARTITIONS, DocsHarness, docs_cluster
 from tests.manual.pages import ROOT, blocks
 from tests.manual.terminal import type_in
+from tests.process.insisting import PatientHarness
 from tests.programs import program
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(300)]
 WAIT_MS = 60_000
 ONLY_LOOPBACK = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
 PATIENT = ("--election-ms", "3000", "--lease-ttl-ms", "15000")
+
+
+class PatientDocsHarness(DocsHarness, PatientHarness):
+    """Its admin calls outlast the pauses that the browser causes."""
 
 
 def test_the_readme_starts_a_cluster_that_serves_the_page(tmp_path):
@@ -33,7 +38,10 @@ def test_the_readme_starts_a_cluster_that_serves_the_page(tmp_path):
 
 async def test_two_tabs_at_two_members_end_with_the_same_text_after_a_move(tmp_path):
     partition = partition_of(b"notes", PARTITIONS)
-    async with docs_cluster(tmp_path, 2, *PATIENT) as harness, async_playwright() as driver:
+    async with (
+        docs_cluster(tmp_path, 2, *PATIENT, kind=PatientDocsHarness) as harness,
+        async_playwright() as driver,
+    ):
         chromium = await driver.chromium.launch(
             executable_path=program("chromium"), args=[ONLY_LOOPBACK]
         )

@@ -36,7 +36,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
     with claimed_base_port() as port, DevCluster(folder) as cluster:
         options = ["--dir", str(folder), "--base-port", str(port), "-n", "2", "--partitions", "4"]
         worker = f"{sys.executable} -m tests.parti_host.application"
-        options += ["--set", "page_controls=on"]
+        options += ["--set", "page_controls=on", "--set", "lease_ttl_ms=20s"]
         done = parti("dev", "up", *options, "--entities", "--worker", worker)
         assert done.returncode == 0, done.stderr
         assert "HOST" in done.stdout

@@ -16,7 +16,8 @@ from parti_cli.dev.processes import send_signal, wait_ended
 from parti_cli.dev.settings import sidecar_flags
 from parti_shard.keys import partition_of
 from tests.parti_gateway.wire import UPGRADE, Message, Peer
-from tests.process.harness import WAIT_S, Harness, eventually
+from tests.process.harness import WAIT_S, eventually
+from tests.process.insisting import PatientHarness
 
 PARTITIONS = 6
 ROUTES = ("/docs/{key}", "/static,local")
@@ -24,7 +25,7 @@ ROUTES = ("/docs/{key}", "/static,local")
 PATIENT = ("gateway_wait_ms=60s", "lease_ttl_ms=20s")
 
 
-class GatewayHarness(Harness):
+class GatewayHarness(PatientHarness):
     """Runs `server.py` with `options` beside each sidecar."""
 
     options: Sequence[str] = ()

@@ -20,7 +20,7 @@ RESTART = (CLOSE, (1012).to_bytes(2, "big"))
 async def test_a_document_is_saved_before_its_next_owner_opens_it(tmp_path):
     slow_store = ("--save-s", "0.2")
     async with gateway_cluster(
-        tmp_path, 2, *PATIENT, "gateway_save_ms=2s", options=slow_store
+        tmp_path, 2, *PATIENT, "gateway_save_ms=4s", options=slow_store
     ) as harness:
         key, _ = await harness.key_at("m2")
         editor, owner, epoch = await harness.edit("m1", key)

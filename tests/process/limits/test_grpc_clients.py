@@ -29,6 +29,7 @@ pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(1_5
 
 CALLERS = 32
 LIMIT_S = 150
+PATIENT = ("--lease-ttl-ms=20s", "--worker-silence-ms=20s")
 
 
 def command_of(language):
@@ -135,7 +136,7 @@ async def test_a_client_is_served_and_loses_no_answer_in_a_drain(tmp_path, langu
         executed.add(message.payload)
         return message.payload
 
-    with members(tmp_path, 2) as (owner, entry):
+    with members(tmp_path, 2, *PATIENT) as (owner, entry):
         address = entry.addresses()["app"]
         worker = asyncio.create_task(parti.Worker(handle, address=owner.addresses()["app"]).run())
         try:

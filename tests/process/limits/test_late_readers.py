@@ -31,13 +31,14 @@ async def answer(message: parti.Message) -> bytes:
 
 
 @contextmanager
-def members(folder: Path, count: int) -> Iterator[list[Sidecar]]:
+def members(folder: Path, count: int, *flags: str) -> Iterator[list[Sidecar]]:
     """Start a cluster of `count` members, wait until they are ready, and cap their memory."""
     with ExitStack() as running:
-        found = [running.enter_context(sidecar(folder / "m0", "--bootstrap", "--partitions", "4"))]
+        founding = ("--bootstrap", "--partitions", "4", *flags)
+        found = [running.enter_context(sidecar(folder / "m0", *founding))]
         for number in range(1, count):
             join = ("--name", f"m{number}", "--join", found[0].addresses()["peer"])
-            found.append(running.enter_context(sidecar(folder / f"m{number}", *join)))
+            found.append(running.enter_context(sidecar(folder / f"m{number}", *join, *flags)))
         for each in found:
             each.until(lambda: each.get("/readyz")[0] == 200)  # noqa: B023
             cap_memory(each.process.pid)

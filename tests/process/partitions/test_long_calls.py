@@ -11,6 +11,7 @@ import pytest
 from tests.bench import long_calls
 from tests.process.harness import Harness, eventually, running_cluster
 from tests.process.history import Outcome
+from tests.process.insisting import PatientCluster
 from tests.process.partitions.test_workers import begun
 from tests.released.programs import TODAY
 
@@ -24,9 +25,10 @@ async def cli(harness: Harness, *words: str) -> str:
 
 
 async def test_a_move_waits_for_an_endless_call_only_until_the_patience_is_over(
-    tmp_path: Path,
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    flags = ("--move-patience-ms=1h", "--handover-ms=300", "--load-by=time", "--lease-ttl-ms=10s")
+    monkeypatch.setattr("tests.process.harness.DevCluster", PatientCluster)
+    flags = ("--move-patience-ms=1h", "--handover-ms=4s", "--load-by=time", "--lease-ttl-ms=10s")
     async with running_cluster(tmp_path, 2, arguments=flags) as harness:
         sender = await harness.sender("m1")
         stuck, idle, *_ = await harness.owned("m2", "m1")
@@ -40,7 +42,11 @@ async def test_a_move_waits_for_an_endless_call_only_until_the_patience_is_over(
         assert "move to m1 is announced (manual)" in text
         assert "waits for 1 running call" in text
         assert (await harness.table("m1"))[stuck].epoch == epoch
-        assert await harness.metric("m1", "parti_partitions_announced") == 1
+
+        async def only_one_is_announced() -> bool:
+            return await harness.metric("m1", "parti_partitions_announced") == 1
+
+        await eventually(only_one_is_announced, "the moves that restore the balance have ended")
 
         async def has_load() -> bool:
             return await harness.metric("m2", "parti_load") > 0

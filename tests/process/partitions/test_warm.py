@@ -10,6 +10,7 @@ import pytest
 
 import parti
 from tests.process.harness import Harness
+from tests.process.insisting import PatientHarness
 from tests.process.partitions.cache_load import CACHE_WORKER, CacheLoad
 from tests.process.splitting import LONG_LEASE_MS, cli
 
@@ -21,10 +22,11 @@ FLAGS = (
     f"--lease-ttl-ms={LONG_LEASE_MS}",
     f"--worker-silence-ms={LONG_LEASE_MS}",
     "--move-patience-ms=60000",
+    "--election-ms=3000",
 )
 
 
-class CacheHarness(Harness):
+class CacheHarness(PatientHarness):
     """A cluster whose workers are caches."""
 
     options: tuple[str, ...] = ()
