@@ -14,7 +14,7 @@ ANYTHING = "..."  # this line matches all remaining output
 _BLOCK = re.compile(r"^```console\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 _VARIES = (
     (re.compile(r"\b\d+m?\d*s\b"), "<age>"),
-    (re.compile(r"\bepoch \d+\b"), "epoch <n>"),
+    (re.compile(r'\bepoch( |":)\d+\b'), "epoch <n>"),
     (re.compile(r"[ \t]+"), " "),
 )
 
