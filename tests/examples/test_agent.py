@@ -114,7 +114,10 @@ async def test_two_tabs_show_the_same_tokens_and_either_can_cancel(running: Runn
 @pytest.mark.external
 @pytest.mark.long
 @pytest.mark.timeout(400)
-async def test_a_reload_during_a_turn_of_20_seconds_calls_the_model_once(running: Running) -> None:
+async def test_a_reload_during_a_turn_of_20_seconds_calls_the_model_once(
+    running: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=":")  # for new workers
     question = " ".join(map(str, range(90)))
     await running.ask(question)
     await running.shows("#reply", "I only")
