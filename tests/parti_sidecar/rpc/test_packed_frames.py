@@ -76,6 +76,12 @@ def test_a_value_that_protobuf_cannot_carry_or_refuses_is_malformed(
             read(packed(MESSAGES | changed))
 
 
+passes_wrong_types = pytest.mark.skipif(
+    not codec.__file__.endswith(".py"), reason="compiled modules check the types of arguments"
+)
+
+
+@passes_wrong_types
 def test_results_need_one_element_per_id() -> None:
     wrong: list[Any] = [([1], [1, 2], []), ([1], [], [b"", b""]), ([1], []), ([1], [], [], [])]
     for arrays in wrong:
@@ -128,6 +134,7 @@ def test_batches_arrive_unchanged() -> None:
     ],
     ids=["messages", "results", "deliver"],
 )
+@passes_wrong_types
 def test_a_batch_with_any_other_field_is_not_packed(
     write: Callable[[Any], bytes | None], batch: Any, carried: str
 ) -> None:
