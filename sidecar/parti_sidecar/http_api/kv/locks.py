@@ -18,9 +18,10 @@ from parti_kv.store import KvStore
 from parti_kv.values import LockView, SessionId, Status
 from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.leases.lease import holder_term_ms
+from parti_sidecar.http_api.events import event
 from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
 from parti_sidecar.http_api.kv.bodies import bytes_field, ok
-from parti_sidecar.http_api.kv.watches import event_of, event_stream
+from parti_sidecar.http_api.kv.watches import event_stream
 from parti_sidecar.http_api.queries import Query, as_bytes, number, required
 from parti_sidecar.http_api.store import store_timeout_ms
 from parti_sidecar.kv_api.calls import KvCalls, Once, Write, checked_key
@@ -128,7 +129,7 @@ class Locks:
                 changed.clear()
                 if store.lock(name) != reported:
                     reported = store.lock(name)
-                    yield event_of("state", _state(reported))
+                    yield event(_state(reported), "state")
                 elif not await within(changed.wait(), self._watches.progress_s):
                     yield b": unchanged\n\n"
 

@@ -10,12 +10,11 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from http import HTTPStatus
 
-import msgspec
-
 from parti_kv.store import KvStore
 from parti_kv.values import Change, Revision
 from parti_shard.errors import PartiError
-from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse, failure_fields
+from parti_sidecar.http_api.events import error_event, event
+from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
 from parti_sidecar.http_api.kv.bodies import bytes_field
 from parti_sidecar.http_api.queries import Query, as_bytes, number
 from parti_sidecar.kv_api.watches import Watches, changes_after, within
@@ -42,14 +41,9 @@ def event_stream(events: AsyncGenerator[bytes, None]) -> HttpResponse:
                 async for each in events:
                     yield each
         except PartiError as error:
-            yield event_of("error", failure_fields(error.failure))
+            yield error_event(error.failure)
 
     return HttpResponse(HTTPStatus.OK, b"", "text/event-stream", stream=with_error())
-
-
-def event_of(name: str, data: object) -> bytes:
-    """Encode one server-sent event. JSON escapes line breaks, so the data is one line."""
-    return b"event: %s\ndata: %s\n\n" % (name.encode(), msgspec.json.encode(data))
 
 
 async def _events(
@@ -58,7 +52,7 @@ async def _events(
     history, now_s = watches.history_id(), asyncio.get_running_loop().time
 
     def report(name: str, **data: object) -> bytes:
-        return f"id: {history}:{reached}\n".encode() + event_of(name, {**data, "revision": reached})
+        return event({**data, "revision": reached}, name, f"{history}:{reached}")
 
     with watches.watching() as changed:
         yield report("start", history=history)
