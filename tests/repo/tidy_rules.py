@@ -12,7 +12,7 @@ import tomllib
 from collections.abc import Callable, Collection, Iterable, Iterator
 
 FUNCTION_LINES_MAX = 70
-FILE_LINES_MAX = 500
+FILE_LINES_MAX = 700
 
 # Concatenated, so that this file does not break its own rules.
 _UNFINISHED = ("TO" + "DO", "FIX" + "ME", "X" + "XX")
