@@ -22,6 +22,7 @@ COPY pyproject.toml README.md LICENSE ./
 COPY tools/package_readme.py tools/compiled_wheel.py tools/compile_modules.py tools/
 COPY operator operator
 COPY sidecar sidecar
+COPY host host
 COPY sdk/python sdk/python
 COPY cli cli
 COPY common common

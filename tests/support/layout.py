@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 ROOT: Final = Path(__file__).resolve().parents[2]
-SOURCE_FOLDERS: Final = ("operator", "sidecar", "sdk/python", "cli", "common", "proto")
+SOURCE_FOLDERS: Final = ("operator", "sidecar", "host", "sdk/python", "cli", "common", "proto")
 
 
 def source_path(file: str) -> Path:
