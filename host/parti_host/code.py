@@ -45,7 +45,7 @@ class RemoteCode:
         self._now_ms = now_ms
         self._timeout_s = timeout_s
 
-    async def turn(self, effect: Effect, target: Target, turn: Turn, *, packed: bool) -> bytes:  # noqa: ARG002
+    async def turn(self, effect: Effect, target: Target, turn: Turn, *, msgpack: bool) -> bytes:  # noqa: ARG002
         """Run a turn and return its answer. If it raises, neither effect nor state has changed."""
         cell, now_ms = effect.cell, self._now_ms()
         more = b',"missed_ticks":%d' % turn.missed_ticks if turn.missed_ticks else b""
@@ -70,7 +70,7 @@ class RemoteCode:
         return reply
 
     async def shared(
-        self, cell: Cell, state: bytes, target: Target, call: SharedCall, *, packed: bool
+        self, cell: Cell, state: bytes, target: Target, call: SharedCall, *, msgpack: bool
     ) -> bytes:
         """Run a shared method and return its answer."""
         call.on_first_call()  # the host cannot see whether the method calls other entities
@@ -89,7 +89,7 @@ class RemoteCode:
             return error.encoded
         except (AbandonedError, BusyError, RefusedError) as error:
             if job.losses:  # the lost attempt may have called other entities
-                return answer(packed=packed, unknown=f"{title} was interrupted; then: {error}")
+                return answer(msgpack=msgpack, unknown=f"{title} was interrupted; then: {error}")
             if isinstance(error, AbandonedError):
                 raise GiveBack(str(error), after=entity_limits.GIVE_BACK_S) from None
             raise
@@ -101,12 +101,12 @@ class RemoteCode:
         target: Target,
         call: SharedCall,
         *,
-        packed: bool,
+        msgpack: bool,
     ) -> AsyncGenerator[bytes, None]:
         """Run the method as a shared one on each state, and yield each answer."""
         call.timeout_s = min(call.timeout_s, self._timeout_s)  # applies to each run
         async for state in states:
-            reply = await self.shared(cell, state, target, call, packed=packed)
+            reply = await self.shared(cell, state, target, call, msgpack=msgpack)
             yield reply
             if not reply.startswith(_OK):
                 return
@@ -153,7 +153,7 @@ def _reply(line: Line, title: str) -> bytes:
     if line.ok:
         return within_limit(b'{"ok":%b}' % line.ok, "answer")
     if line.error is not None:
-        raise EncodedError(answer(packed=False, error=(line.error, line.args or ())))
+        raise EncodedError(answer(msgpack=False, error=(line.error, line.args or ())))
     if line.refused is not None:
         raise RefusedError(f"{title}: {line.refused}")
     if line.busy is not None:

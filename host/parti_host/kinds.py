@@ -42,7 +42,7 @@ class RemoteMethod:
         self.streams = mode in ("stream", "watch")
         self.fields = b'"kind":%b,"method":%b' % (to_json(kind), to_json(name))
 
-    def read(self, call: Call | Plan, *, packed: bool) -> bytes:
+    def read(self, call: Call | Plan, *, msgpack: bool) -> bytes:
         """Return the arguments as a JSON array; raise TypeError if they have no such form."""
         if call.kwargs:
             text = f"{self.title} is not written in Python and has no named arguments"
@@ -50,7 +50,7 @@ class RemoteMethod:
         if call.exact:
             text = f"an argument of {self.title} has a type that only Python can restore"
             raise TypeError(f"{text}: pass plain values")
-        if packed:
+        if msgpack:
             title = f"an argument of {self.title}"
             return b"[%b]" % b",".join(value_as_json(one, title) for one in call.args)
         return one_line(b"[%b]" % b",".join(call.args))

@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import Raw
 
-from parti.entities._model.wire import ANY, Reader, is_packed, pack, to_json, within_limit
+from parti.entities._model.wire import ANY, Reader, is_msgpack, pack, to_json, within_limit
 
 # The application's `EntityError` subclasses, indexed by class name and then by module.
 _DECLARED: Final[dict[str, dict[str, type[EntityError]]]] = {}
@@ -78,49 +78,49 @@ ANSWERS: Final = Reader(Answer)
 _ITEMS: Final = Reader(list[Raw])
 
 
-def answer(*, packed: bool, **fields: object) -> bytes:
-    """Encode an answer: as MessagePack if `packed`, else as JSON."""
-    return within_limit(pack(fields) if packed else to_json(fields), "answer")
+def answer(*, msgpack: bool, **fields: object) -> bytes:
+    """Encode an answer: as MessagePack if `msgpack`, else as JSON."""
+    return within_limit(pack(fields) if msgpack else to_json(fields), "answer")
 
 
-def as_asked(reply: bytes, *, packed: bool) -> bytes:
+def as_asked(reply: bytes, *, msgpack: bool) -> bytes:
     """Return another caller's answer in a form that this caller reads. All callers read JSON."""
-    if packed or not is_packed(reply):
+    if msgpack or not is_msgpack(reply):
         return reply
     return to_json({k: v for k, v in ANY.unpack(reply).items() if k not in ("exact", "exacts")})
 
 
 def join_chunks(chunks: list[bytes]) -> bytes:
     """Return one answer that lists the results of these answers, which have the same encoding."""
-    packed = bool(chunks) and is_packed(chunks[0])
-    parts: list[Answer] = [ANSWERS.read(chunk, packed=packed) for chunk in chunks]
+    msgpack = bool(chunks) and is_msgpack(chunks[0])
+    parts: list[Answer] = [ANSWERS.read(chunk, msgpack=msgpack) for chunk in chunks]
     more = {"exacts": [part.exact for part in parts]} if any(part.exact for part in parts) else {}
-    return answer(packed=packed, ok=[part.ok for part in parts], **more)
+    return answer(msgpack=msgpack, ok=[part.ok for part in parts], **more)
 
 
 def split_chunks(reply: bytes, first: int = 0) -> list[bytes]:
     """Undo `join_chunks`, from the chunk `first` on. Any other answer is returned alone."""
-    packed = is_packed(reply)
-    whole: Answer = ANSWERS.read(reply, packed=packed)
+    msgpack = is_msgpack(reply)
+    whole: Answer = ANSWERS.read(reply, msgpack=msgpack)
     if not whole.ok:
         return [reply]
-    items = _ITEMS.read(whole.ok, packed=packed)
+    items = _ITEMS.read(whole.ok, msgpack=msgpack)
     pairs = [*zip(items, whole.exacts or [b""] * len(items), strict=True)][first:]
     return [
-        answer(packed=packed, ok=x, **({"exact": exact} if exact else {})) for x, exact in pairs
+        answer(msgpack=msgpack, ok=x, **({"exact": exact} if exact else {})) for x, exact in pairs
     ]
 
 
 def is_cancellation(reply: bytes) -> bool:
     """Return whether an answer is the error `Cancelled`."""
-    return reply in (error_answer(Cancelled(), packed=packed) for packed in (True, False))
+    return reply in (error_answer(Cancelled(), msgpack=msgpack) for msgpack in (True, False))
 
 
-def error_answer(error: EntityError, *, packed: bool) -> bytes:
+def error_answer(error: EntityError, *, msgpack: bool) -> bytes:
     """Encode an error with its class name, arguments and attributes."""
     if isinstance(error, EncodedError):
         return error.encoded
-    more: dict[str, object] = {"module": type(error).__module__} if packed else {}
+    more: dict[str, object] = {"module": type(error).__module__} if msgpack else {}
     if vars(error):
         more["attributes"] = vars(error)
-    return answer(packed=packed, error=(type(error).__name__, error.args), **more)
+    return answer(msgpack=msgpack, error=(type(error).__name__, error.args), **more)

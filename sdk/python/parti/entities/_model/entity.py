@@ -254,7 +254,7 @@ def _plan(
     by_position, by_name, exact = method.write(args, kwargs)
     planned = Plan(name, at_ms, by_position, by_name, every_ms, exact=exact)
     # Validate the arguments now: when the scheduled call runs, no caller can receive an error.
-    method.read(planned, packed=True)
+    method.read(planned, msgpack=True)
     return counted(turn, planned)
 
 

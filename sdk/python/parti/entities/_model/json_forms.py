@@ -63,18 +63,18 @@ def state_as_json(data: bytes, kind: str) -> bytes:
     return to_json({name: Raw(value_as_json(x, f"{kind}.{name}")) for name, x in fields.items()})
 
 
-def state_as_packed(data: bytes, codecs: Mapping[str, Codec]) -> bytes:
+def state_as_msgpack(data: bytes, codecs: Mapping[str, Codec]) -> bytes:
     """Convert a JSON state to MessagePack, guided by the annotations of the known fields."""
     fields = {}
     for name, raw in _json_fields(data).items():
         try:
-            fields[name] = Raw(_field_as_packed(raw, codecs.get(name)))
+            fields[name] = Raw(_field_as_msgpack(raw, codecs.get(name)))
         except VALUE_ERRORS as error:
             raise TypeError(f"the field {name} of the saved JSON cannot be read: {error}") from None
     return pack(fields)
 
 
-def _field_as_packed(raw: Raw, codec: Codec | None) -> bytes:
+def _field_as_msgpack(raw: Raw, codec: Codec | None) -> bytes:
     value = _from_json(raw)
     if codec is None:
         return pack(value)
@@ -83,7 +83,7 @@ def _field_as_packed(raw: Raw, codec: Codec | None) -> bytes:
         codec.unpack(data := pack(value))
         return data
     try:
-        typed = codec.read(raw, packed=False)  # decodes base64, and keys that are numbers
+        typed = codec.read(raw, msgpack=False)  # decodes base64, and keys that are numbers
     except VALUE_ERRORS:
         return pack(value)  # `upgrade` may still convert it; otherwise loading names the field
     if lost := unknown.paths(value, _from_json(to_json(typed))):

@@ -107,12 +107,12 @@ class Method:
         named = {name: encode(name, value) for name, value in kwargs.items()}
         return [encode(at, value) for at, value in enumerate(args)], named, exact
 
-    def read(self, call: Call | Plan, *, packed: bool) -> Arguments:
+    def read(self, call: Call | Plan, *, msgpack: bool) -> Arguments:
         """Decode the arguments of a call; raise TypeError if they do not fit the annotations."""
         self._bind(call.args, call.kwargs)
         if not (call.args or call.kwargs):
             return [], {}
-        if packed and not (call.kwargs or call.exact) and len(call.args) <= len(self._by_position):
+        if msgpack and not (call.kwargs or call.exact) and len(call.args) <= len(self._by_position):
             try:
                 return [x.unpack(y) for x, y in zip(self._by_position, call.args, strict=False)], {}
             except msgspec.DecodeError:
@@ -121,7 +121,7 @@ class Method:
         def decode(name: int | str, data: Raw) -> Any:
             codec, exact = self._codec(name), call.exact.get(str(name), b"")
             try:
-                return codec.receive(data, exact, packed=packed)
+                return codec.receive(data, exact, msgpack=msgpack)
             except msgspec.DecodeError as error:
                 raise TypeError(f"{codec.title} is wrong: {error}") from None
 
@@ -137,12 +137,12 @@ class Method:
         except VALUE_ERRORS:  # items that cannot be sorted, or a default that cannot be encoded
             return b""
 
-    def answer(self, result: object, *, packed: bool) -> bytes:
+    def answer(self, result: object, *, msgpack: bool) -> bytes:
         """Encode a result. One that is not as annotated raises TypeError and fails the turn."""
         data, exact = self.result.send(result, checked=True)
-        if exact and packed:
-            return answer(packed=packed, ok=Raw(data), exact=exact)
-        return answer(packed=packed, ok=Raw(data if packed else to_json(result)))
+        if exact and msgpack:
+            return answer(msgpack=msgpack, ok=Raw(data), exact=exact)
+        return answer(msgpack=msgpack, ok=Raw(data if msgpack else to_json(result)))
 
     def _codec(self, name: int | str) -> Codec:
         if isinstance(name, str):

@@ -29,7 +29,7 @@ from parti.entities._model.answers import ANSWERS, Answer
 from parti.entities._model.kinds import kind_for
 from parti.entities._model.methods import Method
 from parti.entities._model.values.codec import warn_once
-from parti.entities._model.wire import ANY, Call, entity_key, is_packed, pack
+from parti.entities._model.wire import ANY, Call, entity_key, is_msgpack, pack
 from parti_common.formats.entity_calls import CANCEL_SUFFIX
 
 Send = Callable[..., Awaitable[Reply]]  # the signature of `Client.send`
@@ -104,9 +104,9 @@ class Proxy:
             await _until_turn_ends(outer, call)
         self._identify(call, outer)
         try:
-            answer, packed = await self._ask(pack(call), self._attempt)
+            answer, msgpack = await self._ask(pack(call), self._attempt)
             if answer.error is None:
-                return method.result.receive(answer.ok, answer.exact, packed=packed)
+                return method.result.receive(answer.ok, answer.exact, msgpack=msgpack)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             _unreadable(call, error)
         raise answer.raised(self._kind.cls)
@@ -125,10 +125,10 @@ class Proxy:
             async with aclosing(
                 self._subscribe(call) if method.shared else self._run(call)
             ) as each:
-                async for answer, packed in each:
+                async for answer, msgpack in each:
                     if answer.error is not None:
                         raise answer.raised(self._kind.cls)
-                    yield method.result.receive(answer.ok, answer.exact, packed=packed)
+                    yield method.result.receive(answer.ok, answer.exact, msgpack=msgpack)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             _unreadable(call, error)
 
@@ -137,10 +137,10 @@ class Proxy:
         another run may produce other chunks.
         """
         async with aclosing(_Reading(self._sender.stream, self._key)) as reading:
-            answer, packed = await self._ask(pack(call), reading.open)
+            answer, msgpack = await self._ask(pack(call), reading.open)
             while answer.ok or answer.error:
-                yield answer, packed
-                answer, packed = await reading.next()
+                yield answer, msgpack
+                answer, msgpack = await reading.next()
         if why := answer.unknown or answer.busy or answer.refused:
             text = f"{call.call} was interrupted, repeat it under its id: {why}"
             raise UnknownOutcome(text, Reason.WORKER_LOST)
@@ -150,16 +150,16 @@ class Proxy:
         last, pause_s = None, limits.BUSY_PAUSE_S
         async with aclosing(_Reading(self._sender.stream, self._key, endless=True)) as reading:
             while True:
-                answer, packed = await self._ask(pack(call), reading.open)
+                answer, msgpack = await self._ask(pack(call), reading.open)
                 if not (answer.ok or answer.error):  # the confirmation
-                    answer, packed = await reading.next()
+                    answer, msgpack = await reading.next()
                 # Each subscription begins with the latest state, which the caller may have seen.
                 if answer == last:
-                    answer, packed = await reading.next()
+                    answer, msgpack = await reading.next()
                 while answer.ok or answer.error:
-                    yield answer, packed
+                    yield answer, msgpack
                     last, pause_s = answer, limits.BUSY_PAUSE_S
-                    answer, packed = await reading.next()
+                    answer, msgpack = await reading.next()
                 if answer.refused:
                     raise NotExecuted(answer.refused, Reason.INVALID_ARGUMENT)
                 if not (answer.unknown or answer.busy):
@@ -184,9 +184,9 @@ class Proxy:
         deadline = time.monotonic() + left_s
         try:
             while True:
-                answer, packed = await attempt(payload, left_s)
+                answer, msgpack = await attempt(payload, left_s)
                 if not (answer.busy or answer.unknown or answer.refused):
-                    return answer, packed
+                    return answer, msgpack
                 doubt = answer.unknown or doubt
                 left_s = await _pause(answer, pause_s, deadline)
                 pause_s = min(2 * pause_s, limits.BUSY_PAUSE_S_MAX)
@@ -208,8 +208,8 @@ class Proxy:
             if error.reason not in LOST_ON_THE_WAY:
                 raise
             return Answer(unknown=error.message or error.reason.name), True
-        packed = is_packed(reply.payload)
-        return ANSWERS.read(reply.payload, packed=packed), packed
+        msgpack = is_msgpack(reply.payload)
+        return ANSWERS.read(reply.payload, msgpack=msgpack), msgpack
 
 
 class _Reading:
@@ -244,8 +244,8 @@ class _Reading:
             if error.reason not in (_INTERRUPTIONS if self._endless else LOST_ON_THE_WAY):
                 raise
             return Answer(unknown=error.message or error.reason.name), True
-        packed = is_packed(chunk)
-        return ANSWERS.read(chunk, packed=packed) if chunk else Answer(), packed
+        msgpack = is_msgpack(chunk)
+        return ANSWERS.read(chunk, msgpack=msgpack) if chunk else Answer(), msgpack
 
     async def aclose(self) -> None:
         if self._chunks is not None:
@@ -268,8 +268,8 @@ async def cancel(
     proxy = Proxy(sender, owner, key, call_id, timeout)
     call = Call(f"{kind_for(owner).name}.{name}{CANCEL_SUFFIX}")
     proxy._identify(call, None)  # noqa: SLF001 - public names of a proxy are the entity's methods
-    answer, packed = await proxy._ask(pack(call), proxy._attempt)  # noqa: SLF001
-    return bool(ANY.read(answer.ok, packed=packed))
+    answer, msgpack = await proxy._ask(pack(call), proxy._attempt)  # noqa: SLF001
+    return bool(ANY.read(answer.ok, msgpack=msgpack))
 
 
 def _unreadable(call: Call, error: Exception) -> NoReturn:

@@ -16,7 +16,7 @@ from msgspec import Raw
 from xxhash import xxh3_64_digest
 
 from parti.entities import _limits as limits
-from parti.entities._model.json_forms import EXACT_KEY, is_json_state, state_as_packed
+from parti.entities._model.json_forms import EXACT_KEY, is_json_state, state_as_msgpack
 from parti.entities._model.values import records, unknown
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, warn_once
 from parti.entities._model.values.compare import Comparison, same
@@ -118,7 +118,7 @@ class StateCodec:
         The second item is empty if this code knows all of the data.
         """
         if is_json_state(data):
-            data = state_as_packed(data, self._codecs)
+            data = state_as_msgpack(data, self._codecs)
         if upgrade is None and _EXACT_MARK not in data:
             with contextlib.suppress(msgspec.DecodeError):
                 if pack(self._struct.unpack(data)) == data:

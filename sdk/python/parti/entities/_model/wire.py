@@ -62,13 +62,13 @@ class Plan(msgspec.Struct, omit_defaults=True):
         return self.method.partition("|")[0].removeprefix(JSON_PLAN)
 
     @property
-    def packed(self) -> bool:
+    def msgpack(self) -> bool:
         """Whether the arguments are MessagePack values, and not strings of bytes that hold JSON."""
         return not self.method.startswith(JSON_PLAN)
 
     def unwrapped(self) -> Plan:
         """Return the plan with each argument in its own encoding, as a call has it."""
-        if self.packed:
+        if self.msgpack:
             return self
         return msgspec.structs.replace(self, args=[Raw(ANY.unpack(x)) for x in self.args])
 
@@ -89,20 +89,20 @@ PLANS: Final = Reader(Plan)
 _CALLS: Final = Reader(Call)
 
 
-def is_packed(data: bytes) -> bool:
+def is_msgpack(data: bytes) -> bool:
     """Return whether the data starts like a small MessagePack map, which JSON never does."""
     return b"\x80" <= data < b"\x90"
 
 
 def read_call(payload: bytes) -> Call:
     """Decode a call; raise ValueError or `msgspec.DecodeError` if it is invalid."""
-    packed = is_packed(payload)
-    if not packed:
+    msgpack = is_msgpack(payload)
+    if not msgpack:
         payload = payload.decode(json.detect_encoding(payload)).encode()
         # A misspelt "id" would silently let a repeated call run twice.
         if unknown := msgspec.json.decode(payload, type=dict).keys() - Call.__struct_fields__:
             raise ValueError(f"a call has call, args, kwargs and id, not {min(unknown)!r}")
-    call: Call = _CALLS.read(payload, packed=packed)
+    call: Call = _CALLS.read(payload, msgpack=msgpack)
     return call
 
 

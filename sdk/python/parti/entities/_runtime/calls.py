@@ -78,20 +78,20 @@ class Calls:
     _subscriptions: Subscriptions = field(default_factory=Subscriptions)
 
     async def handle(self, message: Message) -> bytes | AsyncIterator[bytes]:
-        packed = wire.is_packed(message.payload)
+        msgpack = wire.is_msgpack(message.payload)
         try:
-            call, key, target = self._read(message, packed=packed)
+            call, key, target = self._read(message, msgpack=msgpack)
             if call.inspect is not None:
                 return await inspect(self.common, self.kinds, call)
         except (ValueError, TypeError, RecursionError, msgspec.DecodeError) as error:
-            return _refusal(message, error, packed=packed)
+            return _refusal(message, error, msgpack=msgpack)
         if call.stream and target is not None and target.method.streams:
-            chunks = self._chunks(message, key, call, target, packed=packed)
+            chunks = self._chunks(message, key, call, target, msgpack=msgpack)
             return Interruptible(chunks) if target.method.shared else chunks
-        return await self._answer(message, key, call, target, packed=packed)
+        return await self._answer(message, key, call, target, msgpack=msgpack)
 
     async def _answer(
-        self, message: Message, key: str, call: wire.Call, target: Target | None, *, packed: bool
+        self, message: Message, key: str, call: wire.Call, target: Target | None, *, msgpack: bool
     ) -> bytes:
         holding = self.holdings.of(message.partition)
         if call.bell_ms is not None:
@@ -102,20 +102,20 @@ class Calls:
             if target is None:
                 return await self._due(message, cell)
             if target.arguments is CANCEL:
-                return await self._cancel(message, cell, call, packed=packed)
+                return await self._cancel(message, cell, call, msgpack=msgpack)
             if target.method.streams and not target.method.shared:
-                return await self._whole_run(message, cell, call, target, packed=packed)
+                return await self._whole_run(message, cell, call, target, msgpack=msgpack)
             run = self._shared if target.method.shared else self._turn
-            return await run(message, cell, call, target, packed=packed)
+            return await run(message, cell, call, target, msgpack=msgpack)
         except (BusyError, NewerStateError) as error:
             self.common.counts.busy += 1
-            return answer(packed=packed, busy=str(error))
+            return answer(msgpack=msgpack, busy=str(error))
         except RefusedError as error:
-            return _refusal(message, error, packed=packed)
+            return _refusal(message, error, msgpack=msgpack)
         finally:
             self.memory.leave(cell)
 
-    def _read(self, message: Message, *, packed: bool) -> tuple[wire.Call, str, Target | None]:
+    def _read(self, message: Message, *, msgpack: bool) -> tuple[wire.Call, str, Target | None]:
         if not message.key:
             raise ValueError("send a call of an entity by key, not by partition")
         call, key = wire.read_call(message.payload), wire.entity_key(message.key)
@@ -128,7 +128,7 @@ class Calls:
         if call.call.endswith(entity_calls.CANCEL_SUFFIX):
             return call, key, cancellation_target(self.kinds, call)
         kind, _, name = call.call.rpartition(".")
-        target = target_of(self.kinds, kind, name, call, packed=packed)
+        target = target_of(self.kinds, kind, name, call, msgpack=msgpack)
         if target.method.shared and not 0 <= call.depth <= limits.DEPTH_MAX:
             text = f"{call.call} is called {call.depth} deep, the limit is {limits.DEPTH_MAX}"
             raise ValueError(f"{text}: do shared methods call each other in a circle?")
@@ -137,9 +137,9 @@ class Calls:
     # -- calls that change an entity's state (turns)
 
     async def _turn(
-        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
+        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, msgpack: bool
     ) -> bytes:
-        name, digest = identity_of(message.key, call, target, packed=packed)
+        name, digest = identity_of(message.key, call, target, msgpack=msgpack)
         try:
             # Acquire the entity's lock before loading its state, so that no later call overtakes
             # this one.
@@ -149,9 +149,9 @@ class Calls:
             # not.
             if first := cell.holding.receipts.answers.get(name):
                 self._check_arguments(message, cell, call, name, digest)
-                return await self._repeated(cell, first, packed=packed)
+                return await self._repeated(cell, first, msgpack=msgpack)
             raise
-        return await self._locked(message, cell, call, target, (name, digest), packed=packed)
+        return await self._locked(message, cell, call, target, (name, digest), msgpack=msgpack)
 
     async def _locked(
         self,
@@ -162,7 +162,7 @@ class Calls:
         identity: tuple[bytes, bytes],
         run: Run | None = None,
         *,
-        packed: bool,
+        msgpack: bool,
     ) -> bytes:
         """Run a turn whose entity's lock is held, release the lock, and answer once it is saved."""
         assert cell.lock is not None
@@ -173,7 +173,7 @@ class Calls:
             # Read the receipt only now: a cancellation does not wait for the lock.
             first = cell.holding.receipts.answers.get(name)
             if first is None:
-                effect, reply = await self._run(message, cell, target, name, run, packed=packed)
+                effect, reply = await self._run(message, cell, target, name, run, msgpack=msgpack)
                 if name:
                     until_ms = self._receipt_until_ms(message, call)
                     effect.receipts = [(name, reply, until_ms)]
@@ -187,9 +187,9 @@ class Calls:
         finally:
             cell.lock.release()
         if first is None:
-            return _concluded(await outcome, effect, reply, packed=packed)
+            return _concluded(await outcome, effect, reply, msgpack=msgpack)
         self._check_arguments(message, cell, call, name, digest)
-        return await self._repeated(cell, first, packed=packed)
+        return await self._repeated(cell, first, msgpack=msgpack)
 
     def _check_arguments(
         self, message: Message, cell: Cell, call: wire.Call, name: bytes, digest: bytes
@@ -212,10 +212,10 @@ class Calls:
             f"{text} arguments: the call did not run and got the first call's answer; use a new id",
         )
 
-    async def _repeated(self, cell: Cell, first: bytes, *, packed: bool) -> bytes:
+    async def _repeated(self, cell: Cell, first: bytes, *, msgpack: bool) -> bytes:
         self.common.counts.repeats += 1
         await _until_saved(cell)
-        return as_asked(first, packed=packed)
+        return as_asked(first, msgpack=msgpack)
 
     async def _before_turn(self, message: Message, cell: Cell, target: Target) -> None:
         self._check_room_for_receipt()
@@ -231,12 +231,12 @@ class Calls:
         name: bytes,
         run: Run | None,
         *,
-        packed: bool,
+        msgpack: bool,
     ) -> tuple[Effect, bytes]:
         effect, on_chunk = Effect(cell), None if run is None else run.add
         try:
             reply = await self.turns.turn(
-                effect, target, packed=packed, name=name, on_chunk=on_chunk
+                effect, target, msgpack=msgpack, name=name, on_chunk=on_chunk
             )
             if run is not None:
                 reply = join_chunks(run.chunks)
@@ -244,7 +244,7 @@ class Calls:
             self.common.warn_if_cut_off(message, target.method.title, cell.id[1])
             raise
         except EntityError as error:
-            reply = error_answer(error, packed=packed)
+            reply = error_answer(error, msgpack=msgpack)
         effect.size_bytes += len(reply) + limits.ROW_BYTES
         return effect, reply
 
@@ -270,7 +270,7 @@ class Calls:
         return self.common.now_ms() + int(min(left_ms, TIMEOUT_MS_MAX)) + longer_ms
 
     async def _cancel(
-        self, message: Message, cell: Cell, call: wire.Call, *, packed: bool
+        self, message: Message, cell: Cell, call: wire.Call, *, msgpack: bool
     ) -> bytes:
         """Make `Cancelled` the answer of a call, unless it has one; return whether that is so."""
         name = receipt_id(message.key, call)
@@ -279,12 +279,12 @@ class Calls:
         reply = cell.holding.receipts.answers.get(name)
         if reply is None:
             self._check_room_for_receipt()
-            reply = error_answer(Cancelled(), packed=True)
+            reply = error_answer(Cancelled(), msgpack=True)
             receipt = (name, reply, self._receipt_until_ms(message, call))
             self.committer.add(Effect(cell, receipts=[receipt], size_bytes=limits.ROW_BYTES))
         # A commit with an unknown outcome drops the holding, so the repeat reads what was saved.
         await _until_saved(cell)
-        return answer(packed=packed, ok=is_cancellation(reply))
+        return answer(msgpack=msgpack, ok=is_cancellation(reply))
 
     def _check_room_for_receipt(self) -> None:
         if self.common.counts.receipt_bytes > limits.RECEIPTS_BYTES_MAX:
@@ -293,58 +293,60 @@ class Calls:
     # -- generators
 
     async def _chunks(
-        self, message: Message, key: str, call: wire.Call, target: Target, *, packed: bool
+        self, message: Message, key: str, call: wire.Call, target: Target, *, msgpack: bool
     ) -> AsyncGenerator[bytes, None]:
         """Yield each chunk of a generator as an answer, and last an answer that is no success."""
         cell = self.memory.enter(self.holdings.of(message.partition), (target.kind.name, key))
         read = self._subscribe if target.method.shared else self._follow_run
         try:
-            async with aclosing(read(message, cell, call, target, packed=packed)) as chunks:
+            async with aclosing(read(message, cell, call, target, msgpack=msgpack)) as chunks:
                 async for chunk in chunks:
                     yield chunk
         except (BusyError, NewerStateError) as error:
             self.common.counts.busy += 1
-            yield answer(packed=packed, busy=str(error))
+            yield answer(msgpack=msgpack, busy=str(error))
         except RefusedError as error:
-            yield _refusal(message, error, packed=packed)
+            yield _refusal(message, error, msgpack=msgpack)
         finally:
             self.memory.leave(cell)
 
     @asynccontextmanager
     async def _joined(
-        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
+        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, msgpack: bool
     ) -> AsyncIterator[Run | bytes]:
         """Yield the run of a generator turn, or its answer if it has finished."""
-        name, digest = identity_of(message.key, call, target, packed=packed)
+        name, digest = identity_of(message.key, call, target, msgpack=msgpack)
         if first := cell.holding.receipts.answers.get(name):
             self._check_arguments(message, cell, call, name, digest)
-            yield await self._repeated(cell, first, packed=packed)
+            yield await self._repeated(cell, first, msgpack=msgpack)
             return
         locked = functools.partial(self._locked, message, cell, call, target, (name, digest))
-        async with self._runs.joined(cell, name, digest, lambda x: locked(x, packed=packed)) as run:
+        async with self._runs.joined(
+            cell, name, digest, lambda x: locked(x, msgpack=msgpack)
+        ) as run:
             self._compare_arguments(message, cell, call, run.digest, digest)
             yield run
 
     async def _whole_run(
-        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
+        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, msgpack: bool
     ) -> bytes:
-        async with self._joined(message, cell, call, target, packed=packed) as run:
-            return as_asked(run if isinstance(run, bytes) else await run.reply(), packed=packed)
+        async with self._joined(message, cell, call, target, msgpack=msgpack) as run:
+            return as_asked(run if isinstance(run, bytes) else await run.reply(), msgpack=msgpack)
 
     async def _follow_run(
-        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
+        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, msgpack: bool
     ) -> AsyncGenerator[bytes, None]:
-        async with self._joined(message, cell, call, target, packed=packed) as run:
+        async with self._joined(message, cell, call, target, msgpack=msgpack) as run:
             if isinstance(run, bytes):
                 for chunk in split_chunks(run):
                     yield chunk
                 return
-            async with aclosing(run.read(packed=packed)) as chunks:
+            async with aclosing(run.read(msgpack=msgpack)) as chunks:
                 async for chunk in chunks:
                     yield chunk
 
     async def _subscribe(
-        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
+        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, msgpack: bool
     ) -> AsyncGenerator[bytes, None]:
         async def until_readable() -> None:
             await _until_saved(cell)
@@ -356,13 +358,13 @@ class Calls:
             yield b""  # confirms the subscription, whose first chunk may take long
             states = saved_states(cell, until_readable)
             shared = SharedCall(call, cell.id[1], message.remaining, lambda: None)
-            watch = self.turns.code.watch(cell, states, target, shared, packed=packed)
+            watch = self.turns.code.watch(cell, states, target, shared, msgpack=msgpack)
             try:
                 async with aclosing(states), aclosing(watch):
                     async for chunk in watch:
                         yield chunk
             except GiveBack as request:
-                yield answer(packed=packed, unknown=f"subscribe again: {request}")
+                yield answer(msgpack=msgpack, unknown=f"subscribe again: {request}")
 
     # -- reminders and tells
 
@@ -385,7 +387,7 @@ class Calls:
             if row[:3] in self._refused:
                 raise StoreRefusedError(self._refused.pop(row[:3]))  # noqa: TRY301 - as if it ran
             target = target_of(
-                self.kinds, row.kind, plan.name, plan.unwrapped(), packed=plan.packed
+                self.kinds, row.kind, plan.name, plan.unwrapped(), msgpack=plan.msgpack
             )
             await self._prepare(message, cell, target.kind)
             await self.turns.turn(effect, target, missed_ticks=missed)
@@ -408,7 +410,7 @@ class Calls:
     # -- shared calls
 
     async def _shared(
-        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, packed: bool
+        self, message: Message, cell: Cell, call: wire.Call, target: Target, *, msgpack: bool
     ) -> bytes:
         if self._shared_count >= limits.PLACES * (call.depth + 1):
             raise BusyError(f"{self._shared_count} shared calls run at this worker already")
@@ -420,7 +422,7 @@ class Calls:
             await _until_saved(cell)
             await self._until_leased(message, cell)
             with shared_slot(cell, call.depth):
-                return await self._run_shared(message, cell, state, call, target, packed=packed)
+                return await self._run_shared(message, cell, state, call, target, msgpack=msgpack)
         finally:
             self._shared_count -= 1
 
@@ -432,7 +434,7 @@ class Calls:
         call: wire.Call,
         target: Target,
         *,
-        packed: bool,
+        msgpack: bool,
     ) -> bytes:
         """Run a shared method. Once it calls entities, a move interrupts it.
 
@@ -452,12 +454,14 @@ class Calls:
         )
         try:
             async with limit:
-                return await self.turns.code.shared(cell, state, target, shared, packed=packed)
+                return await self.turns.code.shared(cell, state, target, shared, msgpack=msgpack)
         # A timeout may also surface as CancelledError before Python 3.13.
         except (TimeoutError, asyncio.CancelledError):
             if not limit.expired():
                 raise
-            return answer(packed=packed, unknown=f"a move or its deadline interrupted {call.call}")
+            return answer(
+                msgpack=msgpack, unknown=f"a move or its deadline interrupted {call.call}"
+            )
         finally:
             for task in watch:
                 task.cancel()
@@ -471,18 +475,18 @@ async def _until_saved(cell: Cell) -> None:
         raise GiveBack("the state that the call read was not saved")
 
 
-def _refusal(message: Message, error: Exception, *, packed: bool) -> bytes:
+def _refusal(message: Message, error: Exception, *, msgpack: bool) -> bytes:
     text = str(error)[:ERROR_TEXT_CHARS_MAX]
     if isinstance(error, RefusedError) and entity_calls.ROUTE_HEADER in message.headers:
-        return answer(packed=packed, refused=text, code=error.code)
-    return answer(packed=packed, refused=text)
+        return answer(msgpack=msgpack, refused=text, code=error.code)
+    return answer(msgpack=msgpack, refused=text)
 
 
-def _concluded(outcome: Outcome, effect: Effect, reply: bytes, *, packed: bool) -> bytes:
+def _concluded(outcome: Outcome, effect: Effect, reply: bytes, *, msgpack: bool) -> bytes:
     if outcome is Outcome.SAVED:
         return reply
     if outcome is Outcome.UNKNOWN:
-        return answer(packed=packed, unknown=effect.why)
+        return answer(msgpack=msgpack, unknown=effect.why)
     if outcome is Outcome.REFUSED:
         raise StoreRefusedError(effect.why)
     raise GiveBack(effect.why)

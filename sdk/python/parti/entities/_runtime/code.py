@@ -35,7 +35,7 @@ class ServedMethod(Protocol):
     shared: bool
     streams: bool  # it is a generator
 
-    def read(self, call: Call | Plan, *, packed: bool) -> Any:
+    def read(self, call: Call | Plan, *, msgpack: bool) -> Any:
         """Return the call's arguments in the form that the code needs; raise TypeError if wrong."""
         ...
 
@@ -73,11 +73,11 @@ class Target(NamedTuple):
 
 
 def target_of(
-    kinds: Mapping[str, ServedKind], of: str, name: str, given: Call | Plan, *, packed: bool
+    kinds: Mapping[str, ServedKind], of: str, name: str, given: Call | Plan, *, msgpack: bool
 ) -> Target:
     """Return a method with a call's arguments. Raises RefusedError or TypeError."""
     kind, method = _find(kinds, of, name)
-    return Target(kind, method, method.read(given, packed=packed))
+    return Target(kind, method, method.read(given, msgpack=msgpack))
 
 
 def cancellation_target(kinds: Mapping[str, ServedKind], call: Call) -> Target:
@@ -102,7 +102,7 @@ def _find(kinds: Mapping[str, ServedKind], of: str, name: str) -> tuple[ServedKi
     return kind, method
 
 
-def identity_of(key: bytes, call: Call, target: Target, *, packed: bool) -> tuple[bytes, bytes]:
+def identity_of(key: bytes, call: Call, target: Target, *, msgpack: bool) -> tuple[bytes, bytes]:
     """Return the id of a turn's receipt and the hash of its arguments; either may be empty.
 
     Call it before the turn, which may modify the arguments. The hash detects a reused call id, so
@@ -111,7 +111,7 @@ def identity_of(key: bytes, call: Call, target: Target, *, packed: bool) -> tupl
     name = b"" if call.id == "" else receipt_id(key, call)
     if not name or call.generated:
         return name, b""
-    if packed:
+    if msgpack:
         return name, target.method.digest(target.arguments)
     return name, json_digest(call.args, call.kwargs)
 
@@ -124,8 +124,8 @@ class Code(Protocol):
         """The served kinds, by name."""
         ...
 
-    async def turn(self, effect: Effect, target: Target, turn: Turn, *, packed: bool) -> bytes:
-        """Run a turn on `effect.cell.state` and return its answer, in JSON unless `packed`.
+    async def turn(self, effect: Effect, target: Target, turn: Turn, *, msgpack: bool) -> bytes:
+        """Run a turn on `effect.cell.state` and return its answer, in JSON unless `msgpack`.
 
         The new state goes into the cell and `effect.states`, reminders and tells go into `turn`.
         A generator passes its chunks to `turn.on_chunk`, and its answer is ignored.
@@ -134,9 +134,9 @@ class Code(Protocol):
         ...
 
     async def shared(
-        self, cell: Cell, state: bytes, target: Target, call: SharedCall, *, packed: bool
+        self, cell: Cell, state: bytes, target: Target, call: SharedCall, *, msgpack: bool
     ) -> bytes:
-        """Run a shared method on a saved state and return its answer, in JSON unless `packed`."""
+        """Run a shared method on a saved state and return its answer, in JSON unless `msgpack`."""
         ...
 
     def watch(
@@ -146,7 +146,7 @@ class Code(Protocol):
         target: Target,
         call: SharedCall,
         *,
-        packed: bool,
+        msgpack: bool,
     ) -> AsyncGenerator[bytes, None]:
         """Run a shared generator on successive saved states, and yield its answers."""
         ...

@@ -41,13 +41,13 @@ async def inspect(common: Common, kinds: Mapping[str, ServedKind], call: Call) -
     except msgspec.DecodeError as error:
         raise RefusedError(f"the arguments of the inspection are wrong: {error}") from None
     if call.inspect == "kinds":
-        return answer(packed=False, ok=[_kind(kind) for kind in kinds.values()])
+        return answer(msgpack=False, ok=[_kind(kind) for kind in kinds.values()])
     if call.call not in kinds:
         raise RefusedError(f"this worker has no kind {call.call!r}, only {', '.join(kinds)}")
     try:
-        return answer(packed=False, ok=await _read(common, call.inspect, call.call, query))
+        return answer(msgpack=False, ok=await _read(common, call.inspect, call.call, query))
     except StoreUnavailableError as error:
-        return answer(packed=False, busy=str(error))
+        return answer(msgpack=False, busy=str(error))
 
 
 async def _read(common: Common, what: str | None, kind: str, query: Query) -> object:
@@ -87,12 +87,12 @@ def _kind(kind: ServedKind) -> dict[str, object]:
 
 
 def _state(saved: Saved) -> dict[str, Raw]:
-    packed = not is_json_state(saved.data)
-    decode = msgspec.msgpack.decode if packed else msgspec.json.decode
+    msgpack = not is_json_state(saved.data)
+    decode = msgspec.msgpack.decode if msgpack else msgspec.json.decode
     fields, room_bytes = {}, PAGE_BYTES_MAX
     for name, data in decode(saved.data, type=dict[str, Raw]).items():
         if name != EXACT_KEY:
-            fields[name] = _shown(data, room_bytes, packed=packed)
+            fields[name] = _shown(data, room_bytes, msgpack=msgpack)
             room_bytes -= len(fields[name])
     return fields
 
@@ -102,7 +102,7 @@ def _reminder(row: Due) -> dict[str, object]:
     cron, timezone = plan.method.split("|")[1:] or (None, None)
 
     def shown(data: Raw) -> Raw:
-        return _shown(data, ARGUMENT_BYTES_MAX, packed=plan.packed)
+        return _shown(data, ARGUMENT_BYTES_MAX, msgpack=plan.msgpack)
 
     return {
         "key": row.key,
@@ -118,10 +118,10 @@ def _reminder(row: Due) -> dict[str, object]:
     }
 
 
-def _shown(data: Raw, room_bytes: int, *, packed: bool) -> Raw:
+def _shown(data: Raw, room_bytes: int, *, msgpack: bool) -> Raw:
     """Return a value as JSON, or a text with its size if it is too large or cannot be decoded."""
     try:
-        json = Raw(to_json(_displayable(ANY.unpack(data)))) if packed else data
+        json = Raw(to_json(_displayable(ANY.unpack(data)))) if msgpack else data
         if len(json) <= room_bytes:
             return json
     except (msgspec.MsgspecError, TypeError, RecursionError):

@@ -33,7 +33,7 @@ class PythonCode:
         self._timeout_s = timeout_s
         self._large: set[Kind] = set()
 
-    async def turn(self, effect: Effect, target: Target, turn: Turn, *, packed: bool) -> bytes:
+    async def turn(self, effect: Effect, target: Target, turn: Turn, *, msgpack: bool) -> bytes:
         """Run a turn and return its answer. If it raises, neither effect nor state has changed."""
         kind: Kind = target.kind
         method: Method = target.method
@@ -44,10 +44,10 @@ class PythonCode:
         try:
             work = getattr(entity, method.name)(*arguments[0], **arguments[1])
             if method.streams:
-                work = _pass_chunks(work, method, turn, packed=packed)
+                work = _pass_chunks(work, method, turn, msgpack=msgpack)
             result = await within(self._timeout_s, work, method.title)
             state = kind.state_of(entity)
-            reply = b"" if method.streams else method.answer(result, packed=packed)
+            reply = b"" if method.streams else method.answer(result, msgpack=msgpack)
             self._record_state(effect, kind, state, turn.blank)
         except BaseException as error:
             instances.roll_back(cell, kind, entity)
@@ -64,13 +64,13 @@ class PythonCode:
         return reply
 
     async def shared(
-        self, cell: Cell, state: bytes, target: Target, call: SharedCall, *, packed: bool
+        self, cell: Cell, state: bytes, target: Target, call: SharedCall, *, msgpack: bool
     ) -> bytes:
         """Run a shared method on a copy of the entity, and return its answer."""
         kind: Kind = target.kind
         method: Method = target.method
         if method.streams:
-            return await self._first_chunk(cell, state, target, call, packed=packed)
+            return await self._first_chunk(cell, state, target, call, msgpack=msgpack)
         arguments = target.arguments
         if cell.instance is None and kind.has_init:
             instances.acquire(cell, kind, self._surroundings)
@@ -84,7 +84,7 @@ class PythonCode:
         try:
             result = await getattr(entity, method.name)(*arguments[0], **arguments[1])
         except EntityError as error:
-            return error_answer(error, packed=packed)
+            return error_answer(error, msgpack=msgpack)
         finally:
             call.running = False
             instances.lock(entity)
@@ -93,10 +93,10 @@ class PythonCode:
             raise _changed_state(method)
         if len(vars(entity)) > len(kind.fields):
             _warn_of_assignments(method, instances.private_attributes(entity), private)
-        return method.answer(result, packed=packed)
+        return method.answer(result, msgpack=msgpack)
 
     async def _first_chunk(
-        self, cell: Cell, state: bytes, target: Target, call: SharedCall, *, packed: bool
+        self, cell: Cell, state: bytes, target: Target, call: SharedCall, *, msgpack: bool
     ) -> bytes:
         """Answer a caller that does not stream with a shared generator's first chunk, or None."""
 
@@ -104,8 +104,10 @@ class PythonCode:
             yield cell.state if cell.is_new and cell.unsaved is None else state
             raise RefusedError(f"{target.method.title} waits for a change: read it as a stream")
 
-        async with aclosing(self.watch(cell, only_state(), target, call, packed=packed)) as chunks:
-            return await anext(chunks, answer(packed=packed, ok=None))
+        async with aclosing(
+            self.watch(cell, only_state(), target, call, msgpack=msgpack)
+        ) as chunks:
+            return await anext(chunks, answer(msgpack=msgpack, ok=None))
 
     async def watch(
         self,
@@ -114,7 +116,7 @@ class PythonCode:
         target: Target,
         call: SharedCall,
         *,
-        packed: bool,
+        msgpack: bool,
     ) -> AsyncGenerator[bytes, None]:
         """Run a shared generator on a copy of the entity, which `Entity.changes` refreshes."""
         kind: Kind = target.kind
@@ -147,10 +149,10 @@ class PythonCode:
             async with aclosing(getattr(entity, method.name)(*args, **kwargs)) as chunks:
                 async for chunk in chunks:
                     check()
-                    yield method.answer(chunk, packed=packed)
+                    yield method.answer(chunk, msgpack=msgpack)
             check()
         except EntityError as error:
-            yield error_answer(error, packed=packed)
+            yield error_answer(error, msgpack=msgpack)
         finally:
             call.running = False
             instances.lock(entity)
@@ -173,11 +175,11 @@ class PythonCode:
 
 
 async def _pass_chunks(
-    chunks: AsyncGenerator[object, None], method: Method, turn: Turn, *, packed: bool
+    chunks: AsyncGenerator[object, None], method: Method, turn: Turn, *, msgpack: bool
 ) -> None:
     async with aclosing(chunks):
         async for chunk in chunks:
-            encoded = method.answer(chunk, packed=packed)
+            encoded = method.answer(chunk, msgpack=msgpack)
             if turn.on_chunk is not None:
                 turn.on_chunk(encoded)
             await asyncio.sleep(0)  # lets readers, cancellations and the time limit act

@@ -31,7 +31,7 @@ class Turns:
         effect: Effect,
         target: Target,
         *,
-        packed: bool = True,
+        msgpack: bool = True,
         missed_ticks: int = 0,
         name: bytes = b"",
         on_chunk: Callable[[bytes], None] | None = None,
@@ -40,7 +40,7 @@ class Turns:
         turn = Turn(target.method.title, asyncio.current_task(), missed_ticks, name, on_chunk)
         effect.cell.turn = turn
         try:
-            answer = await self.code.turn(effect, target, turn, packed=packed)
+            answer = await self.code.turn(effect, target, turn, msgpack=msgpack)
         except asyncio.CancelledError:
             # If the task was also cancelled for another reason, that cancellation must continue.
             if turn.cancelled and turn.task is not None and turn.task.cancelling() == 1:

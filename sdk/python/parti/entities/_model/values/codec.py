@@ -95,9 +95,9 @@ class Codec(Reader):
         except VALUE_ERRORS as error:
             raise TypeError(f"{self.title} cannot be sent: {error}") from None
 
-    def receive(self, data: bytes | Raw, exact_data: bytes, *, packed: bool) -> Any:
+    def receive(self, data: bytes | Raw, exact_data: bytes, *, msgpack: bool) -> Any:
         """Decode what `send` has encoded; raise `msgspec.DecodeError` if it does not fit."""
-        plain = self.unpack(data) if packed else self.read(data, packed=False)
+        plain = self.unpack(data) if msgpack else self.read(data, msgpack=False)
         if not exact_data:
             return plain
         try:

@@ -42,9 +42,9 @@ class Reader:
             else lambda data: build(unpack(data), hint)
         )
 
-    def read(self, data: bytes | Raw, *, packed: bool) -> Any:
-        """Decode MessagePack if `packed`, else JSON."""
-        if packed:
+    def read(self, data: bytes | Raw, *, msgpack: bool) -> Any:
+        """Decode MessagePack if `msgpack`, else JSON."""
+        if msgpack:
             return self.unpack(data)
         if self.is_native:
             return msgspec.json.decode(data, type=self.hint, dec_hook=_custom)

@@ -46,7 +46,7 @@ class Run:
         assert self.task is not None
         return await asyncio.shield(self.task)
 
-    async def read(self, *, packed: bool) -> AsyncGenerator[bytes, None]:
+    async def read(self, *, msgpack: bool) -> AsyncGenerator[bytes, None]:
         """Yield all chunks as they come, and last the answer if it is not a success."""
         assert self.task is not None
         count = 0
@@ -55,14 +55,14 @@ class Run:
                 await self.changed.wait()
                 continue
             count += 1
-            yield as_asked(self.chunks[count - 1], packed=packed)
+            yield as_asked(self.chunks[count - 1], msgpack=msgpack)
         try:
             reply = self.task.result()
         except GiveBack as request:
             if not count:
                 raise
-            reply = answer(packed=packed, unknown=f"the turn was not saved: {request}")
-        for chunk in split_chunks(as_asked(reply, packed=packed), count):
+            reply = answer(msgpack=msgpack, unknown=f"the turn was not saved: {request}")
+        for chunk in split_chunks(as_asked(reply, msgpack=msgpack), count):
             yield chunk
 
 
