@@ -52,7 +52,7 @@ MESSAGES: Final = (
         "admitted-after-release",
         "an epoch that was released is admitted under again",
         "parti_shard/owner/held_partition.py",
-        "Holding.move_to",
+        "HeldPartition.move_to",
         "open_to_messages = stage in (Stage.ASSIGNED, Stage.STARTED)",
         "open_to_messages = stage in (Stage.ASSIGNED, Stage.STARTED, Stage.OVER)",
         (_OWNER_WORKER + "a_released_epoch_is_not_admitted_under_though_the_table_still_shows_it",),

@@ -31,7 +31,7 @@ from parti_shard.origin.dispatch import Dispatch
 from parti_shard.origin.lanes import QUEUED, Lane, Outgoing
 from parti_shard.origin.parking import Parking
 from parti_shard.owner.gate import Gate
-from parti_shard.owner.held_partition import Holding, Stage
+from parti_shard.owner.held_partition import HeldPartition, Stage
 from parti_shard.state_machine import table
 from parti_shard.state_machine.commands import Grant, Outcome
 from parti_shard.state_machine.table_state import Phase
@@ -175,7 +175,7 @@ def _same_epoch(original: Callable[..., Outcome]) -> Callable[..., Outcome]:
 def _shared_epoch(original: Callable[..., None]) -> Callable[..., None]:
     """What a lost worker held is handed to the next one under the same epoch."""
 
-    def move_to(self: Holding, stage: Stage) -> None:
+    def move_to(self: HeldPartition, stage: Stage) -> None:
         if stage is Stage.LOST:
             self.stage, self.accepts = Stage.GRANTED, NO_EPOCH
         else:
@@ -303,7 +303,7 @@ MUTANTS: Final[dict[str, Mutant]] = {
         seen_by=30,
     ),
     "two workers under one epoch": Mutant(
-        ((Holding, "move_to", _shared_epoch),), ("worker replaced", "worker crash")
+        ((HeldPartition, "move_to", _shared_epoch),), ("worker replaced", "worker crash")
     ),
     "parked messages out of order": Mutant(((Parking, "pop", _newest_first),), MOVES),
     "unknown reported as not executed": Mutant(

@@ -7,7 +7,7 @@ from parti_shard.ids import Epoch, PartitionId, WorkerId
 from parti_shard.messages.arrival import Arrival
 from parti_shard.messages.batches import WorkerOutput
 from parti_shard.messages.outboxes import WORKER, Destination
-from parti_shard.owner.held_partition import Holding, Stage
+from parti_shard.owner.held_partition import HeldPartition, Stage
 
 
 class Worker:
@@ -46,7 +46,7 @@ class Worker:
         self.credits = credits_
         self.partition_credits = partition_credits
         self.destination = Destination(WORKER, worker)
-        self.held: dict[PartitionId, Holding] = {}
+        self.held: dict[PartitionId, HeldPartition] = {}
         self.delivered: dict[int, Arrival] = {}
         self.last_delivery = 0
         self.lease_sent_ms = 0
@@ -58,7 +58,7 @@ class Worker:
         # Revocations that are not yet sent to the worker.
         self.revoke: dict[PartitionId, Epoch] = {}
         # Partitions being revoked, until the worker releases them or the deadline passes.
-        self.revoking: dict[PartitionId, Holding] = {}
+        self.revoking: dict[PartitionId, HeldPartition] = {}
         self.has_warm_output = False  # memory or orders to prepare wait in `WarmMoves`
         self.windows: dict[int, int] = {}  # not yet sent; see `WorkerOutput.windows`
         self.closing = False
@@ -69,7 +69,7 @@ class Worker:
         """Set the reason and text with which the next frame closes the worker's stream."""
         self.closed_reason, self.closed = reason, text
 
-    def assign_epoch(self, holding: Holding) -> None:
+    def assign_epoch(self, holding: HeldPartition) -> None:
         self.assign[holding.partition] = holding.epoch
         self.held[holding.partition] = holding
         holding.move_to(Stage.ASSIGNED)
@@ -82,7 +82,7 @@ class Worker:
             if holding.stage is Stage.ASSIGNED and partition not in self.assign
         ]
 
-    def take_back(self, holding: Holding) -> bool:
+    def take_back(self, holding: HeldPartition) -> bool:
         """Withdraw an assignment if it has not been sent yet; return whether it was withdrawn."""
         if self.assign.pop(holding.partition, None) is None:
             return False
@@ -90,7 +90,7 @@ class Worker:
         holding.move_to(Stage.GRANTED)
         return True
 
-    def forget(self, holding: Holding) -> None:
+    def forget(self, holding: HeldPartition) -> None:
         """Remove the partition from the worker's held and revoking sets."""
         del self.held[holding.partition]
         self.revoke.pop(holding.partition, None)

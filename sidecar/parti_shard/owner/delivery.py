@@ -19,7 +19,7 @@ from parti_shard.messages.frame_checks import check_results
 from parti_shard.messages.outboxes import answer_dropped
 from parti_shard.owner.attached_worker import Worker
 from parti_shard.owner.gate import Gate
-from parti_shard.owner.held_partition import Holding, Stage
+from parti_shard.owner.held_partition import HeldPartition, Stage
 from parti_shard.owner.intake import LATE, Intake
 from parti_shard.owner.streams import OwnerStreams
 
@@ -77,7 +77,7 @@ class Delivery:
 
     def _admit_from(
         self,
-        holding: Holding,
+        holding: HeldPartition,
         worker: Worker,
         room: int,
         room_bytes: int,
@@ -179,7 +179,9 @@ class Delivery:
         else:
             self._core.stats.answers_dropped += 1
 
-    def _fail(self, holding: Holding, item: Arrival, results: WorkerResults, position: int) -> None:
+    def _fail(
+        self, holding: HeldPartition, item: Arrival, results: WorkerResults, position: int
+    ) -> None:
         failure, size = results.failures.get(position), len(results.payloads[position])
         if failure is None:
             limit = self._core.limits.payload_bytes_max

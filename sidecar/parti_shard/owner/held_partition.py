@@ -50,7 +50,7 @@ TRANSITIONS: Final = {
 WITH_WORKER: Final = frozenset({Stage.ASSIGNED, Stage.STARTED, Stage.REVOKING})
 
 
-class Holding:
+class HeldPartition:
     """One partition at the owner. `accepts` is the epoch whose messages may wait here, or 0."""
 
     __slots__ = (

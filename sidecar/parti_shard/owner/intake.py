@@ -25,7 +25,7 @@ from parti_shard.messages.deadline_wheel import DeadlineWheel
 from parti_shard.messages.frame_checks import check_forward
 from parti_shard.messages.outboxes import LOCAL_STREAM, InboundStream
 from parti_shard.owner.gate import TRANSIENT, Gate
-from parti_shard.owner.held_partition import Holding, Stage
+from parti_shard.owner.held_partition import HeldPartition, Stage
 
 LATE: Final = Failure(
     Reason.DEADLINE_EXCEEDED, Executed.NO, "waited at the gate until its deadline"
@@ -40,8 +40,8 @@ class Intake:
         self._gate = gate
         self.local = InboundStream(LOCAL_STREAM, core.me)
         self.streams: dict[StreamId, InboundStream] = {}
-        self.holdings: dict[int, Holding] = {}
-        self.ring: deque[Holding] = deque()
+        self.holdings: dict[int, HeldPartition] = {}
+        self.ring: deque[HeldPartition] = deque()
         # How many messages per partition the attached worker accepts at a time.
         self.partition_credits = 0
         self.wheel: DeadlineWheel[Arrival] = DeadlineWheel()
@@ -158,7 +158,7 @@ class Intake:
         if self._may_wait(holding, item, now_ms):
             self._enqueue(holding, item)
 
-    def _may_wait(self, holding: Holding, item: Arrival, now_ms: int) -> bool:
+    def _may_wait(self, holding: HeldPartition, item: Arrival, now_ms: int) -> bool:
         """Return True if the message may be queued; otherwise refuse it, or answer it if a ping."""
         partition, epoch = holding.partition, item.epoch
         reason = self._verdict(holding, epoch, now_ms, ping=item.ping)
@@ -170,7 +170,7 @@ class Intake:
             return False
         return True
 
-    def _verdict(self, holding: Holding, epoch: Epoch, now_ms: int, *, ping: bool) -> Reason:
+    def _verdict(self, holding: HeldPartition, epoch: Epoch, now_ms: int, *, ping: bool) -> Reason:
         """Return why to refuse a message, or OK if it may wait. A ping needs no worker."""
         partition = holding.partition
         reason = self._gate.verdict(partition, epoch, now_ms)
@@ -182,13 +182,13 @@ class Intake:
             return Reason.NO_WORKER
         return Reason.OK
 
-    def holding(self, partition: PartitionId) -> Holding:
+    def holding(self, partition: PartitionId) -> HeldPartition:
         holding = self.holdings.get(partition)
         if holding is None:
-            holding = self.holdings[partition] = Holding(partition)
+            holding = self.holdings[partition] = HeldPartition(partition)
         return holding
 
-    def _enqueue(self, holding: Holding, item: Arrival) -> None:
+    def _enqueue(self, holding: HeldPartition, item: Arrival) -> None:
         limits, stats, queue = self._core.limits, self._core.stats, holding.queue
         if len(queue) >= limits.intake_messages_per_partition:
             self._overloaded(item, "intake_messages_per_partition")
@@ -211,7 +211,7 @@ class Intake:
         retry_ms = self._core.limits.refusal_retry_ms
         self.refuse(item, Failure(Reason.OVERLOADED, Executed.NO, text, retry_ms))
 
-    def make_ready(self, holding: Holding, *, first: bool = False) -> None:
+    def make_ready(self, holding: HeldPartition, *, first: bool = False) -> None:
         """Add the partition to the ring if it can deliver; with `first`, at the front."""
         if (
             holding.queue
@@ -238,7 +238,7 @@ class Intake:
             stats.intake_messages -= 1
             stats.intake_bytes -= item.size_bytes
 
-    def pop(self, holding: Holding) -> Arrival:
+    def pop(self, holding: HeldPartition) -> Arrival:
         item = holding.queue.popleft()
         self._forget(item)
         return item
@@ -274,7 +274,7 @@ class Intake:
         self._core.dirty[stream.destination] = None
         return stream
 
-    def recheck(self, holding: Holding, now_ms: int) -> None:
+    def recheck(self, holding: HeldPartition, now_ms: int) -> None:
         """Recheck the partition's queued messages and refuse those that can no longer pass."""
         if not holding.queue:
             return
@@ -284,7 +284,7 @@ class Intake:
                 holding.queue.append(item)
         self.make_ready(holding)
 
-    def refuse_all(self, holding: Holding, reason: Reason) -> None:
+    def refuse_all(self, holding: HeldPartition, reason: Reason) -> None:
         items, holding.queue = holding.queue, deque()
         failure = self._gate.refusal(reason, holding.partition)
         for item in items:

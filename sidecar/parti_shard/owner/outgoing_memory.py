@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from parti_shard.ids import NO_SESSION, Epoch, MemberId, PartitionId
 from parti_shard.messages.batches import MemoryPiece
 from parti_shard.messages.context import Core
-from parti_shard.owner.held_partition import Holding, Stage
+from parti_shard.owner.held_partition import HeldPartition, Stage
 from parti_shard.owner.incoming_memory import IncomingMemory
 from parti_shard.owner.memory import Memory
 
@@ -39,7 +39,7 @@ class OutgoingMemory:
         self._core = core
         self._local = local
         self._report = report
-        self._collecting: dict[Holding, Memory] = {}
+        self._collecting: dict[HeldPartition, Memory] = {}
         self.transfers: dict[PartitionId, Transfer] = {}
 
     def memories(self) -> Iterator[Memory]:
@@ -47,7 +47,9 @@ class OutgoingMemory:
         yield from self._collecting.values()
         yield from (transfer.memory for transfer in self.transfers.values())
 
-    def collect(self, holding: Holding, piece: MemoryPiece, room_bytes: int, now_ms: int) -> None:
+    def collect(
+        self, holding: HeldPartition, piece: MemoryPiece, room_bytes: int, now_ms: int
+    ) -> None:
         """Store a piece from the worker. Raises MalformedFrameError if pieces do not fit together.
 
         The pieces of memory that exceeds `room_bytes` are ignored.
@@ -61,7 +63,7 @@ class OutgoingMemory:
         if memory is not None:
             memory.append(piece)
 
-    def released_by_worker(self, holding: Holding, now_ms: int) -> None:
+    def released_by_worker(self, holding: HeldPartition, now_ms: int) -> None:
         """Begin to send the memory of an epoch that the worker has finished."""
         memory = self._collecting.pop(holding, None)
         if memory is None:

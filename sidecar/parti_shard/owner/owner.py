@@ -19,7 +19,7 @@ from parti_shard.owner.assignment_failures import AssignmentFailures
 from parti_shard.owner.attached_worker import Worker
 from parti_shard.owner.delivery import Delivery
 from parti_shard.owner.gate import Gate
-from parti_shard.owner.held_partition import WITH_WORKER, Holding, Stage
+from parti_shard.owner.held_partition import WITH_WORKER, HeldPartition, Stage
 from parti_shard.owner.intake import Intake
 from parti_shard.owner.quiet_moves import QuietMoves
 from parti_shard.owner.reported_load import ReportedLoad
@@ -44,7 +44,7 @@ class Owner:
         self.grace_until_ms: int | None = None
         self.assignment_failures = AssignmentFailures(core.limits)
         # Partitions that the worker failed to start and that wait for a retry.
-        self._backing_off: dict[PartitionId, Holding] = {}
+        self._backing_off: dict[PartitionId, HeldPartition] = {}
         self.released: list[tuple[PartitionId, Epoch]] = []
         self.warm = WarmMoves(core, self._report_release)
         self.moves.may_begin = self.warm.may_begin
@@ -88,7 +88,7 @@ class Owner:
         self.moves.follow(holding, now_ms, mine=mine)
         self._intake.recheck(holding, now_ms)
 
-    def _owned(self, holding: Holding, now_ms: int) -> None:
+    def _owned(self, holding: HeldPartition, now_ms: int) -> None:
         if holding.stage is Stage.OVER:
             # Report the release again, because the leader may have missed it.
             self._release(holding, now_ms)
@@ -97,11 +97,11 @@ class Owner:
         elif holding.stage is Stage.GRANTED and self.current is not None:
             self._assign(holding, self.current)
 
-    def _assign(self, holding: Holding, worker: Worker) -> None:
+    def _assign(self, holding: HeldPartition, worker: Worker) -> None:
         if not worker.closing and not self._gate.stopped:
             worker.assign_epoch(holding)
 
-    def _revoke(self, holding: Holding, now_ms: int) -> None:
+    def _revoke(self, holding: HeldPartition, now_ms: int) -> None:
         """Ask the worker to finish the epoch; release it at once if no worker has received it."""
         if holding.stage is Stage.REVOKING:
             return
@@ -120,7 +120,7 @@ class Owner:
         worker.revoking[holding.partition] = holding
         self._core.note(holding.partition, now_ms, f"handover begins, epoch {holding.epoch}")
 
-    def _cancel(self, holding: Holding, now_ms: int, why: str) -> None:
+    def _cancel(self, holding: HeldPartition, now_ms: int, why: str) -> None:
         """End the epoch and order the worker to stop. Its outstanding answers are still
         accepted.
         """
@@ -136,7 +136,7 @@ class Owner:
         holding.move_to(Stage.OVER)
         self._core.note(holding.partition, now_ms, f"epoch {holding.epoch}: {why}")
 
-    def _release(self, holding: Holding, now_ms: int) -> None:
+    def _release(self, holding: HeldPartition, now_ms: int) -> None:
         holding.move_to(Stage.OVER)
         if not self.warm.holds_back(holding.partition, holding.epoch):
             self._report_release(holding.partition, holding.epoch)
@@ -195,7 +195,7 @@ class Owner:
             self._offer_again(holding, self.current)
         self._wake_worker()
 
-    def _offer_again(self, holding: Holding, worker: Worker) -> None:
+    def _offer_again(self, holding: HeldPartition, worker: Worker) -> None:
         owned = self._core.table.phase[holding.partition] == OWNED
         if holding.stage is Stage.GRANTED and owned and self._gate.mine(holding.partition):
             self._assign(holding, worker)
@@ -304,7 +304,7 @@ class Owner:
         self._release(holding, now_ms)
         self._intake.recheck(holding, now_ms)
 
-    def _back_off(self, holding: Holding, now_ms: int) -> None:
+    def _back_off(self, holding: HeldPartition, now_ms: int) -> None:
         """Start or double the backoff of a partition that the worker failed to serve."""
         limits = self._core.limits
         holding.backoff_ms = min(

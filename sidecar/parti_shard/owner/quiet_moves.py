@@ -20,7 +20,7 @@ from parti_shard.ids import NO_MEMBER, MemberId, PartitionId
 from parti_shard.limits import MOVE_MARGIN_MS
 from parti_shard.messages.context import Core
 from parti_shard.owner.attached_worker import Worker
-from parti_shard.owner.held_partition import Holding, Stage
+from parti_shard.owner.held_partition import HeldPartition, Stage
 from parti_shard.owner.intake import Intake
 from parti_shard.state_machine.table_state import OWNED
 
@@ -37,7 +37,7 @@ class AnnouncedMove:
 
     __slots__ = ("epoch", "holding", "paused_ms", "retry_from_ms")
 
-    def __init__(self, holding: Holding) -> None:
+    def __init__(self, holding: HeldPartition) -> None:
         self.holding = holding
         self.epoch = holding.epoch
         self.paused_ms = 0  # when delivery was last paused
@@ -51,11 +51,13 @@ class QuietMoves:
     is polled in every tick and directly before a quiet revoke, but not once the patience is over.
     """
 
-    def __init__(self, core: Core, intake: Intake, revoke: Callable[[Holding, int], None]) -> None:
+    def __init__(
+        self, core: Core, intake: Intake, revoke: Callable[[HeldPartition, int], None]
+    ) -> None:
         self._core = core
         self._intake = intake
         self._revoke = revoke
-        self.may_begin: Callable[[Holding, MemberId, int], bool] = _at_any_time
+        self.may_begin: Callable[[HeldPartition, MemberId, int], bool] = _at_any_time
         # The partitions in which the worker reports work that is not a message.
         self.busy: frozenset[int] = frozenset()
         # Each announced move is in one of these, until the table shows that its epoch has ended.
@@ -90,7 +92,7 @@ class QuietMoves:
     def _last_start_ms(self, within_ms: int, now_ms: int) -> int:
         return now_ms + within_ms - self._core.limits.handover_ms - MOVE_MARGIN_MS
 
-    def follow(self, holding: Holding, now_ms: int, *, mine: bool) -> None:
+    def follow(self, holding: HeldPartition, now_ms: int, *, mine: bool) -> None:
         """Start or end the partition's announced move, as its row in the table requires."""
         table, partition = self._core.table, holding.partition
         move = self._revoked.get(partition)
@@ -239,5 +241,5 @@ class QuietMoves:
         self._intake.make_ready(holding)
 
 
-def _at_any_time(_holding: Holding, _target: MemberId, _now_ms: int) -> bool:
+def _at_any_time(_holding: HeldPartition, _target: MemberId, _now_ms: int) -> bool:
     return True

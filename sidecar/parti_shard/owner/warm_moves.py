@@ -13,7 +13,7 @@ from parti_shard.messages.batches import MemoryPiece, WorkerInput, WorkerOutput
 from parti_shard.messages.context import Core
 from parti_shard.messages.outboxes import Destination
 from parti_shard.owner.attached_worker import Worker
-from parti_shard.owner.held_partition import Holding, Stage
+from parti_shard.owner.held_partition import HeldPartition, Stage
 from parti_shard.owner.incoming_memory import IncomingMemory
 from parti_shard.owner.memory import ANY_FORMAT
 from parti_shard.owner.outgoing_memory import OutgoingMemory, Transfer
@@ -86,7 +86,7 @@ class WarmMoves:
         self._incoming.deliveries.clear()
         self._preparations.worker_gone()
 
-    def may_begin(self, holding: Holding, target: MemberId, _now_ms: int) -> bool:
+    def may_begin(self, holding: HeldPartition, target: MemberId, _now_ms: int) -> bool:
         """Return whether an announced move may begin its handover, and ask its target to prepare.
 
         The target is asked only if this member's worker prepares too, so that the moves of other
@@ -125,7 +125,7 @@ class WarmMoves:
                 self._outgoing.collect(holding, piece, self._room_bytes(), now_ms)
         self._preparations.prepared(frame.prepared)
 
-    def released_by_worker(self, holding: Holding, now_ms: int) -> None:
+    def released_by_worker(self, holding: HeldPartition, now_ms: int) -> None:
         """Begin to pass on the memory of a revoked epoch that the worker has released."""
         self._last_size_bytes = self._last_size_bytes or 0
         self._outgoing.released_by_worker(holding, now_ms)

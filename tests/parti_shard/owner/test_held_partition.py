@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from parti_shard.ids import Epoch, PartitionId
-from parti_shard.owner.held_partition import TRANSITIONS, Holding, Stage
+from parti_shard.owner.held_partition import TRANSITIONS, HeldPartition, Stage
 
 
 @pytest.mark.parametrize("after", Stage)
 @pytest.mark.parametrize("before", Stage)
 def test_only_listed_stage_transitions_are_allowed(before: Stage, after: Stage) -> None:
-    holding = Holding(PartitionId(0))
+    holding = HeldPartition(PartitionId(0))
     holding.stage = before
     if after in TRANSITIONS[before]:
         holding.move_to(after)
@@ -23,7 +23,7 @@ def test_only_listed_stage_transitions_are_allowed(before: Stage, after: Stage) 
 
 
 def test_an_epoch_that_is_over_is_not_begun_again() -> None:
-    holding = Holding(PartitionId(0))
+    holding = HeldPartition(PartitionId(0))
     holding.begin(Epoch(1))
     holding.move_to(Stage.OVER)
     with pytest.raises(AssertionError, match="epochs rise"):
