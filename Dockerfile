@@ -19,7 +19,7 @@ RUN grep -E '^(hatchling|editables|packaging|pathspec|pluggy|trove-classifiers|t
     esac \
  && python -m pip install --no-cache-dir --only-binary :all: -r build.txt
 COPY pyproject.toml README.md LICENSE ./
-COPY tools/package_readme.py tools/compiled_wheel.py tools/compile_modules.py tools/
+COPY tools/compiled_wheel.py tools/compile_modules.py tools/
 COPY operator operator
 COPY sidecar sidecar
 COPY host host

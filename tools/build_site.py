@@ -2,7 +2,7 @@
 
 The pages are written to be read as files, so they are first copied into a project for Zensical. The
 README becomes the front page and its table the navigation. Pages outside `docs/` join the site, and
-links to source files lead to the repository.
+so does each source file that a page links to, as plain text.
 """
 
 from __future__ import annotations
@@ -13,7 +13,6 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import tomllib
 from pathlib import Path
 
 import yaml
@@ -27,7 +26,9 @@ _ENTRY = re.compile(r"\[([^]]+)\]\(([^)]+)\)")
 
 def address(path: str) -> str:
     """Return the site's path for a file of the repository."""
-    return "index.md" if path == "README.md" else path.removeprefix("docs/")
+    if path.endswith(".md") or path.startswith("docs/"):
+        return "index.md" if path == "README.md" else path.removeprefix("docs/")
+    return f"source/{path}.txt"  # so that a browser shows the file instead of downloading it
 
 
 def navigation(readme: str) -> list[dict[str, list[dict[str, str]]]]:
@@ -41,15 +42,16 @@ def navigation(readme: str) -> list[dict[str, list[dict[str, str]]]]:
     ]
 
 
-def site_page(path: str, on_site: set[str], repository: str) -> str:
-    """Return a page whose links lead to the site, or else to the repository."""
+def site_page(path: str, linked: set[str]) -> str:
+    """Return a page whose links lead to the site. Adds the files that it links to to `linked`."""
 
     def moved(found: re.Match[str]) -> str:
         if found[1] is None:
             return found[0]
         target = posixpath.normpath(posixpath.join(posixpath.dirname(path), found[1]))
-        if target not in on_site:
-            return f"]({repository}/blob/main/{target}"
+        if (ROOT / target).is_dir():
+            raise SystemExit(f"{path} links to the folder {target}; link to a file in it")
+        linked.add(target)
         return f"]({posixpath.relpath(address(target), posixpath.dirname(address(path)) or '.')}"
 
     return _CODE_OR_LINK.sub(moved, _read(path))
@@ -58,12 +60,12 @@ def site_page(path: str, on_site: set[str], repository: str) -> str:
 def write_project(folder: Path) -> Path:
     """Write the pages and the configuration into `folder`; return the configuration's path."""
     paths = {p.relative_to(ROOT).as_posix() for pattern in _SOURCES for p in ROOT.glob(pattern)}
-    repository = tomllib.loads(_read("pyproject.toml"))["project"]["urls"]["Repository"]
+    pages = {path: site_page(path, paths) for path in sorted(paths) if path.endswith(".md")}
     for path in paths:
         target = folder / "docs" / address(path)
         target.parent.mkdir(parents=True, exist_ok=True)
-        if path.endswith(".md"):
-            target.write_text(site_page(path, paths, repository), encoding="utf-8")
+        if path in pages:
+            target.write_text(pages[path], encoding="utf-8")
         else:
             shutil.copyfile(ROOT / path, target)
     config = yaml.safe_load(_read("tools/site.yml").replace("$ROOT", str(ROOT)))

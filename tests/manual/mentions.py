@@ -70,7 +70,6 @@ _MENTIONS: dict[str, tuple[str, Callable[[str], bool]]] = {
     "configured tool": (r"^pipx run (\S+)$", _in("pyproject.toml", "[tool.{}]")),
     "target": (r"^make ([a-z-]+)", _in("Makefile", "\n{}:")),
     "extra": (r"^pip install \S+\[(\w+)\]", _PROJECT["optional-dependencies"].__contains__),
-    "repository": (r"^pip install .* git\+(\S+)", _in("pyproject.toml", 'Repository = "{}"')),
     "release": (r"^helm (?:upgrade|rollback) (\S+)", _in("docs/kubernetes.md", "install {} ")),
     "stage": (r"--target (\S+)", _in("Dockerfile", " AS {}\n")),
     "build argument": (r"--build-arg (\w+)=", _in("Dockerfile", "\nARG {}=")),

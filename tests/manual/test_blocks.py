@@ -144,7 +144,7 @@ def test_a_bad_command_in_the_prose_is_noticed(command: str) -> None:
         ("python", "print(1)", "nothing runs"),
         ("", "make demo", "nothing runs"),
         ("sh", "ls", "nothing runs"),
-        ("sh", "pip install 'parti[sidecar] @ git+https://localhost/parti'", "no repository"),
+        ("sh", "pip install '.[sidecars]'", "no extra"),
         ("console", "$ parti members\nm1", "nothing compares the output"),
         ("console", "$ parti explode 3", "no command explode"),
         ("sh", "parti members --colour", "No such option"),

@@ -44,16 +44,8 @@ def metadata(built: Path) -> Message:
         return BytesParser().parsebytes(opened.read(name))
 
 
-def test_links_of_the_package_description_are_absolute(built: Path) -> None:
-    found = metadata(built)
-    text = str(found.get_payload())
-    links = re.findall(r"\]\(([^)]+)\)", text)
-    assert len(links) > 20
-    repository = dict(each.split(", ") for each in found.get_all("Project-URL", []))["Repository"]
-    for link in links:
-        assert link.startswith("https://"), link
-        path = re.sub(rf"^{repository}/(blob|raw)/main/", "", link).partition("#")[0]
-        assert (ROOT / path).exists(), link
+def test_the_package_description_is_the_readme(built: Path) -> None:
+    assert str(metadata(built).get_payload()).startswith("# parti\n")
 
 
 def test_the_source_distribution_and_the_wheel_have_the_protocol(built: Path) -> None:
