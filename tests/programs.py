@@ -108,6 +108,20 @@ def python_package(name: str, version: str) -> Built:
     return Built(version, build)
 
 
+def conda_package(package: str, version: str, name: str) -> Built:
+    """A program of conda-forge that Debian lacks. micromamba must be installed already."""
+
+    def build(home: Path) -> None:
+        if not (micromamba := shutil.which("micromamba")):
+            raise TestbedError(f"install micromamba, which fetches {package} from conda-forge")
+        options = ["--yes", "--quiet", "--override-channels", "--channel=conda-forge"]
+        command = [micromamba, "create", *options, f"--prefix={home}/env", f"{package}={version}"]
+        run(command, deadline_s=BUILD_S)
+        (home / name).symlink_to(f"env/bin/{name}")
+
+    return Built(version, build)
+
+
 def npm_folder(source: Path) -> Built:
     """The `node_modules` that the lock file in a folder of this tree pins."""
     files = [source / name for name in ("package.json", "package-lock.json", ".npmrc")]
@@ -172,6 +186,8 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "example-docs": docs_example(),
     "nginx": Packaged("nginx-light", "usr/sbin/nginx"),
     "socat": Packaged("socat"),
+    "weed": conda_package("seaweedfs", "4.18", "weed"),
+    "docker-registry": Packaged("docker-registry"),
     "nats_go": go_folder(BENCH / "nats_go"),
     **{name: Built(version, build) for name, version, build in http_programs.recipes()},
     "nats-server": go_module("github.com/nats-io/nats-server/v2", "v2.15.3"),

@@ -20,8 +20,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 TARGETS = {
-    "dev": "sidecar,operator,nats,redis,kafka,postgres,dev",
-    "sidecar": "sidecar,postgres",  # the image also runs the entity host
+    "dev": "sidecar,operator,nats,redis,kafka,postgres,object-storage,dev",
+    "sidecar": "sidecar,postgres,object-storage",  # the image also runs the host and backups
     "operator": "operator",
 }
 SBOM_TOOL = "cyclonedx-bom>=7"
