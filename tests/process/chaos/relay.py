@@ -17,8 +17,8 @@ class Relay:
     """Relays one connection from a dialler to a listener until both sides are closed."""
 
     def __init__(self, there: Way, back: Way, on_gone: Callable[[Relay], None]) -> None:
-        self._there = Pipe(there, self._far_leaves)
-        self._back = Pipe(back, self._near_leaves)
+        self._there = Pipe(there, self._far_leaves, self._check_ended)
+        self._back = Pipe(back, self._near_leaves, self._check_ended)
         self._on_gone = on_gone
         self.near = End(self._there, self._back, self._check_gone)  # the dialler's
         self.far = End(self._back, self._there, self._check_gone)  # the listener's
@@ -50,6 +50,12 @@ class Relay:
 
     def _near_leaves(self) -> None:
         self.near.leave()
+
+    def _check_ended(self) -> None:
+        """Close both sockets once each side's EOF has passed; asyncio reads neither any more."""
+        if self._there.ended and self._back.ended:
+            self.near.leave()
+            self.far.leave()
 
     def _check_gone(self) -> None:
         if self.near.gone and self.far.gone:

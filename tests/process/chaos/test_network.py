@@ -13,6 +13,7 @@ import pytest
 from tests.process.chaos.diallers import SUPPORTED
 from tests.process.chaos.network import HOST, VIA, Network
 from tests.process.chaos.ways import CLEAR, Condition
+from tests.process.harness import eventually
 
 pytestmark = pytest.mark.skipif(not SUPPORTED, reason="needs Linux's sock_diag")
 
@@ -100,6 +101,15 @@ async def test_bytes_pass_both_ways_and_the_dialler_is_known() -> None:
         assert len(two.network.between("a", "b")) == 1
         connection.near_out.close()
         assert await wait(connection.far_in.read()) == b""
+
+
+async def test_a_connection_that_both_sides_have_closed_is_forgotten() -> None:
+    async with peers() as two:
+        connection = await two.dial()
+        connection.near_out.close()
+        assert await wait(connection.far_in.read()) == b""
+        connection.far_out.close()
+        await eventually(lambda: not two.network.between("a", "b"), "the relay is closed")
 
 
 async def test_a_process_that_is_no_member_passes_unharmed() -> None:

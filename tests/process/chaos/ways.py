@@ -63,9 +63,11 @@ class Way:
 class Pipe:
     """Carries what one transport receives to another one."""
 
-    def __init__(self, way: Way, on_lost: Callable[[], None]) -> None:
+    def __init__(self, way: Way, on_lost: Callable[[], None], on_ended: Callable[[], None]) -> None:
+        self.ended = False  # the source's EOF has reached the sink
         self._way = way
         self._on_lost = on_lost
+        self._on_ended = on_ended
         self._loop = asyncio.get_running_loop()
         self._source: asyncio.Transport | None = None
         self._sink: asyncio.Transport | None = None
@@ -140,6 +142,8 @@ class Pipe:
         if data == END:
             with suppress(OSError):  # reset by the peer; the loop calls connection_lost
                 self._sink.write_eof()
+            self.ended = True
+            self._on_ended()
         else:
             self._sink.write(data)
 
