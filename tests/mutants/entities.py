@@ -45,9 +45,9 @@ ENTITIES: Final = (
     Mutant(
         "id-forgotten-early",
         "an id is forgotten while its caller may repeat it",
-        "parti/entities/_runtime/calls.py",
-        "Calls._receipt_until_ms",
-        "longer_ms = limits.RECEIPT_MS_MIN if call.generated else self.remember_ms",
+        "parti/entities/_runtime/repeats.py",
+        "Repeats._until_ms",
+        "longer_ms = limits.RECEIPT_MS_MIN if call.generated else self._remember_ms",
         "longer_ms = 0",
         (_TRAPS + "an_id_outlives_its_deadline_and_its_owner[sqlite]",),
     ),
@@ -63,7 +63,7 @@ ENTITIES: Final = (
     Mutant(
         "stale-row-claimed",
         "a reminder runs after it was deleted",
-        "parti/entities/_runtime/agenda.py",
+        "parti/entities/_runtime/due/agenda.py",
         "Agenda.changing",
         "self._changed[name] = self._turns",
         "pass",
@@ -72,8 +72,8 @@ ENTITIES: Final = (
     Mutant(
         "waiting-turns-run",
         "a move waits for all queued turns",
-        "parti/entities/_runtime/calls.py",
-        "Calls._until_leased",
+        "parti/entities/_runtime/admission.py",
+        "Admission.until_leased",
         "if message.ending or cell.holding.dropped or not message.remaining:",
         "if cell.holding.dropped or not message.remaining:",
         (_TRAPS + "a_move_waits_only_for_the_turn_that_runs[sqlite]",),
@@ -81,8 +81,8 @@ ENTITIES: Final = (
     Mutant(
         "unsaved-state-shown",
         "an answer shows state that may never be saved",
-        "parti/entities/_runtime/calls.py",
-        "_until_saved",
+        "parti/entities/_runtime/admission.py",
+        "until_saved",
         "await cell.unsaved.outcome()",
         "pass",
         (_TRAPS + "no_answer_reveals_unsaved_state[sqlite]",),
@@ -144,7 +144,7 @@ ENTITIES: Final = (
     Mutant(
         "failed-turn-kept",
         "the changes of a failed turn stay in memory",
-        "parti/entities/_runtime/instances.py",
+        "parti/entities/_runtime/python/instances.py",
         "roll_back",
         "discard(cell)",
         "pass",

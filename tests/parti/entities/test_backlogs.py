@@ -8,7 +8,7 @@ import pytest
 
 import parti
 from parti.entities import _limits as limits
-from parti.entities._runtime.agenda import Agenda, Room
+from parti.entities._runtime.due.agenda import Agenda, Room
 from parti.entities.stores import Page, Window
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import GATES, Log

@@ -142,7 +142,7 @@ async def test_calls_wait_while_the_store_is_unavailable(box: Sandbox, store: Ta
     await log.add()
     store.away = True
     first = ensure_future(log.add())
-    await until(lambda: box.worker._calls.committer.failure)
+    await until(lambda: box.worker._committer.failure)
     second = ensure_future(log.add_slowly("g"))
     await until(lambda: box.worker.counts.given_back)
     assert not GATES["g"].reached.is_set()

@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 
 from parti.entities import _limits as limits
-from parti.entities._runtime.agenda import Agenda, Room
+from parti.entities._runtime.due.agenda import Agenda, Room
 from parti.entities._runtime.turns import due_row
 from parti.entities.stores import Page
 from parti.entities.testing import Sandbox

@@ -36,15 +36,15 @@ async def test_a_queued_turn_does_not_begin_without_the_lease(box: Sandbox) -> N
 async def test_a_shared_call_that_waited_does_not_begin_without_the_lease(
     box: Sandbox, store: Tapped, wait: str
 ) -> None:
-    log, calls, gate = box.entity(Log, "a"), box.worker._calls, store.hold_answer(wait)
+    log, admission, gate = box.entity(Log, "a"), box.worker._admission, store.hold_answer(wait)
     first = ensure_future(log.add() if wait == "commit" else gate.reached.wait())
     if wait == "commit":
         await gate.reached.wait()
     read = ensure_future(log.read())
-    await until(lambda: calls._shared_count)
+    await until(lambda: box.worker._calls.shared._count)
     box.sidecar.set_lease(-1_000)
-    await until(lambda: not calls.has_lease())
-    asked = calls.has_lease = Mock(wraps=calls.has_lease)
+    await until(lambda: not admission.has_lease())
+    asked = admission.has_lease = Mock(wraps=admission.has_lease)
     gate.open.set()
     await first
     await until(lambda: read.done() or asked.call_count > 1)

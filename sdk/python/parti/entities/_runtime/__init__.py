@@ -1,6 +1,7 @@
 """Runs entities at their partition's owner.
 
-`worker` passes each message to `calls`, which gets the entity from `memory`, runs the method with
-`turns`, and replies once `committer` has saved the effect. `holdings` takes partitions in the
-store. `scheduler` polls for stored reminders and tells, and `due_runner` runs them.
+`worker` passes each message to `calls`, which reads it into a `request` and hands that to `turns`,
+`shared`, `streaming` or `due`. `admission` decides when a call may begin, `memory` loads the
+entity, a `code` runs the method, and the answer is sent once `committer` has saved the effect.
+`repeats` recognizes calls that have run, and `holdings` takes partitions in the database.
 """

@@ -1,4 +1,4 @@
-"""Limits how many messages one slow entity occupies.
+"""Decides when a call may begin, and limits how many messages one slow entity occupies.
 
 A sidecar has at most 256 unanswered messages in flight for a partition. An entity that held them
 all would block its neighbors, so its surplus calls are answered "busy" and wait at their callers.
@@ -8,16 +8,65 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 
+from parti._serving.handler import GiveBack
+from parti._values import Message
 from parti.entities import _limits as limits
+from parti.entities._runtime.code import ServedKind
+from parti.entities._runtime.committer import Committer
+from parti.entities._runtime.memory import Memory
 from parti.entities._runtime.records import Cell
+from parti.entities._runtime.request import Request
 
 
 class BusyError(Exception):
     """A call limit is reached, so the caller gets the answer "busy" and retries later. Unlike
     `GiveBack`, this completes the message, so that the worker can accept another.
     """
+
+
+@dataclass
+class Admission:
+    """Holds a call back until its entity is loaded and the worker has a lease."""
+
+    memory: Memory
+    committer: Committer
+    has_lease: Callable[[], bool]
+
+    async def prepare(self, message: Message, cell: Cell, kind: ServedKind) -> None:
+        """Load the entity for a turn; raise GiveBack if the turn must not begin any more."""
+        if not cell.state and not message.ending and message.remaining:
+            await self.memory.load(cell, kind)
+        await self.until_leased(message, cell)
+        if self.committer.failure:
+            raise GiveBack(self.committer.failure, after=limits.GIVE_BACK_S)
+
+    async def load(self, request: Request) -> None:
+        """Load the entity for a shared method."""
+        await self.memory.load(request.cell, request.target.kind)
+
+    async def until_readable(self, request: Request) -> None:
+        """Wait until a shared method may read the entity's current state, or raise GiveBack."""
+        await until_saved(request.cell)
+        await self.until_leased(request.message, request.cell)
+
+    async def until_leased(self, message: Message, cell: Cell) -> None:
+        """Wait until the worker has a lease; raise GiveBack on a move or at the deadline."""
+        # The message waits here to keep its place: if given back, it could be overtaken.
+        while not (self.has_lease() or message.ending) and message.remaining:  # noqa: ASYNC110 - three causes
+            await asyncio.sleep(limits.LEASE_PAUSE_S)
+        if message.ending or cell.holding.dropped or not message.remaining:
+            raise GiveBack("the call was still waiting for its entity")
+
+
+async def until_saved(cell: Cell) -> None:
+    """Wait until the entity's current state is saved; raise GiveBack if saving fails."""
+    if cell.unsaved is not None:
+        await cell.unsaved.outcome()
+    if cell.holding.dropped:
+        raise GiveBack("the state that the call read was not saved")
 
 
 async def acquire_turn(cell: Cell) -> None:

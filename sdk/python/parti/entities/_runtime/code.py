@@ -10,9 +10,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from typing import Any, Final, NamedTuple, Protocol
 
 from parti.entities._model.activity import SharedCall, Turn
-from parti.entities._model.json_forms import json_digest
 from parti.entities._model.wire import Call, Plan
-from parti.entities._runtime.receipts import receipt_id
 from parti.entities._runtime.records import Cell, Effect
 from parti_common.formats.entity_calls import CANCEL_SUFFIX, NOT_FOUND
 
@@ -100,20 +98,6 @@ def _find(kinds: Mapping[str, ServedKind], of: str, name: str) -> tuple[ServedKi
         text = f"{of} has no method {name!r}, only {', '.join(kind.methods)}"
         raise RefusedError(text, NOT_FOUND)
     return kind, method
-
-
-def identity_of(key: bytes, call: Call, target: Target, *, msgpack: bool) -> tuple[bytes, bytes]:
-    """Return the id of a turn's receipt and the hash of its arguments; either may be empty.
-
-    Call it before the turn, which may modify the arguments. The hash detects a reused call id, so
-    ids that the SDK generated need none. JSON is hashed as sent, so an update cannot change it.
-    """
-    name = b"" if call.id == "" else receipt_id(key, call)
-    if not name or call.generated:
-        return name, b""
-    if msgpack:
-        return name, target.method.digest(target.arguments)
-    return name, json_digest(call.args, call.kwargs)
 
 
 class Code(Protocol):

@@ -8,11 +8,11 @@ from collections.abc import Collection
 
 from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
-from parti.entities._runtime import instances
 from parti.entities._runtime.code import ServedKind
 from parti.entities._runtime.common import Batcher, Common, StoreUnavailableError, logger
-from parti.entities._runtime.records import Cell, Holding
-from parti.entities._runtime.tasks import track_tasks
+from parti.entities._runtime.python import instances
+from parti.entities._runtime.python.tasks import track_tasks
+from parti.entities._runtime.records import Cell, Effect, Holding
 from parti.entities.stores import EntityId, Store
 from parti.entities.stores._interface import revision_to_check
 
@@ -58,6 +58,11 @@ class Memory:
         self._idle_bytes += len(cell.state) + len(cell.unknown)
         while len(self._idle) > self._awake_max or self._idle_bytes > limits.AWAKE_BYTES_MAX:
             self._sleep(next(iter(self._idle)))
+
+    def keep_until_saved(self, effect: Effect) -> None:
+        """Prevent an entity's eviction, after which an older state would be loaded."""
+        cell = self.enter(effect.cell.holding, effect.cell.id)
+        effect.outcome().add_done_callback(lambda _: self.leave(cell))
 
     async def load(self, cell: Cell, kind: ServedKind) -> None:
         """Read the state of an entity that has none in memory."""

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from parti.entities._model.activity import Turn
-from parti.entities._runtime.agenda import Agenda
+from parti.entities._runtime.due.agenda import Agenda
 from parti.entities._runtime.receipts import Receipt, Receipts
 from parti.entities.stores import Due, DueId, EntityId, Fence, Saved
 

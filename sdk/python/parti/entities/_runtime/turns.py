@@ -1,46 +1,121 @@
-"""Runs a turn in the entity's code, and adds its reminders and tells to its `Effect`."""
+"""Runs the turns of each entity one at a time, and answers each once its effect is saved.
+
+The next turn may begin before the previous one is saved, but no answer is sent before the state
+that it was computed from is saved.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import itertools
 import secrets
-from collections.abc import Callable
 
 from xxhash import xxh3_64_intdigest
 
+from parti._serving.handler import GiveBack
+from parti.entities import _limits as limits
 from parti.entities._model.activity import Turn
-from parti.entities._model.answers import Cancelled
+from parti.entities._model.answers import (
+    Cancelled,
+    EntityError,
+    answer,
+    error_answer,
+    is_cancellation,
+    join_chunks,
+)
+from parti.entities._runtime.admission import Admission, BusyError, acquire_turn, until_saved
 from parti.entities._runtime.code import Code, Target
+from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.common import Common
-from parti.entities._runtime.records import Effect
-from parti.entities.stores import Due, DueId
+from parti.entities._runtime.receipts import receipt_id
+from parti.entities._runtime.records import Effect, Outcome
+from parti.entities._runtime.repeats import Repeats
+from parti.entities._runtime.request import Request
+from parti.entities._runtime.streaming.runs import Run
+from parti.entities.stores import Due, DueId, StoreRefusedError
 
 
 class Turns:
-    """Runs the turns of loaded entities."""
+    """The turns of one worker."""
 
-    def __init__(self, common: Common, code: Code) -> None:
+    def __init__(
+        self,
+        common: Common,
+        code: Code,
+        admission: Admission,
+        repeats: Repeats,
+        committer: Committer,
+    ) -> None:
         self.code = code
         self._common = common
+        self._admission = admission
+        self._repeats = repeats
+        self._committer = committer
         mark = secrets.token_hex(8)
         self._tell_names = (f"~{mark}{number:012x}" for number in itertools.count())
 
-    async def turn(
-        self,
-        effect: Effect,
-        target: Target,
-        *,
-        msgpack: bool = True,
-        missed_ticks: int = 0,
-        name: bytes = b"",
-        on_chunk: Callable[[bytes], None] | None = None,
-    ) -> bytes:
-        """Run a turn and return its answer. If it raises, neither effect nor state has changed."""
-        turn = Turn(target.method.title, asyncio.current_task(), missed_ticks, name, on_chunk)
+    async def call(self, request: Request) -> bytes:
+        """Run a call as the entity's next turn, unless it has run, and return its answer."""
+        request.identify()
+        try:
+            # Acquire the entity's lock before loading its state, so that no later call overtakes
+            # this one.
+            await acquire_turn(request.cell)
+        except BusyError:
+            # If the call has already run, return its first answer; "busy" would claim that it had
+            # not.
+            if first := self._repeats.first_answer(request):
+                return await self._repeats.answer_again(request, first)
+            raise
+        return await self.locked(request)
+
+    async def locked(self, request: Request, run: Run | None = None) -> bytes:
+        """Run a turn whose entity's lock is held, release the lock, and answer once it is saved."""
+        cell, repeats = request.cell, self._repeats
+        assert cell.lock is not None
+        try:
+            if repeats.first_answer(request) is None:
+                repeats.check_room()
+                if request.target.method.streams:  # its chunks must not show an unsaved state
+                    await until_saved(cell)
+                await self._admission.prepare(request.message, cell, request.target.kind)
+            # Read the receipt again: a cancellation does not wait for the lock.
+            first = repeats.first_answer(request)
+            if first is None:
+                effect = Effect(cell)
+                reply = await self._reply(request, effect, run)
+                effect.size_bytes += len(reply) + limits.ROW_BYTES
+                effect.receipts = repeats.receipts(request, reply)
+                outcome = self._committer.add(effect)
+                if run is not None:  # its callers may leave before it is saved
+                    self._admission.memory.keep_until_saved(effect)
+        finally:
+            cell.lock.release()
+        if first is not None:
+            return await repeats.answer_again(request, first)
+        return _concluded(await outcome, effect, reply, msgpack=request.msgpack)
+
+    async def cancel(self, request: Request) -> bytes:
+        """Make `Cancelled` the answer of a call, unless it has one; return whether that is so."""
+        cell = request.cell
+        request.name = receipt_id(request.message.key, request.call)
+        while cell.turn is not None and cell.turn.name == request.name:
+            await _interrupt(cell.turn)
+        reply = self._repeats.first_answer(request)
+        if reply is None:
+            self._repeats.check_room()
+            reply = error_answer(Cancelled(), msgpack=True)
+            receipts = self._repeats.receipts(request, reply)
+            self._committer.add(Effect(cell, receipts=receipts, size_bytes=limits.ROW_BYTES))
+        # A commit with an unknown outcome drops the holding, so the repeat reads what was saved.
+        await until_saved(cell)
+        return answer(msgpack=request.msgpack, ok=is_cancellation(reply))
+
+    async def execute(self, effect: Effect, target: Target, turn: Turn, *, msgpack: bool) -> bytes:
+        """Run a turn's code and return its answer. If it raises, nothing has changed."""
         effect.cell.turn = turn
         try:
-            answer = await self.code.turn(effect, target, turn, msgpack=msgpack)
+            reply = await self.code.turn(effect, target, turn, msgpack=msgpack)
         except asyncio.CancelledError:
             # If the task was also cancelled for another reason, that cancellation must continue.
             if turn.cancelled and turn.task is not None and turn.task.cancelling() == 1:
@@ -53,7 +128,20 @@ class Turns:
                 turn.end()
         if turn.reminders or turn.tells:
             self._record_due(effect, turn)
-        return answer
+        return reply
+
+    async def _reply(self, request: Request, effect: Effect, run: Run | None) -> bytes:
+        """Run a call's turn; return its result or its `EntityError` as an answer."""
+        title, on_chunk = request.target.method.title, None if run is None else run.add
+        turn = Turn(title, asyncio.current_task(), name=request.name, on_chunk=on_chunk)
+        try:
+            reply = await self.execute(effect, request.target, turn, msgpack=request.msgpack)
+        except asyncio.CancelledError:
+            self._common.warn_if_cut_off(request.message, title, request.cell.id[1])
+            raise
+        except EntityError as error:
+            return error_answer(error, msgpack=request.msgpack)
+        return reply if run is None else join_chunks(run.chunks)
 
     def _record_due(self, effect: Effect, turn: Turn) -> None:
         cell = effect.cell
@@ -66,7 +154,13 @@ class Turns:
             effect.due[name] = due_row(name, self._common.now_ms(), plan, cell.holding.buckets)
 
 
-async def interrupt(turn: Turn) -> None:
+def due_row(name: DueId, at_ms: int, plan: bytes, buckets: int) -> Due:
+    """Return the database row of a reminder or tell."""
+    key_hash = xxh3_64_intdigest(name[1].encode())
+    return Due(*name, at_ms, plan, key_hash % buckets, *divmod(key_hash, 1 << 32))
+
+
+async def _interrupt(turn: Turn) -> None:
     """Cancel a running turn and wait until it has ended. It may still finish normally."""
     if not turn.cancelled and turn.task is not None:
         turn.cancelled = True
@@ -74,7 +168,11 @@ async def interrupt(turn: Turn) -> None:
     await turn.until_ended()
 
 
-def due_row(name: DueId, at_ms: int, plan: bytes, buckets: int) -> Due:
-    """Return the database row of a reminder or tell."""
-    key_hash = xxh3_64_intdigest(name[1].encode())
-    return Due(*name, at_ms, plan, key_hash % buckets, *divmod(key_hash, 1 << 32))
+def _concluded(outcome: Outcome, effect: Effect, reply: bytes, *, msgpack: bool) -> bytes:
+    if outcome is Outcome.SAVED:
+        return reply
+    if outcome is Outcome.UNKNOWN:
+        return answer(msgpack=msgpack, unknown=effect.why)
+    if outcome is Outcome.REFUSED:
+        raise StoreRefusedError(effect.why)
+    raise GiveBack(effect.why)

@@ -19,15 +19,20 @@ from parti._worker import DRAIN_TIMEOUT, Worker, cut_off
 from parti.entities import _limits as limits
 from parti.entities._model import activity
 from parti.entities._model.entity import Entity, Surroundings
+from parti.entities._runtime.admission import Admission
 from parti.entities._runtime.calls import Calls
 from parti.entities._runtime.code import Code
 from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.common import Common, EntityCounts
 from parti.entities._runtime.database_check import DatabaseCheck
+from parti.entities._runtime.due.runner import DueTurns
+from parti.entities._runtime.due.scheduler import Scheduler
 from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.memory import Memory, warn_of_unserved_kinds
-from parti.entities._runtime.python_code import PythonCode
-from parti.entities._runtime.scheduler import Scheduler
+from parti.entities._runtime.python.code import PythonCode
+from parti.entities._runtime.repeats import Repeats
+from parti.entities._runtime.shared import SharedCalls
+from parti.entities._runtime.streaming.generators import Generators
 from parti.entities._runtime.turns import Turns
 from parti.entities.stores import Store, store_at
 from parti_common.formats.entity_calls import ENTITY_GAUGES
@@ -74,16 +79,21 @@ class EntityWorker(Worker):
         holdings = Holdings(common, memory, lambda: self.cluster_id, database)
         scheduler = Scheduler(common, holdings, self._send)
         code = self._code(kinds, _span(turn_timeout, "turn_timeout", 0.001))
+        committer = self._committer = Committer(common, holdings, scheduler.saved)
+        admission = self._admission = Admission(memory, committer, self._has_lease)
+        remember_s = _span(remember_calls, "remember_calls", limits.RECEIPT_MS_MIN / 1000)
+        repeats = Repeats(common, int(remember_s * 1000))
+        turns = Turns(common, code, admission, repeats, committer)
         self._calls = Calls(
             code.kinds,
-            int(_span(remember_calls, "remember_calls", limits.RECEIPT_MS_MIN / 1000) * 1000),
             common,
             holdings,
             memory,
-            Turns(common, code),
-            Committer(common, holdings, scheduler.saved),
             scheduler,
-            self._has_lease,
+            turns,
+            SharedCalls(common, code, admission),
+            Generators(turns, admission, repeats),
+            DueTurns(common, turns, admission, committer),
         )
         # The clients for nested entity calls, one per nesting depth; None once the worker has
         # stopped.
@@ -130,7 +140,7 @@ class EntityWorker(Worker):
         await super()._run_until_signal()
 
     async def _serve(self) -> None:
-        for loop in (self._calls.committer.run, self._calls.scheduler.run, self._tidy):
+        for loop in (self._committer.run, self._calls.scheduler.run, self._tidy):
             self._common.spawn(loop())
         try:
             await super()._serve()

@@ -18,7 +18,7 @@ from parti.entities._model import activity
 from parti.entities._model.activity import TASK_OWNER, TaskOwner
 from parti.entities._runtime.common import logger
 
-_SDK_FOLDER: Final = Path(__file__).parents[2]
+_SDK_FOLDER: Final = Path(__file__).parents[3]
 _PACKAGE_FOLDERS: Final = frozenset({"site-packages", "dist-packages"})
 
 

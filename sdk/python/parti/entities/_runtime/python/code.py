@@ -14,11 +14,11 @@ from parti.entities._model.entity import Entity, Surroundings, new_entity
 from parti.entities._model.kinds import Kind, kind_for
 from parti.entities._model.methods import Method
 from parti.entities._model.values.codec import warn_once
-from parti.entities._runtime import instances
 from parti.entities._runtime.code import RefusedError, Target
 from parti.entities._runtime.common import logger
+from parti.entities._runtime.python import instances
+from parti.entities._runtime.python.time_limit import within
 from parti.entities._runtime.records import Cell, Effect
-from parti.entities._runtime.time_limit import within
 from parti.entities.stores import Saved
 
 

@@ -16,8 +16,8 @@ from parti._errors import PartiError
 from parti.entities import _limits as limits
 from parti.entities._model.proxy import Send
 from parti.entities._model.wire import Call, pack
-from parti.entities._runtime.agenda import Poll, Queue, Room
 from parti.entities._runtime.common import Common, StoreUnavailableError
+from parti.entities._runtime.due.agenda import Poll, Queue, Room
 from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.records import Effect, Holding
 from parti.entities.stores import Due, FilteredWindow, Page, Window

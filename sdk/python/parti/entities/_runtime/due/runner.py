@@ -10,32 +10,84 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
-from typing import Any
 
 from msgspec.structs import replace
 
 from parti._serving.handler import GiveBack
 from parti._values import Message
 from parti.entities import _limits as limits
+from parti.entities._model.activity import Turn
+from parti.entities._model.answers import EntityError
 from parti.entities._model.wire import PLANS, Plan, pack
-from parti.entities._runtime.agenda import Queue
+from parti.entities._runtime.admission import Admission
+from parti.entities._runtime.code import target_of
 from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.common import Common
+from parti.entities._runtime.due.agenda import Queue
 from parti.entities._runtime.records import Cell, Effect, Outcome
-from parti.entities.stores import Due
-
-RunRow = Callable[[Message, Cell, Due], Coroutine[Any, Any, Effect]]
+from parti.entities._runtime.turns import Turns
+from parti.entities.stores import Due, DueId, StoreRefusedError
 
 
 @dataclass
-class DueRunner:
-    """Runs one entity's due reminders and tells when the scheduler's message for it arrives."""
+class DueTurns:
+    """Runs reminders and tells as turns, and postpones those that fail."""
 
     common: Common
+    turns: Turns
+    admission: Admission
     committer: Committer
-    run_row: RunRow
+    # For each reminder or tell whose result the database rejected, the reason for the rejection.
+    _refused: dict[DueId, str] = field(default_factory=dict)
+
+    async def run(self, message: Message, cell: Cell) -> bytes:
+        """Handle the scheduler's message for an entity: run the rows in its queue."""
+        # A reminder or tell whose result the database rejected stays stored and is loaded again at
+        # once. Remember the reason, so that its next run postpones it.
+        for row, why in await _QueueRun(self, message, cell).run():
+            if len(self._refused) >= limits.DUE_ENTITIES_MAX:
+                self._refused.clear()
+            self._refused[row[:3]] = why
+        return b""
+
+    async def run_row(self, message: Message, cell: Cell, row: Due) -> Effect:
+        """Run one reminder or tell while the entity's lock is held; return what to save."""
+        plan: Plan = PLANS.unpack(row.call)
+        title = f"{row.kind}.{plan.name}"
+        effect = Effect(cell, size_bytes=len(row.call) + limits.ROW_BYTES)
+        try:
+            missed, following = plan.tick(self.common.now_ms())
+            effect.due[row[:3]] = _moved(row, following, following.at_ms) if following else None
+            if row[:3] in self._refused:
+                raise StoreRefusedError(self._refused.pop(row[:3]))  # noqa: TRY301 - as if it ran
+            kinds = self.turns.code.kinds
+            target = target_of(kinds, row.kind, plan.name, plan.unwrapped(), msgpack=plan.msgpack)
+            await self.admission.prepare(message, cell, target.kind)
+            turn = Turn(title, asyncio.current_task(), missed)
+            await self.turns.execute(effect, target, turn, msgpack=True)
+        except GiveBack:
+            raise
+        except asyncio.CancelledError:
+            self.common.warn_if_cut_off(message, title, row.key)
+            raise
+        except Exception as error:  # noqa: BLE001 - whatever the application raises
+            self.common.counts.due_failures += 1
+            text = f"the reminder or tell {title} of {row.key!r} failed"
+            if not isinstance(error, EntityError):
+                pause_ms = limits.DUE_RETRY_MS << min(plan.failures, limits.DUE_RETRY_DOUBLINGS)
+                plan.failures += 1
+                effect.due[row[:3]] = _moved(row, plan, self.common.now_ms() + pause_ms)
+                text += f" and runs again in {pause_ms / 1000:g} s"
+            self.common.warn(title, text, error)
+        return effect
+
+
+@dataclass
+class _QueueRun:
+    """Runs the rows of one entity's queue in order, for one message of the scheduler."""
+
+    due: DueTurns
     message: Message
     cell: Cell
     _started: list[tuple[Due, Effect, asyncio.Future[Outcome]]] = field(default_factory=list)
@@ -71,9 +123,9 @@ class DueRunner:
             else:
                 if row.at_ms < self.cell.holding.taken_ms and row.name not in queue.counted:
                     await self._count_first_attempts(queue)
-                effect = await self.run_row(self.message, self.cell, row)
+                effect = await self.due.run_row(self.message, self.cell, row)
             self._unsaved_bytes += effect.size_bytes
-            self._started.append((row, effect, self.committer.add(effect)))
+            self._started.append((row, effect, self.due.committer.add(effect)))
 
     async def _count_first_attempts(self, queue: Queue) -> None:
         """Save an attempt for each queued row that was overdue when the partition was taken."""
@@ -90,18 +142,18 @@ class DueRunner:
         doublings = 2 * min(plan.attempts - 1, limits.CRASH_RETRY_QUADRUPLINGS)
         delay_ms = round((limits.CRASH_RETRY_MS << doublings) * random.uniform(1, 2))  # noqa: S311
         if plan.attempts > 1:
-            self.common.counts.due_failures += 1
+            self.due.common.counts.due_failures += 1
             title = f"{row.kind}.{plan.name}"
-            self.common.warn(
+            self.due.common.warn(
                 f"unfinished {title}",
                 f"the reminder or tell {title} of {row.key!r} did not finish in {plan.attempts} "
                 f"attempts and may be killing its worker; if this attempt fails too, the next "
                 f"is in {delay_ms // 1000} s",
             )
-        postponed = row._replace(at_ms=self.common.now_ms() + delay_ms)
+        postponed = row._replace(at_ms=self.due.common.now_ms() + delay_ms)
         await self._save([_with_attempts(postponed, plan, plan.attempts + 1)])
         try:
-            return await self.run_row(self.message, self.cell, _with_attempts(row, plan, 0))
+            return await self.due.run_row(self.message, self.cell, _with_attempts(row, plan, 0))
         except GiveBack:
             # The turn never began, so restore the row's original due time and order.
             await self._save([row])
@@ -111,9 +163,13 @@ class DueRunner:
         """Overwrite queued reminders and tells in the store; raise GiveBack if that fails."""
         size_bytes = sum(len(row.call) + limits.ROW_BYTES for row in rows)
         effect = Effect(self.cell, attempts=rows, size_bytes=size_bytes)
-        if await self.committer.add(effect) is not Outcome.SAVED:
+        if await self.due.committer.add(effect) is not Outcome.SAVED:
             raise GiveBack(effect.why)
 
 
 def _with_attempts(row: Due, plan: Plan, attempts: int) -> Due:
     return row._replace(call=pack(replace(plan, attempts=attempts)))
+
+
+def _moved(row: Due, plan: Plan, at_ms: int) -> Due:
+    return row._replace(at_ms=at_ms, call=pack(plan))

@@ -1,0 +1,78 @@
+"""Everything that the entity host uses of the SDK. The host imports no other module of `parti`.
+
+The host subclasses `EntityWorker` and gives it a `Code` that runs methods in another process.
+`parti.entities._runtime.code` describes that interface. This module is not public: it changes
+together with the host, which ships in the same wheel.
+"""
+
+from parti._errors import PartiError
+from parti._runtime.loop import run_with_best_loop
+from parti._runtime.signals import on_stop_signals
+from parti._serving.handler import GiveBack
+from parti._transport.calls import resolve_address
+from parti.entities import _limits as entity_limits
+from parti.entities._model.activity import SharedCall, Turn
+from parti.entities._model.answers import EncodedError, answer
+from parti.entities._model.cron import Cron
+from parti.entities._model.entity import Entity
+from parti.entities._model.json_forms import (
+    is_json_state,
+    json_digest,
+    state_as_json,
+    value_as_json,
+)
+from parti.entities._model.plans import checked_span_ms, counted
+from parti.entities._model.wire import (
+    JSON_PLAN,
+    Call,
+    Plan,
+    checked_name,
+    entity_key,
+    pack,
+    to_json,
+    within_limit,
+)
+from parti.entities._runtime.admission import BusyError
+from parti.entities._runtime.code import Code, RefusedError, Target
+from parti.entities._runtime.records import Cell, Effect
+from parti.entities._runtime.worker import EntityWorker
+from parti.entities.stores import Saved, Store, store_at
+
+__all__ = [
+    "JSON_PLAN",
+    "BusyError",
+    "Call",
+    "Cell",
+    "Code",
+    "Cron",
+    "Effect",
+    "EncodedError",
+    "Entity",
+    "EntityWorker",
+    "GiveBack",
+    "PartiError",
+    "Plan",
+    "RefusedError",
+    "Saved",
+    "SharedCall",
+    "Store",
+    "Target",
+    "Turn",
+    "answer",
+    "checked_name",
+    "checked_span_ms",
+    "counted",
+    "entity_key",
+    "entity_limits",
+    "is_json_state",
+    "json_digest",
+    "on_stop_signals",
+    "pack",
+    "resolve_address",
+    "run_with_best_loop",
+    "state_as_json",
+    "store_at",
+    "to_json",
+    "value_as_json",
+    "within_limit",
+]

@@ -1,0 +1,1 @@
+"""Runs entities that are written in Python: their methods, objects and background tasks."""

@@ -1,0 +1,41 @@
+"""One call of an entity's method, from its arrival to its answer."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from parti._values import Message
+from parti.entities._model.json_forms import json_digest
+from parti.entities._model.wire import Call
+from parti.entities._runtime.code import Target
+from parti.entities._runtime.receipts import receipt_id
+from parti.entities._runtime.records import Cell
+
+
+@dataclass(slots=True, eq=False)
+class Request:
+    """A valid call, with the entity that it is for. The entity stays in memory meanwhile."""
+
+    message: Message
+    call: Call
+    target: Target
+    msgpack: bool  # the call is MessagePack; otherwise it is JSON, and so is its answer
+    cell: Cell
+    name: bytes = b""  # the id of its receipt; empty if the call has no id
+    digest: bytes = b""  # the hash of its arguments; empty if the SDK generated the id
+
+    def identify(self) -> None:
+        """Set `name` and `digest`, before the method runs and may modify its arguments.
+
+        The hash detects a reused call id. JSON is hashed as sent, so an update cannot change it.
+        """
+        call = self.call
+        if call.id == "":
+            return
+        self.name = receipt_id(self.message.key, call)
+        if call.generated:
+            return
+        if self.msgpack:
+            self.digest = self.target.method.digest(self.target.arguments)
+        else:
+            self.digest = json_digest(call.args, call.kwargs)

@@ -1,0 +1,71 @@
+"""Runs shared methods, which read a saved state beside the turns and may call other entities."""
+
+from __future__ import annotations
+
+import asyncio
+
+from parti._limits import TIMEOUT_MS_MAX
+from parti.entities import _limits as limits
+from parti.entities._model.activity import SharedCall
+from parti.entities._model.answers import answer
+from parti.entities._runtime.admission import Admission, BusyError, shared_slot
+from parti.entities._runtime.code import Code
+from parti.entities._runtime.common import Common
+from parti.entities._runtime.request import Request
+
+
+class SharedCalls:
+    """The calls of shared methods at one worker."""
+
+    def __init__(self, common: Common, code: Code, admission: Admission) -> None:
+        self._common = common
+        self._code = code
+        self._admission = admission
+        self._count = 0
+
+    async def call(self, request: Request) -> bytes:
+        """Run a shared method once the entity's current state is saved, and return its answer."""
+        cell, depth = request.cell, request.call.depth
+        if self._count >= limits.PLACES * (depth + 1):
+            raise BusyError(f"{self._count} shared calls run at this worker already")
+        self._count += 1
+        try:
+            if not cell.state:
+                await self._admission.load(request)
+            state = cell.state
+            await self._admission.until_readable(request)
+            with shared_slot(cell, depth):
+                return await self._run(request, state)
+        finally:
+            self._count -= 1
+
+    async def _run(self, request: Request, state: bytes) -> bytes:
+        """Run a shared method. Once it calls entities, a move interrupts it.
+
+        Its calls may be waiting for that move, which would otherwise wait for them.
+        """
+        cell, call, msgpack = request.cell, request.call, request.msgpack
+        timeout_s = min(request.message.remaining, TIMEOUT_MS_MAX / 1000)
+        limit = asyncio.timeout(timeout_s)
+        watch: list[asyncio.Task[None]] = []
+
+        async def end_at_move() -> None:
+            await request.message.until_ending()
+            if not limit.expired():
+                limit.reschedule(0)
+
+        shared = SharedCall(
+            call, cell.id[1], timeout_s, lambda: watch.append(self._common.spawn(end_at_move()))
+        )
+        try:
+            async with limit:
+                return await self._code.shared(cell, state, request.target, shared, msgpack=msgpack)
+        # A timeout may also surface as CancelledError before Python 3.13.
+        except (TimeoutError, asyncio.CancelledError):
+            if not limit.expired():
+                raise
+            text = f"a move or its deadline interrupted {call.call}"
+            return answer(msgpack=msgpack, unknown=text)
+        finally:
+            for task in watch:
+                task.cancel()

@@ -1,0 +1,76 @@
+"""Answers the calls of generators: turns that yield, and subscriptions."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing, asynccontextmanager
+
+from parti._serving.handler import GiveBack
+from parti.entities._model.activity import SharedCall
+from parti.entities._model.answers import answer, as_asked, split_chunks
+from parti.entities._runtime.admission import Admission
+from parti.entities._runtime.repeats import Repeats
+from parti.entities._runtime.request import Request
+from parti.entities._runtime.streaming.runs import Run, Runs
+from parti.entities._runtime.streaming.subscriptions import Subscriptions, saved_states
+from parti.entities._runtime.turns import Turns
+
+
+class Generators:
+    """The calls of methods that yield, at one worker."""
+
+    def __init__(self, turns: Turns, admission: Admission, repeats: Repeats) -> None:
+        self._turns = turns
+        self._admission = admission
+        self._repeats = repeats
+        self._runs = Runs()
+        self._subscriptions = Subscriptions()
+
+    def chunks(self, request: Request) -> AsyncGenerator[bytes, None]:
+        """Yield each chunk of a generator as an answer, and last an answer that is no success."""
+        return self._subscribe(request) if request.target.method.shared else self._follow(request)
+
+    async def whole(self, request: Request) -> bytes:
+        """Return all chunks of a generator turn as one answer."""
+        async with self._joined(request) as run:
+            reply = run if isinstance(run, bytes) else await run.reply()
+            return as_asked(reply, msgpack=request.msgpack)
+
+    @asynccontextmanager
+    async def _joined(self, request: Request) -> AsyncIterator[Run | bytes]:
+        """Yield the run of a generator turn, or its answer if it has finished."""
+        request.identify()
+        if first := self._repeats.first_answer(request):
+            yield await self._repeats.answer_again(request, first)
+            return
+        locked = functools.partial(self._turns.locked, request)
+        async with self._runs.joined(request.cell, request.name, request.digest, locked) as run:
+            self._repeats.compare_arguments(request, run.digest)
+            yield run
+
+    async def _follow(self, request: Request) -> AsyncGenerator[bytes, None]:
+        async with self._joined(request) as run:
+            if isinstance(run, bytes):
+                for chunk in split_chunks(run):
+                    yield chunk
+                return
+            async with aclosing(run.read(msgpack=request.msgpack)) as chunks:
+                async for chunk in chunks:
+                    yield chunk
+
+    async def _subscribe(self, request: Request) -> AsyncGenerator[bytes, None]:
+        cell, msgpack = request.cell, request.msgpack
+        with self._subscriptions.slot(cell):
+            if not cell.state:
+                await self._admission.load(request)
+            yield b""  # confirms the subscription, whose first chunk may take long
+            states = saved_states(cell, functools.partial(self._admission.until_readable, request))
+            shared = SharedCall(request.call, cell.id[1], request.message.remaining, lambda: None)
+            watch = self._turns.code.watch(cell, states, request.target, shared, msgpack=msgpack)
+            try:
+                async with aclosing(states), aclosing(watch):
+                    async for chunk in watch:
+                        yield chunk
+            except GiveBack as given_back:
+                yield answer(msgpack=msgpack, unknown=f"subscribe again: {given_back}")
