@@ -17,9 +17,11 @@ from http import HTTPStatus
 
 from parti_common.logs import event
 from parti_host import limits
-from parti_host.connection import Connection, Endpoint, dial, fetch_manifest
 from parti_host.lines import Job, Line, Request
-from parti_host.manifest import Manifest
+from parti_host.manifest import Manifest, fetch_manifest
+from parti_http1.connection import Connection
+from parti_http1.dialling import Endpoint
+from parti_http1.pool import IdlePool
 
 _log = logging.getLogger(__name__)
 _CHANGED = "the application has a new manifest"
@@ -55,8 +57,7 @@ class Application:
         self._suspects: list[Job] = []  # jobs that wait to run alone
         self._suspect: Job | None = None  # the one that is running
         self._requests: set[Request] = set()
-        self._idle: list[Connection] = []  # oldest first
-        self._dials: set[asyncio.Task[None]] = set()
+        self._pool = IdlePool(endpoint, Connection, self._now_ms, self._dialled)
         self._flush_scheduled = False
         self._in_doubt = asyncio.Event()
         self._closed = ""  # the reason, once it is closed
@@ -107,10 +108,8 @@ class Application:
         for job in jobs:
             if not job.answer.done():
                 job.answer.set_exception(AbandonedError(why))
-        for task in self._dials:
-            task.cancel()
         self._queue, self._suspects, self._requests = deque(), [], set()
-        self._close_idle(math.inf)
+        self._pool.close()
 
     # -- sending
 
@@ -128,15 +127,16 @@ class Application:
             self._flush()
 
     def _flush(self) -> None:
-        self._close_idle(self._loop.time() - limits.IDLE_S)
+        now_ms = self._now_ms()
         while self.is_up and (self._queue or (self._suspects and self._suspect is None)):
-            if not self._idle:
-                self._open_connections()
+            connection = self._pool.take(now_ms)
+            if connection is None:
+                self._pool.dial(max(1, math.ceil(len(self._queue) / self.manifest.batch)))
                 return
-            if not self._idle[-1].is_open:
-                self._idle.pop()
-            elif jobs := self._next_jobs():
-                self._send(self._idle.pop(), jobs)
+            if jobs := self._next_jobs():
+                self._send(connection, jobs)
+            else:
+                self._pool.put(connection, now_ms)
 
     def _next_jobs(self) -> list[Job]:
         if self._suspects and self._suspect is None:
@@ -168,45 +168,23 @@ class Application:
         self._counts.lines += len(jobs)
         connection.ask(b"%b%d\r\n\r\n%b" % (self._head, len(body), body), request)
 
-    def _open_connections(self) -> None:
-        wanted = min(limits.DIALS_MAX, max(1, math.ceil(len(self._queue) / self.manifest.batch)))
-        for _ in range(wanted - len(self._dials)):
-            task = self._loop.create_task(self._dial(), name="dialling the application")
-            self._dials.add(task)
-            task.add_done_callback(self._dialled)
-
-    async def _dial(self) -> None:
-        try:
-            async with asyncio.timeout(limits.PROBE_TIMEOUT_S):
-                connection = await dial(self._endpoint)
-        except OSError:
+    def _dialled(self, error: OSError | None) -> None:
+        if error is not None:
             self._doubt()
-        else:
-            connection.acknowledges_at_once = self.manifest.batch == 1
-            self._keep(connection)
-
-    def _dialled(self, task: asyncio.Task[None]) -> None:
-        self._dials.discard(task)
         self._flush()
 
-    def _keep(self, connection: Connection) -> None:
-        connection.idle_since_s = self._loop.time()
-        self._idle.append(connection)
-
-    def _close_idle(self, before_s: float) -> None:
-        while self._idle and self._idle[0].idle_since_s < before_s:
-            self._idle.pop(0).close()
+    def _now_ms(self) -> float:
+        return self._loop.time() * 1000
 
     # -- outcomes
 
-    def _ended(self, request: Request, status: int) -> None:
+    def _ended(self, request: Request) -> None:
         self._requests.discard(request)
-        if request.connection.is_open:
-            self._keep(request.connection)
-        if status == HTTPStatus.CONFLICT:
+        self._pool.put(request.connection, self._now_ms())
+        if request.status == HTTPStatus.CONFLICT:
             self._queue.extend(request.jobs.values())
             self.close(_CHANGED)
-        elif not status:
+        elif not request.status:
             self._doubt()
             for job in reversed(self._lose(request)):
                 self._repeat(job)
@@ -262,7 +240,7 @@ class Application:
             event(_log, "connection to the application failed", level=logging.WARNING)
         self.is_up = False
         self._in_doubt.set()
-        self._close_idle(math.inf)
+        self._pool.close_idle()
 
     async def _until_next_probe(self) -> None:
         with contextlib.suppress(TimeoutError):
@@ -270,7 +248,7 @@ class Application:
                 await self._in_doubt.wait()
                 await asyncio.sleep(limits.RETRY_S)  # an exiting process may still answer at first
         self._in_doubt.clear()
-        self._close_idle(self._loop.time() - limits.IDLE_S)
+        self._pool.expire(self._now_ms())
         for request in [request for request in self._requests if not request.jobs]:
             if request.overdue:
                 self._hang_up(request)
@@ -286,9 +264,8 @@ class Application:
 
 def _request_head(endpoint: Endpoint, manifest: Manifest) -> bytes:
     """Return the head of a request for turns, up to the value of its Content-Length."""
-    lines = [f"content-type: application/{'x-ndjson' if manifest.batch > 1 else 'json'}"]
+    lines = ["POST /parti/turns HTTP/1.1", f"host: {endpoint.authority}"]
+    lines.append(f"content-type: application/{'x-ndjson' if manifest.batch > 1 else 'json'}")
     if manifest.digest:
         lines.append(f"parti-manifest: {manifest.digest}")
-    return (
-        endpoint.head("POST", "/parti/turns") + "\r\n".join([*lines, "content-length: "]).encode()
-    )
+    return "\r\n".join([*lines, "content-length: "]).encode()

@@ -8,12 +8,11 @@ import logging
 from typing import Any
 
 from parti_common.logs import event
-from parti_common.net.addresses import join_address
 from parti_host import limits
 from parti_host.application import Application, HostCounts
 from parti_host.code import HostWorker
-from parti_host.connection import Endpoint, fetch_manifest
-from parti_host.manifest import Manifest
+from parti_host.manifest import Manifest, fetch_manifest
+from parti_http1.dialling import Endpoint
 
 _log = logging.getLogger(__name__)
 
@@ -52,7 +51,7 @@ class Host:
                 return await fetch_manifest(self._endpoint)
             except (OSError, ValueError) as error:
                 if (why := str(error) or type(error).__name__) != logged:
-                    logged, address = why, join_address(*self._endpoint)
+                    logged, address = why, self._endpoint.authority
                     level = logging.INFO if isinstance(error, ConnectionError) else logging.WARNING
                     event(_log, "waiting for the application", level=level, at=address, reason=why)
             await self._pause()

@@ -12,7 +12,6 @@ PROTOCOL: Final = 1
 BATCH_MAX: Final = 1_024
 VERSION_MAX: Final = 1 << 30
 MANIFEST_BYTES_MAX: Final = 1 << 20
-HEAD_BYTES_MAX: Final = 64 << 10
 REQUEST_BYTES_TARGET: Final = 4 << 20  # a request accepts no further line once it has this size
 # An answer holds a state and a result of 1 MiB each, and 16 MiB of reminders and tells.
 LINE_BYTES_MAX: Final = 20 << 20
@@ -22,9 +21,6 @@ EXCERPT_BYTES: Final = 200  # how much of a wrong answer an error quotes
 LOSSES_BEFORE_ALONE: Final = 2
 LOSSES_MAX: Final = 3
 
-# Shorter than servers keep idle connections, so that a request rarely meets a closing one.
-IDLE_S: Final = 0.5
-DIALS_MAX: Final = 4  # connections being opened at once; some servers have a backlog of 5
 PROBE_EVERY_S: Final = 2.0
 PROBE_TIMEOUT_S: Final = 3.0
 PROBE_FAILURES_MAX: Final = 3

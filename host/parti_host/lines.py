@@ -16,7 +16,7 @@ import msgspec
 from msgspec import Raw
 
 from parti_host import limits
-from parti_host.connection import Connection
+from parti_http1.connection import Connection, Response
 
 
 class Reminder(msgspec.Struct, frozen=True):
@@ -93,17 +93,19 @@ class Job:
             self.answer.set_result(line)
 
 
-class Request:
-    """One `POST /parti/turns`. `on_end` gets it with its status and its unanswered `jobs`."""
+class Request(Response):
+    """One `POST /parti/turns`. `on_end` gets it with its unanswered `jobs`."""
 
     def __init__(
         self,
         connection: Connection,
         jobs: list[Job],
-        on_end: Callable[[Request, int], None],
+        on_end: Callable[[Request], None],
         *,
         by_line: bool,
     ) -> None:
+        super().__init__()
+        self.acknowledges_at_once = not by_line  # a server that batches streams its response
         self.connection = connection
         self.jobs = {job.number: job for job in jobs}
         self.overdue = False  # it had no jobs left at the last sweep, but has not ended
@@ -116,8 +118,8 @@ class Request:
         for job in jobs:
             job.request = self
 
-    def received(self, status: int, part: bytes) -> None:
-        if status != HTTPStatus.OK:
+    def received(self, part: bytes) -> None:
+        if self.status != HTTPStatus.OK:
             self._rest += part[: limits.EXCERPT_BYTES - len(self._rest)]
             return
         if self._by_line:
@@ -130,14 +132,15 @@ class Request:
                 self._reject(self._rest, f"has more than {limits.LINE_BYTES_MAX} bytes")
                 self._rest, self._skipping = bytearray(), True
 
-    def ended(self, status: int) -> None:
+    def ended(self) -> None:
+        status = self.status
         if status == HTTPStatus.OK:
             self._end_line(b"")
         if self.jobs and status not in (0, HTTPStatus.CONFLICT):
             line = self._unanswered(status)
             while self.jobs:
                 self.jobs.popitem()[1].resolve(line)
-        self._on_end(self, status)
+        self._on_end(self)
 
     def _unanswered(self, status: int) -> Line:
         if status == HTTPStatus.OK:

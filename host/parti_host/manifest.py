@@ -9,6 +9,8 @@ from msgspec import Meta
 
 from parti.entities._model.wire import checked_name
 from parti_host import limits
+from parti_http1.connection import fetch
+from parti_http1.dialling import Endpoint
 
 Mode = Literal["turn", "shared", "stream", "watch"]
 
@@ -27,6 +29,20 @@ class Manifest(msgspec.Struct, frozen=True):
     kinds: Annotated[dict[str, KindEntry], Meta(min_length=1)]
     batch: Annotated[int, Meta(ge=1, le=limits.BATCH_MAX)] = 1  # the most lines in a request
     digest: Annotated[str, Meta(pattern=r"\A[A-Za-z0-9._-]{0,128}\Z")] = ""
+
+
+async def fetch_manifest(endpoint: Endpoint) -> Manifest:
+    """Read the manifest on a new connection; raise OSError, or ValueError for a wrong answer."""
+    head = f"GET /parti/manifest HTTP/1.1\r\nhost: {endpoint.authority}\r\nconnection: close"
+    request = f"{head}\r\n\r\n".encode()
+    response = await fetch(endpoint, request, limits.PROBE_TIMEOUT_S, limits.MANIFEST_BYTES_MAX)
+    if not response.status:
+        raise response.error or ConnectionResetError(response.failure)
+    if response.status != 200:
+        raise ValueError(f"GET /parti/manifest was answered with status {response.status}")
+    if response.size_bytes > limits.MANIFEST_BYTES_MAX:
+        raise ValueError(f"the manifest has more than {limits.MANIFEST_BYTES_MAX} bytes")
+    return read_manifest(b"".join(response.parts))
 
 
 def read_manifest(body: bytes) -> Manifest:

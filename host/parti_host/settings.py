@@ -10,7 +10,7 @@ from parti.entities import _limits as entity_limits
 from parti.entities.stores import Store, store_at
 from parti_common.logs import LogFormat
 from parti_common.text.user_input import bare
-from parti_host.connection import Endpoint
+from parti_http1.dialling import Endpoint
 from parti_sidecar.config.kinds import BindAddress, Choice, Number
 from parti_sidecar.config.worker_url import worker_endpoint
 
@@ -71,4 +71,4 @@ def _endpoint(url: str) -> Endpoint:
     found = worker_endpoint(url.rstrip("/") + "/")
     if not found.port or found.path != "/":
         raise ValueError(f"must have the form http://127.0.0.1:PORT, not {url!r}")
-    return Endpoint("127.0.0.1" if found.host == "localhost" else found.host, found.port)
+    return Endpoint(found.host, found.port)

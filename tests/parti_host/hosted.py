@@ -10,8 +10,8 @@ from unittest.mock import Mock
 
 import parti
 from parti.entities.testing import Sandbox
-from parti_host.connection import Endpoint
 from parti_host.host import Host
+from parti_http1.dialling import Endpoint
 from parti_proto import app_pb2
 from parti_shard.errors import Executed, Failure, Reason
 from parti_sidecar.app_api.unary_sends import Outcome, SendRequest

@@ -11,6 +11,7 @@ import parti
 from parti_host import limits
 from parti_host.manifest import read_manifest
 from parti_host.settings import read_settings
+from parti_http1.dialling import Endpoint
 from tests.parti.entities.kinds import GATES, Log, lines_of
 from tests.parti.entities.tapped import until
 from tests.parti_host.application import call, plain
@@ -234,7 +235,7 @@ def test_settings_accept_units_and_name_the_variable_that_is_wrong(tmp_path):
     def read(**more):
         return read_settings({f"PARTI_HOST_{x}": y for x, y in (good | more).items()})
 
-    assert read().endpoint == ("127.0.0.1", 80)
+    assert read().endpoint == Endpoint("localhost", 80)
     options = read(TURN_TIMEOUT_MS="2 s", AWAKE_MAX="0").options
     assert options == {"turn_timeout": 2, "awake_max": 0}
     wrong = {"APP_URL": "https://localhost:80", "STORE": "", "REMEMBER_CALLS_MS": "5"}

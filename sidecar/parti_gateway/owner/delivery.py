@@ -7,7 +7,6 @@ origin repeats it. The lease is checked again for every piece, in both direction
 from __future__ import annotations
 
 import logging
-import socket
 from contextlib import suppress
 from typing import Protocol
 
@@ -22,6 +21,7 @@ from parti_gateway.links import frames
 from parti_gateway.links.link import Link
 from parti_gateway.owner.gate import Gate, HeldEpoch
 from parti_gateway.owner.pool import Pool, ServerConnection
+from parti_http1.dialling import acknowledge_at_once
 
 _log = logging.getLogger(__name__)
 
@@ -188,7 +188,7 @@ class Delivery:
             self._link.send(self._stream, kind, reader.status, head + body)
             self._close(is_clean=True, is_reusable=reader.is_reusable)
         elif head:
-            _acknowledge_at_once(server)
+            acknowledge_at_once(server.transport)
             self._send(frames.HEAD, reader.status, head + body)
         elif body:
             self._send(frames.DATA, 0, body)
@@ -296,11 +296,3 @@ def send_refusal(link: Link, stream: int, final: RefusalError | None = None) -> 
         link.send(stream, frames.REFUSE)
     else:
         link.send(stream, frames.REFUSE, final.status, f"{final.reason} {final.text}".encode())
-
-
-def _acknowledge_at_once(server: ServerConnection) -> None:
-    """Send the TCP acknowledgement now: a server with Nagle's algorithm waits 40 ms for it."""
-    if hasattr(socket, "TCP_QUICKACK"):
-        with suppress(OSError):  # a unix socket has no TCP options
-            held = server.transport.get_extra_info("socket")
-            held.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)

@@ -10,7 +10,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from parti_common.formats.gateway_routes import KEY
-from parti_common.net.addresses import join_address
 from parti_gateway.context import Context
 from parti_gateway.deadlines import Deadlines
 from parti_gateway.http.refusals import unavailable
@@ -18,6 +17,7 @@ from parti_gateway.limits import EVICTED_KEYS_MAX
 from parti_gateway.links import frames
 from parti_gateway.links.link import Link
 from parti_gateway.owner.delivery import Delivery
+from parti_http1.dialling import Endpoint
 
 _FAILED = "the server did not answer the eviction of the key with 2xx or 404"
 _Name = tuple[int, int, bytes]  # partition, epoch and key
@@ -61,8 +61,7 @@ class Evictions:
         self._link = link
         self._proceed = proceed
         self._path = settings.evict_path.encode()
-        port = settings.server_port
-        self._host = (join_address(settings.server_host, port) if port else "localhost").encode()
+        self._host = Endpoint(settings.server_host, settings.server_port).authority.encode()
         self._running: dict[_Name, _Eviction] = {}
         self._deadlines: Deadlines[_Eviction] = Deadlines(settings.wait_ms, self._timed_out)
         # An evicted key is in exactly one of these. A key in use must not be evicted again.

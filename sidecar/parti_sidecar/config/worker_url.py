@@ -10,8 +10,8 @@ from ipaddress import ip_address
 
 import msgspec
 
-from parti_common.net.addresses import join_address
 from parti_common.text.user_input import bare
+from parti_http1.dialling import Endpoint
 from parti_sidecar.config.kinds import BadValueError, SocketPath, host_and_port
 
 MESSAGES_PATH = "/messages"
@@ -19,18 +19,10 @@ PATH_BYTES_MAX = 1_024
 _UNIX = "unix:"
 
 
-class WorkerEndpoint(msgspec.Struct, frozen=True):
-    """A parsed `worker_url`, with either a port or a unix socket."""
+class WorkerEndpoint(Endpoint, frozen=True):
+    """A parsed `worker_url`: the address of the application, and the path for messages."""
 
-    path: str
-    host: str = "localhost"
-    port: int = 0
-    socket: str = ""
-
-    @property
-    def authority(self) -> str:
-        """The value of the Host header."""
-        return join_address(self.host, self.port) if self.port else self.host
+    path: str = MESSAGES_PATH
 
     @property
     def url(self) -> str:
@@ -46,7 +38,7 @@ def worker_endpoint(url: str) -> WorkerEndpoint:
         if not socket:
             raise BadValueError(f"must name a socket after {_UNIX}, not {url!r}")
         path = _checked_path(f"/{path}" if colon else MESSAGES_PATH)
-        return WorkerEndpoint(path, socket=str(SocketPath().parse(socket)))
+        return WorkerEndpoint(path=path, socket=str(SocketPath().parse(socket)))
     scheme, _, rest = url.partition("://") if "://" in url else ("http", "", url)
     if scheme.lower() != "http":
         raise BadValueError(f"must be plain http or a unix socket, not {url!r}")
@@ -55,7 +47,7 @@ def worker_endpoint(url: str) -> WorkerEndpoint:
     host, port = host_and_port(authority.lower() if has_port else f"{authority.lower()}:80")
     if not port or not _is_local(host):
         raise BadValueError(f"must have a loopback address or localhost, and a port, not {url!r}")
-    return WorkerEndpoint(_checked_path(f"/{path}" if slash else MESSAGES_PATH), host, port)
+    return WorkerEndpoint(host, port, path=_checked_path(f"/{path}" if slash else MESSAGES_PATH))
 
 
 class WorkerUrl(msgspec.Struct, frozen=True):

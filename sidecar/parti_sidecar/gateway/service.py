@@ -171,7 +171,7 @@ class GatewayService:
         while self._server is not None and not child.exited.is_set():
             if (member := self._host.member) is None or not child.is_serving:
                 await asyncio.sleep(POLL_S)
-            elif await self._server.poll_health():
+            elif await self._server.health.poll():
                 self._attachment = Attachment(self._config, self._host, member, child, self._server)
                 await self._attachment.run()
                 self._attachment = None

@@ -163,8 +163,8 @@ class Attachment:
             request = schedule.next_request(now_ms)
             if request is None:
                 break
-            connection = pool.send(*request, now_ms)
+            exchange = pool.send(*request, now_ms)
             self._load.sent(request[0], now_ms)
             if request[0].streamed:
-                self._streams.sent(request[0], connection)
+                self._streams.sent(request[0], exchange)
         pool.provide(schedule.waiting(now_ms))

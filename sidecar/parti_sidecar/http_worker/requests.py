@@ -67,9 +67,3 @@ class EpochRequests:
 def _target(partitions_path: str, partition: int, suffix: str = "") -> str:
     folder, mark, query = partitions_path.partition("?")
     return f"{folder.rstrip('/')}/{partition}{suffix}{mark}{query}"
-
-
-def probe(endpoint: WorkerEndpoint, health_path: str) -> bytes:
-    """Encode a health request: GET of the path, or `OPTIONS *`, which needs no route."""
-    line = f"GET {health_path}" if health_path else "OPTIONS *"
-    return f"{line} HTTP/1.1\r\nHost: {endpoint.authority}\r\nConnection: close\r\n\r\n".encode()

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 
 from parti_shard.messages.batches import CANCEL
 from parti_sidecar.http_worker.answers import Answer, Verdict, no_answer
-from parti_sidecar.http_worker.connection import Connection
 from parti_sidecar.http_worker.event_stream import EventStream
+from parti_sidecar.http_worker.exchange import Exchange
 from parti_sidecar.http_worker.pool import Pool
 from parti_sidecar.http_worker.schedule import Call, Schedule
 
@@ -26,7 +26,7 @@ class _Attempt:
     """One request for a streamed reply, from sending it until its outcome is reported."""
 
     events: EventStream
-    connection: Connection | None  # None once the response has ended
+    exchange: Exchange | None  # None once the response has ended
     answer: Answer | None = None
     cancelled: bool = False
 
@@ -44,15 +44,15 @@ class StreamedCalls:
         self._attempts: dict[Call, _Attempt] = {}
         self._changed: dict[Call, None] = {}
 
-    def sent(self, call: Call, connection: Connection) -> None:
+    def sent(self, call: Call, exchange: Exchange) -> None:
         """Start reading the response to a request that was just sent."""
-        connection.events = EventStream(self._chunk_bytes_max, lambda: self._touch(call))
-        self._attempts[call] = _Attempt(connection.events, connection)
+        exchange.events = EventStream(self._chunk_bytes_max, lambda: self._touch(call))
+        self._attempts[call] = _Attempt(exchange.events, exchange)
 
     def answered(self, call: Call, answer: Answer) -> None:
         """Keep the outcome of a response until `advance` has passed its chunks on."""
         attempt = self._attempts[call]
-        attempt.answer, attempt.connection = answer, None
+        attempt.answer, attempt.exchange = answer, None
         self._changed[call] = None
 
     def forget(self, calls: set[Call]) -> None:
@@ -87,22 +87,22 @@ class StreamedCalls:
                 events.pending.clear()
                 events.failure = _CANCELLED
             self._schedule.add_chunks(call, events.take())
-            if attempt.connection is not None:
-                self._control(call, attempt, attempt.connection, now_ms)
+            if attempt.exchange is not None:
+                self._control(call, attempt, attempt.exchange, now_ms)
             if attempt.answer is not None and not events.pending:
                 verdicts.append(self._end(call, attempt, attempt.answer, now_ms))
         return verdicts
 
-    def _control(self, call: Call, attempt: _Attempt, connection: Connection, now_ms: int) -> None:
+    def _control(self, call: Call, attempt: _Attempt, exchange: Exchange, now_ms: int) -> None:
         """Hang up on, pause or resume the connection of a running call."""
         failure = attempt.events.failure
         if failure is not None and failure.verdict is not Verdict.FAILED:
             self._pool.abort({call})
-            attempt.answer, attempt.connection = failure, None
+            attempt.answer, attempt.exchange = failure, None
         elif attempt.events.begun:
             # `worker_timeout_ms` limits the worker's silence, but not the wait for a slow reader.
-            connection.since_ms = sys.maxsize if attempt.events.is_full else now_ms
-            connection.follow_window()
+            exchange.since_ms = sys.maxsize if attempt.events.is_full else now_ms
+            exchange.connection.pause(paused=attempt.events.is_full)
 
     def _end(self, call: Call, attempt: _Attempt, answer: Answer, now_ms: int) -> Verdict:
         del self._attempts[call]

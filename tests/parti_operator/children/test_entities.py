@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from parti_host.connection import Endpoint
 from parti_host.settings import read_settings
+from parti_http1.dialling import Endpoint
 from parti_operator import names
 from parti_operator.children import (
     network_policy,

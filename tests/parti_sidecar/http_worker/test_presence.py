@@ -8,16 +8,18 @@ from unittest.mock import Mock
 
 import pytest
 
+from parti_http1.connection import Response
+from parti_http1.health import HealthCheck
 from parti_shard.errors import Executed, Reason
 from parti_sidecar.app_api.unary_sends import Outcome
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.http_worker import bridge
-from parti_sidecar.http_worker.answers import Answer, Verdict
 from parti_sidecar.http_worker.attachment import FINISH_MS
 from tests.parti_sidecar.driver_harness import until
 from tests.parti_sidecar.http_rig import failure_of, running
 
-SILENT, HEALTHY = Answer(Verdict.TIMED_OUT, 0, b""), Answer(Verdict.OK, 200, b"")
+SILENT, HEALTHY = Response(), Response()
+HEALTHY.status = 200
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
@@ -118,14 +120,14 @@ async def test_only_consecutive_probe_failures_count(monkeypatch: pytest.MonkeyP
     script = [SILENT, SILENT, HEALTHY, SILENT, SILENT, None, SILENT, SILENT, SILENT]
     attachment = Mock()
 
-    async def probe(_bridge: bridge.Bridge, *, asks: bool) -> Answer:
+    async def probe(_check: HealthCheck, *, asks: bool) -> Response:
         assert asks
         answer = script.pop(0)
         attachment.pool.answered_ms = int(answer is None)
         return answer or SILENT
 
     monkeypatch.setattr(bridge, "PROBE_S_MAX", 0)
-    monkeypatch.setattr(bridge.Bridge, "_probe", probe)
+    monkeypatch.setattr(HealthCheck, "probe", probe)
     config = SidecarConfig(data_dir=Path(), worker_url="unix:unused", worker_health_path="/")
     await bridge.Bridge(config, Mock(now_ms=lambda: 0), Counter())._watch(attachment)
     assert script == []

@@ -8,11 +8,11 @@ from unittest.mock import Mock
 
 import pytest
 
+from parti_http1.connection import Connection, Response
 from parti_shard.errors import Executed, Reason
 from parti_sidecar.app_api.unary_sends import Outcome
 from parti_sidecar.config.settings import BusyRule
 from parti_sidecar.http_worker.answers import retry_after_ms
-from parti_sidecar.http_worker.connection import Connection
 from tests.parti_sidecar.driver_harness import until
 from tests.parti_sidecar.http_rig import failure_of, running
 
@@ -238,9 +238,9 @@ def body_follows_at_once(listener: socket.socket) -> bool:
     with socket.create_connection(listener.getsockname()) as ours, listener.accept()[0] as theirs:
         # delayed ACKs, as after some requests
         ours.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 0)
-        reader = Connection(Mock(), 100)
+        reader = Connection()
         reader.connection_made(Mock(get_extra_info=lambda _name: ours))
-        reader.ask(b"")
+        reader.ask(b"", Response())
         theirs.sendall(head)
         theirs.sendall(b"hi")
         reader.data_received(ours.recv(1_000))

@@ -1,0 +1,57 @@
+"""Checks whether the application listens and is healthy."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import Final
+
+from parti_common.logs import event
+from parti_http1.connection import Response, fetch
+from parti_http1.dialling import Endpoint
+
+FAILURES_MAX: Final = 3  # consecutive failed checks, after which the application counts as lost
+POLL_S: Final = 0.1
+REPROBE_S: Final = 0.5  # A server that responds is probed less often, because it logs every probe.
+
+_log = logging.getLogger(__name__)
+
+
+class HealthCheck:
+    """With a `path`, a GET of it must succeed. Without one, reaching the server is enough.
+
+    `url` names the server in the log.
+    """
+
+    def __init__(self, endpoint: Endpoint, path: str, timeout_s: float, url: str) -> None:
+        self.path = path
+        self._endpoint = endpoint
+        self._timeout_s = timeout_s
+        self._url = url
+        self._logged_status: int | None = None
+
+    async def probe(self, *, asks: bool = False) -> Response:
+        """Connect, and request the path. Without a path, `asks` sends `OPTIONS *`.
+
+        That request needs no route. It detects a frozen process, which still accepts connections.
+        """
+        line = f"GET {self.path}" if self.path else "OPTIONS *"
+        head = f"{line} HTTP/1.1\r\nHost: {self._endpoint.authority}\r\nConnection: close\r\n\r\n"
+        request = head.encode() if self.path or asks else b""
+        return await fetch(self._endpoint, request, self._timeout_s)
+
+    def passes(self, response: Response) -> bool:
+        """Return whether the response to a probe shows a healthy application."""
+        return response.status // 100 == 2 if self.path else response.error is None
+
+    async def poll(self, *, asks: bool = False) -> bool:
+        """Return whether one probe passes; if not, log a new cause and pause first."""
+        response = await self.probe(asks=asks)
+        if self.passes(response):
+            self._logged_status = None
+            return True
+        if response.status != self._logged_status:
+            self._logged_status = response.status
+            event(_log, "waiting for the application", worker=self._url, why=response.text)
+        await asyncio.sleep(REPROBE_S if response.status else POLL_S)
+        return False
