@@ -8,7 +8,7 @@ from tests.mutants.mutant import Mutant
 
 _TRAPS: Final = "tests/parti/entities/test_traps.py::test_"
 _CALLS: Final = "tests/parti/entities/test_calls.py::test_"
-_STORES: Final = "tests/parti/entities/test_stores.py::test_"
+_STORES: Final = "tests/parti/entities/test_stores.py::TestBuiltInStores::test_"
 _DATABASE: Final = "tests/parti/entities/test_database.py::test_"
 _INSTANCES: Final = "tests/parti/entities/test_instances.py::test_"
 _VALUES: Final = "tests/parti/entities/test_values.py::test_"

@@ -46,12 +46,12 @@ RECEIPTS_BYTES_MAX: Final = 512 << 20
 AWAKE_BYTES_MAX: Final = 256 << 20
 YOUNG_OBJECTS: Final = 50_000  # allocations between two runs of the garbage collector
 
-STORE_CALL_S_MAX: Final = 15.0
-STORE_PAUSE_S: Final = 0.1
+DATABASE_CALL_S_MAX: Final = 15.0
+DATABASE_PAUSE_S: Final = 0.1
 GIVE_BACK_S: Final = 0.25
 LEASE_PAUSE_S: Final = 0.05
 RETAKE_PAUSE_S: Final = 1.0
-TAKE_S_MAX: Final = 5.0  # retry an unreachable store this long, then release the partition
+TAKE_S_MAX: Final = 5.0  # retry an unreachable database this long, then release the partition
 COMMIT_BYTES_TARGET: Final = 4 << 20
 BATCH_ITEMS_MAX: Final = 256  # entities loaded, or partitions taken or polled, in one query
 TIDY_EVERY_S: Final = 5.0  # interval for evicting idle data and rescanning for due rows
@@ -64,7 +64,7 @@ POLL_OVERLAP_MS: Final = 1_000
 DUE_ENTITIES_MAX: Final = 1_024  # entities that are running reminders and tells, per worker
 # Most entities of a partition that run reminders and tells at once; each occupies one message.
 DUE_ENTITIES_PER_PARTITION_MAX: Final = 128
-# Most reminders and tells of one entity that are queued in memory; the rest stay in the store.
+# Most reminders and tells of one entity that are queued in memory; the rest stay in the database.
 DUE_PER_ENTITY_MAX: Final = 256
 # Above this size of queued reminders and tells, each entity loads only one more at a time.
 DUE_BYTES_MAX: Final = 64 << 20

@@ -78,7 +78,7 @@ class Sandbox:
         await self.worker.settle()
 
     async def move(self, key: str) -> None:
-        """Move the partition of a key, so that its entities are loaded from the store again."""
+        """Move the partition of a key, so that its entities are loaded from the database again."""
         await self.sidecar.move(self.sidecar.partition_of(key))
 
     async def restart(self, *kinds: type[Entity], after: float | timedelta = 0) -> None:

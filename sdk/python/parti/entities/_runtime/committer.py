@@ -1,7 +1,7 @@
 """Group commit: all turns that finish during one commit are saved together in the next.
 
 Effects are saved in the order of their turns. A commit with an unknown outcome is retried
-unchanged until the store replies; its fence tokens prevent it from being applied twice. If an
+unchanged until the database replies; its fence tokens prevent it from being applied twice. If an
 effect is not saved, no later effect of the same holding is saved.
 """
 
@@ -13,7 +13,7 @@ from collections.abc import Callable
 
 from parti.entities import _limits as limits
 from parti.entities._model.wire import pack
-from parti.entities._runtime.common import Common, StoreUnavailableError
+from parti.entities._runtime.common import Common, DatabaseUnavailableError
 from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.records import Effect, Holding, Outcome
 from parti.entities.stores import StoreRefusedError, Write
@@ -83,7 +83,7 @@ class Committer:
                 self._saved(holding, group)
             else:
                 self._common.counts.fenced += 1
-                self._lost(group, otherwise, "the store has a later owner or a newer state")
+                self._lost(group, otherwise, "the database has a later owner or a newer state")
 
     async def _write(self, groups: dict[Holding, list[Effect]]) -> tuple[frozenset[int], Outcome]:
         """Commit with retries; return the saved writes' tokens and the outcome of all others."""
@@ -91,16 +91,16 @@ class Committer:
         tokens, otherwise = frozenset[int](), Outcome.NOT_SAVED
         while not all(holding.dropped for holding in groups):
             try:
-                tokens = await self._common.ask(self._common.store.commit(writes))
-            except StoreUnavailableError as error:
+                tokens = await self._common.ask(self._common.database.commit(writes))
+            except DatabaseUnavailableError as error:
                 if isinstance(error.__cause__, StoreRefusedError):
                     if otherwise is Outcome.UNKNOWN:
                         # Do not retry with the same fence tokens: the first attempt may still reach
-                        # the store.
+                        # the database.
                         break
                     raise error.__cause__ from None
                 self.failure, otherwise = str(error), Outcome.UNKNOWN
-                await asyncio.sleep(limits.STORE_PAUSE_S)
+                await asyncio.sleep(limits.DATABASE_PAUSE_S)
             else:
                 self._common.counts.commits += 1
                 break
@@ -108,7 +108,7 @@ class Committer:
         return tokens, otherwise
 
     async def _isolate(self, effects: list[Effect], why: str) -> None:
-        """Bisect a commit that the store rejected, until only the offending turn fails."""
+        """Bisect a commit that the database rejected, until only the offending turn fails."""
         if len(effects) == 1:
             self._lost(effects, Outcome.REFUSED, why)
         else:

@@ -1,4 +1,4 @@
-"""The store, clock, counters and background tasks that all parts of an entity worker share."""
+"""The database, clock, counters and background tasks that all parts of an entity worker share."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Any, Generic, TypeVar
 
 from parti._values import Message
 from parti.entities import _limits as limits
-from parti.entities.stores import Store
+from parti.entities.stores import OptionalMethods, Store
 
 logger = logging.getLogger("parti.entities")
 
@@ -30,40 +30,43 @@ class EntityCounts:
     busy: int = 0  # calls that reached a limit and were answered "busy"
     due_failures: int = 0  # reminders and tells that raised or repeatedly did not finish
     store_failures: int = 0
-    fenced: int = 0  # writes that the store rejected for a stale fence or revision
+    fenced: int = 0  # writes that the database rejected for a stale fence or revision
     awake: int = 0  # entities that are in memory now
     receipt_bytes: int = 0  # size of the remembered answers that are in memory now
     reused_ids: int = 0  # calls that reused an id with different arguments
 
 
-class StoreUnavailableError(Exception):
-    """A store call failed or timed out; its outcome is unknown."""
+class DatabaseUnavailableError(Exception):
+    """A database call failed or timed out; its outcome is unknown."""
 
 
 @dataclass
 class Common:
-    """Gives the parts of a worker access to the store, the clock, the log and tasks."""
+    """Gives the parts of a worker access to the database, the clock, the log and tasks."""
 
-    store: Store
+    database: Store
     clock: Callable[[], float]
     on_bug: Callable[[BaseException], None]
     counts: EntityCounts = field(default_factory=EntityCounts)
     _tasks: set[asyncio.Task[None]] = field(default_factory=set)
     _quiet_until: dict[str, float] = field(default_factory=dict)
 
+    def __post_init__(self) -> None:
+        self.optional = OptionalMethods.of(self.database)
+
     def now_ms(self) -> int:
         return round(self.clock() * 1000)
 
     async def ask(self, call: Awaitable[T]) -> T:
-        """Await a store call with a deadline; log any failure and raise StoreUnavailableError."""
+        """Await a database call with a deadline; log a failure as DatabaseUnavailableError."""
         try:
-            async with asyncio.timeout(limits.STORE_CALL_S_MAX):
+            async with asyncio.timeout(limits.DATABASE_CALL_S_MAX):
                 return await call
         except Exception as error:
             self.counts.store_failures += 1
-            text = f"the store failed: {type(error).__name__}: {error}"
-            self.warn("store", text)
-            raise StoreUnavailableError(text) from error
+            text = f"the database failed: {type(error).__name__}: {error}"
+            self.warn("database", text)
+            raise DatabaseUnavailableError(text) from error
 
     def warn(self, subject: str, text: str, error: BaseException | None = None) -> None:
         """Log a warning, at most once per subject every `LOG_EVERY_S` seconds."""
@@ -94,7 +97,7 @@ class Common:
             for task in self._tasks:
                 task.cancel()
             await asyncio.wait(self._tasks)
-        await self.store.close()
+        await self.database.close()
 
     def _on_task_done(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
@@ -103,17 +106,17 @@ class Common:
 
 
 class Batcher(Generic[T, R]):
-    """Combines concurrent requests into one store call, and runs one such call at a time."""
+    """Combines concurrent requests into one database call, and runs one such call at a time."""
 
     def __init__(self, common: Common, call: Callable[[Sequence[T]], Awaitable[R]]) -> None:
         self._common = common
         self._call = call
-        self._waiting: list[tuple[T, asyncio.Future[R | StoreUnavailableError]]] = []
+        self._waiting: list[tuple[T, asyncio.Future[R | DatabaseUnavailableError]]] = []
         self._running = False
 
     async def ask(self, item: T) -> R:
-        """Add an item to the next batch; return its result or raise StoreUnavailableError."""
-        future: asyncio.Future[R | StoreUnavailableError] = (
+        """Add an item to the next batch; return its result or raise DatabaseUnavailableError."""
+        future: asyncio.Future[R | DatabaseUnavailableError] = (
             asyncio.get_running_loop().create_future()
         )
         self._waiting.append((item, future))
@@ -121,8 +124,8 @@ class Batcher(Generic[T, R]):
             self._running = True
             self._common.spawn(self._run())
         result = await future
-        if isinstance(result, StoreUnavailableError):
-            raise StoreUnavailableError(str(result))
+        if isinstance(result, DatabaseUnavailableError):
+            raise DatabaseUnavailableError(str(result))
         return result
 
     async def _run(self) -> None:
@@ -131,10 +134,10 @@ class Batcher(Generic[T, R]):
                 wanted[: limits.BATCH_ITEMS_MAX],
                 wanted[limits.BATCH_ITEMS_MAX :],
             )
-            result: R | StoreUnavailableError
+            result: R | DatabaseUnavailableError
             try:
                 result = await self._common.ask(self._call([item for item, _ in batch]))
-            except StoreUnavailableError as error:
+            except DatabaseUnavailableError as error:
                 result = error
             for _, future in batch:
                 if not future.done():

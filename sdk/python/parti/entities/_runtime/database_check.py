@@ -33,10 +33,9 @@ class DatabaseCheck:
 
         With `record`, a cluster that has no record yet gets this database's id.
         """
-        identify = getattr(self._common.store, "identity", None)
-        if identify is None:  # A store written by the application need not implement `identity`.
+        own = await self._common.optional.identity(self._cluster_id())
+        if not own:
             return ""
-        own = await identify(self._cluster_id())
         async with Client(self._address()) as client:
             if record:
                 await self._record(client, own)
@@ -46,7 +45,7 @@ class DatabaseCheck:
             return ""
         return (
             f"this worker's database has the id {own}, but the cluster's entities are in database "
-            f"{entry.value.decode(errors='replace')}: give all workers the same store. To abandon "
+            f"{entry.value.decode(errors='replace')}: give all workers the same one. To abandon "
             f"that database, stop its workers and run: parti kv delete {KEY}"
         )
 

@@ -1,4 +1,4 @@
-"""Takes and releases a worker's partitions in the store. The fence is set before any read."""
+"""Takes and releases a worker's partitions in the database. The fence is set before any read."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
-from parti.entities._runtime.common import Batcher, Common, StoreUnavailableError
+from parti.entities._runtime.common import Batcher, Common, DatabaseUnavailableError
 from parti.entities._runtime.database_check import DatabaseCheck
 from parti.entities._runtime.memory import Memory
 from parti.entities._runtime.receipts import Receipts
@@ -23,7 +23,7 @@ class FencedError(Exception):
 
 
 class Holdings:
-    """The partitions that this worker holds in the store."""
+    """The partitions that this worker holds in the database."""
 
     def __init__(
         self, common: Common, memory: Memory, cluster_id: Callable[[], str], database: DatabaseCheck
@@ -33,7 +33,7 @@ class Holdings:
         self._common = common
         self._memory = memory
         self._cluster_id = cluster_id
-        self._takes = Batcher[Fence, Taken](common, lambda x: common.store.take(cluster_id(), x))
+        self._takes = Batcher[Fence, Taken](common, lambda x: common.database.take(cluster_id(), x))
         self._database = database
         self._checks = Batcher[bool, str](common, lambda x: database.conflict(record=any(x)))
         self._retaking: dict[int, asyncio.Task[None]] = {}
@@ -47,16 +47,16 @@ class Holdings:
         return holding
 
     async def take(self, modulus: int, partition: int, epoch: int) -> None:
-        """Take a partition; raise FencedError, or StoreUnavailableError after retries."""
+        """Take a partition; raise FencedError, or DatabaseUnavailableError after retries."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + limits.TAKE_S_MAX
         while True:
             try:
                 return await self._take(Fence(modulus, partition, epoch, secrets.randbits(62)))
-            except StoreUnavailableError:
+            except DatabaseUnavailableError:
                 if loop.time() >= deadline:
                     raise
-            await asyncio.sleep(limits.STORE_PAUSE_S)
+            await asyncio.sleep(limits.DATABASE_PAUSE_S)
 
     def release(self, partition: int) -> None:
         self._unavailable.pop(partition, None)
@@ -77,20 +77,20 @@ class Holdings:
             self._retaking[partition] = self._common.spawn(self._retake(holding.fence))
 
     async def tidy(self) -> None:
-        """Evict idle entities, and delete expired receipts from memory and the store."""
+        """Evict idle entities, and delete expired receipts from memory and the database."""
         now_ms = self._common.now_ms()
         self._memory.tidy()
         for holding in self.held.values():
             holding.receipts.forget(now_ms)
         if self.held:
-            with contextlib.suppress(StoreUnavailableError):
-                await self._common.ask(self._common.store.prune(now_ms - limits.RECEIPT_MS_MIN))
+            with contextlib.suppress(DatabaseUnavailableError):
+                await self._common.ask(self._common.database.prune(now_ms - limits.RECEIPT_MS_MIN))
 
     async def _retake(self, fence: Fence) -> None:
         while True:
             try:
                 return await self.take(*fence[:3])
-            except (StoreUnavailableError, FencedError) as error:
+            except (DatabaseUnavailableError, FencedError) as error:
                 self._unavailable[fence.partition] = str(error)
             await asyncio.sleep(limits.RETAKE_PAUSE_S)
 
@@ -105,7 +105,7 @@ class Holdings:
         if self._database.unconfirmed:
             await self._check_database(record=True)
         now_ms = common.now_ms()
-        rows = await common.ask(common.store.receipts(fence, now_ms))
+        rows = await common.ask(common.database.receipts(fence, now_ms))
         holding = Holding(fence, taken.buckets, Receipts(common.counts), now_ms)
         try:
             for number, row in enumerate(rows, 1):

@@ -1,6 +1,6 @@
 """Answers `Call.inspect`: lists kinds, keys and reminders, and shows a saved state.
 
-Everything is read from the store, so any worker can answer, no entity wakes, and only committed
+Everything is read from the database, so any worker can answer, no entity wakes, and only committed
 data is shown. Answers are JSON. Exact forms are left out, because they hold secrets in plain text.
 """
 
@@ -17,7 +17,7 @@ from parti.entities._model.answers import answer
 from parti.entities._model.json_forms import EXACT_KEY, is_json_state
 from parti.entities._model.wire import ANY, PLANS, Call, Plan, to_json
 from parti.entities._runtime.code import RefusedError, ServedKind
-from parti.entities._runtime.common import Common, StoreUnavailableError
+from parti.entities._runtime.common import Common, DatabaseUnavailableError
 from parti.entities.stores import Due, Saved
 
 PAGE_ROWS: Final = 100
@@ -46,27 +46,31 @@ async def inspect(common: Common, kinds: Mapping[str, ServedKind], call: Call) -
         raise RefusedError(f"this worker has no kind {call.call!r}, only {', '.join(kinds)}")
     try:
         return answer(msgpack=False, ok=await _read(common, call.inspect, call.call, query))
-    except StoreUnavailableError as error:
+    except DatabaseUnavailableError as error:
         return answer(msgpack=False, busy=str(error))
 
 
 async def _read(common: Common, what: str | None, kind: str, query: Query) -> object:
-    store = common.store
+    database = common.database
     if what == "keys":
-        keys = await common.ask(store.keys(kind, after=query.after[0], limit=PAGE_ROWS))
+        keys = await common.ask(database.keys(kind, after=query.after[0], limit=PAGE_ROWS))
         return _page(({"key": key}, (key, "")) for key in keys)
     if what == "state" and query.key is not None:
-        saved = (await common.ask(store.load([(kind, query.key)]))).get((kind, query.key))
+        saved = (await common.ask(database.load([(kind, query.key)]))).get((kind, query.key))
         return saved and {"version": saved.version, "state": _state(saved)}
     if what != "reminders":
         raise RefusedError(f"inspect must be kinds, keys, reminders, or state with a key: {what!r}")
-    # A store written by the application need not implement `pending`.
-    pending = getattr(store, "pending", None)
-    if pending is None:
-        raise RefusedError(f"{type(store).__name__} cannot list reminders: implement `pending`")
     after = max(query.after, (query.key or "", ""))
-    rows: list[Due] = await common.ask(pending(kind, after=after, limit=PAGE_ROWS))
+    rows = await pending(common, kind, after, PAGE_ROWS)
     return _page((_reminder(row), row[1:3]) for row in rows if query.key in (None, row.key))
+
+
+async def pending(common: Common, kind: str, after: tuple[str, str], limit: int) -> list[Due]:
+    """Return a kind's next reminders and tells; raise RefusedError if they cannot be listed."""
+    if not common.optional.has("pending"):
+        name = type(common.database).__name__
+        raise RefusedError(f"{name} cannot list reminders: implement `pending`")
+    return await common.ask(common.optional.pending(kind, after=after, limit=limit))
 
 
 def _page(rows: Iterable[tuple[object, tuple[str, str]]]) -> dict[str, object]:

@@ -9,11 +9,11 @@ from collections.abc import Collection
 from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
 from parti.entities._runtime.code import ServedKind
-from parti.entities._runtime.common import Batcher, Common, StoreUnavailableError, logger
+from parti.entities._runtime.common import Batcher, Common, DatabaseUnavailableError, logger
 from parti.entities._runtime.python import instances
 from parti.entities._runtime.python.tasks import track_tasks
 from parti.entities._runtime.records import Cell, Effect, Holding
-from parti.entities.stores import EntityId, Store
+from parti.entities.stores import EntityId
 from parti.entities.stores._interface import revision_to_check
 
 
@@ -24,7 +24,7 @@ class Memory:
         self._common = common
         self._idle_ms = idle_ms
         self._awake_max = awake_max
-        self._loads = Batcher(common, common.store.load)
+        self._loads = Batcher(common, common.database.load)
         # Idle entities, oldest first, each with the time at which it became idle.
         self._idle: OrderedDict[Cell, int] = OrderedDict()
         self._idle_bytes = 0
@@ -68,7 +68,7 @@ class Memory:
         """Read the state of an entity that has none in memory."""
         try:
             saved = (await self._loads.ask(cell.id)).get(cell.id)
-        except StoreUnavailableError as error:
+        except DatabaseUnavailableError as error:
             raise GiveBack(str(error), after=limits.GIVE_BACK_S) from None
         if cell.state:
             return  # Another call loaded the state first, and turns may have changed it since.
@@ -81,7 +81,7 @@ class Memory:
             raise NewerStateError(f"{text}, and its owner still runs version {kind.version}")
         else:
             cell.state, cell.unknown = kind.restored(*saved)
-            cell.in_store = saved == (kind.version, cell.state)
+            cell.in_database = saved == (kind.version, cell.state)
 
     def tidy(self) -> None:
         """Evict the entities that have been idle for too long."""
@@ -107,15 +107,11 @@ class Memory:
             instances.close(cell)
 
 
-async def warn_of_unserved_kinds(store: Store, served: Collection[str]) -> None:
+async def warn_of_unserved_kinds(common: Common, served: Collection[str]) -> None:
     """Log each kind with saved state that no class serves, as after a class was renamed."""
-    # A store written by the application need not implement `kinds`.
-    list_kinds = getattr(store, "kinds", None)
-    if list_kinds is None:
-        return
     try:
-        async with asyncio.timeout(limits.STORE_CALL_S_MAX):
-            saved = await list_kinds()
+        async with asyncio.timeout(limits.DATABASE_CALL_S_MAX):
+            saved = await common.optional.kinds()
     except Exception as error:  # noqa: BLE001 - the worker can serve without this check
         logger.warning("cannot check the database for kinds that no class serves: %r", error)
         return

@@ -16,9 +16,9 @@ from parti.entities.stores import Due, DueId, EntityId, Fence, Saved
 
 @dataclass(slots=True, eq=False)
 class Holding:
-    """A partition that this worker has taken in the store, with its entities in memory.
+    """A partition that this worker has taken in the database, with its entities in memory.
 
-    Memory equals the store plus the unsaved effects. When that is no longer certain, the whole
+    Memory equals the database plus the unsaved effects. When that is no longer certain, the whole
     holding is dropped and the partition is taken again.
     """
 
@@ -46,8 +46,8 @@ class Cell:
     # The encoded state after the last turn, whether saved or not; empty until it is loaded.
     state: bytes = b""
     unknown: bytes = b""  # saved fields that this code does not have
-    in_store: bool = False  # the store has, or is about to get, exactly this state
-    is_new: bool = False  # it has no row in the store, or its row is about to be deleted
+    in_database: bool = False  # the database has, or is about to get, exactly this state
+    is_new: bool = False  # it has no row in the database, or its row is about to be deleted
     # The entity's Python object, kept between turns only if it has unsaved attributes.
     instance: Any = None
     # The entity's background tasks, each with the object that started it.
@@ -75,12 +75,12 @@ class Outcome(enum.Enum):
     SAVED = enum.auto()
     NOT_SAVED = enum.auto()
     UNKNOWN = enum.auto()
-    REFUSED = enum.auto()  # the store rejected this effect's data
+    REFUSED = enum.auto()  # the database rejected this effect's data
 
 
 @dataclass(slots=True, eq=False)
 class Effect:
-    """Everything that one turn writes to the store, saved atomically."""
+    """Everything that one turn writes to the database, saved atomically."""
 
     cell: Cell
     states: dict[EntityId, Saved | None] = field(default_factory=dict)

@@ -145,7 +145,7 @@ class EntityWorker(Worker):
         try:
             await super()._serve()
         finally:
-            # Wait for running handlers before closing the store, which they still use.
+            # Wait for running handlers before closing the database, which they still use.
             await self._ownership.wait_released(CLOSE_MS_MAX / 1000)
             await self._common.close()
             clients, self._clients = self._clients or {}, None
@@ -177,7 +177,7 @@ class EntityWorker(Worker):
         if not self._kinds_checked:
             self._kinds_checked = True
             self._report_counts()
-            self._common.spawn(warn_of_unserved_kinds(self._common.store, self._calls.kinds))
+            self._common.spawn(warn_of_unserved_kinds(self._common, self._calls.kinds))
 
     async def _release(self, partition: int, _epoch: int) -> None:
         self._calls.holdings.release(partition)

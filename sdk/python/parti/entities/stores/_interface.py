@@ -148,10 +148,7 @@ class Store(Protocol):
     Calls may overlap and may be cancelled. Every exception but `StoreRefusedError` means that the
     outcome is unknown, and the call is retried.
 
-    A store may also have `async def identity(self, cluster_id: str) -> str`, which returns a
-    constant, unique id of its database. The cluster then rejects workers with another database.
-    With `async def kinds(self) -> list[str]`, workers warn of saved kinds that no class serves.
-    With `pending`, as the built-in stores define it, `parti entities reminders` works.
+    A store may also have the `OptionalMethods`. `parti.entities.stores.testing` checks a store.
     """
 
     async def take(self, cluster_id: str, fences: Sequence[Fence]) -> Taken:
@@ -197,3 +194,39 @@ class Store(Protocol):
     async def close(self) -> None:
         """Close all connections."""
         ...
+
+
+class OptionalMethods:
+    """The methods that a `Store` may also have, each with what applies to a store without it."""
+
+    @staticmethod
+    def of(store: Store) -> OptionalMethods:
+        """Return the optional methods of a store, which need not be a subclass of this class."""
+        methods = OptionalMethods()
+        for name in ("identity", "kinds", "pending"):
+            setattr(methods, name, getattr(store, name, None) or getattr(methods, name))
+        return methods
+
+    def has(self, name: str) -> bool:
+        """Return whether the store implements a method itself."""
+        return getattr(getattr(self, name), "__func__", None) is not getattr(OptionalMethods, name)
+
+    async def identity(self, cluster_id: str) -> str:  # noqa: ARG002
+        """Return a constant, unique id of the database, or "" if there is none.
+
+        With an id, the cluster rejects workers that have another database.
+        """
+        return ""
+
+    async def kinds(self) -> list[str]:
+        """Return the names of all kinds that have saved state, so that workers can warn of those
+        that no class serves.
+        """
+        return []
+
+    async def pending(self, kind: str, *, after: tuple[str, str], limit: int) -> list[Due]:
+        """Return the next reminders and tells of a kind, ordered by key and name.
+
+        The commands of `parti entities` for reminders need it.
+        """
+        raise NotImplementedError

@@ -1,6 +1,6 @@
 """Decides which stored reminders and tells of one partition may run, and in what order. No I/O.
 
-A poll of the store overlaps turns that delete or replace rows. A row therefore runs only while it
+A poll of the database overlaps turns that delete or replace rows. So a row runs only while it
 is *claimed*. A turn that changes a row removes its claim, and the row cannot be claimed from a poll
 that began before that change was saved.
 
@@ -26,7 +26,7 @@ class Cursor:
 
     next_ms: float = 0  # the earliest due time of a stored row that may not be queued yet
     polled_ms: int = 0  # when the last poll began
-    full: bool = False  # the last poll left due rows in the store
+    full: bool = False  # the last poll left due rows in the database
 
     def expect(self, at_ms: float) -> None:
         self.next_ms = min(self.next_ms, max(0, at_ms))
@@ -53,7 +53,7 @@ class Queue:
 
     entity: EntityId
     rows: dict[str, Due] = field(default_factory=dict)  # by name
-    counted: set[str] = field(default_factory=set)  # rows whose attempt is recorded in the store
+    counted: set[str] = field(default_factory=set)  # rows whose attempt is recorded in the database
     # Number of rows, including those that ran since `recount` and may not be deleted yet.
     size: int = 0
     size_bytes: int = 0
@@ -95,7 +95,7 @@ class Agenda:
         self._turns = self._saved_turns = 0
 
     def expect(self, at_ms: float) -> None:
-        """Make sure that a poll happens at this due time, for which the store may hold a new
+        """Make sure that a poll happens at this due time, for which the database may hold a new
         row.
         """
         self._cursor.expect(at_ms)
@@ -131,7 +131,7 @@ class Agenda:
         return min((cursor.next_ms for _, cursor in self._with_room(room)), default=math.inf)
 
     def begin_polls(self, now_ms: int, room: Room) -> list[Poll]:
-        """Return the store queries to run now. The caller must pass each result page to `claim`."""
+        """Return the queries to run now. The caller must pass each result page to `claim`."""
         polls = []
         for entity, cursor in self._with_room(room):
             if cursor.next_ms > now_ms:

@@ -94,7 +94,7 @@ class _QueueRun:
     _unsaved_bytes: int = 0
 
     async def run(self) -> list[tuple[Due, str]]:
-        """Run the entity's queue; return the rows whose turn the store refused, with the reason."""
+        """Run the queue; return the rows whose turn the database refused, with the reason."""
         queue = self.cell.holding.agenda.queues.get(self.cell.id)
         try:
             while queue and queue.rows and self._unsaved_bytes < limits.COMMIT_BYTES_TARGET:
@@ -160,7 +160,7 @@ class _QueueRun:
             raise
 
     async def _save(self, rows: list[Due]) -> None:
-        """Overwrite queued reminders and tells in the store; raise GiveBack if that fails."""
+        """Overwrite queued reminders and tells in the database; raise GiveBack if that fails."""
         size_bytes = sum(len(row.call) + limits.ROW_BYTES for row in rows)
         effect = Effect(self.cell, attempts=rows, size_bytes=size_bytes)
         if await self.due.committer.add(effect) is not Outcome.SAVED:

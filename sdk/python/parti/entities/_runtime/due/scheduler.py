@@ -1,4 +1,4 @@
-"""Polls the store for due reminders and tells, and has this worker run them.
+"""Polls the database for due reminders and tells, and has this worker run them.
 
 For each entity with claimed rows, the scheduler sends one message at a time through the sidecar, so
 that the gate, the lease and the epoch apply as for any call. The message names only the entity: its
@@ -16,7 +16,7 @@ from parti._errors import PartiError
 from parti.entities import _limits as limits
 from parti.entities._model.proxy import Send
 from parti.entities._model.wire import Call, pack
-from parti.entities._runtime.common import Common, StoreUnavailableError
+from parti.entities._runtime.common import Common, DatabaseUnavailableError
 from parti.entities._runtime.due.agenda import Poll, Queue, Room
 from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.records import Effect, Holding
@@ -24,7 +24,7 @@ from parti.entities.stores import Due, FilteredWindow, Page, Window
 
 
 class Scheduler:
-    """Polls the store for all partitions of a worker, one query at a time."""
+    """Polls the database for all partitions of a worker, one query at a time."""
 
     def __init__(self, common: Common, holdings: Holdings, send: Send) -> None:
         self._common = common
@@ -38,7 +38,7 @@ class Scheduler:
         self._hints: dict[tuple[int, int], Due] = {}
 
     def expect(self, holding: Holding, at_ms: float) -> None:
-        """Note that the store has a new row with this time for a partition of this worker."""
+        """Note that the database has a new row with this time for a partition of this worker."""
         holding.agenda.expect(at_ms)
         if at_ms < self._sleeps_until_ms:
             self._wake.set()
@@ -64,14 +64,14 @@ class Scheduler:
                 self._wake.set()
 
     async def is_idle(self) -> bool:
-        """Return whether nothing is due in the store and nothing was saved during the query."""
+        """Return whether nothing is due in the database and nothing was saved during the query."""
         common, commits = self._common, self._common.counts.commits
         windows = [
             Window(bucket, *holding.fence[:2], 0, 1)
             for holding in self._held.values()
             for bucket in _buckets(holding)
         ]
-        pages = await common.ask(common.store.due(windows, common.now_ms()))
+        pages = await common.ask(common.database.due(windows, common.now_ms()))
         quiet = not self._running and commits == common.counts.commits
         return quiet and not any(page.rows for page in pages)
 
@@ -114,9 +114,9 @@ class Scheduler:
         ]
         try:
             pages = await self._read([_window(*query) for query in queries], now_ms)
-        except StoreUnavailableError:
+        except DatabaseUnavailableError:
             self.rescan()
-            await asyncio.sleep(limits.STORE_PAUSE_S)
+            await asyncio.sleep(limits.DATABASE_PAUSE_S)
             return
         for (holding, poll, _), page in zip(queries, pages, strict=True):
             for queue in holding.agenda.claim(poll, page, share):
@@ -125,11 +125,9 @@ class Scheduler:
                 self._common.spawn(self._drain(holding, queue))
 
     async def _read(self, windows: Sequence[FilteredWindow], now_ms: int) -> list[Page]:
-        """Query the store for due rows, and apply each query's entity filter in case the store did
-        not.
-        """
+        """Query for due rows, and apply each entity filter in case the database did not."""
         common, filtered = self._common, []
-        pages = await common.ask(common.store.due(windows, now_ms))
+        pages = await common.ask(common.database.due(windows, now_ms))
         for window, first in zip(windows, pages, strict=True):
             page, rows_max = first, window.rows_max
             while True:
@@ -138,7 +136,7 @@ class Scheduler:
                     break
                 rows_max *= 4
                 (page,) = await common.ask(
-                    common.store.due([Window(*window[:4], rows_max)], now_ms)
+                    common.database.due([Window(*window[:4], rows_max)], now_ms)
                 )
             filtered.append(Page(rows[: window.rows_max], page.later_ms))
         return filtered
@@ -170,13 +168,13 @@ class Scheduler:
         self._hints_in_flight -= 1
 
     async def _send_call(self, key: str, call: Call, timeout_s: float) -> None:
-        # A failed send loses nothing, because the reminders and tells are still in the store.
+        # A failed send loses nothing, because the reminders and tells are still in the database.
         with contextlib.suppress(PartiError):
             await self._send(key=key, payload=pack(call), idempotent=True, timeout=timeout_s)
 
 
 def _buckets(holding: Holding) -> range:
-    """Return the store's hash buckets that hold a partition's keys. There is only one, unless the
+    """Return the hash buckets that hold a partition's keys. There is only one, unless the
     database was adopted from another cluster.
     """
     step = math.gcd(holding.fence.modulus, holding.buckets)

@@ -162,13 +162,18 @@ class PythonCode:
         unknown = cell.unknown if blank is None else b""  # `delete_state` deletes that data, too
         if deleted:
             effect.states[cell.id] = None
-        elif state != cell.state or unknown != cell.unknown or not cell.in_store:
+        elif state != cell.state or unknown != cell.unknown or not cell.in_database:
             data = state
             if unknown:
                 data, unknown = kind.state.with_unknown(state, cell.state, unknown)
             effect.states[cell.id] = Saved(kind.version, data)
             effect.size_bytes += len(data)
-        cell.state, cell.unknown, cell.in_store, cell.is_new = state, unknown, not deleted, deleted
+        cell.state, cell.unknown, cell.in_database, cell.is_new = (
+            state,
+            unknown,
+            not deleted,
+            deleted,
+        )
         if len(state) > limits.STATE_BYTES_WARNING and kind not in self._large:
             self._large.add(kind)
             logger.warning("%s %r has %d bytes, which each turn encodes", *cell.id, len(state))

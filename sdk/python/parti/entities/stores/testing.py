@@ -1,0 +1,171 @@
+"""The tests that every `Store` must pass, for authors of stores. The built-in stores pass them.
+
+Give a subclass a fixture `store` that yields a store with an empty database. The tests are
+coroutines, so pytest needs a plugin that runs them, such as pytest-asyncio in its auto mode.
+
+    class TestMyStore(StoreContract):
+        @pytest.fixture
+        async def store(self):
+            store = MyStore(empty_database())
+            yield store
+            await store.close()
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from parti.entities.stores._interface import (
+    Due,
+    Fence,
+    OptionalMethods,
+    Page,
+    Saved,
+    Store,
+    Window,
+    Write,
+    revision_of,
+    revision_to_check,
+)
+
+__all__ = ["StoreContract"]
+
+_KEYS: Final = ["'); DROP TABLE parti_entity; --", "NULL", "{}?$1", "é" * 512]
+
+
+class StoreContract:
+    """Checks the fences, atomic commits and queries on which the guarantees of entities rest."""
+
+    async def test_a_fenced_write_changes_nothing_and_does_not_fail_the_others(
+        self, store: Store
+    ) -> None:
+        """A former owner cannot write, even in one commit with a current owner."""
+        lost, kept = Fence(2, 0, 1, 100), Fence(2, 1, 1, 200)
+        await store.take("c", [lost, kept])
+        await _expect_take(store, Fence(2, 0, 1 << 33, 300), succeeds=True)
+        await _expect_take(store, lost, succeeds=False)
+        _expect(await store.commit([_write(lost, "a"), _write(kept, "b")]), {200})
+        deletion = Write(lost, {("K", "b"): None}, {("K", "b", "n"): None})
+        _expect(await store.commit([deletion]), set())
+        await _expect_rows(store, ["b"])
+        _expect([await store.receipts(fence, 0) for fence in (lost, kept)], [[], [b"b"]])
+
+    async def test_a_repeated_commit_does_not_bring_back_a_tell_that_has_run(
+        self, store: Store
+    ) -> None:
+        """A commit whose reply was lost is reported as saved, and is not applied again."""
+        teller, receiver = Fence(2, 0, 1, 100), Fence(2, 1, 1, 200)
+        await store.take("c", [teller, receiver])
+        await store.commit([_write(teller, "a")])
+        await store.commit([Write(receiver, {("K", "a"): None}, {("K", "a", "n"): None})])
+        _expect(await store.commit([_write(teller, "a")]), {100})
+        await _expect_rows(store, [])
+
+    async def test_concurrent_commits_with_one_token_apply_only_one(self, store: Store) -> None:
+        """The comparison of the token and the write are one atomic step."""
+        fence = Fence(1, 0, 1, 100)
+        await store.take("c", [fence])
+        await asyncio.gather(*(store.commit([_write(fence, key)]) for key in "abcd"))
+        _expect(len(await store.keys("K")), 1)
+
+    async def test_a_descendant_fences_its_ancestors_and_no_other_partition(
+        self, store: Store
+    ) -> None:
+        """After a split, the owner of the parent can neither write nor take it again."""
+        parent, uncle = Fence(2, 0, 1, 100), Fence(2, 1, 1, 200)
+        await store.take("c", [parent, uncle])
+        await _expect_take(store, Fence(8, 6, 9, 300), succeeds=True)
+        _expect(await store.commit([_write(parent, "a"), _write(uncle, "b")]), {200})
+        await _expect_take(store, parent, succeeds=False)
+        await _expect_take(store, Fence(4, 2, 2, 400), succeeds=False)  # it never set a fence
+        await _expect_take(store, Fence(4, 0, 2, 500), succeeds=True)  # a sibling of that one
+
+    async def test_a_child_gets_the_receipts_of_its_parent(self, store: Store) -> None:
+        """A call that is repeated after a split must not run again."""
+        parent = Fence(2, 0, 1, 100)
+        await store.take("c", [parent])
+        await store.commit([_write(parent, "a")])
+        found = [await store.receipts(Fence(4, partition, 2, 0), 0) for partition in range(4)]
+        _expect(found, [[b"a"], [], [b"a"], []])
+
+    async def test_another_cluster_is_refused_until_it_adopts(self, store: Store) -> None:
+        """Epochs of two clusters cannot be compared, so only one may use the database."""
+        old, new = Fence(2, 0, 1, 100), Fence(2, 0, 1, 200)
+        await _expect_take(store, old, succeeds=True)
+        await _expect_take(store, new, "d", succeeds=False)
+        await store.adopt("d")
+        _expect(await store.commit([_write(old, "a")]), set())
+        await _expect_take(store, old, succeeds=False)
+        await _expect_take(store, new, "d", succeeds=True)
+
+    async def test_a_write_on_a_stale_revision_changes_nothing(self, store: Store) -> None:
+        """This applies to a store that returns its states with `verbatim`."""
+        await store.take("c", [Fence(1, 0, 1, 0)])
+        await store.commit([_write(Fence(1, 0, 1, 0), "a")])
+        current = revision_to_check((await store.load([("K", "a")]))["K", "a"])
+        if current is None:
+            return
+        for revision, saved in ((revision_of(None), set()), (current, {1})):
+            write = Write(Fence(1, 0, 1, 1), {("K", "a"): None}, revisions={("K", "a"): revision})
+            _expect(await store.commit([write]), saved)
+            _expect(await store.keys("K"), [] if saved else ["a"])
+
+    async def test_queries_respect_times_and_page_limits_and_accept_any_key(
+        self, store: Store
+    ) -> None:
+        """Keys are the text of users, and must never be read as SQL."""
+        await store.take("c", [Fence(1, 0, 1, 0)])
+        for token, key in enumerate(_KEYS):
+            await store.commit([_write(Fence(1, 0, 1, token), key)])
+        _expect(len(await store.load([("K", key) for key in [*_KEYS, "absent"]])), len(_KEYS))
+        _expect(await store.keys("K", after=_KEYS[0], limit=2), _KEYS[1:3])
+        _expect(await store.due([Window(0, 1, 0, 0, 10)], 4), [Page([], 5)])
+        _expect(await store.due([Window(0, 1, 0, 6, 10)], 9), [Page([], None)])
+        for before_ms, left in ((100, len(_KEYS)), (101, 0)):
+            await store.prune(before_ms)
+            _expect(len(await store.receipts(Fence(1, 0, 1, 0), 0)), left)
+
+    async def test_any_kind_and_version_is_saved(self, store: Store) -> None:
+        """The entries of logs have a reserved kind, and their entities a version above 2^30."""
+        states = {("~entry", "0" * 48): Saved(1, b"\x80"), ("K", "a"): Saved((1 << 31) - 1, b"\0")}
+        await store.take("c", [Fence(1, 0, 1, 0)])
+        await store.commit([Write(Fence(1, 0, 1, 0), {**states})])
+        _expect(await store.load([*states]), states)
+
+    async def test_the_optional_methods_agree_with_what_is_saved(self, store: Store) -> None:
+        """Each of them is checked only if the store has it."""
+        optional = OptionalMethods.of(store)
+        await store.take("c", [Fence(1, 0, 1, 0)])
+        for token, key in enumerate("abc"):
+            await store.commit([_write(Fence(1, 0, 1, token), key)])
+        _expect(await optional.identity("c"), await optional.identity("c"))
+        if optional.has("kinds"):
+            _expect(await optional.kinds(), ["K"])
+        if optional.has("pending"):
+            _expect(await optional.pending("K", after=("a", "n"), limit=1), [_row("b")])
+
+
+def _expect(found: object, expected: object) -> None:
+    if found != expected:
+        raise AssertionError(f"the store returned {found!r} instead of {expected!r}")
+
+
+async def _expect_take(store: Store, fence: Fence, cluster: str = "c", *, succeeds: bool) -> None:
+    _expect((await store.take(cluster, [fence])).tokens, {fence.token} if succeeds else set())
+
+
+async def _expect_rows(store: Store, keys: list[str]) -> None:
+    """Check that exactly these entities have a state and a reminder."""
+    (page,) = await store.due([Window(0, 1, 0, 0, 10)], 5)
+    _expect(await store.keys("K"), keys)
+    _expect([row.key for row in page.rows], keys)
+
+
+def _row(key: str) -> Due:
+    return Due("K", key, "n", 5, b"call", 0, 0, 0)
+
+
+def _write(fence: Fence, key: str) -> Write:
+    states: dict[tuple[str, str], Saved | None] = {("K", key): Saved(1, b"data")}
+    return Write(fence, states, {("K", key, "n"): _row(key)}, key.encode(), 100)
