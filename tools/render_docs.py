@@ -21,6 +21,8 @@ import yaml
 
 from parti_cli.main import root as cli_root
 from parti_cli.plugin import plugin
+from parti_host.pages import METRICS as HOST_METRICS
+from parti_host.settings import SETTINGS as HOST_SETTINGS
 from parti_operator.metrics import Metrics
 from parti_shard.ids import Epoch, LogIndex, MemberId, PartitionId, SessionId
 from parti_shard.state_machine.commands import (
@@ -37,8 +39,9 @@ from parti_shard.state_machine.commands import (
 )
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Phase, Table
+from parti_sidecar.config.definitions import Setting
 from parti_sidecar.config.kinds import Number
-from parti_sidecar.config.settings import SETTINGS, Setting
+from parti_sidecar.config.settings import SETTINGS
 from parti_sidecar.metrics.catalog import CATALOG
 from parti_sidecar.rpc.status import CODES
 
@@ -68,10 +71,17 @@ def table(columns: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
 
 def settings() -> str:
     """Render the table of the sidecar's settings."""
-    rows = (
-        (f"`{row.name}`", _values(row), _default(row), _sentence(row.help_text)) for row in SETTINGS
-    )
-    return table(("Setting", "Value", "Default", "Meaning"), rows)
+    return _settings("Setting", {row.name: row for row in SETTINGS})
+
+
+def host_settings() -> str:
+    """Render the table of the entity host's variables."""
+    return _settings("Variable", {row.env_name: row for row in HOST_SETTINGS})
+
+
+def _settings(title: str, named: dict[str, Setting]) -> str:
+    rows = ((f"`{x}`", _values(y), _default(y), _sentence(y.help_text)) for x, y in named.items())
+    return table((title, "Value", "Default", "Meaning"), rows)
 
 
 def _values(row: Setting) -> str:
@@ -101,6 +111,11 @@ def _sentence(text: str) -> str:
 def metrics() -> str:
     """Render the table of the sidecar's metrics."""
     return _metrics((one.name, str(one.kind), one.labels, one.help_text) for one in CATALOG)
+
+
+def host_metrics() -> str:
+    """Render the table of the entity host's metrics."""
+    return _metrics((name, kind, (), text) for name, kind, text in HOST_METRICS)
 
 
 def operator_metrics() -> str:
@@ -345,6 +360,8 @@ def _crd_default(field: dict[str, Any]) -> str:
 SECTIONS: dict[str, Callable[[], str]] = {
     "settings": settings,
     "metrics": metrics,
+    "host-settings": host_settings,
+    "host-metrics": host_metrics,
     "operator-metrics": operator_metrics,
     "commands": commands,
     "plugin-commands": plugin_commands,

@@ -11,17 +11,26 @@ from typing import Any
 
 from msgspec import Raw
 
-from parti._serving.handler import GiveBack
-from parti.entities import _limits as entity_limits
-from parti.entities._model.activity import SharedCall, Turn
-from parti.entities._model.answers import EncodedError, answer
-from parti.entities._model.entity import Entity
-from parti.entities._model.wire import pack, to_json, within_limit
-from parti.entities._runtime.admission import BusyError
-from parti.entities._runtime.code import Code, RefusedError, Target
-from parti.entities._runtime.records import Cell, Effect
-from parti.entities._runtime.worker import EntityWorker
-from parti.entities.stores import Saved
+from parti.entities._hosting import (
+    BusyError,
+    Cell,
+    Code,
+    Effect,
+    EncodedError,
+    Entity,
+    EntityWorker,
+    GiveBack,
+    RefusedError,
+    Saved,
+    SharedCall,
+    Target,
+    Turn,
+    answer,
+    entity_limits,
+    pack,
+    to_json,
+    within_limit,
+)
 from parti_host.application import AbandonedError, Application
 from parti_host.kinds import RemoteKind, state_fields
 from parti_host.lines import Job, Line

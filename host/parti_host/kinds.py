@@ -9,13 +9,15 @@ from __future__ import annotations
 import msgspec
 from msgspec import Raw
 
-from parti.entities._model.json_forms import (
+from parti.entities._hosting import (
+    Call,
+    Plan,
     is_json_state,
     json_digest,
     state_as_json,
+    to_json,
     value_as_json,
 )
-from parti.entities._model.wire import Call, Plan, to_json
 from parti_host.manifest import KindEntry, Mode
 
 _items = msgspec.json.Decoder(list[Raw]).decode

@@ -7,14 +7,17 @@ import gc
 import os
 import sys
 
-from parti._errors import PartiError
-from parti._runtime.loop import run_with_best_loop
-from parti._runtime.signals import on_stop_signals
-from parti._transport.calls import resolve_address
-from parti.entities._limits import YOUNG_OBJECTS
+from parti.entities._hosting import (
+    PartiError,
+    entity_limits,
+    on_stop_signals,
+    resolve_address,
+    run_with_best_loop,
+)
 from parti_common.extras import why_not_imported
 from parti_common.logs import LogLevel, set_up_logs
 from parti_common.version import VERSION
+from parti_host.settings import SETTINGS, read_settings
 
 EXIT_FAILED = 1
 EXIT_CANNOT_START = 2
@@ -23,16 +26,8 @@ _HELP = """\
 Runs entities whose code is an HTTP server in any language, beside a sidecar.
 
 environment:
-  PARTI_ADDRESS                 the sidecar; default 127.0.0.1:5100
-  PARTI_HOST_APP_URL            the application, as http://127.0.0.1:PORT
-  PARTI_HOST_STORE              postgresql://... or sqlite:///file.db
-  PARTI_HOST_HTTP_ADDRESS       /healthz, /readyz and /metrics; default 127.0.0.1:5107
-  PARTI_HOST_TURN_TIMEOUT_MS    a longer turn fails; default 60000
-  PARTI_HOST_SLEEP_AFTER_MS     an idle entity leaves memory; default 300000
-  PARTI_HOST_REMEMBER_CALLS_MS  how long a call's id is recognized; default 300000
-  PARTI_HOST_AWAKE_MAX          the most idle entities in memory; default 100000
-  PARTI_HOST_LOG_FORMAT         json or human; default json
-"""
+  PARTI_ADDRESS                 the sidecar [127.0.0.1:5100]
+""" + "".join(f"  {row.env_name:30}{row.help}\n" for row in SETTINGS)
 
 
 def main() -> None:
@@ -42,7 +37,7 @@ def main() -> None:
     )
     parser.add_argument("--version", action="version", version=f"parti-host {VERSION}")
     parser.parse_args()
-    gc.set_threshold(YOUNG_OBJECTS)  # as `EntityWorker.run_forever` does
+    gc.set_threshold(entity_limits.YOUNG_OBJECTS)  # as `EntityWorker.run_forever` does
     sys.exit(run_with_best_loop(_run()))
 
 
@@ -51,7 +46,6 @@ async def _run() -> int:
         # Imported here, so that a missing extra is reported without a traceback.
         from parti_host.host import Host  # noqa: PLC0415
         from parti_host.pages import routes  # noqa: PLC0415
-        from parti_host.settings import read_settings  # noqa: PLC0415
         from parti_sidecar.http_api.server import HttpBindError, HttpServer  # noqa: PLC0415
         from parti_sidecar.process.open_files import raise_limit  # noqa: PLC0415
     except ImportError as error:
@@ -59,7 +53,9 @@ async def _run() -> int:
     server = HttpServer()
     try:
         settings, address = read_settings(os.environ), resolve_address(None)
-        host = Host(settings.endpoint, address=address, store=settings.store, **settings.options)
+        host = Host(
+            settings.app_url, address=address, store=settings.open_store(), **settings.options
+        )
         server.add_routes(routes(host))
         await server.start(settings.http_address)
     except (ValueError, HttpBindError) as error:

@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta
 
-from parti.entities._model.wire import checked_name
+from parti.entities._hosting import checked_name
 from parti_host import limits
 from parti_http1.connection import fetch
 from parti_http1.dialling import Endpoint

@@ -2,19 +2,30 @@
 
 from __future__ import annotations
 
+import dataclasses
 from http import HTTPStatus
 from typing import Final
 
 from parti_host.host import Host
 from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse, Routes, plain_response
 
-_COUNTERS: Final = {
-    "attaches": "Manifests that the host began to serve.",
-    "requests": "Requests to the application.",
-    "lines": "Turns and shared calls in those requests.",
-    "lost_turns": "Turns and shared calls whose connection ended before their answer.",
-    "timed_out_turns": "Turns that the application did not answer in time.",
-}
+# The name, kind and meaning of each metric. A counter is the field of `HostCounts` with its name.
+METRICS: Final = (
+    ("parti_host_app_up", "gauge", "1 while the application answers."),
+    ("parti_host_attaches_total", "counter", "Manifests that the host began to serve."),
+    ("parti_host_requests_total", "counter", "Requests to the application."),
+    ("parti_host_lines_total", "counter", "Turns and shared calls in those requests."),
+    (
+        "parti_host_lost_turns_total",
+        "counter",
+        "Turns and shared calls whose connection ended before their answer.",
+    ),
+    (
+        "parti_host_timed_out_turns_total",
+        "counter",
+        "Turns that the application did not answer in time.",
+    ),
+)
 
 
 def routes(host: Host) -> Routes:
@@ -39,10 +50,9 @@ def routes(host: Host) -> Routes:
 def _exposition(host: Host) -> str:
     """Return the metrics in Prometheus' text format, without its client library to save memory."""
     is_up = host.application is not None and host.application.is_up
-    rows = [("app_up", "gauge", "1 while the application answers.", int(is_up))]
-    rows += [(f"{x}_total", "counter", y, getattr(host.counts, x)) for x, y in _COUNTERS.items()]
+    values = {f"parti_host_{x}_total": y for x, y in dataclasses.asdict(host.counts).items()}
+    values["parti_host_app_up"] = int(is_up)
     return "".join(
-        f"# HELP parti_host_{name} {text}\n# TYPE parti_host_{name} {kind}\n"
-        f"parti_host_{name} {value}\n"
-        for name, kind, text, value in rows
+        f"# HELP {name} {text}\n# TYPE {name} {kind}\n{name} {values[name]}\n"
+        for name, kind, text in METRICS
     )

@@ -6,10 +6,17 @@ from collections.abc import Mapping
 
 from msgspec import Raw
 
-from parti.entities._model.activity import Turn
-from parti.entities._model.cron import Cron
-from parti.entities._model.plans import checked_span_ms, counted
-from parti.entities._model.wire import JSON_PLAN, Plan, checked_name, entity_key, pack
+from parti.entities._hosting import (
+    JSON_PLAN,
+    Cron,
+    Plan,
+    Turn,
+    checked_name,
+    checked_span_ms,
+    counted,
+    entity_key,
+    pack,
+)
 from parti_host.kinds import RemoteKind
 from parti_host.lines import Reminder, Tell
 

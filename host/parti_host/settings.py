@@ -1,74 +1,100 @@
 """The host's settings, which come from environment variables."""
 
+# ruff: noqa: RUF009 - the calls in the table make immutable fields
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from collections.abc import Mapping
+from dataclasses import MISSING, dataclass, fields
+from typing import Any, Final
 
-from parti.entities import _limits as entity_limits
-from parti.entities.stores import Store, store_at
+import msgspec
+
+from parti.entities._hosting import Store, entity_limits, store_at
 from parti_common.logs import LogFormat
 from parti_common.text.user_input import bare
 from parti_http1.dialling import Endpoint
-from parti_sidecar.config.kinds import BindAddress, Choice, Number
+from parti_sidecar.config.definitions import setting, settings_of
+from parti_sidecar.config.kinds import BadValueError, BindAddress, Choice, Number
 from parti_sidecar.config.worker_url import worker_endpoint
 
-T = TypeVar("T")
-
-PREFIX: Final = "PARTI_HOST_"
 _SPAN_MS_MAX: Final = entity_limits.SPAN_S_MAX * 1000
-# Each optional variable, with the argument of `EntityWorker` that it sets and its type.
-_OPTIONS: Final = {
-    "TURN_TIMEOUT_MS": ("turn_timeout", Number(1, _SPAN_MS_MAX, "MS")),
-    "SLEEP_AFTER_MS": ("sleep_after", Number(0, _SPAN_MS_MAX, "MS")),
-    "REMEMBER_CALLS_MS": (
-        "remember_calls",
-        Number(entity_limits.RECEIPT_MS_MIN, _SPAN_MS_MAX, "MS"),
-    ),
-    "AWAKE_MAX": ("awake_max", Number(0, 1 << 40)),
-}
 
 
-@dataclass(frozen=True)
-class Settings:
-    """The checked settings."""
+class _Verbatim(msgspec.Struct, frozen=True):
+    """Text that is checked when it is used. It may hold a password, so no error quotes it."""
 
-    endpoint: Endpoint
-    store: Store
-    http_address: str
-    log_format: LogFormat
-    options: dict[str, Any]  # further arguments of `EntityWorker`
+    label: str
+
+    def parse(self, raw: object) -> object:
+        return str(raw)
+
+    def show(self, value: object) -> object:
+        return value
 
 
-def read_settings(environment: Mapping[str, str]) -> Settings:
-    """Read the settings; raise ValueError with the name of a variable that is wrong."""
+class _ApplicationUrl(_Verbatim, frozen=True):
+    def parse(self, raw: object) -> object:
+        found = worker_endpoint(str(raw).rstrip("/") + "/")
+        if not found.port or found.path != "/":
+            raise BadValueError(f"must have the form http://127.0.0.1:PORT, not {raw!r}")
+        return Endpoint(found.host, found.port)
 
-    def read(name: str, parse: Callable[[str], T], default: str = "") -> T:
-        text = bare(environment.get(PREFIX + name, "")) or default
-        if not text:
-            raise ValueError(f"{PREFIX}{name} is not set: see parti-host --help")
-        try:
-            return parse(text)
-        except (ValueError, ImportError) as error:
-            raise ValueError(f"{PREFIX}{name}: {error}") from None
 
-    options = {}
-    for name, (argument, kind) in _OPTIONS.items():
-        if bare(environment.get(PREFIX + name, "")):
-            value: Any = read(name, kind.parse)
-            options[argument] = value / 1000 if kind.label == "MS" else value
-    return Settings(
-        read("APP_URL", _endpoint),
-        read("STORE", store_at),
-        str(read("HTTP_ADDRESS", BindAddress().parse, "127.0.0.1:5107")),
-        LogFormat(str(read("LOG_FORMAT", Choice(LogFormat).parse, LogFormat.JSON))),
-        options,
+def _ms(default: int, minimum: int, help_text: str) -> Any:
+    return setting(Number(minimum, _SPAN_MS_MAX, "MS"), help_text, default=default)
+
+
+@dataclass(frozen=True, kw_only=True)
+class HostConfig:
+    """The effective settings of one host, in the order of `--help`."""
+
+    app_url: Endpoint = setting(_ApplicationUrl("URL"), "the application, as http://127.0.0.1:PORT")
+    store: str = setting(_Verbatim("URL"), "the database: postgresql://... or sqlite:///file.db")
+    http_address: str = setting(
+        BindAddress(), "serves /healthz, /readyz and /metrics", default="127.0.0.1:5107"
+    )
+    turn_timeout_ms: int = _ms(60_000, 1, "a turn that takes longer fails")
+    sleep_after_ms: int = _ms(300_000, 0, "an entity leaves memory after this time without a call")
+    remember_calls_ms: int = _ms(
+        300_000, entity_limits.RECEIPT_MS_MIN, "how long after its deadline a call's id is known"
+    )
+    awake_max: int = setting(
+        Number(0, 1 << 40), "the most idle entities in memory", default=100_000
+    )
+    log_format: LogFormat = setting(
+        Choice(LogFormat), "the format of log lines", default=LogFormat.JSON
     )
 
+    def open_store(self) -> Store:
+        """Return the store, which connects later; raise ValueError if its URL is wrong."""
+        try:
+            return store_at(self.store)
+        except (ValueError, ImportError) as error:
+            raise ValueError(f"PARTI_HOST_STORE: {error}") from None
 
-def _endpoint(url: str) -> Endpoint:
-    found = worker_endpoint(url.rstrip("/") + "/")
-    if not found.port or found.path != "/":
-        raise ValueError(f"must have the form http://127.0.0.1:PORT, not {url!r}")
-    return Endpoint(found.host, found.port)
+    @property
+    def options(self) -> dict[str, Any]:
+        """The arguments of `EntityWorker` that these settings give, except for the store."""
+        return {
+            "turn_timeout": self.turn_timeout_ms / 1000,
+            "sleep_after": self.sleep_after_ms / 1000,
+            "remember_calls": self.remember_calls_ms / 1000,
+            "awake_max": self.awake_max,
+        }
+
+
+SETTINGS: Final = settings_of(fields(HostConfig), "PARTI_HOST_")
+
+
+def read_settings(environment: Mapping[str, str]) -> HostConfig:
+    """Read the settings; raise ValueError with the name of a variable that is wrong."""
+    values: dict[str, Any] = {}
+    for row in SETTINGS:
+        if text := bare(environment.get(row.env_name, "")):
+            try:
+                values[row.name] = row.kind.parse(text)
+            except BadValueError as error:
+                raise ValueError(f"{row.env_name}: {error}") from None
+        elif row.default is MISSING:
+            raise ValueError(f"{row.env_name} is not set: see parti-host --help")
+    return HostConfig(**values)

@@ -15,6 +15,7 @@ from msgspec.structs import fields
 
 import parti.feeds
 from parti_cli.main import root as cli_root
+from parti_host.pages import METRICS as HOST_METRICS
 from parti_operator.metrics import Metrics
 from parti_proto import admin_pb2, app_pb2, errors_pb2
 from parti_shard.limits import CoordinatorTimes, RouterLimits
@@ -28,6 +29,7 @@ from tools import render_docs
 
 PACKAGES = {path.name for folder in SOURCE_FOLDERS for path in (ROOT / folder).iterdir()}
 METRICS = {one.name for one in CATALOG} | {one.name for one in Metrics().catalog}
+METRICS |= {name for name, _, _ in HOST_METRICS}
 
 
 def test_generated_sections_are_up_to_date() -> None:
@@ -78,7 +80,7 @@ def test_an_unknown_section_is_refused() -> None:
 def test_tables_hold_what_the_code_holds() -> None:
     settings, metrics, errors = (
         render_docs.settings(),
-        render_docs.metrics() + render_docs.operator_metrics(),
+        render_docs.metrics() + render_docs.operator_metrics() + render_docs.host_metrics(),
         render_docs.errors(),
     )
     assert all(f"| `{row.name}` |" in settings for row in SETTINGS)

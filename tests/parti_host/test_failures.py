@@ -235,10 +235,10 @@ def test_settings_accept_units_and_name_the_variable_that_is_wrong(tmp_path):
     def read(**more):
         return read_settings({f"PARTI_HOST_{x}": y for x, y in (good | more).items()})
 
-    assert read().endpoint == Endpoint("localhost", 80)
+    assert read().app_url == Endpoint("localhost", 80)
     options = read(TURN_TIMEOUT_MS="2 s", AWAKE_MAX="0").options
-    assert options == {"turn_timeout": 2, "awake_max": 0}
+    assert (options["turn_timeout"], options["awake_max"], options["sleep_after"]) == (2, 0, 300)
     wrong = {"APP_URL": "https://localhost:80", "STORE": "", "REMEMBER_CALLS_MS": "5"}
     for name, value in wrong.items():
         with pytest.raises(ValueError, match=f"PARTI_HOST_{name}"):
-            read(**{name: value})
+            read(**{name: value}).open_store()

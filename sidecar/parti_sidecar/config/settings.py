@@ -12,13 +12,11 @@ Defaults that the pure packages also need are imported from their limits, not re
 from __future__ import annotations
 
 import socket
-from dataclasses import MISSING, dataclass, field, fields
+from dataclasses import dataclass, fields
 from enum import StrEnum
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
-
-import msgspec
 
 from parti_common.logs import LogFormat, LogLevel
 from parti_common.net.addresses import join_address, split_address
@@ -37,6 +35,8 @@ from parti_shard.senders import sender_name
 from parti_shard.state_machine.policy import LoadBy, Policy
 from parti_sidecar.config.collector_url import CollectorUrl
 from parti_sidecar.config.connections import Connections
+from parti_sidecar.config.definitions import setting as _setting
+from parti_sidecar.config.definitions import settings_of
 from parti_sidecar.config.gateway_settings import GatewaySettings
 from parti_sidecar.config.kinds import (
     CAPACITY,
@@ -48,7 +48,6 @@ from parti_sidecar.config.kinds import (
     Directory,
     Flag,
     FolderPath,
-    Kind,
     Number,
     SocketPath,
     Text,
@@ -112,15 +111,6 @@ class PageControls(StrEnum):
     AUTO = "auto"
     ON = "on"
     OFF = "off"
-
-
-def _setting(kind: Kind, help_text: str, *, default: Any = MISSING) -> Any:
-    metadata = {"kind": kind, "help": help_text}
-    return (
-        field(metadata=metadata)
-        if default is MISSING
-        else field(default=default, metadata=metadata)
-    )
 
 
 def _ms(default: int, help_text: str, *, minimum: int = 1) -> Any:
@@ -462,26 +452,8 @@ class SidecarConfig(GatewaySettings):
         return join_address(host, port or split_address(peer_bound)[1])
 
 
-class Setting(msgspec.Struct, frozen=True):
-    """The definition of one setting, used for parsing and for `--help`."""
-
-    name: str
-    kind: Kind
-    help_text: str
-    default: object  # MISSING if the setting is required
-
-    @property
-    def env_name(self) -> str:
-        return f"PARTI_{self.name.upper()}"
-
-    @property
-    def flag(self) -> str:
-        return f"--{self.name.replace('_', '-')}"
-
-
-SETTINGS: tuple[Setting, ...] = tuple(
-    Setting(row.name, row.metadata["kind"], row.metadata["help"], row.default)
-    for row in sorted(fields(SidecarConfig), key=lambda row: row.name.startswith("gateway_"))
+SETTINGS = settings_of(
+    sorted(fields(SidecarConfig), key=lambda row: row.name.startswith("gateway_")), "PARTI_"
 )
 
 

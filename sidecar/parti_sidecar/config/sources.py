@@ -12,7 +12,6 @@ from __future__ import annotations
 import argparse
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import MISSING
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -20,6 +19,7 @@ import msgspec
 
 from parti_common.text.files import NotTextError, read_text, typed_path
 from parti_common.text.user_input import bare, trimmed, typed_flags
+from parti_sidecar.config.definitions import Setting
 from parti_sidecar.config.kinds import (
     BadValueError,
     DialAddresses,
@@ -30,7 +30,7 @@ from parti_sidecar.config.kinds import (
     Text,
 )
 from parti_sidecar.config.rules import contradictions
-from parti_sidecar.config.settings import SETTINGS, Setting, SidecarConfig, shown
+from parti_sidecar.config.settings import SETTINGS, SidecarConfig, shown
 
 CONFIG_PATH_VARIABLE = "PARTI_CONFIG"
 _BY_NAME = {row.name: row for row in SETTINGS}
@@ -165,7 +165,7 @@ def _add_flag(parser: argparse.ArgumentParser, row: Setting) -> None:
     options: dict[str, Any] = {
         "dest": row.name,
         "default": argparse.SUPPRESS,
-        "help": _help(row).replace("%", "%%"),
+        "help": row.help.replace("%", "%%"),
     }
     if isinstance(row.kind, Flag):
         parser.add_argument(row.flag, nargs="?", const=True, metavar="true|false", **options)
@@ -173,12 +173,6 @@ def _add_flag(parser: argparse.ArgumentParser, row: Setting) -> None:
         parser.add_argument(f"--no-{row.flag[2:]}", action="store_false", **options)
     else:
         parser.add_argument(row.flag, metavar=row.kind.label, **options)
-
-
-def _help(row: Setting) -> str:
-    if row.default in (MISSING, "", ()):
-        return row.help_text
-    return f"{row.help_text} [{row.kind.show(row.default)}]"
 
 
 def _from_file(path: str, problems: list[str]) -> dict[str, _Given]:

@@ -54,7 +54,7 @@ def test_the_host_understands_every_field() -> None:
     times = {"turnTimeout": "5s", "sleepAfter": "1m", "rememberCalls": "1h"}
     host = host_of(shop({**times, "awakeMax": 7, "resources": {"requests": {"cpu": 0.5}}}))
     read = read_settings({**variables(host), "PARTI_HOST_STORE": "postgresql://db.invalid/shop"})
-    assert (read.endpoint, read.http_address) == (Endpoint("127.0.0.1", 8080), "0.0.0.0:5107")
+    assert (read.app_url, read.http_address) == (Endpoint("127.0.0.1", 8080), "0.0.0.0:5107")
     assert read.options == {
         "turn_timeout": 5,
         "sleep_after": 60,

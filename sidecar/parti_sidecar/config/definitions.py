@@ -1,0 +1,45 @@
+"""Defines settings as the fields of a dataclass, for the sidecar and the entity host."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import MISSING, Field, field
+from typing import Any
+
+import msgspec
+
+from parti_sidecar.config.kinds import Kind
+
+
+class Setting(msgspec.Struct, frozen=True):
+    """The definition of one setting, used for parsing, for `--help` and for the manual."""
+
+    name: str
+    kind: Kind
+    help_text: str
+    default: object  # MISSING if the setting is required
+    env_name: str
+
+    @property
+    def flag(self) -> str:
+        return f"--{self.name.replace('_', '-')}"
+
+    @property
+    def help(self) -> str:
+        """The help text, followed by the default if there is one."""
+        if self.default in (MISSING, "", ()):
+            return self.help_text
+        return f"{self.help_text} [{self.kind.show(self.default)}]"
+
+
+def setting(kind: Kind, help_text: str, *, default: Any = MISSING) -> Any:
+    """Return the field of a setting."""
+    return field(default=default, metadata={"kind": kind, "help": help_text})
+
+
+def settings_of(fields: Iterable[Field[Any]], prefix: str) -> tuple[Setting, ...]:
+    """Return the definitions of these fields, whose variables begin with `prefix`."""
+    return tuple(
+        Setting(x.name, x.metadata["kind"], x.metadata["help"], x.default, prefix + x.name.upper())
+        for x in fields
+    )
