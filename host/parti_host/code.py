@@ -124,9 +124,12 @@ class RemoteCode:
 class HostWorker(EntityWorker):
     """An `EntityWorker` whose kinds are those of an application's manifest."""
 
-    def __init__(self, application: Application, **options: Any) -> None:
+    def __init__(self, application: Application, *, is_first: bool, **options: Any) -> None:
+        """Only the host's first worker waits for the database; later outages keep it ready."""
         self._application = application
         super().__init__(**options)
+        if not is_first:
+            self._health.reached.set()
 
     def _code(self, _kinds: tuple[type[Entity], ...], turn_timeout_s: float) -> Code:
         return RemoteCode(self._application, self._common.now_ms, turn_timeout_s)

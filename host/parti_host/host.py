@@ -27,10 +27,11 @@ class Host:
         self._endpoint = endpoint
         self._options = options
         self._stopping = asyncio.Event()
+        self._was_ready = False
 
     @property
     def is_ready(self) -> bool:
-        """Whether the host serves an application and has reached its sidecar."""
+        """Whether the host serves an application and has reached its database and sidecar."""
         return self.worker is not None and self.worker.counts.attaches > 0
 
     async def run(self) -> None:
@@ -64,7 +65,7 @@ class Host:
 
     async def _serve(self, manifest: Manifest) -> None:
         application = Application(self._endpoint, manifest, self.counts)
-        worker = HostWorker(application, **self._options)
+        worker = HostWorker(application, is_first=not self._was_ready, **self._options)
         self.application, self.worker = application, worker
         self.counts.attaches += 1
         event(_log, "serving entities", kinds=",".join(manifest.kinds))
@@ -79,6 +80,7 @@ class Host:
             await worker.stop()  # the probes continue, so a dead application cannot delay this
             await running
         finally:
+            self._was_ready |= self.is_ready
             self.application = self.worker = None
             application.close("the host is stopping")
             for task in tasks:

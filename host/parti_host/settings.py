@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from parti.entities._hosting import Store, entity_limits, store_at
+from parti.entities._hosting import Store, entity_limits, store_at, store_from_file
 from parti_common.logs import LogFormat
 from parti_common.text.user_input import bare
 from parti_http1.dialling import Endpoint
@@ -49,7 +49,16 @@ class HostConfig:
     """The effective settings of one host, in the order of `--help`."""
 
     app_url: Endpoint = setting(_ApplicationUrl("URL"), "the application, as http://127.0.0.1:PORT")
-    store: str = setting(_Verbatim("URL"), "the database: postgresql://... or sqlite:///file.db")
+    store: str = setting(
+        _Verbatim("URL"),
+        "the database, as postgresql://... or sqlite:///file.db; this or the next is required",
+        default="",
+    )
+    store_file: str = setting(
+        _Verbatim("FILE"),
+        "a file with that URL, which takes precedence and is read for each new connection",
+        default="",
+    )
     http_address: str = setting(
         BindAddress(), "serves /healthz, /readyz and /metrics", default="127.0.0.1:5107"
     )
@@ -67,10 +76,13 @@ class HostConfig:
 
     def open_store(self) -> Store:
         """Return the store, which connects later; raise ValueError if its URL is wrong."""
+        if not (self.store or self.store_file):
+            raise ValueError("PARTI_HOST_STORE is not set: see parti-host --help")
         try:
-            return store_at(self.store)
+            return store_from_file(self.store_file) if self.store_file else store_at(self.store)
         except (ValueError, ImportError) as error:
-            raise ValueError(f"PARTI_HOST_STORE: {error}") from None
+            name = "PARTI_HOST_STORE_FILE" if self.store_file else "PARTI_HOST_STORE"
+            raise ValueError(f"{name}: {error}") from None
 
     @property
     def options(self) -> dict[str, Any]:

@@ -17,6 +17,16 @@ PHASE_FREE: Phase
 PHASE_OWNED: Phase
 PHASE_REVOKING: Phase
 
+class ReportDatabaseRequest(_message.Message):
+    __slots__ = ("problem",)
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    problem: str
+    def __init__(self, problem: _Optional[str] = ...) -> None: ...
+
+class ReportDatabaseReply(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class Headers(_message.Message):
     __slots__ = ("values",)
     class ValuesEntry(_message.Message):
@@ -227,7 +237,7 @@ class StreamAddressReply(_message.Message):
     def __init__(self, port: _Optional[int] = ..., socket_name: _Optional[str] = ..., abstract_name: _Optional[str] = ...) -> None: ...
 
 class Welcome(_message.Message):
-    __slots__ = ("protocol_version", "cluster_id", "member_id", "member_name", "partitions", "payload_bytes_max", "in_flight_max", "key_bytes_max", "headers_bytes_max", "drain_ms", "streams_max", "boottime_ms", "memory_bytes_max", "packed")
+    __slots__ = ("protocol_version", "cluster_id", "member_id", "member_name", "partitions", "payload_bytes_max", "in_flight_max", "key_bytes_max", "headers_bytes_max", "drain_ms", "streams_max", "boottime_ms", "memory_bytes_max", "packed", "worker_silence_ms")
     PROTOCOL_VERSION_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -242,6 +252,7 @@ class Welcome(_message.Message):
     BOOTTIME_MS_FIELD_NUMBER: _ClassVar[int]
     MEMORY_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
     PACKED_FIELD_NUMBER: _ClassVar[int]
+    WORKER_SILENCE_MS_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
     cluster_id: str
     member_id: int
@@ -256,7 +267,8 @@ class Welcome(_message.Message):
     boottime_ms: int
     memory_bytes_max: int
     packed: bool
-    def __init__(self, protocol_version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., member_name: _Optional[str] = ..., partitions: _Optional[int] = ..., payload_bytes_max: _Optional[int] = ..., in_flight_max: _Optional[int] = ..., key_bytes_max: _Optional[int] = ..., headers_bytes_max: _Optional[int] = ..., drain_ms: _Optional[int] = ..., streams_max: _Optional[int] = ..., boottime_ms: _Optional[int] = ..., memory_bytes_max: _Optional[int] = ..., packed: _Optional[bool] = ...) -> None: ...
+    worker_silence_ms: int
+    def __init__(self, protocol_version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., member_name: _Optional[str] = ..., partitions: _Optional[int] = ..., payload_bytes_max: _Optional[int] = ..., in_flight_max: _Optional[int] = ..., key_bytes_max: _Optional[int] = ..., headers_bytes_max: _Optional[int] = ..., drain_ms: _Optional[int] = ..., streams_max: _Optional[int] = ..., boottime_ms: _Optional[int] = ..., memory_bytes_max: _Optional[int] = ..., packed: _Optional[bool] = ..., worker_silence_ms: _Optional[int] = ...) -> None: ...
 
 class WorkerFrame(_message.Message):
     __slots__ = ("hello", "started", "results", "released", "closing", "closing_within_ms", "busy", "load", "memory", "prepared", "entity_counts")
@@ -285,7 +297,7 @@ class WorkerFrame(_message.Message):
     def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., started: _Optional[_Iterable[_Union[Started, _Mapping]]] = ..., results: _Optional[_Union[Results, _Mapping]] = ..., released: _Optional[_Iterable[_Union[Released, _Mapping]]] = ..., closing: _Optional[bool] = ..., closing_within_ms: _Optional[int] = ..., busy: _Optional[_Union[Busy, _Mapping]] = ..., load: _Optional[_Union[Load, _Mapping]] = ..., memory: _Optional[_Union[MemoryPiece, _Mapping]] = ..., prepared: _Optional[_Iterable[int]] = ..., entity_counts: _Optional[_Union[EntityCounts, _Mapping]] = ...) -> None: ...
 
 class EntityCounts(_message.Message):
-    __slots__ = ("turns", "commits", "repeats", "busy", "due_failures", "store_failures", "fenced", "reused_ids", "awake", "receipt_bytes")
+    __slots__ = ("turns", "commits", "repeats", "busy", "due_failures", "store_failures", "fenced", "reused_ids", "call_failures", "crashes", "awake", "receipt_bytes", "due_late_seconds")
     TURNS_FIELD_NUMBER: _ClassVar[int]
     COMMITS_FIELD_NUMBER: _ClassVar[int]
     REPEATS_FIELD_NUMBER: _ClassVar[int]
@@ -294,8 +306,11 @@ class EntityCounts(_message.Message):
     STORE_FAILURES_FIELD_NUMBER: _ClassVar[int]
     FENCED_FIELD_NUMBER: _ClassVar[int]
     REUSED_IDS_FIELD_NUMBER: _ClassVar[int]
+    CALL_FAILURES_FIELD_NUMBER: _ClassVar[int]
+    CRASHES_FIELD_NUMBER: _ClassVar[int]
     AWAKE_FIELD_NUMBER: _ClassVar[int]
     RECEIPT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    DUE_LATE_SECONDS_FIELD_NUMBER: _ClassVar[int]
     turns: int
     commits: int
     repeats: int
@@ -304,9 +319,12 @@ class EntityCounts(_message.Message):
     store_failures: int
     fenced: int
     reused_ids: int
+    call_failures: int
+    crashes: int
     awake: int
     receipt_bytes: int
-    def __init__(self, turns: _Optional[int] = ..., commits: _Optional[int] = ..., repeats: _Optional[int] = ..., busy: _Optional[int] = ..., due_failures: _Optional[int] = ..., store_failures: _Optional[int] = ..., fenced: _Optional[int] = ..., reused_ids: _Optional[int] = ..., awake: _Optional[int] = ..., receipt_bytes: _Optional[int] = ...) -> None: ...
+    due_late_seconds: int
+    def __init__(self, turns: _Optional[int] = ..., commits: _Optional[int] = ..., repeats: _Optional[int] = ..., busy: _Optional[int] = ..., due_failures: _Optional[int] = ..., store_failures: _Optional[int] = ..., fenced: _Optional[int] = ..., reused_ids: _Optional[int] = ..., call_failures: _Optional[int] = ..., crashes: _Optional[int] = ..., awake: _Optional[int] = ..., receipt_bytes: _Optional[int] = ..., due_late_seconds: _Optional[int] = ...) -> None: ...
 
 class MemoryPiece(_message.Message):
     __slots__ = ("partition", "epoch", "size_bytes", "offset", "data")

@@ -378,6 +378,11 @@ class WorkerStub:
                 request_serializer=parti_dot_v1_dot_app__pb2.WorkerFrame.SerializeToString,
                 response_deserializer=parti_dot_v1_dot_app__pb2.SidecarFrame.FromString,
                 _registered_method=True)
+        self.ReportDatabase = channel.unary_unary(
+                '/parti.v1.Worker/ReportDatabase',
+                request_serializer=parti_dot_v1_dot_app__pb2.ReportDatabaseRequest.SerializeToString,
+                response_deserializer=parti_dot_v1_dot_app__pb2.ReportDatabaseReply.FromString,
+                _registered_method=True)
 
 
 class WorkerServicer:
@@ -391,6 +396,14 @@ class WorkerServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReportDatabase(self, request, context):
+        """An entity worker, attached or not, tells why it cannot use its database. The report appears in
+        the member's status for a minute, or until the next report or Attach.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_WorkerServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -398,6 +411,11 @@ def add_WorkerServicer_to_server(servicer, server):
                     servicer.Attach,
                     request_deserializer=parti_dot_v1_dot_app__pb2.WorkerFrame.FromString,
                     response_serializer=parti_dot_v1_dot_app__pb2.SidecarFrame.SerializeToString,
+            ),
+            'ReportDatabase': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReportDatabase,
+                    request_deserializer=parti_dot_v1_dot_app__pb2.ReportDatabaseRequest.FromString,
+                    response_serializer=parti_dot_v1_dot_app__pb2.ReportDatabaseReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -427,6 +445,33 @@ class Worker:
             '/parti.v1.Worker/Attach',
             parti_dot_v1_dot_app__pb2.WorkerFrame.SerializeToString,
             parti_dot_v1_dot_app__pb2.SidecarFrame.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReportDatabase(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/parti.v1.Worker/ReportDatabase',
+            parti_dot_v1_dot_app__pb2.ReportDatabaseRequest.SerializeToString,
+            parti_dot_v1_dot_app__pb2.ReportDatabaseReply.FromString,
             options,
             channel_credentials,
             insecure,

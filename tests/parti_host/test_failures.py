@@ -110,6 +110,13 @@ async def test_partitions_leave_an_absent_application_and_return(box, app, monke
     assert await turn == 1
 
 
+async def test_a_host_that_was_ready_attaches_again_during_a_database_outage(box, app, store):
+    store.away = True
+    app.version = 2
+    await until(lambda: box.host.counts.attaches == 2 and box.host.is_ready)
+    store.away = False
+
+
 async def test_a_frozen_application_is_given_up_after_three_probes(box, app, monkeypatch):
     monkeypatch.setattr(limits, "PROBE_EVERY_S", 0.01)
     turn = ensure_future(box.entity(Log, "a").add_slowly("g"))

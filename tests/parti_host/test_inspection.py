@@ -132,6 +132,15 @@ def test_the_sidecar_adds_up_counters_and_replaces_gauges():
     assert (meter.entities["turns"], meter.entities["awake"]) == (4, 5)
 
 
+def test_the_sidecar_forgets_a_database_problem_that_is_not_repeated(monkeypatch):
+    meter = RpcMeter()
+    meter.database_reported("away")
+    assert meter.database_problem == "away"
+    monkeypatch.setattr("parti_sidecar.rpc.meter.DATABASE_REPORT_SECONDS", 0)
+    meter.database_reported("away")
+    assert meter.database_problem == ""
+
+
 async def test_a_worker_reports_each_turn_once(box, monkeypatch):
     await box.restart(Log)
     reports = []

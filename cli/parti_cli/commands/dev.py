@@ -424,7 +424,12 @@ def _note_missing_quorum(cluster: DevCluster, name: str = "") -> None:
 
 
 def _fail_if_workers_exited(cluster: DevCluster, names: Sequence[str]) -> None:
-    """If `names` is not empty, report that their workers exited, show a log and exit with 1."""
+    """If `names` is not empty, report that their workers exited, show a log and exit with 1.
+
+    Workers that wait for their database are only reported, because it may still be starting.
+    """
+    for name, problem in cluster.database_problems().items():
+        output.note(f"the entities of {name} are not served: {problem}")
     if not names:
         return
     for name in names:

@@ -63,7 +63,7 @@ def stats(settings: Settings) -> None:
             ("  state", f"{_state(status)}, {status.raft_role}"),
             ("  log", f"{status.commit_index} committed, {status.applied_index} applied"),
             ("  lease", f"{status.lease_remaining_ms} ms left"),
-            ("  worker", "attached" if status.worker_attached else "none"),
+            ("  worker", _worker(status)),
             (
                 "  messages",
                 f"{status.in_flight_messages} in flight, {status.parked_messages} parked",
@@ -79,6 +79,11 @@ def _state(status: admin_pb2.Status) -> str:
     """Return the member's state, or "no lease" if it is ready but its lease has expired."""
     lapsed = status.state == "ready" and status.lease_remaining_ms <= 0
     return "no lease" if lapsed else status.state
+
+
+def _worker(status: admin_pb2.Status) -> str:
+    state = "attached" if status.worker_attached else "none"
+    return f"{state}; {status.database_problem}" if status.database_problem else state
 
 
 def _tls(status: admin_pb2.Status) -> str:

@@ -362,6 +362,15 @@ class DevCluster:
             time.sleep(_POLL_S)
         return [name for name in names if not runs(self.member(name).worker)]
 
+    def database_problems(self) -> dict[str, str]:
+        """Return, by member, why its entity worker or host cannot use its database."""
+        problems = {}
+        for name in self.running():
+            with contextlib.suppress(CliError):
+                if problem := self.status(name).database_problem:
+                    problems[name] = problem
+        return problems
+
     # --- internals ---
 
     @contextlib.contextmanager
@@ -437,10 +446,12 @@ class DevCluster:
 
     def _worker_is_starting(self, name: str) -> bool:
         try:
-            attached = self.status(name).worker_attached
+            status = self.status(name)
         except CliError:
             return False
-        return not attached and runs(self.member(name).worker)
+        return not (status.worker_attached or status.database_problem) and runs(
+            self.member(name).worker
+        )
 
     def _unsettled(self, name: str) -> int:
         try:

@@ -15,4 +15,5 @@ CONFLICT: Final = "CONFLICT"  # the call's id was used with other arguments
 CANCEL_SUFFIX: Final = "|cancel"
 
 # The fields of the message `EntityCounts` that are current values. The others are increases.
-ENTITY_GAUGES: Final = ("awake", "receipt_bytes")
+ENTITY_GAUGES: Final = ("awake", "receipt_bytes", "due_late_seconds")
+DATABASE_PROBLEM_CHARS_MAX: Final = 500  # of the text in `Worker.ReportDatabase`

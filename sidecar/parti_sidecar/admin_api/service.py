@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Callable
 
 import grpc.aio
 
@@ -85,7 +86,9 @@ class AdminService:
         version: str,
         tls_listeners: TlsListeners | None = None,
         survey: Survey | None = None,
+        database_problem: Callable[[], str] = str,
     ) -> None:
+        self._database_problem = database_problem
         self._tls_listeners = tls_listeners
         self._host = host
         self._survey = survey or Survey(host)
@@ -99,6 +102,7 @@ class AdminService:
         self, request: admin_pb2.GetStatusRequest, _context: grpc.aio.ServicerContext
     ) -> admin_pb2.Status:
         status = status_of(self._host, self._version)
+        status.database_problem = self._database_problem()
         if request.HasField("explain_partition"):
             status.move_waits_for = local_wait(self._host, request.explain_partition)
         if self._tls_listeners is not None:

@@ -54,6 +54,13 @@ class WorkerService:
         wire = GrpcWire(context)
         await wire.run(self.open_stream(await first_frame(context), wire))
 
+    async def report_database(
+        self, request: app_pb2.ReportDatabaseRequest, _context: grpc.aio.ServicerContext
+    ) -> app_pb2.ReportDatabaseReply:
+        """Keep an entity worker's report for the status and the metrics."""
+        self._meter.database_reported(request.problem)
+        return app_pb2.ReportDatabaseReply()
+
     def open_stream(self, first: app_pb2.WorkerFrame, wire: Wire) -> AttachedWorker:
         """Open a worker's stream on either transport."""
         hello = checked_hello(first)
@@ -64,8 +71,10 @@ class WorkerService:
             raise PartiError(NOT_READY)
         welcome = make_welcome(self._host, self._limits)
         welcome.memory_bytes_max = self._limits.memory_bytes_max
+        welcome.worker_silence_ms = self._limits.worker_silence_ms
         worker = AttachedWorker(self._host, router, self._meter, wire, welcome)
         worker.begin(hello)
+        self._meter.database_reported("")  # the report was about an earlier state or process
         return worker
 
 

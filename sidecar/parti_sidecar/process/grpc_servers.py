@@ -197,7 +197,13 @@ class ApiServers:
         limits = settings.connections
         calls = LeaderCalls(host, who)
         admin = AdminService(
-            host, sends, calls, settings.version, self._tls_listeners, settings.survey
+            host,
+            sends,
+            calls,
+            settings.version,
+            self._tls_listeners,
+            settings.survey,
+            lambda: meter.database_problem,
         )
         self._members = Members(host, meter)
         listener = self._listener(self._members, meter, limits.peer_streams)

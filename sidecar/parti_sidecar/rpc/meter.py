@@ -11,9 +11,10 @@ from bisect import bisect_left
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
-from parti_common.formats.entity_calls import ENTITY_GAUGES
+from parti_common.formats.entity_calls import DATABASE_PROBLEM_CHARS_MAX, ENTITY_GAUGES
 from parti_proto import app_pb2
 
+DATABASE_REPORT_SECONDS = 60  # a worker whose database hangs reports about every 35 s
 BUCKET_BOUNDS_SECONDS = (
     0.0005,
     0.001,
@@ -60,6 +61,18 @@ class RpcMeter:
         self.bugs = 0  # handlers that raised an unexpected exception
         # What entity workers have reported, by field of `EntityCounts`; empty for other workers.
         self.entities: dict[str, int] = {}
+        self._database_report = ("", 0.0)  # the problem, and the time at which it expires
+
+    @property
+    def database_problem(self) -> str:
+        """Why the entity worker cannot use its database; empty if it can, or has fallen silent."""
+        problem, until = self._database_report
+        return problem if time.monotonic() < until else ""
+
+    def database_reported(self, problem: str) -> None:
+        """Replace the entity worker's report about its database."""
+        until = time.monotonic() + DATABASE_REPORT_SECONDS
+        self._database_report = (problem[:DATABASE_PROBLEM_CHARS_MAX], until)
 
     def entities_reported(self, counts: app_pb2.EntityCounts) -> None:
         """Add the increases of an entity worker's counters, and replace its gauges."""

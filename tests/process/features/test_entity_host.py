@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import re
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -79,6 +80,24 @@ async def test_sidecars_export_the_counters_of_their_workers(cluster):
         for name in ("turns_total", "repeats_total", "awake"):
             while not await metric(cluster, f"parti_entity_{name}"):  # noqa: ASYNC110
                 await asyncio.sleep(0.2)
+
+
+async def test_a_host_without_its_database_is_unready_and_the_status_says_why(tmp_path):
+    with socket.socket() as closed, claimed_base_port() as port, DevCluster(tmp_path) as cluster:
+        closed.bind(("127.0.0.1", 0))
+        store = f"postgresql://app:hunter2@127.0.0.1:{closed.getsockname()[1]}/shop?sslmode=disable"
+        options = ["--dir", str(tmp_path), "--base-port", str(port), "-n", "1", "--entities", store]
+        worker = f"{sys.executable} -m tests.parti_host.application"
+        done = parti("dev", "up", *options, "--set", "lease_ttl_ms=20s", "--worker", worker)
+        async with asyncio.timeout(WAIT_S):
+            while not (status := cluster.status("m1")).database_problem:  # noqa: ASYNC110
+                await asyncio.sleep(0.1)
+        assert "ConnectionRefusedError" in status.database_problem
+        assert "hunter2" not in status.database_problem + done.stderr
+        assert not status.worker_attached
+        assert "ConnectionRefusedError" in done.stderr
+        metrics = await http(url_of(cluster), "/metrics", method="GET")
+        assert re.search("(?m)^parti_entity_database_failing 1", metrics.body)
 
 
 async def test_only_the_page_itself_may_inspect(cluster):

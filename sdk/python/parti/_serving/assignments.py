@@ -72,6 +72,7 @@ class Ownership:
         self.cluster_id = ""
         self.partition_count = 0
         self.sidecar_drain_s = 0.0  # the sidecar's `drain_ms`; 0 if it has not reported it
+        self.sidecar_silence_s = 0.0  # its `worker_silence_ms`, likewise
         self.charges = Charges()
 
     def predecessor_of(self, lineage: Lineage) -> Assignment | None:

@@ -102,6 +102,7 @@ class Attachment:
         self._ownership.cluster_id = frame.welcome.cluster_id
         self._ownership.partition_count = frame.welcome.partitions
         self._ownership.sidecar_drain_s = frame.welcome.drain_ms / 1000
+        self._ownership.sidecar_silence_s = frame.welcome.worker_silence_ms / 1000
         self.welcomed = True
         self._stream = stream
         took_s = asyncio.get_running_loop().time() - stream.connected_s

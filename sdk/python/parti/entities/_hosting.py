@@ -33,10 +33,10 @@ from parti.entities._model.wire import (
     within_limit,
 )
 from parti.entities._runtime.admission import BusyError
-from parti.entities._runtime.code import Code, RefusedError, Target
+from parti.entities._runtime.code import Code, InterruptedCallError, RefusedError, Target
 from parti.entities._runtime.records import Cell, Effect
 from parti.entities._runtime.worker import EntityWorker
-from parti.entities.stores import Saved, Store, store_at
+from parti.entities.stores import Saved, Store, store_at, store_from_file
 
 __all__ = [
     "JSON_PLAN",
@@ -50,6 +50,7 @@ __all__ = [
     "Entity",
     "EntityWorker",
     "GiveBack",
+    "InterruptedCallError",
     "PartiError",
     "Plan",
     "RefusedError",
@@ -72,6 +73,7 @@ __all__ = [
     "run_with_best_loop",
     "state_as_json",
     "store_at",
+    "store_from_file",
     "to_json",
     "value_as_json",
     "within_limit",

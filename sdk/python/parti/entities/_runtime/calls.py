@@ -12,6 +12,7 @@ import msgspec
 
 from parti._limits import ERROR_TEXT_CHARS_MAX
 from parti._serving.generators import Interruptible
+from parti._serving.handler import GiveBack
 from parti._values import Message
 from parti.entities import _limits as limits
 from parti.entities._model import wire
@@ -19,6 +20,7 @@ from parti.entities._model.answers import answer
 from parti.entities._runtime.admission import BusyError
 from parti.entities._runtime.code import (
     CANCEL,
+    InterruptedCallError,
     RefusedError,
     ServedKind,
     Target,
@@ -82,8 +84,8 @@ class Calls:
             if target.method.streams:
                 return await self.generators.whole(request)
             return await self.turns.call(request)
-        except _NOT_RUN as error:
-            return self._not_run(message, error)
+        except Exception as error:  # noqa: BLE001 - raised again unless the call did not run
+            return self._failed(message, error)
         finally:
             self.memory.leave(cell)
 
@@ -96,8 +98,8 @@ class Calls:
             async with aclosing(self.generators.chunks(request)) as chunks:
                 async for chunk in chunks:
                     yield chunk
-        except _NOT_RUN as error:
-            yield self._not_run(message, error)
+        except Exception as error:  # noqa: BLE001 - raised again unless the call did not run
+            yield self._failed(message, error)
         finally:
             self.memory.leave(cell)
 
@@ -122,6 +124,16 @@ class Calls:
             text = f"{call.call} is called {call.depth} deep, the limit is {limits.DEPTH_MAX}"
             raise ValueError(f"{text}: do shared methods call each other in a circle?")
         return call, key, target
+
+    def _failed(self, message: Message, error: Exception) -> bytes:
+        """Return the answer for an error that the caller handles; count and raise any other."""
+        if isinstance(error, InterruptedCallError):
+            return answer(msgpack=wire.is_msgpack(message.payload), unknown=str(error))
+        if isinstance(error, _NOT_RUN):
+            return self._not_run(message, error)
+        if not isinstance(error, GiveBack):
+            self.common.counts.call_failures += 1
+        raise error
 
     def _not_run(self, message: Message, error: Exception) -> bytes:
         """Return the answer to a call that did not run: "busy" if a repeat may, else "refused"."""

@@ -25,6 +25,10 @@ class RefusedError(ValueError):
         self.code = code
 
 
+class InterruptedCallError(Exception):
+    """The method may have begun in a process that was lost. The caller repeats the call."""
+
+
 class ServedMethod(Protocol):
     """What the runtime needs to know about a method."""
 

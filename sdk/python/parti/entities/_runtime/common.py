@@ -34,6 +34,9 @@ class EntityCounts:
     awake: int = 0  # entities that are in memory now
     receipt_bytes: int = 0  # size of the remembered answers that are in memory now
     reused_ids: int = 0  # calls that reused an id with different arguments
+    call_failures: int = 0  # calls whose method raised no `EntityError` but another, or timed out
+    crashes: int = 0  # times that the code's process died again during one call, reminder or tell
+    due_late_seconds: int = 0  # how overdue the oldest queued reminder or tell was, within 5 s
 
 
 class DatabaseUnavailableError(Exception):

@@ -12,8 +12,11 @@ from typing import Any
 
 from parti._arguments import bounded, seconds
 from parti._client import Client
+from parti._errors import NotExecuted
 from parti._limits import CLOSE_MS_MAX
 from parti._serving.lineage import Lineage
+from parti._transport.calls import Backoff
+from parti._transport.connection import Sidecar
 from parti._values import Reply, boottime_ms
 from parti._worker import DRAIN_TIMEOUT, Worker, cut_off
 from parti.entities import _limits as limits
@@ -25,6 +28,7 @@ from parti.entities._runtime.code import Code
 from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.common import Common, EntityCounts
 from parti.entities._runtime.database_check import DatabaseCheck
+from parti.entities._runtime.database_health import DatabaseHealth
 from parti.entities._runtime.due.runner import DueTurns
 from parti.entities._runtime.due.scheduler import Scheduler
 from parti.entities._runtime.holdings import Holdings
@@ -80,6 +84,7 @@ class EntityWorker(Worker):
         scheduler = Scheduler(common, holdings, self._send)
         code = self._code(kinds, _span(turn_timeout, "turn_timeout", 0.001))
         committer = self._committer = Committer(common, holdings, scheduler.saved)
+        self._health = DatabaseHealth(common, lambda: committer.failure)
         admission = self._admission = Admission(memory, committer, self._has_lease)
         remember_s = _span(remember_calls, "remember_calls", limits.RECEIPT_MS_MIN / 1000)
         repeats = Repeats(common, int(remember_s * 1000))
@@ -119,6 +124,18 @@ class EntityWorker(Worker):
         """The worker's counters of turns, commits and failures."""
         return self._common.counts
 
+    async def ready(self, timeout: float | timedelta = 30.0) -> None:  # noqa: ASYNC109 - a bound
+        """Wait until the worker has reached its database and is attached to a sidecar.
+
+        Raises `NotExecuted` after `timeout` seconds, with the database's error if there is one.
+        """
+        try:
+            await super().ready(timeout)
+        except NotExecuted as error:
+            if self._health.reached.is_set() or not self._health.problem:
+                raise
+            raise NotExecuted(f"{error.message}: {self._health.problem}", error.reason) from None
+
     async def settle(self, timeout: float | timedelta = 30.0) -> None:  # noqa: ASYNC109 - a bound
         """Wait until no reminder or tell is due at this worker; tests use it after a clock jump."""
         async with asyncio.timeout(seconds(timeout)):
@@ -142,6 +159,7 @@ class EntityWorker(Worker):
     async def _serve(self) -> None:
         for loop in (self._committer.run, self._calls.scheduler.run, self._tidy):
             self._common.spawn(loop())
+        self._common.spawn(self._health.run(self.address, lambda: self.cluster_id))
         try:
             await super()._serve()
         finally:
@@ -153,6 +171,17 @@ class EntityWorker(Worker):
                 await client.close()
             if self._bug is not None:
                 raise self._bug
+
+    async def _attach(self, sidecar: Sidecar, backoff: Backoff) -> None:
+        """Attach once the database has been reached, unless the worker is stopped first."""
+        waits = [asyncio.ensure_future(x.wait()) for x in (self._health.reached, self._stopping)]
+        try:
+            await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            for wait in waits:
+                wait.cancel()
+        if not self._stopping.is_set():
+            await super()._attach(sidecar, backoff)
 
     async def _tidy(self) -> None:
         while True:
@@ -166,6 +195,7 @@ class EntityWorker(Worker):
         attachment = self._attachment
         if attachment is None or not attachment.welcomed or attachment.assignments.closing:
             return
+        self._common.counts.due_late_seconds = self._calls.scheduler.late_ms() // 1000
         names = app_pb2.EntityCounts.DESCRIPTOR.fields_by_name
         now = {name: getattr(self._common.counts, name) for name in names}
         report = {name: value - self._reported.get(name, 0) for name, value in now.items()}

@@ -22,7 +22,7 @@ from parti.entities.stores._interface import (
     revision_of,
     verbatim,
 )
-from parti.entities.stores._urls import store_at
+from parti.entities.stores._urls import store_at, store_from_file
 
 __all__ = [
     "Due",
@@ -41,5 +41,6 @@ __all__ = [
     "Write",
     "revision_of",
     "store_at",
+    "store_from_file",
     "verbatim",
 ]

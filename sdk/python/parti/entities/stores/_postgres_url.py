@@ -6,6 +6,7 @@ therefore handled here: applied, ignored if they only tune a driver, or rejected
 
 from __future__ import annotations
 
+import functools
 import math
 import os
 import re
@@ -13,6 +14,8 @@ import ssl
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 from urllib.parse import parse_qsl, urlencode, urlsplit
+
+from parti_common.text.files import read_text
 
 UNREADABLE: Final = (
     "the URL of PostgreSQL cannot be read: "
@@ -62,6 +65,8 @@ def parse_url(url: str, arguments: dict[str, Any]) -> Target:
     search_path = _pop_search_path(options)
     timeout_s = _pop_timeout_s(options)
     derived = {} if "ssl" in arguments else _tls_arguments(options)
+    if file := options.pop("password_file", ""):
+        derived["password"] = functools.partial(_password_in, Path(file).absolute())
     login, at, hosts = parts.netloc.rpartition("@")
     if hosts:
         servers = [(host, options) for host in hosts.split(",")]
@@ -74,6 +79,11 @@ def parse_url(url: str, arguments: dict[str, Any]) -> Target:
     if timeout_s or len(urls) > 1:
         derived["timeout"] = timeout_s or _HOST_TIMEOUT_S
     return Target(urls, derived | arguments, search_path)
+
+
+def _password_in(file: Path) -> str:
+    """Return the password in a file. asyncpg calls this for each connection."""
+    return read_text(file).removesuffix("\n")
 
 
 def _supported_options(pairs: list[tuple[str, str]]) -> dict[str, str]:

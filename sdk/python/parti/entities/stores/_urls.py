@@ -3,18 +3,38 @@
 from __future__ import annotations
 
 import os
+from pathlib import Path
 
 from parti.entities.stores._interface import Store
+from parti_common.text.files import NotTextError, read_text
 from parti_common.text.user_input import bare
+
+
+def store_from_file(path: str | os.PathLike[str]) -> Store:
+    """Return the store for the URL in a file, such as a mounted Secret.
+
+    For PostgreSQL the file is read again for each new connection, so a changed password needs no
+    restart. A URL that leads to another database is refused until the next restart.
+    """
+    file = Path(path).absolute()
+
+    def read() -> str:
+        try:
+            return bare(read_text(file))
+        except (OSError, NotTextError) as error:
+            raise ValueError(f"cannot read the database's URL from {file}: {error}") from None
+
+    if _split(read())[0] != "postgresql":
+        return store_at(read())
+    from parti.entities.stores.postgres import PostgresStore  # noqa: PLC0415 - an extra
+
+    return PostgresStore(lambda: "://".join(_split(read())))
 
 
 def store_at(url: str | os.PathLike[str]) -> Store:
     """Return the store for `postgresql://...`, `sqlite:///file.db` or the `Path` of such a file."""
-    text = bare(url) if isinstance(url, str) else f"sqlite:///{os.fspath(url)}"
-    scheme, _, rest = text.partition("://")
-    # Drop the driver name from SQLAlchemy's schemes, such as `postgresql+asyncpg`.
-    database = scheme.lower().partition("+")[0]
-    if database in {"postgresql", "postgres"}:
+    database, rest = _split(bare(url) if isinstance(url, str) else f"sqlite:///{os.fspath(url)}")
+    if database == "postgresql":
         from parti.entities.stores.postgres import PostgresStore  # noqa: PLC0415 - an extra
 
         return PostgresStore(f"postgresql://{rest}")
@@ -27,3 +47,11 @@ def store_at(url: str | os.PathLike[str]) -> Store:
         return SqliteStore(rest.removeprefix("/"))
     # The URL may contain a password, so the error does not quote it.
     raise ValueError("the store's URL must begin with postgresql:// or sqlite:///")
+
+
+def _split(url: str) -> tuple[str, str]:
+    """Return a URL's scheme in its usual spelling, and what follows it."""
+    scheme, _, rest = url.partition("://")
+    # Drop the driver name from SQLAlchemy's schemes, such as `postgresql+asyncpg`.
+    database = scheme.lower().partition("+")[0]
+    return "postgresql" if database == "postgres" else database, rest

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 
 from parti.entities.stores._interface import (
@@ -24,6 +24,7 @@ from parti.entities.stores._postgres_url import parse_url
 __all__ = ["PostgresStore"]
 
 _CONNECTIONS_MAX: Final = 4
+_IDENTITY: Final = "SELECT {}.parti_identity($1)"
 _TAKE: Final = "CALL {}.parti_run_take($1, $2, $3, $4, $5, $6, NULL, NULL, NULL)"
 _COMMIT: Final = f"CALL {{}}.parti_run_commit({', '.join(f'${n}' for n in range(1, 25))}, NULL)"
 _DUE: Final = "SELECT * FROM {}.parti_due_rows($1, $2, $3, $4, $5, $6, $7, $8, $9)"
@@ -33,11 +34,17 @@ class PostgresStore:
     """A `Store` in PostgreSQL; `options` are passed to `asyncpg.connect`.
 
     It creates its tables in the first schema of the search path: `...?search_path=shop`. If the
-    URL lists several hosts, it uses the one that is the primary.
+    URL lists several hosts, it uses the one that is the primary. With `?password_file=PATH`, each
+    new connection reads the password from that file. Likewise, `url` may be a function that
+    returns the current URL.
     """
 
-    def __init__(self, url: str, **options: Any) -> None:
-        self._target = parse_url(url, options)
+    def __init__(self, url: str | Callable[[], str], **options: Any) -> None:
+        self._read_url = url if callable(url) else lambda: url
+        self._options = options
+        self._url = self._read_url()
+        self._target = parse_url(self._url, options)
+        self._identity = ("", "")  # the database's id, and the URL under which it was read first
         self._urls = list(self._target.urls)  # a host that fails moves to the end
         self._cluster_id: str | None = None
         self._slots = asyncio.Semaphore(_CONNECTIONS_MAX)
@@ -45,7 +52,9 @@ class PostgresStore:
 
     async def identity(self, cluster_id: str) -> str:
         self._cluster_id = cluster_id
-        ((identity,),) = await self._fetch("SELECT {}.parti_identity($1)")
+        ((identity,),) = await self._fetch(_IDENTITY)
+        if self._identity[1] in ("", self._url):
+            self._identity = (str(identity), self._url)
         return str(identity)
 
     async def take(self, cluster_id: str, fences: Sequence[Fence]) -> Taken:
@@ -121,14 +130,17 @@ class PostgresStore:
 
     async def _open_session(self) -> Session:
         """Return a session at the first host that is the primary."""
+        if (current := self._read_url()) != self._url:
+            self._target, self._url = parse_url(current, self._options), current
+            self._urls = list(self._target.urls)
         if len(self._urls) == 1:
             return await self._open_at(self._urls[0])
-        failures = []
+        failures, listed = [], self._target.urls
         for url in list(self._urls):
             try:
                 return await self._open_at(url)
             except Exception as error:  # noqa: BLE001 - reported if no other host works
-                number = self._target.urls.index(url) + 1
+                number = listed.index(url) + 1
                 failures.append(f"host {number}: {type(error).__name__}: {error}")
         raise ConnectionError(f"no host of the URL is a usable primary ({'; '.join(failures)})")
 
@@ -136,10 +148,21 @@ class PostgresStore:
         try:
             session = await Session.connect(url, self._target)
             await self._guarded(session, session.open(self._target.search_path, self._cluster_id))
+            if self._identity[1] not in ("", self._url):
+                await self._guarded(session, self._check_identity(session))
         except BaseException:
             self._urls.sort(key=lambda one: one == url)
             raise
         return session
+
+    async def _check_identity(self, session: Session) -> None:
+        """Refuse another database behind a changed URL, whose entities would all seem new."""
+        ((found,),) = await session.fetch(_IDENTITY, ())
+        if str(found) != self._identity[0]:
+            raise ConnectionError(
+                f"the changed URL leads to database {found}, but this worker uses database "
+                f"{self._identity[0]}: correct the URL, or restart the worker"
+            )
 
     async def _guarded(self, session: Session, work: Awaitable[Any]) -> Any:
         """Await work on a session; on failure or cancellation, close it and all idle ones.

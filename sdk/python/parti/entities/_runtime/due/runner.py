@@ -143,6 +143,7 @@ class _QueueRun:
         delay_ms = round((limits.CRASH_RETRY_MS << doublings) * random.uniform(1, 2))  # noqa: S311
         if plan.attempts > 1:
             self.due.common.counts.due_failures += 1
+            self.due.common.counts.crashes += 1
             title = f"{row.kind}.{plan.name}"
             self.due.common.warn(
                 f"unfinished {title}",

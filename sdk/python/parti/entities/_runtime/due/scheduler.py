@@ -63,6 +63,12 @@ class Scheduler:
                 self._hints.setdefault((modulus, key_hash % modulus), row)
                 self._wake.set()
 
+    def late_ms(self) -> int:
+        """Return how overdue the oldest reminder or tell is that runs or waits here."""
+        now_ms = self._common.now_ms()
+        firsts = (next(iter(queue.rows.values())) for queue in self._running if queue.rows)
+        return max(0, now_ms - min((row.at_ms for row in firsts), default=now_ms))
+
     async def is_idle(self) -> bool:
         """Return whether nothing is due in the database and nothing was saved during the query."""
         common, commits = self._common, self._common.counts.commits
