@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 import parti
+from parti_common.backups import locations
 from parti_common.formats import checkpoints
-from parti_common.formats.backups import read_backup
 from tests.feeds.commands import parti_command
 from tests.feeds.ledger import Tally
 from tests.feeds.run import Run, under_load
@@ -69,7 +69,7 @@ async def test_store_items_feeds_and_fences_survive_the_loss_of_all_disks(
             written = await _entries(client)
         await run.moves(4)  # the database sees epochs that the backup lacks
         old_id, flags = (await run.status("m1")).cluster_id, run.cluster.files.load().arguments
-        revision = read_backup(file)[1].summary.revision
+        revision = locations.read(str(file)).backup.summary.revision
         assert acknowledged <= revision < max(one.entry.revision for one in written)
 
         async with run.fault("kill"):

@@ -2,21 +2,32 @@
 
 from __future__ import annotations
 
+import gzip
 import io
 import json
 import os
+import subprocess
 import sys
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import pytest
 from click.testing import CliRunner
+from msgspec.structs import replace
 
+from parti_cli.main import root
 from parti_cli.plugin import plugin
 from parti_cli.progress import countdown, progress_bar
-from parti_common.formats import backups
-from parti_common.formats.backups import BackupError, Summary, decode_backup, encode_backup
+from parti_common.backups import locations
+from parti_common.formats.backups import (
+    BackupError,
+    Summary,
+    decode_backup,
+    encode_backup,
+    file_name,
+)
 from parti_proto import admin_pb2
 from tests.parti_cli.conftest import Run
 from tests.parti_cli.fakes import FakeCluster, served
@@ -25,6 +36,20 @@ from tests.parti_cli.test_plugin import Kubectl
 SUMMARY = Summary("old", 1_800_000_000_000, "0.3", 1, 8, 3, 2, 1, 500, 7, 4, {"voters_max": 3})
 NAME = "parti-20270115T080000Z.backup"
 FILE = b"".join(encode_backup(SUMMARY, [b"\0state\r\n", b"\xff"]))
+
+
+def backup_of(cluster: str, year: int, *, restored: bool = False, **more: int) -> tuple[str, bytes]:
+    """Return the name and the content of a backup from the first of January."""
+    taken_ms = int(datetime(year, 1, 1, tzinfo=UTC).timestamp()) * 1000
+    revision = (taken_ms - 1_000) * 1000 if restored else 7
+    summary = replace(SUMMARY, cluster_id=cluster, taken_unix_ms=taken_ms, revision=revision)
+    return file_name(summary), b"".join(encode_backup(replace(summary, **more), [b"state"]))
+
+
+def fill(directory: Path, *files: tuple[str, bytes]) -> list[str]:
+    for name, data in files:
+        (directory / name).write_bytes(data)
+    return [name for name, _ in files]
 
 
 class SavingCluster(FakeCluster):
@@ -111,16 +136,129 @@ def test_a_bad_backup_is_refused_and_replaces_nothing(
     assert not (tmp_path / "dev").exists()
 
 
+@pytest.mark.parametrize(
+    ("data", "cause"),
+    [
+        (gzip.compress(FILE)[:-9], "truncated"),
+        (gzip.compress(FILE[:-1]), "truncated"),
+        (gzip.compress(FILE)[:-8] + bytes(8), "damaged"),
+        (gzip.compress(b"a tar archive, for example"), "not a parti backup"),
+    ],
+    ids=["cut after compressing", "cut before", "damaged", "foreign"],
+)
+def test_a_bad_gzipped_backup_is_refused(run: Run, tmp_path: Path, data: bytes, cause: str) -> None:
+    (path := tmp_path / "nightly.gz").write_bytes(data)
+    result = run("backup", "show", str(path))
+    assert (result.exit_code, cause in result.stderr) == (1, True)
+
+
 @pytest.mark.parametrize(("keep", "years"), [(1, []), (2, [2099]), (3, [2021, 2099])])
 def test_keep_deletes_only_other_backups_oldest_first(
     run: Run, tmp_path: Path, keep: int, years: list[int]
 ) -> None:
     names = {year: f"parti-{year}0101T000000Z.backup" for year in (2020, 2021, 2099)}
     for name in (*names.values(), "parti-mine.backup"):
-        (tmp_path / name).touch()
+        (tmp_path / name).write_bytes(FILE)
     assert run("backup", "save", "--keep", str(keep), str(tmp_path)).exit_code == 0
     left = {path.name for path in tmp_path.iterdir()}
     assert left == {NAME, "parti-mine.backup", *(names[year] for year in years)}
+
+
+def test_keep_leaves_other_clusters_backups_and_files_that_it_cannot_identify(
+    run: Run, tmp_path: Path
+) -> None:
+    stay = fill(tmp_path, backup_of("lost", 2020), (backup_of("old", 2021)[0], b"?"))
+    name, data = backup_of("old", 2022)
+    fill(tmp_path, (f"{name}.gz", gzip.compress(data)), backup_of("old", 2023))
+    result = run("backup", "save", "--keep", "1", str(tmp_path))
+    assert (result.exit_code, "leaves 2 files" in result.stderr) == (0, True)
+    assert {path.name for path in tmp_path.iterdir()} == {NAME, *stay}
+
+
+def test_another_clusters_backup_of_the_same_second_is_not_replaced(
+    run: Run, tmp_path: Path
+) -> None:
+    other = backup_of("neighbour", 2020)[1]
+    fill(tmp_path, (NAME, other))
+    result = run("backup", "save", str(tmp_path))
+    assert (result.exit_code, (tmp_path / NAME).read_bytes()) == (1, other)
+    assert "cluster neighbour" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("files", "displaced", "refused"),
+    [
+        ([backup_of("lost", 2020), backup_of("new", 2021, keys=0)], 0, True),
+        ([backup_of("lost", 2020), backup_of("new", 2021, keys=3)], 0, False),
+        ([backup_of("lost", 2020), backup_of("new", 2021, keys=0, restored=True)], None, False),
+        (
+            [backup_of("a", 2020), backup_of("b", 2021, keys=0), backup_of("c", 2022, keys=0)],
+            0,
+            True,
+        ),
+        ([backup_of("live", 2021), backup_of("drill", 2022, revision=16 * 10**14)], 0, False),
+    ],
+    ids=["came back empty", "started anew", "restored", "came back twice", "drill beside it"],
+)
+def test_a_newest_backup_that_does_not_continue_another_cluster_is_reported(
+    run: Run,
+    tmp_path: Path,
+    files: list[tuple[str, bytes]],
+    displaced: int | None,
+    *,
+    refused: bool,
+) -> None:
+    names = fill(tmp_path, *files)
+    shown = run("backup", "show", str(tmp_path))
+    assert (shown.exit_code, names[-1] in shown.stdout) == (0, True)
+    assert not shown.stderr if displaced is None else names[displaced] in shown.stderr
+    assert locations.read(str(tmp_path)).loses_keys == refused
+    assert not run("backup", "show", str(tmp_path / names[-1])).stderr
+    if refused:
+        up = run("dev", "up", "--dir", str(tmp_path / "dev"), "--restore", str(tmp_path))
+        assert (up.exit_code, names[0] in up.stderr) == (1, True)
+
+
+def test_a_gzipped_backup_is_read_from_a_file_a_directory_and_standard_input(
+    tmp_path: Path,
+) -> None:
+    fill(tmp_path, (f"{NAME}.gz", compressed := gzip.compress(FILE)))
+    for source in (str(tmp_path / f"{NAME}.gz"), str(tmp_path), "-"):
+        shown = CliRunner().invoke(root, ["backup", "show", source, "-o", "json"], compressed)
+        assert json.loads(shown.stdout)["cluster_id"] == "old"
+
+
+@pytest.mark.parametrize("redirected", [False, True], ids=["pipe", "file"])
+def test_dev_stdout_gets_only_the_file(
+    cluster: SavingCluster, tmp_path: Path, *, redirected: bool
+) -> None:
+    with served(cluster) as address, (tmp_path / "out").open("wb") as file:
+        program = Path(sys.executable).with_name("parti")
+        command = [program, "backup", "save", "/dev/stdout", "--addr", address, "--timeout=60"]
+        stdout = file if redirected else subprocess.PIPE
+        done = subprocess.run(command, stdout=stdout, timeout=100, check=True)
+    assert (done.stdout or (tmp_path / "out").read_bytes()) == FILE
+
+
+def test_a_copy_is_verified_before_it_is_written(tmp_path: Path) -> None:
+    command = ["backup", "copy", "-", str(tmp_path)]
+    assert "truncated" in CliRunner().invoke(root, command, FILE[:-1]).stderr
+    assert not list(tmp_path.iterdir())
+    assert CliRunner().invoke(root, command, gzip.compress(FILE)).exit_code == 0
+    assert (tmp_path / NAME).read_bytes() == FILE
+
+
+def test_only_a_directory_without_data_is_empty(tmp_path: Path) -> None:
+    (tmp_path / "lost+found").mkdir()
+    (tmp_path / ".parti-0123.tmp").touch()
+    assert locations.is_empty(str(tmp_path))
+    assert locations.is_empty(str(tmp_path / "orders"))
+    assert not locations.is_empty(str(tmp_path / "misspelt.backup"))
+    with pytest.raises(BackupError, match="No such file"):
+        locations.is_empty(str(tmp_path / "unmounted" / "orders"))
+    (tmp_path / "renamed").write_bytes(FILE)
+    assert not locations.is_empty(str(tmp_path))
+    assert not locations.is_empty(str(tmp_path / "renamed"))
 
 
 def test_a_failed_write_leaves_the_directory_unchanged(
@@ -140,7 +278,7 @@ def test_a_missing_or_empty_directory_is_reported(run: Run, tmp_path: Path) -> N
     assert run("backup", "save", "--keep", "1", str(tmp_path / "missing")).exit_code == 2
     assert run("backup", "save", f"{tmp_path}/missing/").exit_code == 2
     with pytest.raises(BackupError, match="has no file"):
-        backups.read_backup(tmp_path)
+        locations.read(str(tmp_path))
 
 
 @pytest.mark.parametrize("terminal", [True, False])

@@ -1,11 +1,11 @@
-"""`parti backup`: save a running cluster's state to a file, and verify such a file."""
+"""`parti backup`: save a running cluster's state to a file or a bucket, and verify a backup."""
 
 from __future__ import annotations
 
 import os
-import secrets
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial, wraps
 from pathlib import Path
 from typing import Any
@@ -20,15 +20,15 @@ from parti_cli.params.numbers import Whole
 from parti_cli.params.options import Settings, admin_options
 from parti_cli.params.paths import HomePath
 from parti_cli.progress import progress_bar
+from parti_common.backups import locations
+from parti_common.backups.locations import Found, Location
 from parti_common.formats import backups
 from parti_common.formats.backups import BackupError, Summary
 from parti_proto import admin_pb2
 
-__all__ = ["backup", "restore_option"]
+__all__ = ["backup", "backup_to_restore", "restore_option"]
 
 _STANDARD_STREAM = "-"
-# Backups may hold secrets, so only the owner and the group, for shared volumes, may read them.
-_FILE_MODE = 0o640
 
 
 @click.group()
@@ -46,35 +46,30 @@ def backup() -> None:
     "--keep",
     type=Whole(min=1),
     metavar="N",
-    help="FILE is a directory: after saving, delete all but its newest N backups.",
+    help="FILE is a directory: after saving, delete all but this cluster's newest N backups.",
 )
 @admin_options
 def save(settings: Settings, file: str, keep: int | None) -> None:
     """Write a consistent backup of the running cluster to FILE; - is standard output.
 
-    In a directory, the file is named parti-TIME.backup. A failed backup replaces and deletes
-    nothing. With TLS it needs the role admin. JSON: as for `show`.
+    FILE may be an s3://, gs:// or az:// URL, which names a directory unless it ends in .backup. In
+    a directory, the file is named parti-TIME.backup. A failed backup replaces and deletes nothing.
+    With TLS it needs the role admin. JSON: as for `show`.
     """
-    _check_target(file, keep)
-    data = _download(settings)
-    try:
+    with _reported():
+        target = _target(file, keep)
+        data = _download(settings)
         summary = backups.decode_backup(data, f"the backup from {settings.address}").summary
-    except BackupError as error:
-        raise CliError(str(error)) from error
-    path = Path(file)
-    try:
-        if file == _STANDARD_STREAM:
-            sys.stdout.buffer.write(data)
-            sys.stdout.buffer.flush()
+        if target is None:
+            _write_to_standard_output(data)
             return
-        if path.is_dir():
-            path /= backups.file_name(summary)
-        _write(path, data)
-    except OSError as error:
-        raise CliError(f"cannot write {path}: {error.strerror}") from error
+        saved = locations.save(target, summary, data)
     if keep is not None:
-        _delete_older(path, keep)
-    _describe(path, summary, as_json=settings.as_json)
+        with _reported(f"saved {saved}, but "):
+            others = locations.prune(saved, summary.cluster_id, keep)
+        if others:
+            output.note(f"--keep leaves {others} files there that are not this cluster's backups")
+    _describe(str(saved), summary, as_json=settings.as_json)
 
 
 @backup.command()
@@ -83,10 +78,29 @@ def save(settings: Settings, file: str, keep: int | None) -> None:
 def show(file: str, form: str) -> None:
     """Verify and describe FILE, the newest backup of a directory, or - for standard input.
 
+    FILE may be an s3://, gs:// or az:// URL, and may be compressed with gzip.
+
     JSON: {file, cluster_id, taken_unix_ms, version, level, partitions, keys, items,
     feed_positions, store_bytes, revision, highest_epoch, policy}.
     """
-    _describe(*_verified(file), as_json=form == "json")
+    found = _verified(file)
+    if found.warning:
+        output.note(f"warning: {found.warning}")
+    _describe(found.address, found.backup.summary, as_json=form == "json")
+
+
+@backup.command()
+@click.argument("source", type=HomePath(readable=False, allow_dash=True))
+@click.argument("target", type=HomePath(readable=False))
+def copy(source: str, target: str) -> None:
+    """Verify the backup SOURCE, named as for `show`, and write it to TARGET, as `save` does."""
+    with _reported():
+        location = _target(target, None)
+        found = backup_to_restore(source)
+        if location is None:
+            _write_to_standard_output(found.data)
+        else:
+            output.note(f"wrote {locations.save(location, found.backup.summary, found.data)}")
 
 
 def restore_option(up: Callable[..., None]) -> Callable[..., None]:
@@ -94,42 +108,75 @@ def restore_option(up: Callable[..., None]) -> Callable[..., None]:
 
     @click.option(
         "--restore",
-        type=HomePath(readable=False, resolve_path=True),
+        type=HomePath(readable=False),
         metavar="FILE",
-        help="Start from this backup, or from the newest one in this directory.",
+        help="Start from this backup, or from the newest one in this directory; a path or a URL.",
     )
     @wraps(up)
     def run(*, restore: str | None, **given: Any) -> None:
         if restore is not None:
-            path, summary = _verified(restore)
-            given["settings"] += (f"restore={path}",)
+            found = backup_to_restore(restore if locations.is_url(restore) else _absolute(restore))
+            given["settings"] += (f"restore={found.address}",)
             source = click.get_current_context().get_parameter_source("partitions")
             if source is ParameterSource.DEFAULT:
-                given["partitions"] = summary.partitions
+                given["partitions"] = found.backup.summary.partitions
         up(**given)
 
     return run
 
 
-def _verified(file: str) -> tuple[Path, Summary]:
-    """Verify a backup, named as for `parti backup show`; return its path and summary or raise
-    CliError.
-    """
+def backup_to_restore(file: str) -> Found:
+    """Verify a backup that is named as for `parti backup show`. Raises CliError."""
+    found = _verified(file)
+    if found.loses_keys:
+        raise CliError(found.warning)
+    if found.warning:
+        output.note(f"warning: {found.warning}")
+    return found
+
+
+def _absolute(path: str) -> str:
+    return str(Path(path).resolve())
+
+
+def _verified(file: str) -> Found:
+    with _reported():
+        if file != _STANDARD_STREAM:
+            return locations.read(file)
+        data = backups.read_file(sys.stdin.buffer, "the input")
+        return Found(file, backups.decode_backup(data, "the input"), data)
+
+
+@contextmanager
+def _reported(prefix: str = "") -> Iterator[None]:
     try:
-        if file == _STANDARD_STREAM:
-            return Path(file), backups.decode_backup(sys.stdin.buffer.read(), "the input").summary
-        path, found = backups.read_backup(Path(file))
+        yield
     except BackupError as error:
-        raise CliError(str(error)) from error
-    return path, found.summary
+        raise CliError(f"{prefix}{error}") from error
 
 
-def _check_target(file: str, keep: int | None) -> None:
-    if file == _STANDARD_STREAM and sys.stdout.isatty():
+def _target(file: str, keep: int | None) -> Location | None:
+    """Return where to save, or None for standard output. Raises UsageError and BackupError."""
+    target = None if _is_standard_output(file) else locations.locate(file)
+    if target is None and sys.stdout.isatty():
         raise UsageError("a backup is binary: redirect standard output, or name a file")
     wants_directory = keep is not None or file.endswith(("/", os.sep))
-    if wants_directory and (file == _STANDARD_STREAM or not os.path.isdir(file)):  # noqa: PTH112 - never raises
+    if wants_directory and (target is None or target.name):
         raise UsageError(f"{file} is not an existing directory")
+    return target
+
+
+def _is_standard_output(file: str) -> bool:
+    """Return whether the file is standard output under any name, such as /dev/stdout.
+
+    The description of the backup must not follow it there.
+    """
+    try:
+        return file == _STANDARD_STREAM or os.path.samestat(
+            Path(file).stat(), os.fstat(sys.stdout.fileno())
+        )
+    except (OSError, ValueError):
+        return False
 
 
 def _download(settings: Settings) -> bytearray:
@@ -142,41 +189,16 @@ def _download(settings: Settings) -> bytearray:
     return data
 
 
-def _write(path: Path, data: bytearray) -> None:
-    """Write the file atomically and durably; a pipe or a device is written directly."""
-    if path.exists() and not path.is_file():
-        path.write_bytes(data)
-        return
-    path = path.resolve()
-    draft = path.with_name(f".parti-{secrets.token_hex(8)}.tmp")
+def _write_to_standard_output(data: bytes | bytearray) -> None:
     try:
-        with open(draft, "xb", opener=partial(os.open, mode=_FILE_MODE)) as file:
-            file.write(data)
-            file.flush()
-            os.fsync(file.fileno())
-        draft.replace(path)
-    finally:
-        draft.unlink(missing_ok=True)
-    if sys.platform != "win32":  # Windows cannot open a directory
-        directory = os.open(path.parent, os.O_RDONLY)
-        try:
-            os.fsync(directory)
-        finally:
-            os.close(directory)
-
-
-def _delete_older(saved: Path, keep: int) -> None:
-    """Delete all but `keep` backups. `saved` stays even if other names have a later time."""
-    try:
-        others = [path for path in backups.backups_in(saved.parent) if path != saved]
-        for path in others[::-1][keep - 1 :]:
-            path.unlink(missing_ok=True)
+        sys.stdout.buffer.write(data)
+        sys.stdout.buffer.flush()
     except OSError as error:
-        raise CliError(f"saved {saved}, but cannot delete older backups: {error}") from error
+        raise CliError(f"cannot write to standard output: {error.strerror}") from error
 
 
-def _describe(path: Path, summary: Summary, *, as_json: bool) -> None:
-    name = click.format_filename(path)
+def _describe(address: str, summary: Summary, *, as_json: bool) -> None:
+    name = click.format_filename(address)
     if as_json:
         output.document({"file": name, **asdict(summary)})
         return

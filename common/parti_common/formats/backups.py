@@ -1,30 +1,37 @@
 """The backup file, which sidecars write and restore and the CLI verifies.
 
 A file has four parts: a header with the format version, a JSON summary, the state, and a trailer
-with the SHA-256 of all that precedes it. Only sidecars decode the state.
+with the SHA-256 of all that precedes it. Only sidecars decode the state. A file that a user has
+compressed with gzip is read too.
 """
 
 from __future__ import annotations
 
+import gzip
 import hashlib
 import re
+import zlib
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
+from io import BytesIO
 from itertools import chain
-from pathlib import Path
 from struct import Struct
-from typing import Any, Final, NamedTuple
+from typing import Any, BinaryIO, Final, NamedTuple
 
 import msgspec
 
 FORMAT: Final = 1
 SAVE_S_MAX: Final = 600  # the time limit for transferring one backup
+HEAD_BYTES_MAX: Final = 16 << 10  # the beginning of a file that holds its summary
+# How far the restoring machine's clock may be behind that of the machine that saved the backup.
+CLOCK_BEHIND_MS_MAX: Final = 60_000
 
 _BEGIN: Final = b"parti backup\r\n\0"
 _END: Final = b"\0end of backup\n"
 _HEADER: Final = Struct(f"<{len(_BEGIN)}sHI")  # mark, format, length of the summary
 _TRAILER: Final = Struct(f"<32s{len(_END)}s")  # checksum, mark
-_NAME: Final = re.compile(r"parti-[0-9]{8}T[0-9]{6}Z\.backup")
+_NAME: Final = re.compile(r"parti-[0-9]{8}T[0-9]{6}Z\.backup(\.gz)?")
+_GZIP: Final = b"\x1f\x8b"
 
 
 class BackupError(ValueError):
@@ -52,6 +59,14 @@ class Summary(msgspec.Struct, frozen=True):
         """The time of the backup, in UTC."""
         return datetime.fromtimestamp(self.taken_unix_ms // 1000, UTC)
 
+    def was_restored_after(self, other: Summary) -> bool:
+        """Return whether this cluster began with a restore after the backup `other` was taken.
+
+        The revisions of a restored cluster start at the Unix time in microseconds, and grow far
+        more slowly than it. Those of any other cluster start at 0.
+        """
+        return self.revision >= (other.taken_unix_ms - CLOCK_BEHIND_MS_MAX) * 1000
+
 
 class Backup(NamedTuple):
     """The content of a verified file."""
@@ -74,7 +89,8 @@ def decode_backup(data: bytes | bytearray, name: str) -> Backup:
     """Verify a whole file and return its content. Raises BackupError, which mentions `name`."""
     if not _BEGIN.startswith(data[: len(_BEGIN)]):
         raise BackupError(
-            f"{name} is not a parti backup, or it was compressed or converted to text"
+            f"{name} is not a parti backup, or it was converted to text or compressed with another"
+            " program than gzip"
         )
     truncated = f"{name} is truncated: its {len(data)} bytes do not end with a backup's trailer"
     if len(data) < _HEADER.size + _TRAILER.size:
@@ -98,24 +114,34 @@ def decode_backup(data: bytes | bytearray, name: str) -> Backup:
     return Backup(summary, content[state_at:])
 
 
-def read_backup(path: Path) -> tuple[Path, Backup]:
-    """Read and verify a file, or the newest backup of a directory. Raises BackupError.
-
-    A damaged newest backup is an error: falling back to an older one would silently lose data.
-    """
+def read_file(file: BinaryIO, name: str) -> bytes:
+    """Return a file's content for `decode_backup`, uncompressed. Raises BackupError and OSError."""
+    # Check the first bytes before reading on: a file that is not a backup may be huge.
+    begin = file.read(len(_BEGIN))
+    if not begin.startswith(_GZIP):
+        return begin + file.read() if begin == _BEGIN else begin
     try:
-        if path.is_dir():
-            found = backups_in(path)
-            if not found:
-                raise BackupError(f"the directory {path} has no file named parti-TIME.backup")
-            path = found[-1]
-        with path.open("rb") as file:
-            # Check the first bytes before reading on: a file that is not a backup may be huge.
-            foreign = not _BEGIN.startswith(file.peek()[: len(_BEGIN)])
-            data = file.read(len(_BEGIN) if foreign else -1)
-    except OSError as error:
-        raise BackupError(f"cannot read {path}: {error.strerror}") from error
-    return path, decode_backup(data, str(path))
+        with gzip.GzipFile(fileobj=BytesIO(begin + file.read())) as plain:
+            begin = plain.read(len(_BEGIN))
+            return begin + plain.read() if begin == _BEGIN else begin
+    except EOFError as error:
+        raise BackupError(f"{name} is truncated: its gzip data ends early") from error
+    except (gzip.BadGzipFile, zlib.error) as error:
+        raise BackupError(f"{name} is damaged: its gzip data is invalid: {error}") from error
+
+
+def read_summary(file: BinaryIO) -> Summary | None:
+    """Return the summary at the beginning of a file, unverified, or None. Raises OSError."""
+    head = file.read(HEAD_BYTES_MAX)
+    try:
+        if head.startswith(_GZIP):
+            head = zlib.decompressobj(wbits=31).decompress(head, HEAD_BYTES_MAX)
+        if len(head) < _HEADER.size or not head.startswith(_BEGIN):
+            return None
+        summary_bytes = _HEADER.unpack_from(head)[2]
+        return msgspec.json.decode(head[_HEADER.size :][:summary_bytes], type=Summary)
+    except (zlib.error, ValueError, msgspec.DecodeError):
+        return None
 
 
 def file_name(summary: Summary) -> str:
@@ -123,6 +149,6 @@ def file_name(summary: Summary) -> str:
     return f"parti-{summary.taken:%Y%m%dT%H%M%SZ}.backup"
 
 
-def backups_in(directory: Path) -> list[Path]:
-    """Return the files that are named as by `file_name`, oldest first. Raises OSError."""
-    return sorted(path for path in directory.iterdir() if _NAME.fullmatch(path.name))
+def is_file_name(name: str) -> bool:
+    """Return whether a file is named as by `file_name`, with or without gzip's ending."""
+    return _NAME.fullmatch(name) is not None

@@ -179,6 +179,13 @@ class FolderPath(msgspec.Struct, frozen=True):
         return value
 
 
+class PathOrUrl(FolderPath, frozen=True):
+    """A `FolderPath`, or a URL, which is checked when it is used."""
+
+    def parse(self, raw: object) -> object:
+        return bare(raw) if isinstance(raw, str) and "://" in raw else super().parse(raw)
+
+
 def _expanded_path(raw: str) -> Path:
     """Strip quotes and whitespace from a path and expand ~. Refuse an unexpanded $VARIABLE."""
     text = bare(raw)

@@ -49,11 +49,13 @@ from parti_sidecar.config.kinds import (
     Flag,
     FolderPath,
     Number,
+    PathOrUrl,
     SocketPath,
     Text,
 )
 from parti_sidecar.config.worker_url import UrlPath, WorkerUrl
 
+PARTITIONS_DEFAULT = 64
 _LEASE = LeaseTimes()
 _ROUTER = RouterLimits()
 _CONNECTIONS = Connections()
@@ -184,15 +186,20 @@ class SidecarConfig(GatewaySettings):
         Flag(), "become the first member of a new cluster if there is no state yet", default=False
     )
     restore: str = _setting(
-        FolderPath(),
-        "at bootstrap: start from this backup file, or from the newest one in this directory",
+        PathOrUrl(),
+        "at bootstrap: start from this backup, or the newest one in this directory; a path or URL",
         default="",
+    )
+    restore_optional: bool = _setting(
+        Flag(), "start a new cluster if the directory of `restore` is empty", default=False
     )
     cluster_id: str = _setting(
         Text(64), "refuse any other cluster; at bootstrap: its id; empty: any", default=""
     )
     partitions: int = _setting(
-        Number(1, PARTITIONS_MAX), "partitions of a new cluster (bootstrap only)", default=64
+        Number(1, PARTITIONS_MAX),
+        "partitions of a new cluster (bootstrap only)",
+        default=PARTITIONS_DEFAULT,
     )
     join: tuple[str, ...] = _setting(
         DialAddresses(), "peer addresses of members of the cluster to join", default=()

@@ -24,7 +24,7 @@ from parti_shard.member.member import Member
 from parti_shard.state_machine.commands import NewMember
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Table
-from parti_sidecar.config.settings import Role, SidecarConfig
+from parti_sidecar.config.settings import PARTITIONS_DEFAULT, Role, SidecarConfig
 from parti_sidecar.host.host import Admission, Applicant
 from parti_sidecar.host.member_states import member_state
 from parti_sidecar.host.outcomes import Outcomes
@@ -44,7 +44,7 @@ from parti_sidecar.membership.leader_transfer import transfer_leader
 from parti_sidecar.membership.rejoin import rediscover_leader
 from parti_sidecar.membership.removal import REMOVED, RemovedError
 from parti_sidecar.membership.resolver import Resolver
-from parti_sidecar.membership.restore import checked_backup, restored_snapshot
+from parti_sidecar.membership.restore import BackupReader, restored_snapshot
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.storage.base import Identity, Storage, StorageError, StoredState
 
@@ -86,6 +86,7 @@ class LocalMembership:
         self._storage = storage
         self._stored = stored
         self._outcomes = outcomes
+        self._backups = BackupReader(host.config)
         self._advertised = ""
         self._began_at_ms = 0
         self._joiner: Joiner | None = None
@@ -184,8 +185,8 @@ class LocalMembership:
             refuse(Reason.CONFLICT, "a sender has no vote, and cannot bootstrap a cluster")
         backup = None
         if config.restore and not self.cluster_id:
-            backup = checked_backup(config, cluster_id, partitions, self._host.newest_level)
-            partitions = backup.summary.partitions
+            backup = await self._backups.checked(cluster_id, partitions, self._host.newest_level)
+            partitions = backup.summary.partitions if backup else partitions or PARTITIONS_DEFAULT
         if self._joiner is not None and not self.cluster_id:
             await self._joiner.stop_for_bootstrap()
         if self.cluster_id:

@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import time
-from pathlib import Path
 
-from parti_common.formats.backups import Backup, BackupError, Summary, read_backup
+from parti_common.backups import locations
+from parti_common.formats.backups import CLOCK_BEHIND_MS_MAX, Backup, BackupError, Summary
 from parti_common.logs import event
 from parti_kv.errors import MalformedKvError
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError, Reason
 from parti_shard.state_machine.restore import restore_into
 from parti_shard.state_machine.table import Table
 from parti_sidecar.config.settings import SidecarConfig
-
-# How far the restoring machine's clock may be behind that of the machine that saved the backup.
-CLOCK_BEHIND_MS_MAX = 60_000
 
 _log = logging.getLogger(__name__)
 
@@ -27,15 +25,58 @@ class RestoreRefusedError(PartiError):
         super().__init__(Failure(Reason.INVALID_ARGUMENT, Executed.NO, f"restore: {why}"))
 
 
-def checked_backup(
-    config: SidecarConfig, cluster_id: str, partitions: int, newest_level: int
-) -> Backup:
-    """Read the configured backup; `partitions` 0 accepts any count. Raises RestoreRefusedError."""
+class BackupReader:
+    """Reads the configured backup in a thread, so that the probes are answered meanwhile.
+
+    A download may outlast the Bootstrap call that began it. It then continues, and the next call
+    gets its result.
+    """
+
+    def __init__(self, config: SidecarConfig) -> None:
+        self._config = config
+        self._reading: asyncio.Future[locations.Found | None] | None = None
+
+    async def checked(self, cluster_id: str, partitions: int, newest_level: int) -> Backup | None:
+        """Return the backup, or None if the restore is optional and nothing was ever saved.
+
+        `partitions` 0 accepts any count. Raises RestoreRefusedError.
+        """
+        if self._reading is None:
+            self._reading = asyncio.get_running_loop().run_in_executor(None, _read, self._config)
+        reading = self._reading
+        await asyncio.wait([reading])  # unlike `await reading`, this does not cancel it
+        if self._reading is reading:
+            self._reading = None
+        found = reading.result()
+        if found is None:
+            event(_log, "starting empty: there is no backup yet", location=self._config.restore)
+            return None
+        _check(self._config, found, cluster_id, partitions, newest_level)
+        return found.backup
+
+
+def _read(config: SidecarConfig) -> locations.Found | None:
     try:
-        path, backup = read_backup(Path(config.restore))
+        if config.restore_optional and locations.is_empty(config.restore):
+            return None
+        return locations.read(config.restore)
     except BackupError as error:
         raise RestoreRefusedError(str(error)) from error
-    saved = backup.summary
+
+
+def _check(
+    config: SidecarConfig,
+    found: locations.Found,
+    cluster_id: str,
+    partitions: int,
+    newest_level: int,
+) -> None:
+    # An optional restore runs unattended, where a warning would not be read.
+    if found.loses_keys or (found.warning and config.restore_optional):
+        raise RestoreRefusedError(found.warning)
+    if found.warning:
+        event(_log, "restoring one of several clusters", level=logging.WARNING, why=found.warning)
+    saved = found.backup.summary
     if saved.level > newest_level:
         problem = (
             f"is of level {saved.level}, but this version supports {newest_level}: "
@@ -44,8 +85,7 @@ def checked_backup(
     else:
         problem = _conflict(saved, cluster_id, partitions, config.kv_bytes_max)
     if problem:
-        raise RestoreRefusedError(f"{path} {problem}")
-    return backup
+        raise RestoreRefusedError(f"{found.address} {problem}")
 
 
 def restored_snapshot(table: Table, backup: Backup) -> bytes:

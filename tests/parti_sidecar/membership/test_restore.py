@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -11,6 +12,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from parti_common.backups import locations
 from parti_common.formats.backups import decode_backup, encode_backup
 from parti_kv.commands import Op
 from parti_kv.values import Status
@@ -222,6 +224,74 @@ async def test_an_unfit_backup_is_refused_before_anything_is_written(
     await harness.stop(2)
     stored = MemoryStorage(harness.disks[MemberId(2)], MemberId(2)).load()
     assert (stored.identity.cluster_id, stored.snapshot) == ("", None)
+
+
+async def test_an_optional_restore_starts_empty_once_and_then_restores(
+    harness: DriverHarness, tmp_path: Path
+) -> None:
+    first = await restore(harness, 1, tmp_path, restore_optional=True)
+    assert (len(first.member.store), first.member.table.partitions) == (0, 64)
+    await put(first, b"key")
+    await save(first, tmp_path / "parti-20200101T000000Z.backup")
+    second = await restore(harness, 2, tmp_path, restore_optional=True)
+    await save(second, tmp_path / "parti-20210101T000000Z.backup")
+    third = await restore(harness, 3, tmp_path, restore_optional=True)
+    assert third.member.store.get(b"key") == first.member.store.get(b"key")
+
+
+async def test_an_empty_directory_is_refused_unless_the_restore_is_optional(
+    harness: DriverHarness, tmp_path: Path
+) -> None:
+    with pytest.raises(RestoreRefusedError, match="has no file"):
+        await restore(harness, 1, tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("keys", "optional", "refused"), [(0, False, True), (1, False, False), (1, True, True)]
+)
+async def test_the_backup_of_a_cluster_that_came_back_empty_is_not_restored_silently(
+    harness: DriverHarness,
+    tmp_path: Path,
+    caplog: pytest.LogCaptureFixture,
+    keys: int,
+    *,
+    optional: bool,
+    refused: bool,
+) -> None:
+    for member, count in ((1, 1), (2, keys)):
+        run = await harness.start(member, bootstrap=True, cluster_id=f"c{member}")
+        await until(lambda run=run: not run.driver.ready_missing())
+        if count:
+            await put(run, b"key")
+        await save(run, tmp_path / f"parti-202{member}0101T000000Z.backup")
+    restoring = restore(harness, 3, tmp_path, restore_optional=optional)
+    if refused:
+        with pytest.raises(RestoreRefusedError, match=r"not restored from .*20210101.*cluster c1"):
+            await restoring
+    else:
+        await restoring
+        assert "one of several clusters" in caplog.text
+
+
+async def test_a_download_that_outlasts_a_bootstrap_call_serves_the_next_one(
+    harness: DriverHarness, file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await save(await harness.found(), file)
+    read, reads, arrived = locations.read, [], threading.Event()
+
+    def slow_read(text: str) -> locations.Found:
+        reads.append(text)
+        assert arrived.wait(30)
+        return read(text)
+
+    monkeypatch.setattr(locations, "read", slow_read)
+    bootstrap = (await harness.start(2, restore=str(file))).driver.membership.bootstrap
+    call = asyncio.create_task(bootstrap("new", 8, None, 400))
+    await until(lambda: reads)
+    call.cancel()
+    await asyncio.wait([call])
+    arrived.set()
+    assert (await bootstrap("new", 8, None, 400), len(reads)) == ("new", 1)
 
 
 def test_the_default_partition_count_does_not_apply_to_a_restore() -> None:
