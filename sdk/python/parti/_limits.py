@@ -77,6 +77,6 @@ PREPARES_MAX: Final = 4  # calls of `prepare` that run at once ahead of their as
 MEMORY_PIECE_BYTES: Final = 256 << 10  # per frame, so that results are sent in between
 MEMORY_FORMAT_CHARS_MAX: Final = 64
 PARTITION_CREDITS: Final = 256  # default limit of unanswered messages per partition
-HANDLER_THREADS: Final = 32  # threads for handlers that are plain functions
+HANDLER_THREADS: Final = 32  # handlers that are plain functions and run at once
 ERROR_TEXT_CHARS_MAX: Final = 1_000
 FAILURE_LOG_EVERY_MS: Final = 1_000  # shortest interval between logged handler tracebacks

@@ -37,10 +37,12 @@ class Outgoing:
 class EpochEnd:
     """Signals that an epoch is ending. All messages of the epoch share one instance."""
 
-    __slots__ = ("_event", "begun")
+    __slots__ = ("_event", "begun", "cut", "tasks")
 
     def __init__(self, begun: bool = False) -> None:  # noqa: FBT001, FBT002 - as pickle calls it
         self.begun = begun
+        self.cut = False  # the epoch's running work is being cancelled
+        self.tasks: set[asyncio.Task[Any]] = set()  # work that outlives its message: see `adopt`
         self._event: asyncio.Event | None = None  # created lazily: few epochs are awaited
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -51,6 +53,19 @@ class EpochEnd:
         self.begun = True
         if self._event is not None:
             self._event.set()
+
+    def adopt(self, task: asyncio.Task[Any]) -> None:
+        """Treat a task as a running handler: the release waits for it, and a cut-off cancels it."""
+        self.tasks.add(task)
+        task.add_done_callback(self.tasks.discard)
+        if self.cut:
+            task.get_loop().call_soon(task.cancel)
+
+    def cut_off(self) -> None:
+        """Record the cut-off, and cancel the adopted tasks after their first step."""
+        self.cut = True
+        for task in self.tasks:
+            task.get_loop().call_soon(task.cancel)
 
     async def wait(self) -> None:
         if not self.begun:
@@ -97,6 +112,11 @@ class Message:
         if self.deadline_ms == 0:
             return float("inf")
         return max(0, self.deadline_ms - boottime_ms()) / 1000
+
+
+def end_of(message: Message) -> EpochEnd:
+    """Return the end of a message's epoch, which is not part of the public `Message`."""
+    return message._end  # noqa: SLF001 - this module's own class
 
 
 @dataclass(slots=True)

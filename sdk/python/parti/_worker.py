@@ -26,6 +26,7 @@ from parti._serving.assignment_state import SERVING, Concurrency
 from parti._serving.assignments import Ownership
 from parti._serving.attachment import Attachment
 from parti._serving.handler import Callback, Handler, OnRevoked, async_callback
+from parti._serving.handler_threads import HandlerThreads
 from parti._serving.lineage import (
     Lineage,
     LineageCallback,
@@ -141,7 +142,7 @@ class Worker:
         self._drain_timeout = _checked_drain_timeout(drain_timeout)
         self._watch = LoopWatch(seconds_or_none(blocked_after, "blocked_after"))
         self._handler = handler
-        self._threads = thread_pool(limits.HANDLER_THREADS, "parti-handler")
+        self._threads = HandlerThreads()
         # A separate pool, so that a partition's move never waits for other partitions' handlers.
         self._callback_threads = thread_pool(limits.CALLBACKS_MAX, "parti-callback")
         self._ownership = _ownership_with(
@@ -295,8 +296,8 @@ class Worker:
         await asyncio.wait({running})
         await self._ownership.wait_released(limits.CLOSE_MS_MAX / 1000)
         self._running = None
-        for threads in (self._threads, self._callback_threads):
-            threads.shutdown(wait=False, cancel_futures=True)
+        self._threads.close()
+        self._callback_threads.shutdown(wait=False, cancel_futures=True)
         if not running.cancelled():
             running.result()
 

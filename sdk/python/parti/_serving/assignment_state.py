@@ -129,7 +129,16 @@ class Assignment:
 class Lane:
     """A queue of messages that run one after the other."""
 
-    __slots__ = ("assignment", "counted_to_s", "message", "name", "queue", "runner", "scheduled")
+    __slots__ = (
+        "assignment",
+        "counted_to_s",
+        "message",
+        "name",
+        "queue",
+        "runner",
+        "scheduled",
+        "suspended",
+    )
 
     def __init__(self, assignment: Assignment, name: bytes | int | None) -> None:
         self.assignment = assignment
@@ -138,6 +147,7 @@ class Lane:
         self.queue: deque[Message] = deque()
         self.scheduled = False  # Whether the queue is being run or is waiting for a task to run it.
         self.runner: asyncio.Task[None] | None = None
+        self.suspended = False  # a handler has suspended in `runner`, which must therefore end
         self.message: Message | None = None  # the message that is being handled
         self.counted_to_s = 0.0  # while it runs: the time up to which it is counted as load
 

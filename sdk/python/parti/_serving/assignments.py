@@ -6,7 +6,8 @@
 Invariants:
     - An epoch starts only when every earlier epoch of its partition has been released here, also
       those of an attachment that broke, and those of its ancestors from before their split.
-    - `Released` leaves only when no handler or partition task of the epoch runs or will run.
+    - `Released` leaves only when no handler, adopted task or partition task of the epoch runs or
+      will run.
     - `on_revoked` is called exactly once for every `on_assigned` that returned, and only then.
     - When `on_assigned` raises, the epoch is released without starting, logged and counted;
       where the partition goes next is the cluster's decision.
@@ -296,6 +297,7 @@ class Assignments:
         was_ending = assignment.ending
         if cut and not assignment.cut:
             assignment.enter(State.CUT_OFF)
+            assignment.end.cut_off()
             if assignment.starting is not None:
                 assignment.starting.cancel()
             for lane in assignment.lanes.values():
@@ -311,7 +313,7 @@ class Assignments:
         self._runners.recheck_unleased()
         for task in assignment.partition_tasks:
             task.cancel()
-        quiet = assignment.open_count == 0 and assignment.starting is None
+        quiet = not (assignment.open_count or assignment.starting or assignment.end.tasks)
         if quiet and not assignment.partition_tasks and self._ownership.on_revoked is None:
             self._release(assignment)
         else:
@@ -325,6 +327,8 @@ class Assignments:
         if assignment.partition_tasks:
             await asyncio.wait(assignment.partition_tasks)
         await assignment.wait_idle()
+        if assignment.end.tasks:
+            await asyncio.wait(assignment.end.tasks)
         if assignment.assigned and self._ownership.on_revoked is not None:
             unload = functools.partial(self._unload, assignment, self._ownership.on_revoked)
             await self._call_back(unload, assignment, "on_revoked")

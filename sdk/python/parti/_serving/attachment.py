@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from concurrent.futures import Executor
 
 from parti import _limits as limits
 from parti._errors import (
@@ -19,6 +18,7 @@ from parti._serving.assignment_state import Concurrency
 from parti._serving.assignments import Assignments, Ownership
 from parti._serving.generators import control_streams
 from parti._serving.handler import Handler
+from parti._serving.handler_threads import HandlerThreads
 from parti._serving.lanes import Runners
 from parti._serving.load import report_load
 from parti._serving.outbox import Outbox
@@ -39,7 +39,7 @@ class Attachment:
     def __init__(
         self,
         handler: Handler,
-        threads: Executor,
+        threads: HandlerThreads,
         ownership: Ownership,
         hello: app_pb2.Hello,
         concurrency: Concurrency,

@@ -1,23 +1,22 @@
 """Runs handlers that produce their reply in chunks.
 
-A generator runs in its lane's task, like any handler, and is closed before its message is answered.
-So its `finally` blocks end before the key's next message starts or the partition is released.
+A generator is closed before its message is answered. So its `finally` blocks end before the key's
+next message starts or the partition is released. Its task runs no later message: see `lanes`.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextvars
-import functools
+import contextlib
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Iterator, Mapping
-from concurrent.futures import Executor
-from typing import Final, Self, cast
+from typing import Final, Self, TypeVar, cast
 
 from parti import _limits as limits
 from parti._errors import Executed, Reason
 from parti._serving.assignment_state import Assignment
-from parti._serving.handler import GiveBack, in_thread_context, payload_of
+from parti._serving.handler import GiveBack, payload_of
+from parti._serving.handler_threads import HandlerThreads
 from parti._serving.outbox import Outbox
 from parti._values import Message
 from parti_proto import app_pb2
@@ -29,6 +28,8 @@ FLUSH_AFTER_S: Final = 0.001
 DEADLINE_GRACE_S: Final = 0.25
 _END: Final = object()
 _GENERATORS: Final = (AsyncIterator, Iterator)
+
+T = TypeVar("T")
 
 
 class StreamCancelledError(Exception):
@@ -101,41 +102,46 @@ def control_streams(
 
 
 async def run_generator(
-    result: object, message: Message, outbox: Outbox, threads: Executor, bytes_max: int
+    result: object, message: Message, outbox: Outbox, threads: HandlerThreads, bytes_max: int
 ) -> bytes:
     """Run a handler's generator to its end, and return the payload of the final result.
 
     Raises the generator's exception, or StreamCancelledError.
     """
-    chunks = as_async(result, threads)
     flow = cast("_Flow | None", outbox.flows.get(message.id))
     watcher = None
     if flow is not None and isinstance(result, Interruptible):
         outbox.mark_interruptible(message.id)
         watcher = asyncio.create_task(flow.cancel_at_move(message))
     try:
-        if flow is None:
-            return await joined(chunks, message, bytes_max)
-        await _stream(chunks, message.id, flow, outbox, bytes_max)
-        return b""
+        async with closing_chunks(as_async(result, threads)) as chunks:
+            if flow is None:
+                return await joined(chunks, message, bytes_max)
+            await _stream(chunks, message.id, flow, outbox, bytes_max)
+            return b""
     finally:
         if watcher is not None:
             watcher.cancel()
-        await close(chunks)
 
 
-def as_async(result: object, threads: Executor) -> AsyncIterator[object]:
-    """Return a handler's generator as an async iterator; a plain generator runs in threads."""
+def as_async(result: object, threads: HandlerThreads) -> AsyncIterator[object]:
+    """Return a handler's generator as an async iterator; a plain generator runs in a thread."""
     if isinstance(result, Iterator):
-        return _in_threads(result, threads)
+        return threads.iterate(result)
     return cast("AsyncIterator[object]", result)
 
 
-async def close(chunks: AsyncIterator[object]) -> None:
-    """Run the `finally` blocks of a generator that has not ended."""
-    aclose = getattr(chunks, "aclose", None)
-    if aclose is not None:
-        await aclose()
+@contextlib.asynccontextmanager
+async def closing_chunks(chunks: AsyncIterator[T]) -> AsyncIterator[AsyncIterator[T]]:
+    """Run the `finally` blocks of a generator when the block ends, like `contextlib.aclosing`."""
+    try:
+        yield chunks
+    finally:
+        try:
+            if hasattr(chunks, "aclose"):
+                await chunks.aclose()
+        except* GeneratorExit:
+            pass  # a task group around the `yield` has wrapped the request to close
 
 
 async def joined(chunks: AsyncIterator[object], message: Message, bytes_max: int) -> bytes:
@@ -222,15 +228,3 @@ def _withdraw(assignment: Assignment, message_id: int) -> None:
                 assignment.open_count -= 1
                 assignment.check_idle()
                 return
-
-
-async def _in_threads(chunks: Iterator[object], threads: Executor) -> AsyncGenerator[object, None]:
-    """Yield the chunks of a plain generator. It holds a thread only while it computes a chunk."""
-    context = contextvars.copy_context()
-    step = functools.partial(next, chunks, _END)
-    try:
-        while (chunk := await in_thread_context(threads, context, step)) is not _END:
-            yield chunk
-    finally:
-        if hasattr(chunks, "close"):
-            await in_thread_context(threads, context, chunks.close)

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextvars
 import functools
 import inspect
-import types
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from concurrent.futures import Executor
 from datetime import timedelta
 from typing import Any, TypeVar, cast
 
 from parti._arguments import seconds
-from parti._context.call_chain import CALLER, ThreadCaller, current_chain
+from parti._serving.handler_threads import HandlerThreads
+from parti._serving.in_thread import in_thread
 from parti._values import Message
 
 HandlerResult = bytes | str | None
@@ -52,7 +50,7 @@ class NotStartedError(Exception):
 
 
 def async_handler(
-    handler: Handler, threads: Executor, may_start: Callable[[Message], bool]
+    handler: Handler, threads: HandlerThreads, may_start: Callable[[Message], bool]
 ) -> AsyncHandler:
     """Return the handler as an async function.
 
@@ -74,31 +72,11 @@ def async_handler(
             raise NotStartedError
         return plain(message)
 
-    async def in_thread(message: Message) -> HandlerOutput:
-        return await run_in_thread(threads, functools.partial(start, message), cancellable=True)
+    async def threaded(message: Message) -> HandlerOutput:
+        result = await threads.call(functools.partial(start, message))
+        return cast("HandlerOutput", await result if inspect.iscoroutine(result) else result)
 
-    return in_thread
-
-
-@types.coroutine
-def in_context(
-    context: contextvars.Context, work: Coroutine[Any, Any, T]
-) -> Generator[Any, Any, T]:
-    """Await a coroutine inside `context`, so that its context variables do not leak.
-
-    A task would do the same at ten times the cost.
-    """
-    resume: Callable[[Any], Any] = work.send
-    value = None
-    while True:
-        try:
-            waits_for = context.run(resume, value)
-        except StopIteration as end:
-            return cast("T", end.value)
-        try:
-            resume, value = work.send, (yield waits_for)
-        except BaseException as error:  # noqa: BLE001  # forwarded, also a cancellation
-            resume, value = work.throw, error
+    return threaded
 
 
 def payload_of(result: object) -> bytes:
@@ -120,63 +98,14 @@ def async_callback(callback: OnRevoked | None, threads: Executor) -> AsyncOnRevo
         return cast("AsyncOnRevoked | None", callback)
     plain = cast("Callable[[int, int], HandlerResult]", callback)
 
-    async def in_thread(partition: int, epoch: int) -> HandlerResult:
+    async def threaded(partition: int, epoch: int) -> HandlerResult:
         call = functools.partial(plain, partition, epoch)
         return await run_in_thread(threads, call, cancellable=False)
 
-    return in_thread
+    return threaded
 
 
 async def run_in_thread(threads: Executor, function: Callable[[], T], *, cancellable: bool) -> T:
     """Run a plain function in a thread; if it returns a coroutine, await that too."""
-    result = await _in_thread(threads, function, cancellable=cancellable)
+    result = await in_thread(threads, function, cancellable=cancellable)
     return cast("T", await result) if inspect.iscoroutine(result) else result
-
-
-async def in_thread_context(
-    threads: Executor, context: contextvars.Context, function: Callable[[], T]
-) -> T:
-    """Run a plain function in a thread and in `context`, which keeps variables between calls."""
-    return await _in_thread(threads, function, cancellable=True, context=context)
-
-
-async def _in_thread(
-    threads: Executor,
-    function: Callable[[], T],
-    *,
-    cancellable: bool,
-    context: contextvars.Context | None = None,
-) -> T:
-    """Run a function in a thread. If cancelled, still wait for a function that has started.
-
-    A thread cannot be stopped, and a partition is released only when none of its work runs. Unless
-    `cancellable`, the function's result then overrides the cancellation, so that an `on_assigned`
-    that completed gets its `on_revoked`.
-    """
-    context = contextvars.copy_context() if context is None else context
-    job = threads.submit(context.run, _call, function, current_chain())
-    running = asyncio.wrap_future(job)
-    try:
-        return await asyncio.shield(running)
-    except asyncio.CancelledError:
-        if job.cancel():
-            raise
-        await asyncio.wait({running})
-        if not running.exception() and inspect.iscoroutine(unbegun := running.result()):
-            unbegun.close()
-            raise
-        if cancellable:
-            raise
-        return running.result()
-
-
-def _call(function: Callable[[], T], chain: str) -> T:
-    """Call a plain function with its call chain; convert StopIteration, which futures reject."""
-    caller = ThreadCaller(chain)
-    CALLER.set(caller.chain)
-    try:
-        return function()
-    except StopIteration as error:
-        raise RuntimeError("the function raised StopIteration") from error
-    finally:
-        caller.end()

@@ -6,6 +6,10 @@ message by message. Before it starts a lane, it wakes another runner for the rem
 task serves all handlers that never suspend in one loop iteration, and a handler that suspends
 blocks only its own lane.
 
+A runner ends after a handler that suspended or was a generator, and a new one continues the lane.
+Such a handler may have left something bound to its task: the cancel scope of an abandoned helper
+generator cancels that task later, and would hit an unrelated message.
+
 The number of busy runners is bounded by the worker's credits plus the records that feeds have
 offered. Such records have negative ids, and their outcome goes to the feed.
 
@@ -20,12 +24,12 @@ import asyncio
 import itertools
 import logging
 import time
+import types
 from collections import defaultdict, deque
-from collections.abc import Callable, Coroutine
-from concurrent.futures import Executor
-from contextvars import copy_context
+from collections.abc import Callable, Coroutine, Generator
+from contextvars import Context, copy_context
 from time import perf_counter
-from typing import Any, Final
+from typing import Any, Final, TypeVar, cast
 
 from parti import _limits as limits
 from parti._context.call_chain import CALLER, Callers
@@ -33,20 +37,19 @@ from parti._context.tracing import join_trace
 from parti._errors import Executed, Reason
 from parti._serving.assignment_state import SERVING, Assignment, Lane
 from parti._serving.generators import StreamCancelledError, is_generator, run_generator
-from parti._serving.handler import (
-    GiveBack,
-    Handler,
-    NotStartedError,
-    async_handler,
-    in_context,
-    payload_of,
-)
+from parti._serving.handler import GiveBack, Handler, NotStartedError, async_handler, payload_of
+from parti._serving.handler_threads import HandlerThreads
 from parti._values import Message, WorkerCounts, boottime_ms
 from parti_common.clocks import lease_clock_ns
 
 logger = logging.getLogger("parti.worker")
 
 RUNNERS_IDLE_MAX: Final = 64
+
+T = TypeVar("T")
+
+# What fails only its own message. A task group raises the second if a generator is closed in it.
+_FAILURES: Final = (Exception, BaseExceptionGroup)
 
 # A callback for a message that a feed submitted. It gets the message and its handler's error, which
 # is NotStartedError if the partition was revoked first.
@@ -78,7 +81,7 @@ class Crash:
 class Runners:
     """The tasks that run a worker's message queues, one task for each suspended handler."""
 
-    def __init__(self, handler: Handler, threads: Executor, counts: WorkerCounts) -> None:
+    def __init__(self, handler: Handler, threads: HandlerThreads, counts: WorkerCounts) -> None:
         # The lease's deadline. It starts at 0, so no handler starts before the first lease arrives.
         self._lease_until_ms = 0
         self.prolonged = asyncio.Event()  # pulsed on every lease renewal
@@ -184,8 +187,18 @@ class Runners:
                 lane.runner = runner
                 running[runner] = lane
                 lane.counted_to_s = perf_counter()
-                await self._run_lane(lane)
+                lane.suspended = False
+                try:
+                    await self._run_lane(lane)
+                except asyncio.CancelledError:  # between two messages
+                    if self._is_shutdown(lane):
+                        raise
                 self._seconds[lane.assignment.partition] += perf_counter() - lane.counted_to_s
+                if lane.runner is runner:
+                    self._leave(lane)
+                if lane.suspended or runner.cancelling():
+                    self.wake()
+                    return
             if self._closed or len(self._idle) >= RUNNERS_IDLE_MAX:
                 return
             idle = self._loop.create_future()
@@ -193,22 +206,20 @@ class Runners:
             await idle
 
     async def _run_lane(self, lane: Lane) -> None:  # noqa: C901, PLR0912 - calls cost every message
-        """Run a lane's messages until it is empty or the lease expires."""
+        """Run a lane's messages until it is empty, the lease expires or the runner must end."""
         queue, assignment = lane.queue, lane.assignment
         handler, runner = self._handler, lane.runner
         assert runner is not None
-        while queue:
+        while queue and not (lane.suspended or runner.cancelling()):
             now_ms = lease_clock_ns() // 1_000_000
             if now_ms > self._slice_until_ms:
-                now_ms = await self._begin_slice(lane)
+                now_ms = await self._begin_slice()
+                if not queue:  # a stream's reader has left meanwhile
+                    return
             if now_ms >= self._lease_until_ms and not assignment.ending:
                 lane.runner = None
                 self._unleased.append(lane)
                 return
-            # Clear a stale cancellation, which a handler's failed TaskGroup leaves before Python
-            # 3.13.
-            if runner.cancelling():
-                forget_cancellation(lane)
             message = queue.popleft()
             if self.offered and message.id < 0:
                 await self._run_offered(lane, message)
@@ -222,16 +233,16 @@ class Runners:
                 context = self._context.copy()
                 if message.headers:
                     context.run(join_trace, message.headers)
-                result = await in_context(context, handler(message))
+                result = await _drive(lane, context, handler(message))
                 if type(result) is not bytes and is_generator(result):
-                    result = await in_context(context, self._generate(assignment, message, result))
+                    result = await _drive(lane, context, self._generate(lane, message, result))
             except NotStartedError:
                 queue.appendleft(message)
                 continue
             except GiveBack as request:
                 if self._pause(lane, message, request):
                     return
-            except Exception as error:  # noqa: BLE001 - whatever the application raises
+            except _FAILURES as error:
                 self._failed(assignment, message, error)
             except asyncio.CancelledError as error:
                 self._interrupted(lane, message, error)
@@ -240,7 +251,19 @@ class Runners:
             assignment.open_count -= 1
             if assignment.state is not SERVING:
                 assignment.check_idle()
-        _remove_lane(lane)
+
+    def _leave(self, lane: Lane) -> None:
+        """Free a lane from its runner; remove it if it is empty, and otherwise make it ready."""
+        lane.runner = None
+        if lane.queue:
+            self._ready.append(lane)
+        else:
+            lane.scheduled = False
+            lane.assignment.lanes.pop(lane.name, None)
+
+    def _is_shutdown(self, lane: Lane) -> bool:
+        """Return whether a runner's cancellation comes from the shutdown of the event loop."""
+        return not (lane.assignment.cut or self.crash.awaited)
 
     async def _run_offered(self, lane: Lane, message: Message) -> None:
         assignment = lane.assignment
@@ -254,30 +277,28 @@ class Runners:
                 if message.headers:
                     context.run(join_trace, message.headers)
                 work: Coroutine[Any, Any, object] = self._handler(message)
-                if is_generator(result := await in_context(context, work)):
-                    await in_context(context, self._generate(assignment, message, result))
+                if is_generator(result := await _drive(lane, context, work)):
+                    await _drive(lane, context, self._generate(lane, message, result))
         except NotStartedError:
             lane.queue.appendleft(message)
             return
         except GiveBack as request:
             self._counts.given_back += 1
             outcome = request
-        except (Exception, asyncio.CancelledError) as error:
+        except (*_FAILURES, asyncio.CancelledError) as error:
             outcome = error
-            if assignment.cut:
-                forget_cancellation(lane)
-            elif _is_cancelled(lane, error) and not self.crash.awaited:
+            if _is_cancelled(lane, error) and self._is_shutdown(lane):
                 raise
-            else:
-                forget_cancellation(lane)  # the handler may have cancelled its own task
+            if not assignment.cut:
                 self._count_failure(message, error)
         self.offered.pop(message.id)(message, outcome)
         assignment.open_count -= 1
         assignment.check_idle()
 
-    async def _generate(self, assignment: Assignment, message: Message, result: object) -> bytes:
+    async def _generate(self, lane: Lane, message: Message, result: object) -> bytes:
         """Run the generator that the handler returned; return the payload of the final result."""
-        outbox, bytes_max = assignment.outbox, self.payload_bytes_max
+        lane.suspended = True
+        outbox, bytes_max = lane.assignment.outbox, self.payload_bytes_max
         return await run_generator(result, message, outbox, self._threads, bytes_max)
 
     def _pause(self, lane: Lane, message: Message, request: GiveBack) -> bool:
@@ -305,18 +326,13 @@ class Runners:
         now_ms = boottime_ms()
         return now_ms < self._lease_until_ms and not 0 < message.deadline_ms <= now_ms
 
-    async def _begin_slice(self, lane: Lane) -> int:
+    async def _begin_slice(self) -> int:
         """Start a time slice, yielding to the loop first if the previous one is used up.
 
         Return the current time, because the lease may have expired meanwhile.
         """
-        try:
-            if self._slice_until_ms:
-                await asyncio.sleep(0)
-        except asyncio.CancelledError:
-            if not lane.assignment.cut:
-                raise
-            forget_cancellation(lane)
+        if self._slice_until_ms:
+            await asyncio.sleep(0)
         now_ms = boottime_ms()
         self._slice_until_ms = now_ms + limits.WORKER_SLICE_MS
         return now_ms
@@ -360,9 +376,8 @@ class Runners:
         cancellation counts as a failure of the handler.
         """
         assignment, cancelled = lane.assignment, _is_cancelled(lane, error)
-        if cancelled and not assignment.cut and not self.crash.awaited:
+        if cancelled and self._is_shutdown(lane):
             raise error
-        forget_cancellation(lane)
         if cancelled and assignment.cut:
             text = "its epoch was cut off while it ran"
             assignment.outbox.fail(message.id, Reason.OWNER_LOST, Executed.UNKNOWN, text)
@@ -390,6 +405,9 @@ class Runners:
         self._tasks.discard(task)
         self.callers.running.pop(task, None)
         self.crash.watch(task)
+        if task.cancelled() and self.crash.awaited:  # it may have been woken for the ready lanes
+            self._waking = False
+            self.wake()
 
 
 def text_of(error: BaseException) -> str:
@@ -406,17 +424,21 @@ def _is_cancelled(lane: Lane, error: BaseException) -> bool:
     return isinstance(error, asyncio.CancelledError) and lane.runner.cancelling() > 0
 
 
-def _remove_lane(lane: Lane) -> None:
-    """Remove an empty lane from its assignment and free its runner."""
-    if lane.assignment.cut:
-        forget_cancellation(lane)
-    lane.runner = None
-    lane.scheduled = False
-    lane.assignment.lanes.pop(lane.name, None)
+@types.coroutine
+def _drive(lane: Lane, context: Context, work: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
+    """Await a coroutine inside `context`, and record in the lane whether it suspends.
 
-
-def forget_cancellation(lane: Lane) -> None:
-    """Make a runner usable again after its task was cancelled."""
-    assert lane.runner is not None
-    while lane.runner.cancelling():
-        lane.runner.uncancel()
+    A task would keep its context variables from leaking as well, at ten times the cost.
+    """
+    resume: Callable[[Any], Any] = work.send
+    value = None
+    while True:
+        try:
+            waits_for = context.run(resume, value)
+        except StopIteration as end:
+            return cast("T", end.value)
+        lane.suspended = True
+        try:
+            resume, value = work.send, (yield waits_for)
+        except BaseException as error:  # noqa: BLE001  # forwarded, also a cancellation
+            resume, value = work.throw, error

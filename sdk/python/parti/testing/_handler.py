@@ -5,12 +5,13 @@ from __future__ import annotations
 import math
 import sys
 from collections.abc import Mapping
-from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from datetime import timedelta
 
 from parti._arguments import as_bytes, check_function, header_bytes, seconds
 from parti._serving import generators
 from parti._serving.handler import Handler, async_handler, payload_of
+from parti._serving.handler_threads import HandlerThreads
 from parti._values import Message, boottime_ms
 
 
@@ -39,12 +40,9 @@ async def run_handler(
         headers=dict(headers or {}),
         deadline_ms=0 if timeout_s == math.inf else boottime_ms() + int(timeout_s * 1000),
     )
-    with ThreadPoolExecutor(1) as threads:
+    with closing(HandlerThreads()) as threads:
         result = await async_handler(handler, threads, lambda _: True)(message)
         if not generators.is_generator(result):
             return payload_of(result)
-        chunks = generators.as_async(result, threads)
-        try:
+        async with generators.closing_chunks(generators.as_async(result, threads)) as chunks:
             return await generators.joined(chunks, message, sys.maxsize)
-        finally:
-            await generators.close(chunks)

@@ -1,0 +1,56 @@
+"""Calls a plain function in a thread, with the caller's context variables and call chain."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import inspect
+from collections.abc import Callable
+from concurrent.futures import Executor
+from typing import TypeVar
+
+from parti._context.call_chain import CALLER, ThreadCaller, current_chain
+
+T = TypeVar("T")
+
+
+async def in_thread(
+    threads: Executor,
+    function: Callable[[], T],
+    *,
+    cancellable: bool,
+    context: contextvars.Context | None = None,
+) -> T:
+    """Run a function in a thread. If cancelled, still wait for a function that has started.
+
+    A thread cannot be stopped, and a partition is released only when none of its work runs. Unless
+    `cancellable`, the function's result then overrides the cancellation, so that an `on_assigned`
+    that completed gets its `on_revoked`.
+    """
+    context = contextvars.copy_context() if context is None else context
+    job = threads.submit(context.run, _call, function, current_chain())
+    running = asyncio.wrap_future(job)
+    try:
+        return await asyncio.shield(running)
+    except asyncio.CancelledError:
+        if job.cancel():
+            raise
+        await asyncio.wait({running})
+        if not running.exception() and inspect.iscoroutine(unbegun := running.result()):
+            unbegun.close()
+            raise
+        if cancellable:
+            raise
+        return running.result()
+
+
+def _call(function: Callable[[], T], chain: str) -> T:
+    """Call a plain function with its call chain; convert StopIteration, which futures reject."""
+    caller = ThreadCaller(chain)
+    CALLER.set(caller.chain)
+    try:
+        return function()
+    except StopIteration as error:
+        raise RuntimeError("the function raised StopIteration") from error
+    finally:
+        caller.end()
