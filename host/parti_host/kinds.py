@@ -42,6 +42,7 @@ class RemoteMethod:
         self.title = f"{kind}.{name}"
         self.shared = mode in ("shared", "watch")
         self.streams = mode in ("stream", "watch")
+        self.resumable = False
         self.fields = b'"kind":%b,"method":%b' % (to_json(kind), to_json(name))
 
     def read(self, call: Call | Plan, *, msgpack: bool) -> bytes:
@@ -60,6 +61,9 @@ class RemoteMethod:
     def digest(self, arguments: bytes) -> bytes:
         """Return the hash that the same arguments have in a JSON call."""
         return json_digest(_items(arguments), {})
+
+    def on_cancel(self, chunks: list[bytes], call: Call, *, msgpack: bool) -> None:
+        """Return None, because no method of a manifest is resumable."""
 
 
 class RemoteKind:

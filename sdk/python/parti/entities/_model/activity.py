@@ -21,6 +21,9 @@ class Turn:
     name: bytes = b""  # the id of its call's receipt; empty if it cannot be cancelled
     # Receives each chunk of a generator as an encoded answer. None if no caller reads them.
     on_chunk: Callable[[bytes], None] | None = None
+    # The task in which a generator runs, while `task` waits for it.
+    generator_task: asyncio.Task[Any] | None = None
+    cancellable: bool = True  # False for the `on_cancel` of a cancelled call
     cancelled: bool = False  # its task was cancelled because its call was
     # False once the turn has ended; tasks that it started may still be running then.
     running: bool = True

@@ -51,6 +51,7 @@ class Answer(msgspec.Struct):
     # An extra encoding of the result, set if ordinary decoding would not restore it exactly.
     exact: bytes = b""
     exacts: list[bytes] = []  # the same for each item, if the result lists a generator's chunks
+    revision: str = ""  # in a subscription: names the state from which the result was computed
 
     def raised(self, called: type) -> EntityError:
         """Return the error to raise. Its constructor is not called, as its signature is unknown."""
@@ -88,6 +89,13 @@ def as_asked(reply: bytes, *, msgpack: bool) -> bytes:
     if msgpack or not is_msgpack(reply):
         return reply
     return to_json({k: v for k, v in ANY.unpack(reply).items() if k not in ("exact", "exacts")})
+
+
+def with_revision(reply: bytes, revision: str) -> bytes:
+    """Return an encoded answer with the field `revision` added. Older callers ignore it."""
+    if is_msgpack(reply):  # the first byte of a small map holds its number of fields
+        return b"%c%b%b%b" % (reply[0] + 1, reply[1:], pack("revision"), pack(revision))
+    return b'%b,"revision":"%b"}' % (reply[:-1], revision.encode())
 
 
 def join_chunks(chunks: list[bytes]) -> bytes:

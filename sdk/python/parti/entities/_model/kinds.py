@@ -54,6 +54,10 @@ class Kind:
             if not is_generator(function):
                 raise
             self.unreachable[name] = str(error)
+            return
+        other = self.methods[name].after_cancel
+        if other is not None and not hasattr(self.cls, other.name):
+            raise TypeError(f"on_cancel of {self.name}.{name} is {other.name}, which is no method")
 
     def initial(self) -> bytes:
         """Return the encoded state of an entity that has not been saved."""

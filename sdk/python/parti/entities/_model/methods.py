@@ -5,24 +5,27 @@ from __future__ import annotations
 import functools
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from typing import Any, Final, TypeVar, get_args, get_type_hints
+from typing import Any, Final, TypeVar, get_args, get_type_hints, overload
 
 import msgspec
 from msgspec import Raw
 from xxhash import xxh3_64_digest
 
-from parti.entities._model.answers import answer
+from parti.entities._model.answers import ANSWERS, answer
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec
 from parti.entities._model.values.compare import SCALARS
 from parti.entities._model.values.plain import pack, to_builtin, to_json
-from parti.entities._model.wire import Call, ExactForms, Plan
+from parti.entities._model.wire import Call, ExactForms, Plan, is_msgpack
 
 F = TypeVar("F", bound=Callable[..., Awaitable[object] | AsyncIterator[object]])
+G = TypeVar("G", bound=Callable[..., AsyncIterator[object]])
+OnCancel = Callable[..., Awaitable[object]]
 Arguments = tuple[list[Any], dict[str, Any]]
 Encoded = tuple[list[Raw], dict[str, Raw], ExactForms]
 
 _pack_sorted: Final = msgspec.msgpack.Encoder(enc_hook=to_builtin, order="sorted").encode
 _SHARED: Final = "_parti_shared"
+_RESUMABLE: Final = "_parti_resumable"  # its value is the function `on_cancel`, or None
 
 
 def is_async(function: object) -> bool:
@@ -42,8 +45,51 @@ def shared(method: F) -> F:
     """Mark a method as read-only: it runs concurrently with others and may call entities."""
     if not is_async(inspect.unwrap(method)):
         raise TypeError(f"a shared method must be `async def`, and {method.__name__} is not")
+    if hasattr(method, _RESUMABLE):
+        raise TypeError(f"only a turn can be resumable, and {method.__name__} is shared")
     setattr(method, _SHARED, True)
     return method
+
+
+@overload
+def resumable(method: G, /) -> G: ...
+@overload
+def resumable(*, on_cancel: OnCancel | None = None) -> Callable[[G], G]: ...
+def resumable(method: Any = None, /, *, on_cancel: OnCancel | None = None) -> Any:
+    """Mark a turn that yields as resumable: it continues when its readers leave.
+
+    A reader comes back with the same `call_id`, and with `parti.events` skips what it has seen.
+
+    Args:
+        method: the method, if the decorator is used without arguments.
+        on_cancel: another method of the class. After `client.cancel` has rolled the turn back, it
+            runs as a turn with the list of the chunks so far, followed by the call's arguments.
+    """
+    if method is None:
+        return functools.partial(resumable, on_cancel=on_cancel)
+    if not is_generator(method) or hasattr(method, _SHARED):
+        why = "is shared" if hasattr(method, _SHARED) else "is no `async def` with `yield`"
+        raise TypeError(f"only a turn that yields can be resumable, and {method.__name__} {why}")
+    if on_cancel is not None:
+        _check_on_cancel(on_cancel, method)
+    setattr(method, _RESUMABLE, on_cancel)
+    return method
+
+
+def _check_on_cancel(on_cancel: Any, method: Any) -> None:
+    """Raise TypeError unless `on_cancel` is a turn that takes the chunks and the arguments."""
+    what = f"on_cancel of {method.__name__}"
+    if not inspect.iscoroutinefunction(on_cancel) or hasattr(on_cancel, _SHARED):
+        text = "an `async def` method that neither yields nor is shared"
+        raise TypeError(f"{what} must be {text}, not {on_cancel!r}")
+    given = inspect.signature(method).parameters.values()
+    by_position = [x for x in given if x.kind <= x.POSITIONAL_OR_KEYWORD]
+    by_name = {x.name: x for x in given if x.kind is x.KEYWORD_ONLY}
+    try:
+        inspect.signature(on_cancel).bind("chunks", *by_position, **by_name)
+    except TypeError as error:
+        text = "must take the list of chunks, followed by the same arguments"
+        raise TypeError(f"{what} {text}: {error}") from None
 
 
 class Declared:
@@ -77,6 +123,9 @@ class Method:
         self.shared: bool = getattr(function, _SHARED, False)
         hints = get_type_hints(function, include_extras=True)
         self.streams = is_generator(function)
+        self.resumable = hasattr(function, _RESUMABLE)
+        other = getattr(function, _RESUMABLE, None)
+        self.after_cancel = None if other is None else Method(kind, other.__name__, other)
         hint, what = hints.get("return", Any), "the result"
         if self.streams:
             hint, what = (*get_args(hint), Any)[0], "a chunk"
@@ -137,12 +186,27 @@ class Method:
         except VALUE_ERRORS:  # items that cannot be sorted, or a default that cannot be encoded
             return b""
 
+    def on_cancel(
+        self, chunks: list[bytes], call: Call, *, msgpack: bool
+    ) -> tuple[Method, Arguments] | None:
+        """Return the method that runs after a call's cancellation, with its arguments."""
+        if self.after_cancel is None:
+            return None
+        args, kwargs = self.read(call, msgpack=msgpack)  # the turn may have changed its copies
+        bound = self._signature.bind([*map(self._chunk_value, chunks)], *args, **kwargs)
+        bound.apply_defaults()
+        return self.after_cancel, ([*bound.args], bound.kwargs)
+
     def answer(self, result: object, *, msgpack: bool) -> bytes:
         """Encode a result. One that is not as annotated raises TypeError and fails the turn."""
         data, exact = self.result.send(result, checked=True)
         if exact and msgpack:
             return answer(msgpack=msgpack, ok=Raw(data), exact=exact)
         return answer(msgpack=msgpack, ok=Raw(data if msgpack else to_json(result)))
+
+    def _chunk_value(self, chunk: bytes) -> Any:
+        part = ANSWERS.read(chunk, msgpack=is_msgpack(chunk))
+        return self.result.receive(part.ok, part.exact, msgpack=is_msgpack(chunk))
 
     def _codec(self, name: int | str) -> Codec:
         if isinstance(name, str):

@@ -36,6 +36,7 @@ class ServedMethod(Protocol):
     title: str  # "Kind.method"
     shared: bool
     streams: bool  # it is a generator
+    resumable: bool  # it is a generator turn that continues without readers
 
     def read(self, call: Call | Plan, *, msgpack: bool) -> Any:
         """Return the call's arguments in the form that the code needs; raise TypeError if wrong."""
@@ -43,6 +44,15 @@ class ServedMethod(Protocol):
 
     def digest(self, arguments: Any) -> bytes:
         """Return a hash of the arguments that `read` returned, or b"" if there is none."""
+        ...
+
+    def on_cancel(
+        self, chunks: list[bytes], call: Call, *, msgpack: bool
+    ) -> tuple[ServedMethod, Any] | None:
+        """Return the turn that runs after a resumable one was cancelled, with its arguments.
+
+        `chunks` are the answers that went to `Turn.on_chunk`. None means that there is none.
+        """
         ...
 
 

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
-from parti._values import Message
+from parti._values import Message, end_of
 from parti.entities import _limits as limits
 from parti.entities.stores import OptionalMethods, Store
 
@@ -80,7 +80,7 @@ class Common:
 
     def warn_if_cut_off(self, message: Message, title: str, key: str) -> None:
         """Log a cancelled turn if the loss of its partition caused the cancellation."""
-        if message.ending:
+        if end_of(message).cut:
             self.warn(
                 f"cut off {title}",
                 f"the turn {title} of {key!r} was cut off when partition {message.partition} left "

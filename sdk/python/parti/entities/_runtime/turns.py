@@ -93,7 +93,16 @@ class Turns:
             cell.lock.release()
         if first is not None:
             return await repeats.answer_again(request, first)
-        return _concluded(await outcome, effect, reply, msgpack=request.msgpack)
+        try:
+            return _concluded(await outcome, effect, reply, msgpack=request.msgpack)
+        except asyncio.CancelledError:
+            if run is not None or request.message.ending:
+                raise
+            # A helper generator that the turn abandoned has cancelled this task. That must not
+            # look like a failed turn, so the caller asks again.
+            if cell.unsaved is not None:
+                self._admission.memory.keep_until_saved(cell.unsaved)
+            return answer(msgpack=request.msgpack, unknown="interrupted while it was being saved")
 
     async def cancel(self, request: Request) -> bytes:
         """Make `Cancelled` the answer of a call, unless it has one; return whether that is so."""
@@ -125,7 +134,7 @@ class Turns:
             effect.cell.turn = None
             if turn.cancelled and turn.task is not None:
                 turn.task.uncancel()
-                turn.end()
+            turn.end()
         if turn.reminders or turn.tells:
             self._record_due(effect, turn)
         return reply
@@ -140,8 +149,22 @@ class Turns:
             self._common.warn_if_cut_off(request.message, title, request.cell.id[1])
             raise
         except EntityError as error:
+            if turn.cancelled and run is not None and request.target.method.resumable:
+                await self._run_on_cancel(request, effect, run.chunks)
             return error_answer(error, msgpack=request.msgpack)
         return reply if run is None else join_chunks(run.chunks)
+
+    async def _run_on_cancel(self, request: Request, effect: Effect, chunks: list[bytes]) -> None:
+        """Run the `on_cancel` of a resumable turn, whose effect is saved with `Cancelled`."""
+        kind, method, _ = request.target
+        try:
+            if found := method.on_cancel(chunks, request.call, msgpack=request.msgpack):
+                turn = Turn(found[0].title, asyncio.current_task(), name=request.name)
+                turn.cancellable = False
+                await self.execute(effect, Target(kind, *found), turn, msgpack=request.msgpack)
+        except Exception as error:  # noqa: BLE001 - whatever the application raises
+            text = f"on_cancel of {method.title} failed for {request.cell.id[1]!r}: nothing is kept"
+            self._common.warn(f"on_cancel of {method.title}", text, error)
 
     def _record_due(self, effect: Effect, turn: Turn) -> None:
         cell = effect.cell
@@ -162,7 +185,7 @@ def due_row(name: DueId, at_ms: int, plan: bytes, buckets: int) -> Due:
 
 async def _interrupt(turn: Turn) -> None:
     """Cancel a running turn and wait until it has ended. It may still finish normally."""
-    if not turn.cancelled and turn.task is not None:
+    if turn.cancellable and not turn.cancelled and turn.task is not None:
         turn.cancelled = True
         turn.task.cancel()
     await turn.until_ended()

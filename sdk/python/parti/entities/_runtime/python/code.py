@@ -7,6 +7,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 from typing import Any
 
+from parti._serving.generators import closing_chunks
 from parti.entities import _limits as limits
 from parti.entities._model.activity import ACTIVITY, SharedCall, Turn
 from parti.entities._model.answers import EntityError, answer, error_answer
@@ -17,6 +18,7 @@ from parti.entities._model.values.codec import warn_once
 from parti.entities._runtime.code import RefusedError, Target
 from parti.entities._runtime.common import logger
 from parti.entities._runtime.python import instances
+from parti.entities._runtime.python.generator_turns import pass_chunks
 from parti.entities._runtime.python.time_limit import within
 from parti.entities._runtime.records import Cell, Effect
 from parti.entities.stores import Saved
@@ -44,7 +46,7 @@ class PythonCode:
         try:
             work = getattr(entity, method.name)(*arguments[0], **arguments[1])
             if method.streams:
-                work = _pass_chunks(work, method, turn, msgpack=msgpack)
+                work = pass_chunks(work, method, turn, msgpack=msgpack)
             result = await within(self._timeout_s, work, method.title)
             state = kind.state_of(entity)
             reply = b"" if method.streams else method.answer(result, msgpack=msgpack)
@@ -146,7 +148,7 @@ class PythonCode:
         await refresh()
         ACTIVITY.set(call)
         try:
-            async with aclosing(getattr(entity, method.name)(*args, **kwargs)) as chunks:
+            async with closing_chunks(getattr(entity, method.name)(*args, **kwargs)) as chunks:
                 async for chunk in chunks:
                     check()
                     yield method.answer(chunk, msgpack=msgpack)
@@ -177,17 +179,6 @@ class PythonCode:
         if len(state) > limits.STATE_BYTES_WARNING and kind not in self._large:
             self._large.add(kind)
             logger.warning("%s %r has %d bytes, which each turn encodes", *cell.id, len(state))
-
-
-async def _pass_chunks(
-    chunks: AsyncGenerator[object, None], method: Method, turn: Turn, *, msgpack: bool
-) -> None:
-    async with aclosing(chunks):
-        async for chunk in chunks:
-            encoded = method.answer(chunk, msgpack=msgpack)
-            if turn.on_chunk is not None:
-                turn.on_chunk(encoded)
-            await asyncio.sleep(0)  # lets readers, cancellations and the time limit act
 
 
 def _changed_state(method: Method) -> RuntimeError:

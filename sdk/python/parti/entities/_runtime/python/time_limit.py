@@ -17,13 +17,20 @@ async def within(timeout_s: float, work: Coroutine[Any, Any, Any], title: str) -
     limit = asyncio.timeout(timeout_s)
     try:
         async with limit:
-            return await _rest(work, waits_for)
+            result = await _rest(work, waits_for)
     except (TimeoutError, asyncio.CancelledError) as error:
         # Before Python 3.13, a failed TaskGroup leaves its task marked as cancelling. The timeout
         # then mistakes its own cancellation for an external one and raises CancelledError.
         if limit.expired():
-            raise TimeoutError(f"{title} ran longer than {timeout_s:g} s") from error
+            raise _too_long(title, timeout_s) from error
         raise
+    if limit.expired():  # the work has caught its cancellation, so it is not complete
+        raise _too_long(title, timeout_s)
+    return result
+
+
+def _too_long(title: str, timeout_s: float) -> TimeoutError:
+    return TimeoutError(f"{title} ran longer than {timeout_s:g} s")
 
 
 @types.coroutine

@@ -8,12 +8,12 @@ from contextlib import aclosing, asynccontextmanager
 
 from parti._serving.handler import GiveBack
 from parti.entities._model.activity import SharedCall
-from parti.entities._model.answers import answer, as_asked, split_chunks
+from parti.entities._model.answers import answer, as_asked, split_chunks, with_revision
 from parti.entities._runtime.admission import Admission
 from parti.entities._runtime.repeats import Repeats
 from parti.entities._runtime.request import Request
 from parti.entities._runtime.streaming.runs import Run, Runs
-from parti.entities._runtime.streaming.subscriptions import Subscriptions, saved_states
+from parti.entities._runtime.streaming.subscriptions import SavedStates, Subscriptions
 from parti.entities._runtime.turns import Turns
 
 
@@ -24,7 +24,7 @@ class Generators:
         self._turns = turns
         self._admission = admission
         self._repeats = repeats
-        self._runs = Runs()
+        self._runs = Runs(admission.memory, turns.locked)
         self._subscriptions = Subscriptions()
 
     def chunks(self, request: Request) -> AsyncGenerator[bytes, None]:
@@ -44,9 +44,8 @@ class Generators:
         if first := self._repeats.first_answer(request):
             yield await self._repeats.answer_again(request, first)
             return
-        locked = functools.partial(self._turns.locked, request)
-        async with self._runs.joined(request.cell, request.name, request.digest, locked) as run:
-            self._repeats.compare_arguments(request, run.digest)
+        async with self._runs.joined(request) as run:
+            self._repeats.compare_arguments(request, run.request.digest)
             yield run
 
     async def _follow(self, request: Request) -> AsyncGenerator[bytes, None]:
@@ -65,12 +64,12 @@ class Generators:
             if not cell.state:
                 await self._admission.load(request)
             yield b""  # confirms the subscription, whose first chunk may take long
-            states = saved_states(cell, functools.partial(self._admission.until_readable, request))
+            states = SavedStates(cell, functools.partial(self._admission.until_readable, request))
             shared = SharedCall(request.call, cell.id[1], request.message.remaining, lambda: None)
             watch = self._turns.code.watch(cell, states, request.target, shared, msgpack=msgpack)
             try:
-                async with aclosing(states), aclosing(watch):
+                async with aclosing(watch):
                     async for chunk in watch:
-                        yield chunk
+                        yield with_revision(chunk, states.revision)
             except GiveBack as given_back:
                 yield answer(msgpack=msgpack, unknown=f"subscribe again: {given_back}")

@@ -2,27 +2,34 @@
 
 A run keeps its chunks, as its receipt will. So a caller that joins late reads them from the start,
 and a slow reader never holds the entity's lock. When the last caller leaves, the turn is cancelled.
+A resumable turn continues instead: it keeps its entity in memory, and the release of its partition
+waits for it as for a handler.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine
 from typing import Any
 
 from parti._serving.handler import GiveBack
+from parti._values import end_of
 from parti.entities import _limits as limits
 from parti.entities._model.answers import answer, as_asked, split_chunks
-from parti.entities._runtime.admission import acquire_turn
+from parti.entities._runtime.admission import BusyError, acquire_turn
+from parti.entities._runtime.common import logger
+from parti.entities._runtime.memory import Memory
 from parti.entities._runtime.records import Cell
+from parti.entities._runtime.request import Request
 
 
 class Run:
-    """One execution of a generator turn. `digest` is the hash of its arguments."""
+    """One execution of a generator turn, which `request` has started."""
 
-    def __init__(self, digest: bytes) -> None:
-        self.digest = digest
+    def __init__(self, request: Request) -> None:
+        self.request = request
         self.chunks: list[bytes] = []  # each is an encoded answer
         self.callers = 0
         self.task: asyncio.Task[bytes] | None = None  # None while it waits for the entity's lock
@@ -44,7 +51,8 @@ class Run:
     async def reply(self) -> bytes:
         """Wait until the turn is saved and return its answer, or raise its failure."""
         assert self.task is not None
-        return await asyncio.shield(self.task)
+        await asyncio.wait({self.task})
+        return self.task.result()
 
     async def read(self, *, msgpack: bool) -> AsyncGenerator[bytes, None]:
         """Yield all chunks as they come, and last the answer if it is not a success."""
@@ -67,54 +75,79 @@ class Run:
 
 
 # Runs a turn whose entity's lock is held, and releases that lock.
-LockedTurn = Callable[[Run], Coroutine[Any, Any, bytes]]
+LockedTurn = Callable[[Request, Run], Coroutine[Any, Any, bytes]]
 
 
 class Runs:
     """The unfinished generator turns of a worker."""
 
-    def __init__(self) -> None:
+    def __init__(self, memory: Memory, turn: LockedTurn) -> None:
+        self._memory = memory
+        self._turn = turn
         # By entity and receipt id. A cell belongs to one holding, so no run outlives a reload.
         self._runs: dict[tuple[Cell, bytes], Run] = {}
+        self._resumable_count = 0
 
     @contextlib.asynccontextmanager
-    async def joined(
-        self, cell: Cell, name: bytes, digest: bytes, turn: LockedTurn
-    ) -> AsyncIterator[Run]:
+    async def joined(self, request: Request) -> AsyncIterator[Run]:
         """Yield the run of a call id, which is started if there is none. Raises BusyError."""
-        while (run := self._runs.get((cell, name))) is not None and run.task is None:
+        while (run := self._runs.get((request.cell, request.name))) and run.task is None:
             await run.changed.wait()
         if run is None:
-            run = await self._start(cell, name, Run(digest), turn)
+            run = await self._start(Run(request))
         assert run.task is not None
         run.callers += 1
         try:
             yield run
         finally:
             run.callers -= 1
-            if not run.callers:
-                self._forget(cell, name, run)
+            if not (run.callers or request.target.method.resumable):
+                self._forget(run)
                 await _stop(run.task)
 
-    async def _start(self, cell: Cell, name: bytes, run: Run, turn: LockedTurn) -> Run:
-        if name:
-            self._runs[cell, name] = run
+    async def _start(self, run: Run) -> Run:
+        request = run.request
+        if request.name:
+            self._runs[request.cell, request.name] = run
         try:
             # Queue for the lock in the caller's task, so that no later call overtakes this one.
-            await acquire_turn(cell)
+            await acquire_turn(request.cell)
+            self._check_room(request)
         except BaseException:
-            self._forget(cell, name, run)
+            self._forget(run)
             raise
         finally:
             run.notify()
-        run.task = asyncio.create_task(turn(run), name="parti-entity-turn")
-        run.task.add_done_callback(lambda _: self._forget(cell, name, run))
+        run.task = asyncio.create_task(self._turn(request, run), name="parti-entity-turn")
+        run.task.add_done_callback(lambda _: self._forget(run))
+        if request.target.method.resumable:
+            self._resumable_count += 1
+            self._memory.enter(request.cell.holding, request.cell.id)
+            end_of(request.message).adopt(run.task)
+            run.task.add_done_callback(functools.partial(self._resumable_ended, run))
         run.task.add_done_callback(run.notify)
         return run
 
-    def _forget(self, cell: Cell, name: bytes, run: Run) -> None:
-        if self._runs.get((cell, name)) is run:
-            del self._runs[cell, name]
+    def _check_room(self, request: Request) -> None:
+        """Release the entity's lock and raise BusyError if no further resumable turn may run."""
+        if request.target.method.resumable and self._resumable_count >= limits.RESUMABLE_TURNS_MAX:
+            assert request.cell.lock is not None
+            request.cell.lock.release()
+            raise BusyError(f"this worker runs {self._resumable_count} resumable turns already")
+
+    def _resumable_ended(self, run: Run, task: asyncio.Task[bytes]) -> None:
+        """Release the entity, and log a failure that no reader receives."""
+        self._resumable_count -= 1
+        self._memory.leave(run.request.cell)
+        error = None if task.cancelled() else task.exception()
+        if error is not None and not run.callers:
+            names = (run.request.call.call, run.request.cell.id[1])
+            logger.error("%s of %r failed after its readers had left", *names, exc_info=error)
+
+    def _forget(self, run: Run) -> None:
+        name = (run.request.cell, run.request.name)
+        if self._runs.get(name) is run:
+            del self._runs[name]
 
 
 async def _stop(task: asyncio.Task[bytes]) -> None:

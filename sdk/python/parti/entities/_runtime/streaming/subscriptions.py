@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Self
+
+from xxhash import xxh3_64_hexdigest
 
 from parti.entities import _limits as limits
 from parti.entities._runtime.admission import BusyError
@@ -37,17 +40,28 @@ class Subscriptions:
         cell.subscriptions += count
 
 
-async def saved_states(
-    cell: Cell, until_readable: Callable[[], Awaitable[None]]
-) -> AsyncGenerator[bytes, None]:
-    """Yield a loaded entity's state, and then the latest one after each change.
+class SavedStates:
+    """Iterates over a loaded entity's state, and then the latest one after each change.
 
     `until_readable` must wait until the current state is saved, or raise.
     """
-    while True:
-        state = cell.state
-        await until_readable()
-        yield state
-        while cell.state == state and not cell.holding.dropped:
+
+    def __init__(self, cell: Cell, until_readable: Callable[[], Awaitable[None]]) -> None:
+        self._cell = cell
+        self._until_readable = until_readable
+        self._state = b""
+        # A hash of the last state. It lets a subscriber that comes back see whether it missed one.
+        self.revision = ""
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> bytes:
+        cell = self._cell
+        while cell.state == self._state and not cell.holding.dropped:
             cell.changed = cell.changed or asyncio.Event()
             await cell.changed.wait()
+        state = cell.state
+        await self._until_readable()
+        self._state, self.revision = state, xxh3_64_hexdigest(state)
+        return state

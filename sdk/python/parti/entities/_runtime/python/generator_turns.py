@@ -1,0 +1,49 @@
+"""Runs the generator of a turn in a task of its own.
+
+A cancel scope that the generator or an abandoned helper holds can then cancel only that task, and
+not the one that saves the turn and runs the next. And a generator that catches its cancellation
+cannot make half of its reply look like the whole.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+from collections.abc import AsyncGenerator
+
+from parti._serving.generators import closing_chunks
+from parti.entities._model.activity import Turn
+from parti.entities._model.methods import Method
+from parti.entities._runtime.common import logger
+
+
+async def pass_chunks(
+    chunks: AsyncGenerator[object, None], method: Method, turn: Turn, *, msgpack: bool
+) -> None:
+    """Pass each chunk to `turn.on_chunk`. If cancelled, stop the generator and always raise."""
+    stopped = False
+
+    async def run() -> None:
+        async with closing_chunks(chunks):
+            async for chunk in chunks:
+                if stopped:
+                    break
+                encoded = method.answer(chunk, msgpack=msgpack)
+                if turn.on_chunk is not None:
+                    turn.on_chunk(encoded)
+                await asyncio.sleep(0)  # lets readers, cancellations and the time limit act
+
+    # With an explicit context, the tasks that the generator starts still belong to its entity.
+    task = asyncio.create_task(run(), name=method.title, context=contextvars.copy_context())
+    turn.generator_task = task
+    while not task.done():
+        try:
+            await asyncio.wait({task})
+        except asyncio.CancelledError:
+            stopped = True
+            task.cancel()
+    if not stopped:
+        return task.result()
+    if not task.cancelled() and (error := task.exception()) is not None:
+        logger.warning("%s raised while it was being stopped", method.title, exc_info=error)
+    raise asyncio.CancelledError
