@@ -171,9 +171,9 @@ ENTITIES: Final = (
     Mutant(
         "route-forgets-doubt",
         "a call that may have run is reported as not executed",
-        "parti_sidecar/http_api/entities/attempts.py",
+        "parti_common/entities/attempts.py",
         "Attempts.pause_after",
-        "self.doubt = result",
+        "self.doubt = _text(failure)",
         "pass",
         (_HOST + "a_lost_shared_call_is_never_reported_as_not_executed",),
     ),

@@ -17,12 +17,13 @@ from parti_cli.connection import AppConnection
 from parti_cli.errors import CliError, UsageError
 from parti_cli.params.numbers import Whole
 from parti_cli.params.options import Settings, app_options
+from parti_common.entities.attempts import Attempts, Failure, failure_in
 from parti_common.formats.entity_calls import ROUTE_HEADER
 from parti_proto import app_pb2
+from parti_proto.errors_pb2 import EXECUTED_NO, REASON_INVALID_ARGUMENT
 
 __all__ = ["entities"]
 
-_BUSY_PAUSE_S = 0.2
 _NO_ENTITIES = "Do the workers of this cluster serve entities?"
 
 _limit_option = click.option(
@@ -139,24 +140,38 @@ def _argument(text: str) -> object:
 
 
 def _ask(app: AppConnection, settings: Settings, key: str, payload: object) -> Any:
-    """Send a call until it is no longer answered "busy", and return its result."""
+    """Send a call until it is answered, and return its result."""
     request = app_pb2.SendRequest(
         key=key.encode(),
         payload=_json(payload).encode(),
         headers=app_pb2.Headers(values={ROUTE_HEADER: "1"}),
     )
-    deadline = time.monotonic() + settings.timeout_s - _BUSY_PAUSE_S
-    while "busy" in (answer := _decoded(app.call(app.stub.Send, request).payload)):
-        if time.monotonic() >= deadline:
-            raise CliError(f"not executed: {answer['busy']}")
-        time.sleep(_BUSY_PAUSE_S)
+    attempts = Attempts(time.monotonic(), settings.timeout_s)
+    while True:
+        try:
+            answer = _decoded(app.call(app.stub.Send, request).payload)
+        except CliError as error:
+            if attempts.doubt:
+                error.message = (
+                    f"{attempts.doubt} (it may have been executed); then: {error.message}"
+                )
+            raise
+        failure = failure_in(answer.get("busy"), answer.get("unknown"))
+        pause_s = None if failure is None else attempts.pause_after(failure, time.monotonic())
+        if pause_s is None:
+            break
+        time.sleep(pause_s)
     if "ok" in answer:
         return answer["ok"]
     if "error" in answer:
         name, args = answer["error"]
         raise CliError(f"the method raised {_signature(name, args, {})}")
-    if "unknown" in answer:
-        raise CliError(f"{answer['unknown']} (it may have been executed)")
+    refusal = Failure(REASON_INVALID_ARGUMENT, EXECUTED_NO, answer.get("refused", ""))
+    outcome = attempts.outcome(failure or refusal)
+    if outcome.executed != EXECUTED_NO:
+        raise CliError(f"{outcome.message} (it may have been executed)")
+    if failure is not None:
+        raise CliError(f"not executed: {failure.message}")
     hint = "Update the workers to parti 0.3." if "not 'inspect'" in answer["refused"] else ""
     raise CliError(f"refused: {answer['refused']}", hint=hint)
 

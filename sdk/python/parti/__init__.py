@@ -53,12 +53,21 @@ from parti._worker import Worker
 from parti_common.formats.items import ItemSpec
 
 if TYPE_CHECKING:
-    from parti.entities import Entity, EntityError, EntityWorker, field, shared
+    from parti.entities import (
+        Entity,
+        EntityError,
+        EntityWorker,
+        Event,
+        events,
+        field,
+        resumable,
+        shared,
+    )
 else:
 
     def __getattr__(name: str) -> object:
         """Import the entity API on first use, because every CLI command imports this module."""
-        if name not in {"Entity", "EntityError", "EntityWorker", "field", "shared"}:
+        if name not in __all__:
             raise AttributeError(f"module 'parti' has no attribute {name!r}")
         from parti import entities  # noqa: PLC0415
 
@@ -73,6 +82,7 @@ __all__ = [
     "Entity",
     "EntityError",
     "EntityWorker",
+    "Event",
     "Executed",
     "GiveBack",
     "HandlerFailed",
@@ -102,9 +112,11 @@ __all__ = [
     "Worker",
     "WorkerCounts",
     "WorkerReplaced",
+    "events",
     "feeds",
     "field",
     "kv",
     "partition_of",
+    "resumable",
     "shared",
 ]

@@ -123,6 +123,7 @@ class Client:
         *,
         call_id: str | None = None,
         timeout: float | timedelta = 30.0,
+        headers: Mapping[str, str] | None = None,
     ) -> E:
         """Return a proxy for an entity: `await client.entity(Cart, "alice").add("apple")`.
 
@@ -135,10 +136,11 @@ class Client:
             call_id: an idempotency key for retries of your own. Calling the same method of the
                 same entity with the same id returns the first result and does not run again.
             timeout: seconds allowed for each call.
+            headers: sent with each call, beside the current trace.
         """
         from parti.entities._model.proxy import Proxy  # noqa: PLC0415  # loaded on first use
 
-        return cast("E", Proxy(self, kind, key, call_id, timeout))
+        return cast("E", Proxy(self, kind, key, call_id, timeout, headers))
 
     async def cancel(
         self,

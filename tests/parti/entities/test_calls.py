@@ -15,6 +15,7 @@ from parti.entities import _limits as limits
 from parti.entities.stores import Fence
 from parti.entities.testing import Sandbox
 from parti.testing import FakeSidecar
+from parti_common.net.backoff import Schedule
 from tests.parti.entities.kinds import GATES, FullError, Log, lines_of
 from tests.parti.entities.tapped import Tapped, until
 
@@ -110,7 +111,7 @@ async def test_call_chains_finish_when_they_outnumber_the_credits(
 ) -> None:
     monkeypatch.setattr(limits, "PLACES", 8)
     monkeypatch.setattr(limits, "CREDITS", 64)
-    monkeypatch.setattr(limits, "BUSY_PAUSE_S_MAX", 0.1)
+    monkeypatch.setattr("parti_common.entities.attempts.PAUSES", Schedule(20, 100))
     async with Sandbox(Log) as box:
         log = box.entity(Log, "a", timeout=100)
         counts = await gather(*(log.chain(["b", "a", "a"]) for _ in range(100)))

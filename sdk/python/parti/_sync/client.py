@@ -169,11 +169,12 @@ class SyncClient:
         *,
         call_id: str | None = None,
         timeout: float | timedelta = 30.0,
+        headers: Mapping[str, str] | None = None,
     ) -> Any:
         """Return a proxy for an entity, with blocking methods. The proxy is untyped."""
         from parti.entities._model.proxy import Proxy  # noqa: PLC0415  # loaded on first use
 
-        return Proxy(self._client, kind, key, call_id, timeout, self._running())
+        return Proxy(self._client, kind, key, call_id, timeout, headers, self._running())
 
     def cancel(
         self,

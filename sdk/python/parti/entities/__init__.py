@@ -16,8 +16,21 @@ Databases are in `parti.entities.stores`, a cluster for unit tests in `parti.ent
 
 from parti.entities._model.answers import Cancelled, EntityError
 from parti.entities._model.entity import Entity, field
-from parti.entities._model.methods import shared
+from parti.entities._model.events import events
+from parti.entities._model.methods import resumable, shared
 from parti.entities._runtime.common import EntityCounts
 from parti.entities._runtime.worker import EntityWorker
+from parti_common.entities.event_ids import Event
 
-__all__ = ["Cancelled", "Entity", "EntityCounts", "EntityError", "EntityWorker", "field", "shared"]
+__all__ = [
+    "Cancelled",
+    "Entity",
+    "EntityCounts",
+    "EntityError",
+    "EntityWorker",
+    "Event",
+    "events",
+    "field",
+    "resumable",
+    "shared",
+]

@@ -26,6 +26,8 @@ DEPTH_MAX: Final = 6
 SUBSCRIPTIONS_MAX: Final = 2_048  # of one worker
 # Half of the messages that a sidecar keeps in flight per partition, so that turns still pass.
 SUBSCRIPTIONS_PER_PARTITION_MAX: Final = 128
+# Running resumable turns of one worker. Without readers they occupy no message, so no credit.
+RESUMABLE_TURNS_MAX: Final = 2_048
 CREDITS: Final = PLACES * (DEPTH_MAX + 2) + SUBSCRIPTIONS_MAX
 # One entity may occupy at most half of the messages that a worker accepts at once.
 CALLS_PER_ENTITY_MAX: Final = 2_048
@@ -36,8 +38,6 @@ SLOW_ENTITY_WAIT_S: Final = 1.0  # an entity is slow when a call beyond that lim
 SHARED_PER_ENTITY_MAX: Final = 128
 # After this time, a turn is assumed to be waiting for an entity call made by one of its tasks.
 AWAITED_CALL_S: Final = 5.0
-BUSY_PAUSE_S: Final = 0.02  # before retrying a "busy" call; doubles each time, with jitter
-BUSY_PAUSE_S_MAX: Final = 1.0
 
 CLOCKS_APART_MS_MAX: Final = 30_000
 # Shortest time that a call's answer is remembered for retries after the call's deadline.

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 import time
+from collections.abc import Mapping
 from datetime import datetime, timedelta
 from typing import Any, Self, TypeVar
 
@@ -68,9 +69,10 @@ class Sandbox:
         *,
         call_id: str | None = None,
         timeout: float | timedelta = 30.0,
+        headers: Mapping[str, str] | None = None,
     ) -> E:
         """Return a proxy for an entity, as `Client.entity` does."""
-        return self.client.entity(kind, key, call_id=call_id, timeout=timeout)
+        return self.client.entity(kind, key, call_id=call_id, timeout=timeout, headers=headers)
 
     async def advance(self, span: float | timedelta = 0) -> None:
         """Advance the clock in one step, and wait until all due reminders and tells have run."""

@@ -10,8 +10,8 @@ from parti_sidecar.app_api.unary_sends import Outcome, UnarySends
 from parti_sidecar.http_api import queries
 from parti_sidecar.http_api.data import DataPaths
 from parti_sidecar.http_api.entities import outcomes
-from parti_sidecar.http_api.entities.attempts import Attempts
 from parti_sidecar.http_api.entities.requests import DEPTH_MAX, PATH, read_call
+from parti_sidecar.http_api.entities.sent_call import SentCall
 from parti_sidecar.http_api.entities.streams import stream_call
 from parti_sidecar.http_api.exchange import (
     ByAccept,
@@ -43,13 +43,14 @@ class EntityCalls:
             respond(_WRONG_PATH)
         else:
             sends = self._sends[call.envelope.depth]
-            PlainCall(Attempts(call), sends, self._has_given_up, respond).send()
+            PlainCall(SentCall(call), sends, self._has_given_up, respond).send()
 
     def _stream(self, request: HttpRequest) -> Pieces:
         call = read_call(request, stream=True)
         if call is None:
             return _wrong_path()
-        return stream_call(call, self._sends[call.envelope.depth], self._has_given_up)
+        after = request.headers.get("last-event-id", "")
+        return stream_call(call, after, self._sends[call.envelope.depth], self._has_given_up)
 
     def _has_given_up(self) -> bool:
         return self._given_up
@@ -65,12 +66,12 @@ class PlainCall:
 
     def __init__(
         self,
-        attempts: Attempts,
+        call: SentCall,
         sends: UnarySends,
         has_given_up: Callable[[], bool],
         respond: Respond,
     ) -> None:
-        self._attempts = attempts
+        self._call = call
         self._sends = sends
         self._has_given_up = has_given_up
         self._respond = respond
@@ -78,21 +79,21 @@ class PlainCall:
     def send(self) -> None:
         """Make one attempt."""
         try:
-            self._sends.submit(self._attempts.message(), self._ended)
+            self._sends.submit(self._call.message(), self._ended)
         except PartiError as error:
             self._ended(error.failure)
 
     def _ended(self, outcome: Outcome | Failure) -> None:
         result = outcomes.interpret(outcome)
-        pause_s = self._attempts.pause_after(result)
+        pause_s = self._call.pause_after(result)
         if pause_s is None:
-            self._respond(self._attempts.response_for(result))
+            self._respond(self._call.response_for(result))
         else:
             asyncio.get_running_loop().call_later(pause_s, self._repeat, result)
 
     def _repeat(self, last: outcomes.Answer | Failure) -> None:
         if self._has_given_up():
-            self._respond(self._attempts.response_for(last))
+            self._respond(self._call.response_for(last))
         else:
             self.send()
 

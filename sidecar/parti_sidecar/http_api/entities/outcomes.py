@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 from msgspec import Raw
 
+from parti_common.entities.attempts import Attempts, Failed, failure_in
 from parti_common.formats import entity_calls
 from parti_shard.errors import Executed, Failure, Reason
 from parti_sidecar.app_api.unary_sends import Outcome
@@ -15,7 +16,6 @@ from parti_sidecar.http_api.exchange import HttpResponse, failure_response, json
 
 _JSON: Final = "application/json"
 _EXECUTED: Final = (("parti-executed", "yes"),)
-_LOST: Final = frozenset({Reason.CONNECTION_LOST, Reason.OWNER_LOST, Reason.WORKER_LOST})
 
 
 class Answer(msgspec.Struct, frozen=True):
@@ -28,6 +28,7 @@ class Answer(msgspec.Struct, frozen=True):
     code: str = ""
     busy: str | None = None
     unknown: str | None = None
+    revision: str = ""  # of the state that a subscription's result was computed from
 
 
 _answer: Final = msgspec.json.Decoder(Answer).decode
@@ -43,36 +44,24 @@ def interpret(outcome: Outcome | Failure) -> Answer | Failure:
         answer = Answer()
     if answer.ok or answer.error is not None or answer.refused is not None:
         return answer
-    if answer.busy is not None:
-        return Failure(Reason.OVERLOADED, Executed.NO, answer.busy)
-    if answer.unknown is not None:
-        return Failure(Reason.WORKER_LOST, Executed.UNKNOWN, answer.unknown)
+    if failure := failure_in(answer.busy, answer.unknown):
+        return _as_failure(failure)
     text = f"the worker replied {outcome.payload[:80]!r}: does this cluster serve entities?"
     return Failure(Reason.HANDLER_FAILED, Executed.YES, text)
 
 
-def may_pass(failure: Failure) -> bool:
-    """Return whether another attempt may succeed."""
-    transient = Reason.NOT_OWNER <= failure.reason < Reason.DEADLINE_EXCEEDED
-    return failure.reason in _LOST or (transient and failure.executed is Executed.NO)
-
-
-def response_for(result: Answer | Failure, doubt: Failure | None = None) -> HttpResponse:
-    """Return the response for a call's last attempt. `doubt` is an attempt that may have run.
-
-    Only the entity's own answer removes a doubt: a refusal describes the last attempt alone.
-    """
+def response_for(result: Answer | Failure, attempts: Attempts | None = None) -> HttpResponse:
+    """Return the response for the result of the last of a call's attempts."""
     if isinstance(result, Answer):
         if result.refused is None:
             return _answered(result)
-        if doubt is None and result.code == entity_calls.NOT_FOUND:
+        if result.code == entity_calls.NOT_FOUND and not (attempts and attempts.doubt):
             return not_found(result.refused)
         reused = result.code == entity_calls.CONFLICT
         reason = Reason.CONFLICT if reused else Reason.INVALID_ARGUMENT
         result = Failure(reason, Executed.NO, result.refused)
-    if doubt is not None and result.executed is not Executed.UNKNOWN:
-        texts = [each.message or each.reason.name for each in (doubt, result)]
-        result = Failure(result.reason, Executed.UNKNOWN, "; then: ".join(texts))
+    if attempts is not None:
+        result = _as_failure(attempts.outcome(result))
     response = failure_response(result)
     if result.executed is Executed.UNKNOWN:
         return msgspec.structs.replace(response, status=HTTPStatus.GATEWAY_TIMEOUT)
@@ -86,6 +75,10 @@ def not_found(text: str) -> HttpResponse:
     fields = {"reason": entity_calls.NOT_FOUND, "executed": "NO", "message": text}
     headers = (("parti-reason", entity_calls.NOT_FOUND), ("parti-executed", "no"))
     return json_response(HTTPStatus.NOT_FOUND, fields, headers)
+
+
+def _as_failure(failed: Failed) -> Failure:
+    return Failure(Reason(failed.reason), Executed(failed.executed), failed.message)
 
 
 def _answered(answer: Answer) -> HttpResponse:

@@ -1,7 +1,8 @@
 """Answers a call of an entity with server-sent events, one for each chunk of a generator.
 
 The worker sends each chunk as a successful answer, and anything else last. A call is repeated only
-until its first chunk, because another run of the method may produce other chunks.
+until its first chunk, because another run of the method may produce other chunks. The client
+repeats it later with `Last-Event-ID`, and then gets only the events that it lacks.
 """
 
 from __future__ import annotations
@@ -13,71 +14,89 @@ from typing import Final
 
 from msgspec import Raw
 
+from parti_common.entities.event_ids import Event, EventIds
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_sidecar.app_api.reply_stream import ReplyStream
 from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
 from parti_sidecar.http_api import events
 from parti_sidecar.http_api.entities import outcomes
-from parti_sidecar.http_api.entities.attempts import Attempts
 from parti_sidecar.http_api.entities.requests import EntityCall
+from parti_sidecar.http_api.entities.sent_call import SentCall
 from parti_sidecar.http_api.exchange import Pieces
 
 _NO_LINE_BREAKS: Final = bytes.maketrans(b"\r\n", b"  ")  # JSON has them only between tokens
-_INTERRUPTED: Final = Failure(Reason.WORKER_LOST, Executed.UNKNOWN, "the stream was interrupted")
 _MOVED: Final = Failure(Reason.WORKER_LOST, Executed.UNKNOWN, "the entity moved: subscribe again")
 
 
 async def stream_call(
-    call: EntityCall, sends: UnarySends, has_given_up: Callable[[], bool]
+    call: EntityCall, after: str, sends: UnarySends, has_given_up: Callable[[], bool]
 ) -> Pieces:
-    """Yield the response of a streamed call, and its events."""
-    attempts, begun = Attempts(call), False
-    opening = attempts.with_id(events.opening(call.timeout_ms / 1000))
+    """Yield the response of a streamed call, and its events behind the one with the id `after`."""
+    sent, begun = SentCall(call), False
+    opening = sent.with_id(events.opening(call.timeout_ms / 1000))
     while True:
         problem = None
-        async with aclosing(_results(sends, attempts.message())) as results:
+        async with aclosing(_attempt(sends, sent.message(), after)) as results:
             async for result in results:
-                if isinstance(result, Failure) or not result.ok:
+                if not isinstance(result, bytes):
                     problem = result
                     break
                 if not begun:
                     begun = True
                     yield opening
-                yield events.event({"chunk": _one_line(bytes(result.ok))})
+                yield result
         if problem is None or begun:
             break
-        pause_s = attempts.pause_after(problem)
+        pause_s = sent.pause_after(problem)
         if pause_s is None or has_given_up():
-            yield attempts.response_for(problem)
+            yield sent.response_for(problem)
             return
         await asyncio.sleep(pause_s)
-    if not begun:
-        yield opening
-    yield events.event({}, "end") if problem is None else _error_event(problem, attempts)
+    yield events.event({}, "end") if problem is None else _error_event(problem, sent)
 
 
-async def _results(
-    sends: UnarySends, message: SendRequest
-) -> AsyncGenerator[outcomes.Answer | Failure, None]:
-    """Make one attempt; yield each answer, and last the message's failure if there is one."""
+async def _attempt(
+    sends: UnarySends, message: SendRequest, after: str
+) -> AsyncGenerator[bytes | outcomes.Answer | Failure, None]:
+    """Make one attempt; yield each chunk's encoded events, and last anything but a success."""
+    ids = EventIds[bytes](after, subscription=False)
     try:
         with ReplyStream(sends, message) as reply:
             while chunks := await reply.read():
-                for payload in filter(None, chunks):  # an empty chunk confirms a subscription
-                    yield outcomes.interpret(Outcome(0, payload))
+                for payload in chunks:
+                    if not payload:  # the worker confirms a subscription
+                        ids = EventIds(after, subscription=True)
+                        continue
+                    result = outcomes.interpret(Outcome(0, payload))
+                    if isinstance(result, Failure) or not result.ok:
+                        yield result
+                        return
+                    chunk = bytes(result.ok)
+                    yield _encoded(ids.add(chunk, chunk, result.revision), after)
     except PartiError as error:
         yield _MOVED if error.failure.reason is Reason.CANCELLED else error.failure
+    else:
+        yield _encoded(ids.rest(), after)
 
 
-def _error_event(problem: outcomes.Answer | Failure, attempts: Attempts) -> bytes:
+def _encoded(chunks: list[Event[bytes]], after: str) -> bytes:
+    """Encode events. Only a reader that has resumed is told that the reply starts over."""
+    restart = {"first": True} if after else {}
+    return b"".join(
+        events.event({"chunk": _one_line(x.value), **(restart if x.first else {})}, event_id=x.id)
+        for x in chunks
+    )
+
+
+def _error_event(problem: outcomes.Answer | Failure, sent: SentCall) -> bytes:
     """Return the last event of a call that has produced a chunk, and so was executed."""
     if isinstance(problem, Failure):
         refused = problem.executed is Executed.NO
     else:
         refused = problem.refused is not None
     if refused:
-        attempts.doubt = _INTERRUPTED
-    return events.event(_one_line(attempts.response_for(problem).body.strip()), "error")
+        sent.attempts.doubt = "the stream was interrupted"
+    return events.event(_one_line(sent.response_for(problem).body.strip()), "error")
 
 
 def _one_line(json: bytes) -> Raw:

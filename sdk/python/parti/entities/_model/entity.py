@@ -26,7 +26,8 @@ from parti.entities._model.cron import Cron
 from parti.entities._model.kinds import NAME_ATTRIBUTE, Kind, kind_for
 from parti.entities._model.methods import Declared, Method, is_async
 from parti.entities._model.plans import checked_span_ms, counted
-from parti.entities._model.proxy import Proxy, Send, Stream
+from parti.entities._model.proxy import Proxy
+from parti.entities._model.sending import Send, Stream
 from parti.entities._model.wire import Plan, checked_name, entity_key
 
 T = TypeVar("T")

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 
 from parti._errors import PartiError
 from parti.entities import _limits as limits
-from parti.entities._model.proxy import Send
+from parti.entities._model.sending import Send
 from parti.entities._model.wire import Call, pack
 from parti.entities._runtime.common import Common, DatabaseUnavailableError
 from parti.entities._runtime.due.agenda import Poll, Queue, Room

@@ -1,0 +1,84 @@
+"""Decides whether a call of an entity is sent again, and what its outcome is (G3).
+
+Every call has an id, so sending it again is safe. Its messages must not be marked idempotent: the
+router would then repeat them itself, and a refusal of its repeat would hide that the first may
+have run. The callers own the clock and the sending.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple, Protocol
+
+from parti_common.net.backoff import Backoff, Schedule
+from parti_proto import errors_pb2 as errors
+
+PAUSES: Final = Schedule(20, 1_000)
+# An attempt with less time is not made: its timeout would turn "not executed" into "unknown".
+ATTEMPT_S_MIN: Final = 0.1
+
+_LOST: Final = (errors.REASON_CONNECTION_LOST, errors.REASON_OWNER_LOST, errors.REASON_WORKER_LOST)
+
+
+class Failed(Protocol):
+    """Why an attempt got neither a result nor the entity's own error, in the protocol's numbers."""
+
+    @property
+    def reason(self) -> int: ...
+    @property
+    def executed(self) -> int: ...
+    @property
+    def message(self) -> str: ...
+
+
+class Failure(NamedTuple):
+    """The simplest `Failed`."""
+
+    reason: int
+    executed: int
+    message: str
+
+
+def failure_in(busy: str | None, unknown: str | None) -> Failure | None:
+    """Return the failure that a worker reports with these fields of its answer, if any."""
+    if busy:
+        return Failure(errors.REASON_OVERLOADED, errors.EXECUTED_NO, busy)
+    return Failure(errors.REASON_WORKER_LOST, errors.EXECUTED_UNKNOWN, unknown) if unknown else None
+
+
+class Attempts:
+    """The attempts of one call so far. `doubt` describes the last one that may have run."""
+
+    __slots__ = ("_backoff", "_deadline_s", "doubt")
+
+    def __init__(self, now_s: float, timeout_s: float) -> None:
+        self.doubt = ""
+        self._deadline_s = now_s + timeout_s
+        self._backoff = Backoff()
+
+    def left_s(self, now_s: float) -> float:
+        """Return the timeout of an attempt that begins now."""
+        return max(0.001, self._deadline_s - now_s)
+
+    def pause_after(self, failure: Failed, now_s: float) -> float | None:
+        """Return the seconds until the next attempt, or None if this failure ends the call."""
+        refused = failure.executed == errors.EXECUTED_NO
+        passing = errors.REASON_NOT_OWNER <= failure.reason < errors.REASON_DEADLINE_EXCEEDED
+        if not (failure.reason in _LOST or (refused and passing)):
+            return None
+        if not refused:
+            self.doubt = _text(failure)
+        pause_s = self._backoff.next_s(PAUSES)
+        return None if now_s + pause_s + ATTEMPT_S_MIN > self._deadline_s else pause_s
+
+    def outcome(self, last: Failed) -> Failed:
+        """Return the outcome of a call that ends with this failure.
+
+        Only the entity's own answer removes a doubt: a refusal describes the last attempt alone.
+        """
+        if not self.doubt or last.executed == errors.EXECUTED_UNKNOWN:
+            return last
+        return Failure(last.reason, errors.EXECUTED_UNKNOWN, f"{self.doubt}; then: {_text(last)}")
+
+
+def _text(failure: Failed) -> str:
+    return failure.message or errors.Reason.Name(failure.reason).removeprefix("REASON_")

@@ -1,0 +1,204 @@
+"""Sends a call to an entity until it is answered or times out, and reads a generator's chunks.
+
+`Attempts` decides what is repeated. This module adds the clock, the messages and the exceptions.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import aclosing
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple, Protocol
+
+from parti._errors import Executed, NotExecuted, PartiError, Reason, UnknownOutcome
+from parti._limits import TIMEOUT_MS_MAX
+from parti._sending.pending import LOST_ON_THE_WAY
+from parti._values import Reply
+from parti.entities._model.answers import ANSWERS, Answer
+from parti.entities._model.wire import Call, is_msgpack, pack
+from parti_common.entities.attempts import PAUSES, Attempts, Failed, Failure, failure_in
+from parti_common.entities.event_ids import Event, EventIds
+from parti_common.net.backoff import Backoff
+
+Send = Callable[..., Awaitable[Reply]]  # the signature of `Client.send`
+Stream = Callable[..., AsyncIterator[bytes]]  # that of `Client.stream`; the result has `aclose`
+
+
+class Transport(Protocol):
+    """Sends the messages of a proxy, as a `Client` does."""
+
+    @property
+    def send(self) -> Send: ...
+    @property
+    def stream(self) -> Stream: ...
+
+
+class Received(NamedTuple):
+    """A result or an entity's own error, and whether it is encoded as MessagePack."""
+
+    answer: Answer
+    msgpack: bool
+
+
+class _InterruptedError(Exception):
+    """An attempt has failed, and another may succeed."""
+
+    def __init__(self, failure: Failed) -> None:
+        super().__init__(failure.message)
+        self.failure = failure
+
+
+# What ends an attempt without a verdict on the call. A closed client raises RuntimeError.
+_FAILURES: Final = (_InterruptedError, NotExecuted, UnknownOutcome, RuntimeError)
+
+
+@dataclass(slots=True)
+class Caller:
+    """Sends calls to one entity."""
+
+    transport: Transport
+    key: str
+    timeout_s: float
+    headers: Mapping[str, str] | None
+
+    def deadline_ms(self) -> int:
+        """Return the wall-clock deadline of a call that begins now."""
+        return int((time.time() + self.timeout_s) * 1000)
+
+    async def ask(self, call: Call) -> Received:
+        """Return the answer to a call."""
+        payload, attempts = pack(call), Attempts(time.monotonic(), self.timeout_s)
+        left_s, send = self.timeout_s, self.transport.send
+        while True:
+            try:
+                reply = await send(
+                    key=self.key, payload=payload, headers=self.headers, timeout=left_s
+                )
+                return _received(reply.payload)
+            except _FAILURES as error:
+                left_s = await _pause(attempts, error)
+
+    async def follow(self, call: Call, after: str | None) -> AsyncGenerator[Event[Received], None]:
+        """Yield the events of a generator turn behind `after`, and last its error if it has one.
+
+        Another run may produce other chunks. So if `after` is None, which means that the reader
+        ignores `Event.first`, the call is repeated only until its first chunk.
+        """
+        attempts, left_s = Attempts(time.monotonic(), self.timeout_s), self.timeout_s
+        last_id = after or ""
+        while True:
+            ids = EventIds[Received](last_id, subscription=False)
+            try:
+                async with aclosing(self._open(call, left_s)) as chunks:
+                    async for chunk in chunks:
+                        for event in _events(ids, _received(chunk)):
+                            yield event
+                break
+            except _FAILURES as error:
+                last_id = ids.last_id
+                if after is None and last_id:
+                    if (failure := _interruption(error)) is None:
+                        raise
+                    text = f"{call.call} was interrupted, repeat it under its id: {failure.message}"
+                    raise UnknownOutcome(text, Reason.WORKER_LOST) from None
+                if last_id and not attempts.doubt:
+                    attempts.doubt = "the reply was interrupted"
+                left_s = await _pause(attempts, error)
+        for event in ids.rest():
+            yield event
+
+    async def subscribe(self, call: Call, after: str) -> AsyncGenerator[Event[Received], None]:
+        """Yield the events of a shared generator, and call it again when it is interrupted.
+
+        The timeout applies only until the worker confirms a subscription.
+        """
+        attempts, backoff = Attempts(time.monotonic(), self.timeout_s), Backoff()
+        while True:
+            ids, confirmed = EventIds[Received](after, subscription=True), False
+            try:
+                async with aclosing(self._open(call, TIMEOUT_MS_MAX / 1000)) as chunks:
+                    chunk = await _first(chunks, attempts.left_s(time.monotonic()))
+                    confirmed = chunk == b""
+                    while chunk is not None:
+                        for event in _events(ids, _received(chunk)) if chunk else ():
+                            yield event
+                            backoff.reset()
+                        chunk = await _next(chunks)
+                break
+            except _FAILURES as error:
+                after = ids.last_id
+                if not confirmed:
+                    await _pause(attempts, error)
+                    continue
+                if _interruption(error) is None:
+                    raise
+            await asyncio.sleep(backoff.next_s(PAUSES))
+            attempts, call.until_ms = Attempts(time.monotonic(), self.timeout_s), self.deadline_ms()
+
+    def _open(self, call: Call, timeout_s: float) -> Any:
+        return self.transport.stream(
+            key=self.key, payload=pack(call), headers=self.headers, timeout=timeout_s
+        )
+
+
+def _received(data: bytes) -> Received:
+    """Decode an answer; raise unless it is a result or the entity's own error."""
+    msgpack = is_msgpack(data)
+    answer: Answer = ANSWERS.read(data, msgpack=msgpack)
+    if answer.refused:
+        raise NotExecuted(answer.refused, Reason.INVALID_ARGUMENT)
+    if failure := failure_in(answer.busy, answer.unknown):
+        raise _InterruptedError(failure)
+    return Received(answer, msgpack)
+
+
+def _events(ids: EventIds[Received], chunk: Received) -> list[Event[Received]]:
+    if chunk.answer.error is not None:
+        return [Event("", chunk, first=False)]
+    return ids.add(chunk, bytes(chunk.answer.ok), chunk.answer.revision)
+
+
+async def _first(chunks: AsyncIterator[bytes], timeout_s: float) -> bytes | None:
+    try:
+        async with asyncio.timeout(timeout_s):
+            return await _next(chunks)
+    except TimeoutError:
+        text = "the subscription was not confirmed within the timeout"
+        raise UnknownOutcome(text, Reason.DEADLINE_EXCEEDED) from None
+
+
+async def _next(chunks: AsyncIterator[bytes]) -> bytes | None:
+    """Return a subscription's next chunk. A move or the longest timeout only interrupts it."""
+    try:
+        return await anext(chunks, None)
+    except UnknownOutcome as error:
+        if error.reason not in (Reason.CANCELLED, Reason.DEADLINE_EXCEEDED):
+            raise
+        raise UnknownOutcome(error.message or error.reason.name, Reason.WORKER_LOST) from None
+
+
+def _interruption(error: Exception) -> Failed | None:
+    """Return the failure of an attempt that may be repeated. The client has retried any other."""
+    if isinstance(error, _InterruptedError):
+        return error.failure
+    return error if isinstance(error, UnknownOutcome) and error.reason in LOST_ON_THE_WAY else None
+
+
+async def _pause(attempts: Attempts, error: Exception) -> float:
+    """Wait before the next attempt and return its timeout, or raise the outcome of the call."""
+    failure = _interruption(error)
+    if failure is None:
+        closed = Failure(Reason.CONNECTION_LOST, Executed.NO, str(error))
+        failure = error if isinstance(error, PartiError) else closed
+        if attempts.outcome(failure) is failure:
+            raise error
+    elif (pause_s := attempts.pause_after(failure, time.monotonic())) is not None:
+        await asyncio.sleep(pause_s)
+        return attempts.left_s(time.monotonic())
+    elif failure.executed != Executed.NO:
+        failure = Failure(Reason.DEADLINE_EXCEEDED, Executed.NO, "no time was left to repeat it")
+    outcome = attempts.outcome(failure)
+    kind = NotExecuted if outcome.executed == Executed.NO else UnknownOutcome
+    raise kind(outcome.message, Reason(outcome.reason)) from None

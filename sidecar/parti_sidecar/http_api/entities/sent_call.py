@@ -1,0 +1,46 @@
+"""Connects the `Attempts` of one call with the sidecar's clock, messages and responses."""
+
+from __future__ import annotations
+
+import asyncio
+from urllib.parse import quote
+
+import msgspec
+
+from parti_common.entities.attempts import Attempts
+from parti_shard.errors import Failure
+from parti_shard.ids import BY_KEY
+from parti_sidecar.app_api.unary_sends import SendRequest
+from parti_sidecar.http_api.entities import outcomes
+from parti_sidecar.http_api.entities.requests import ID_HEADER, EntityCall
+from parti_sidecar.http_api.exchange import HttpResponse
+
+
+class SentCall:
+    """A call that is sent until it is answered."""
+
+    def __init__(self, call: EntityCall) -> None:
+        self._call = call
+        self._payload = msgspec.json.encode(call.envelope)
+        self._now = asyncio.get_running_loop().time
+        self.attempts = Attempts(self._now(), call.timeout_ms / 1000)
+
+    def message(self) -> SendRequest:
+        """Return the message of the next attempt."""
+        left_ms = round(self.attempts.left_s(self._now()) * 1000)
+        return SendRequest(BY_KEY, self._call.key, self._payload, left_ms, self._call.headers)
+
+    def pause_after(self, result: outcomes.Answer | Failure) -> float | None:
+        """Return the seconds until the next attempt, or None if this result is final."""
+        if isinstance(result, Failure):
+            return self.attempts.pause_after(result, self._now())
+        return None
+
+    def response_for(self, result: outcomes.Answer | Failure) -> HttpResponse:
+        """Return the response for the last attempt's result."""
+        return self.with_id(outcomes.response_for(result, self.attempts))
+
+    def with_id(self, response: HttpResponse) -> HttpResponse:
+        """Return the response with the header that names the call's id."""
+        headers = (*response.headers, (ID_HEADER, quote(self._call.envelope.id, safe="")))
+        return msgspec.structs.replace(response, headers=headers)
