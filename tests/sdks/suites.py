@@ -44,6 +44,7 @@ def run_go(prefix: str, url: str = "") -> None:
     """Run the tests whose names begin with a prefix. With a cluster, none may be skipped."""
     binary = go_tests()
     options = ["-test.v", "-test.timeout=240s", f"-test.run=^{prefix}"]
-    printed = output([binary, *options], binary.parent, url)
+    forms = str(Path(__file__).with_name("cron_forms.json"))
+    printed = output([binary, *options], binary.parent, url, PARTI_TEST_CRON_FORMS=forms)
     assert "--- PASS" in printed, printed
     assert not url or "--- SKIP" not in printed, printed

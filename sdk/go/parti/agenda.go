@@ -77,6 +77,17 @@ func (a *agenda) dueAt(now time.Time) (rows []*due) {
 	return rows
 }
 
+// nextStop returns when the next reminder or tell that does not repeat is due, from now until end.
+func (a *agenda) nextStop(now, end time.Time) time.Time {
+	for _, row := range a.rows {
+		at := slices.MaxFunc([]time.Time{now, row.at, row.retryAt}, time.Time.Compare)
+		if row.cron == nil && row.every == 0 && at.Before(end) {
+			end = at
+		}
+	}
+	return end
+}
+
 // finish records a run of a row, unless its turn has replaced or cancelled the row.
 func (a *agenda) finish(row *due, now time.Time, failed bool) {
 	switch _, next := row.tick(now); {

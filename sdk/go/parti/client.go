@@ -1,7 +1,6 @@
 package parti
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -127,7 +126,7 @@ func (c *Client) cancel(ctx context.Context, what call) (cancelled bool, err err
 func (c *Client) stream(ctx context.Context, what call, yield func(json.RawMessage) bool) error {
 	r := what.request("POST")
 	r.header = http.Header{"Accept": {"text/event-stream"}}
-	var last []byte
+	var last string
 	for {
 		first := true
 		var unreadable error
@@ -136,8 +135,11 @@ func (c *Client) stream(ctx context.Context, what call, yield func(json.RawMessa
 			if unreadable = readJSON(e.data, &got); unreadable != nil {
 				return false
 			}
-			known := first && bytes.Equal(e.data, last) // a new subscription begins with the last result
-			first, last = false, e.data
+			// A new subscription begins with the current result, which is new unless its id is the last
+			// one. The id includes the state's revision; a sidecar of 0.3 sends none.
+			id := cmp.Or(e.id, string(e.data))
+			known := first && id == last
+			first, last = false, id
 			return known || yield(got.Chunk)
 		})
 		moved := isTransient(err) || hasReason(err, "OWNER_LOST", "WORKER_LOST")

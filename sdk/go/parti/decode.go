@@ -5,17 +5,15 @@ package parti
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"math/big"
-	"reflect"
 	"slices"
 	"strings"
 )
 
-// decode reads JSON into *pointer. It returns a *lossError if a number was rounded and, with
-// whole, if anything else in the data has no place in the type.
+// decode reads JSON into *pointer. It returns a *lossError if a number, a null or the length of a
+// list was changed and, with whole, if a field of the data has no place in the type.
 func decode(data []byte, pointer any, name string, whole bool) error {
 	decoder := json.NewDecoder(bytes.NewReader(data))
 	if whole {
@@ -31,10 +29,7 @@ func decode(data []byte, pointer any, name string, whole bool) error {
 	if err != nil || bytes.Equal(kept, data) {
 		return err
 	}
-	if loss := compareJSON(tree(data), tree(kept), whole); loss != nil {
-		return loss.in(name)
-	}
-	return nil
+	return compareJSON(tree(data), tree(kept), whole).in(name).or(nil)
 }
 
 // tree parses JSON that is known to be valid, and keeps the text of its numbers.
@@ -51,19 +46,22 @@ func compareJSON(given, kept any, whole bool) *lossError {
 	same := true
 	switch given := given.(type) {
 	case nil:
-		same = kept == nil || !whole
+		same = kept == nil
 	case json.Number:
 		if number, ok := kept.(json.Number); ok {
 			same = sameNumber(given, number)
 		}
 	case []any:
 		list, _ := kept.([]any)
-		for index := range min(len(given), len(list)) {
+		same = list == nil || len(given) == len(list)
+		for index := 0; same && index < len(list); index++ {
 			if loss := compareJSON(given[index], list[index], whole); loss != nil {
-				return loss.in(fmt.Sprintf("[%d]", index))
+				if slices.Equal(sortedItems(given), sortedItems(list)) {
+					return nil // a set, which writes its items in any order
+				}
+				return loss.in(indexStep(index))
 			}
 		}
-		same = list == nil || len(given) <= len(list)
 	case map[string]any:
 		object, _ := kept.(map[string]any)
 		for _, name := range slices.Sorted(maps.Keys(given)) {
@@ -80,6 +78,14 @@ func compareJSON(given, kept any, whole bool) *lossError {
 		return nil
 	}
 	return &lossError{problem: fmt.Sprintf("is %.80s, which its Go type cannot keep", show(given))}
+}
+
+func sortedItems(list []any) (items []string) {
+	for _, item := range list {
+		items = append(items, string(show(item)))
+	}
+	slices.Sort(items)
+	return items
 }
 
 func sameNumber(a, b json.Number) bool {
@@ -111,76 +117,4 @@ func isEmpty(value any) bool {
 func show(value any) []byte {
 	data, _ := marshal(value)
 	return data
-}
-
-// decodeArguments reads the argument list of a call into a method's one argument.
-func decodeArguments[A any](list []json.RawMessage) (arg A, err error) {
-	switch any(&arg).(type) {
-	case *Args:
-		return arg, decode(show(list), &arg, "args", true)
-	case *None:
-		if len(list) > 0 {
-			err = fmt.Errorf("the method accepts no argument, not %d", len(list))
-		}
-		return arg, err
-	}
-	if len(list) != 1 {
-		return arg, fmt.Errorf("the method accepts one argument, not %d", len(list))
-	}
-	return arg, decode(list[0], &arg, "args[0]", true)
-}
-
-// encodeArguments returns the argument list for a method's one argument.
-func encodeArguments[A any](arg A) (json.RawMessage, error) {
-	switch list := any(&arg).(type) {
-	case *Args:
-		spread := append(Args{}, *list...)
-		return encode(&spread, "args", false)
-	case *None:
-		return json.RawMessage("[]"), nil
-	}
-	data, err := encode(&arg, "args[0]", false)
-	return slices.Concat([]byte("["), data, []byte("]")), err
-}
-
-type fields = map[string]json.RawMessage
-
-// decodeState reads a saved state. Missing fields get their defaults. It returns the top-level
-// fields that S does not have, which must be saved again.
-func decodeState[S any](saved json.RawMessage, defaults fields, whole bool) (S, fields, error) {
-	var state, probe S
-	if saved != nil && json.Unmarshal(saved, &probe) == nil && bytes.Equal(show(&probe), saved) {
-		return probe, nil, nil // the usual case: this code saved it
-	}
-	var unknown fields
-	if saved != nil && (json.Unmarshal(saved, &unknown) != nil || unknown == nil) {
-		return state, nil, errors.New("the saved state is not a JSON object")
-	}
-	known, names := maps.Clone(defaults), shapeOf(reflect.TypeFor[S]()).names
-	for _, name := range names {
-		if value, ok := unknown[name]; ok {
-			known[name] = value
-			delete(unknown, name)
-			continue
-		}
-		for other := range unknown {
-			if strings.EqualFold(name, other) && !slices.Contains(names, other) {
-				remedy := fmt.Sprintf("differs from the field %s in case: add a json tag", name)
-				return state, nil, &lossError{"state." + other, remedy}
-			}
-		}
-	}
-	err := decode(show(known), &state, "state", whole)
-	return state, unknown, err
-}
-
-// withFields adds fields to a JSON object.
-func withFields(object json.RawMessage, more fields) json.RawMessage {
-	switch {
-	case len(more) == 0:
-		return object
-	case string(object) == "{}":
-		return show(more)
-	}
-	return slices.Concat(object[:len(object)-1], []byte(","), show(more)[1:])
 }

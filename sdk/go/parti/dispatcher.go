@@ -26,7 +26,8 @@ type line struct {
 	NowMs       int64             `json:"now_ms"`
 	TimeoutMs   int64             `json:"timeout_ms"`
 	MissedTicks int               `json:"missed_ticks"`
-	ID          string            `json:"id"` // of a shared method: the base of nested calls' ids
+	CallID      string            `json:"call_id"` // the caller's; a reminder or tell has none
+	ID          string            `json:"id"`      // of a shared method: the base of nested calls' ids
 	Depth       int               `json:"depth"`
 }
 
@@ -67,11 +68,11 @@ type dispatcher struct {
 	kinds    map[string]*code
 	digest   string
 	manifest []byte
-	backend  backend                       // carries the calls of shared methods
-	report   func(title string, err error) // receives unexpected errors
+	backend  backend                  // carries the calls of shared methods
+	report   func(*invocation, error) // receives unexpected errors
 }
 
-func newDispatcher(kinds []AnyKind, to backend, report func(string, error)) *dispatcher {
+func newDispatcher(kinds []AnyKind, to backend, report func(*invocation, error)) *dispatcher {
 	if len(kinds) == 0 {
 		panic("parti: give at least one kind of entity")
 	}
@@ -83,6 +84,9 @@ func newDispatcher(kinds []AnyKind, to backend, report func(string, error)) *dis
 			panic("parti: the kind " + c.name + " is given twice")
 		}
 		for name, method := range c.methods {
+			if method.run == nil {
+				panic("parti: " + c.name + "." + name + " is declared but has no function: call Define")
+			}
 			modes[name] = method.mode
 		}
 		d.kinds[c.name], described[c.name] = c, map[string]any{"version": c.version, "methods": modes}
@@ -123,7 +127,7 @@ func (d *dispatcher) run(ctx context.Context, l *line, emit func(json.RawMessage
 	done, err := method.run(in)
 	if raised := (*EntityError)(nil); errors.As(err, &raised) && raised.Code != "" {
 		done = answer{Error: raised.Code}
-		done.Args, err = encodeArguments(Args(raised.Args))
+		done.Args, err = encodeArguments(Args(raised.Args), sent)
 	}
 	if err != nil {
 		return *in.fail(err)

@@ -5,14 +5,11 @@ package parti
 import (
 	"bytes"
 	"cmp"
-	"encoding"
 	"encoding/json"
 	"fmt"
 	"math"
 	"reflect"
-	"slices"
 	"strings"
-	"sync"
 	"unicode/utf8"
 )
 
@@ -32,17 +29,37 @@ func lossy(what, remedy string) *lossError {
 	return &lossError{problem: "is " + what + ", which JSON would change: " + remedy}
 }
 
-func (e *lossError) in(step string) *lossError { return &lossError{step + e.path, e.problem} }
+// in returns the error with a step in front of its path, or nil for nil.
+func (e *lossError) in(step string) *lossError {
+	if e == nil {
+		return nil
+	}
+	return &lossError{step + e.path, e.problem}
+}
 
-// encode returns the JSON of *pointer. With exact, the value is going to be decoded into the same
-// type, so an interface may hold only the types that decoding produces.
-func encode(pointer any, name string, exact bool) (json.RawMessage, error) {
-	if loss := checkValue(reflect.ValueOf(pointer), exact, 0); loss != nil {
+// purpose tells who decodes a value, and thereby what counts as a change.
+type purpose int
+
+const (
+	// sent is a value whose receiver chooses its own type, perhaps in another language. An
+	// interface may hold anything that JSON keeps, and a time keeps its instant and offset.
+	sent purpose = iota
+	// passed is the argument of a method of this program, which decodes it into the same type. An
+	// interface may hold numbers, lists and maps of any type, which arrive as those of JSON.
+	passed
+	// saved is a state. An interface may hold only the types that decoding produces.
+	saved
+)
+
+// encode returns the JSON of *pointer, or an error that names a part which would come back changed.
+func encode(pointer any, name string, use purpose) (json.RawMessage, error) {
+	v := reflect.ValueOf(pointer).Elem()
+	if loss := checkValue(v, use, 0); loss != nil {
 		return nil, loss.in(name)
 	}
 	data, err := marshal(pointer)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
+		return nil, readBack(v, use).in(name).or(fmt.Errorf("%s: %w", name, err))
 	}
 	if len(data) > valueBytesMax {
 		return nil, fmt.Errorf("%s has %d bytes, the limit is %d", name, len(data), valueBytesMax)
@@ -50,7 +67,18 @@ func encode(pointer any, name string, exact bool) (json.RawMessage, error) {
 	if !utf8.Valid(data) { // from a MarshalJSON method or a json.RawMessage
 		return nil, lossy("not UTF-8", "use []byte").in(name)
 	}
-	return data, nil
+	if data = withExponents(v, data); isPlain(v.Type()) {
+		return data, nil
+	}
+	return data, compareDecoded(v, data, use).in(name).or(nil)
+}
+
+// or returns e as an error, or other if e is nil.
+func (e *lossError) or(other error) error {
+	if e == nil {
+		return other
+	}
+	return e
 }
 
 // marshal is json.Marshal without the escapes for HTML, which would count towards the size limits.
@@ -62,12 +90,13 @@ func marshal(value any) ([]byte, error) {
 	return bytes.TrimSuffix(buffer.Bytes(), []byte("\n")), err
 }
 
-func checkValue(v reflect.Value, exact bool, depth int) *lossError {
+// checkValue returns the first part of a value that is known to change without decoding it.
+func checkValue(v reflect.Value, use purpose, depth int) *lossError {
 	if depth > depthMax {
 		return lossy("circular or too deep", "use ids")
 	}
 	shape := shapeOf(v.Type())
-	if shape.marshals || shape.pointerMarshals && v.CanAddr() {
+	if shape.encodesItself(v) {
 		return nil
 	}
 	if shape.loss != nil {
@@ -82,46 +111,68 @@ func checkValue(v reflect.Value, exact bool, depth int) *lossError {
 		if math.IsNaN(v.Float()) || math.IsInf(v.Float(), 0) {
 			return lossy(fmt.Sprint(v.Float()), "use a nil pointer or a string")
 		}
-	case reflect.Pointer, reflect.Interface:
-		if v.IsNil() {
-			return nil
+	case reflect.Interface:
+		if !v.IsNil() && !mayHold(v.Elem().Type(), use) {
+			return lossy("an interface that holds a "+v.Elem().Type().String(), "declare its type")
 		}
-		if held := v.Elem().Type(); exact && v.Kind() == reflect.Interface && !isDecoded(held) {
-			return lossy("an interface that holds a "+held.String(), "declare its type")
-		}
-		return checkValue(v.Elem(), exact, depth+1)
-	case reflect.Slice, reflect.Array, reflect.Map, reflect.Struct:
-		return checkParts(v, shape, exact, depth+1)
 	}
-	return nil
+	return eachPart(v, func(part reflect.Value) *lossError { return checkValue(part, use, depth+1) })
 }
 
-func checkParts(v reflect.Value, shape *shape, exact bool, depth int) *lossError {
-	switch {
-	case v.Kind() == reflect.Struct:
-		for _, field := range shape.fields {
+// eachPart returns the first error of check for the parts of a value that encoding/json writes.
+func eachPart(v reflect.Value, check func(reflect.Value) *lossError) *lossError {
+	switch v.Kind() {
+	case reflect.Pointer, reflect.Interface:
+		if !v.IsNil() {
+			return check(v.Elem())
+		}
+	case reflect.Struct:
+		for _, field := range shapeOf(v.Type()).fields {
 			// An error means that an embedded pointer is nil.
 			if part, err := v.FieldByIndexErr(field.Index); err == nil {
-				if loss := checkValue(part, exact, depth); loss != nil {
+				if loss := check(part); loss != nil {
 					return loss.in("." + field.Name)
 				}
 			}
 		}
-	case v.Kind() == reflect.Map:
+	case reflect.Map:
 		for key, part := range v.Seq2() {
-			loss := cmp.Or(checkValue(key, exact, depth), checkValue(part, exact, depth))
-			if loss != nil {
-				return loss.in(fmt.Sprintf("[%#v]", key))
+			if loss := cmp.Or(check(key), check(part)); loss != nil {
+				return loss.in(keyStep(key))
 			}
 		}
-	case v.Type().Elem().Kind() != reflect.Uint8:
-		for index := range v.Len() {
-			if loss := checkValue(v.Index(index), exact, depth); loss != nil {
-				return loss.in(fmt.Sprintf("[%d]", index))
+	case reflect.Slice, reflect.Array:
+		for index := 0; index < v.Len() && !isBytes(v.Type()); index++ {
+			if loss := check(v.Index(index)); loss != nil {
+				return loss.in(indexStep(index))
 			}
 		}
 	}
 	return nil
+}
+
+func keyStep(key any) string     { return fmt.Sprintf("[%#v]", key) }
+func indexStep(index int) string { return fmt.Sprintf("[%d]", index) }
+
+// mayHold reports whether an interface may hold a type.
+func mayHold(t reflect.Type, use purpose) bool {
+	if use == sent || isDecoded(t) {
+		return true
+	}
+	// Other containers and numbers arrive with the same content. A struct, bytes or a time would not.
+	for depth := 0; use == passed && depth < depthMax; depth, t = depth+1, t.Elem() {
+		switch {
+		case t == reflect.TypeFor[json.RawMessage]():
+			return true
+		case shapeOf(t).custom || isBytes(t) || t.Kind() == reflect.Struct:
+			return false
+		case t.Kind() == reflect.Map && t.Key().Kind() != reflect.String:
+			return false
+		case !hasElements(t):
+			return true
+		}
+	}
+	return false
 }
 
 // isDecoded reports whether decoding JSON into an interface can produce a type.
@@ -131,85 +182,6 @@ func isDecoded(t reflect.Type) bool {
 		return true
 	}
 	return false
-}
-
-// checkType returns the first part of a type that JSON cannot keep.
-func checkType(t reflect.Type, seen map[reflect.Type]bool) *lossError {
-	shape := shapeOf(t)
-	if seen[t] || shape.pointerMarshals || shape.marshals {
-		return nil
-	}
-	seen[t] = true
-	if shape.loss != nil {
-		return shape.loss
-	}
-	switch t.Kind() {
-	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
-		return checkType(t.Elem(), seen)
-	}
-	for _, field := range shape.fields {
-		if loss := checkType(field.Type, seen); loss != nil {
-			return loss.in("." + field.Name)
-		}
-	}
-	return nil
-}
-
-// shape describes how encoding/json treats a type, without its parts.
-type shape struct {
-	marshals, pointerMarshals bool                  // the type encodes itself, and is trusted
-	fields                    []reflect.StructField // with those of embedded structs
-	names                     []string              // the JSON name of each field
-	loss                      *lossError
-}
-
-var shapes sync.Map
-
-func shapeOf(t reflect.Type) *shape {
-	if known, ok := shapes.Load(t); ok {
-		return known.(*shape)
-	}
-	s := &shape{marshals: marshals(t), pointerMarshals: marshals(reflect.PointerTo(t))}
-	switch t.Kind() {
-	case reflect.Struct:
-		s.addFields(t, nil)
-	case reflect.Interface:
-		if s.marshals = false; t.NumMethod() > 0 {
-			s.loss = lossy("the interface "+t.String(), "use a concrete type")
-		}
-	case reflect.Chan, reflect.Func, reflect.Complex64, reflect.Complex128, reflect.UnsafePointer:
-		s.loss = lossy("a "+t.String(), "use plain data")
-	}
-	shapes.Store(t, s)
-	return s
-}
-
-func marshals(t reflect.Type) bool {
-	return t.Implements(reflect.TypeFor[json.Marshaler]()) ||
-		t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
-}
-
-func (s *shape) addFields(t reflect.Type, index []int) {
-	for position := 0; position < t.NumField() && s.loss == nil; position++ {
-		field := t.Field(position)
-		field.Index = append(slices.Clone(index), position)
-		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-		inner := field.Type
-		if inner.Kind() == reflect.Pointer && field.IsExported() {
-			inner = inner.Elem()
-		}
-		switch {
-		case field.Tag.Get("json") == "-" || field.Name == "_":
-		case field.Anonymous && name == "" && inner.Kind() == reflect.Struct && len(index) < depthMax:
-			s.addFields(inner, field.Index)
-		case !field.IsExported():
-			s.loss = lossy("unexported", "export it, or tag it `json:\"-\"`").in("." + field.Name)
-		case slices.Contains(s.names, cmp.Or(name, field.Name)):
-			s.loss = lossy("a second field of its name", "rename it").in("." + field.Name)
-		default:
-			s.fields, s.names = append(s.fields, field), append(s.names, cmp.Or(name, field.Name))
-		}
-	}
 }
 
 // checkText returns an error if a key or name cannot be routed or stored.

@@ -32,7 +32,10 @@ func invocationOf(ctx context.Context) *invocation {
 	return in
 }
 
-type target struct{ kind, method string }
+type target struct {
+	kind, method string
+	use          purpose // of its argument
+}
 
 type call struct {
 	target
@@ -56,7 +59,14 @@ type Method[A, R any] struct{ target }
 func Remote[A, R any](kind, method string) *Method[A, R] {
 	mustKeep[A](kind + "." + method + ": argument")
 	mustKeep[R](kind + "." + method + ": result")
-	return &Method[A, R]{target{kind, method}}
+	return &Method[A, R]{target{kind, method, sent}}
+}
+
+// local names a method that is known to decode its argument as an A.
+func local[A, R any](kind, method string) *Method[A, R] {
+	m := Remote[A, R](kind, method)
+	m.use = passed
+	return m
 }
 
 // Call runs the method of the entity with a key. Its error is an [*EntityError] or an [*Error].
@@ -121,7 +131,7 @@ func (s *Stream[A, C]) Call(ctx context.Context, via Caller, key string, arg A, 
 }
 
 func newCall[A any](ctx context.Context, via Caller, t target, key string, arg A, options []CallOption) (backend, call, error) {
-	args, err := encodeArguments(arg)
+	args, err := encodeArguments(arg, t.use)
 	c := call{target: t, key: key, args: args}
 	for _, apply := range options {
 		apply(&c)

@@ -2,6 +2,7 @@ package parti
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -36,8 +37,7 @@ type cell struct {
 }
 
 type receiptID struct {
-	target
-	key, id string
+	kind, method, key, id string
 }
 
 // receipt is the record of a call with an id.
@@ -54,7 +54,7 @@ func NewSandbox(kinds ...AnyKind) *Sandbox {
 	s := &Sandbox{cells: map[entityID]*cell{}, receipts: map[receiptID]*receipt{}}
 	s.agenda.rows = map[dueName]*due{}
 	s.SetNow(time.Now())
-	s.dispatcher = newDispatcher(kinds, s, func(string, error) {})
+	s.dispatcher = newDispatcher(kinds, s, func(*invocation, error) {})
 	return s
 }
 
@@ -74,21 +74,31 @@ func (s *Sandbox) Restart(kinds ...AnyKind) {
 	}
 }
 
-// Advance moves the clock in one step, and runs all reminders and tells that are due. It returns
-// the errors of those that failed, which are retried later as in a cluster.
+// Advance moves the clock, and runs all reminders and tells that become due. The clock stops at the
+// time of each reminder that does not repeat, so one that renews itself runs each time. A periodic
+// reminder runs once for each stop, with its MissedTicks. Advance returns the errors of the turns
+// that failed, which a later Advance retries as a cluster would.
 func (s *Sandbox) Advance(d time.Duration) (failures error) {
-	s.locked(func() { s.now = s.now.Add(d.Round(time.Millisecond)) })
-	for runs := 0; runs < dueRunsMax; {
-		var rows []*due
-		if s.locked(func() { rows = s.agenda.dueAt(s.now) }); len(rows) == 0 {
-			return failures
+	end := s.Now().Add(d.Round(time.Millisecond))
+	for stop := (time.Time{}); !stop.Equal(end); {
+		s.locked(func() {
+			stop = s.agenda.nextStop(s.now, end)
+			s.now = stop
+		})
+		for runs := 0; ; {
+			var rows []*due
+			if s.locked(func() { rows = s.agenda.dueAt(s.now) }); len(rows) == 0 {
+				break
+			}
+			if runs += len(rows); runs > dueRunsMax {
+				return fmt.Errorf("parti: over %d tells or reminders at one time: do they form a loop?", dueRunsMax)
+			}
+			for _, row := range rows {
+				failures = errors.Join(failures, s.runDue(row, end))
+			}
 		}
-		for _, row := range rows {
-			failures = errors.Join(failures, s.runDue(row))
-		}
-		runs += len(rows)
 	}
-	return fmt.Errorf("parti: over %d tells or reminders in one step: do they form a loop?", dueRunsMax)
+	return failures
 }
 
 func (s *Sandbox) locked(work func()) {
@@ -162,7 +172,7 @@ func (s *Sandbox) turn(ctx context.Context, c call, emit func(json.RawMessage) e
 	if known != nil {
 		return r.repeat(c, emit)
 	}
-	done, version := s.run(ctx, tell{c.kind, c.method, c.key, c.args}, line{}, func(chunk json.RawMessage) error {
+	done, version := s.run(ctx, tell{c.kind, c.method, c.key, c.args}, line{CallID: c.id}, func(chunk json.RawMessage) error {
 		r.chunks = append(r.chunks, chunk)
 		return emit(chunk)
 	})
@@ -183,7 +193,7 @@ func (s *Sandbox) turn(ctx context.Context, c call, emit func(json.RawMessage) e
 
 // receipt returns the record of a call, which is new unless the call is remembered.
 func (s *Sandbox) receipt(c call) *receipt {
-	id := receiptID{c.target, c.key, c.id}
+	id := receiptID{c.kind, c.method, c.key, c.id}
 	if r := s.receipts[id]; r == nil || r.done != nil && s.now.After(r.until) {
 		s.receipts[id] = &receipt{until: s.now.Add(callTimeout + rememberCalls), stop: func() {}}
 	}
@@ -257,6 +267,7 @@ func (s *Sandbox) stream(ctx context.Context, c call, yield func(json.RawMessage
 
 func (s *Sandbox) watch(ctx context.Context, c call, yield func(json.RawMessage) bool) error {
 	for cell := s.cell(entityID{c.kind, c.key}); ; {
+		c.id = rand.Text() // or the calls of each run would get the answers of the first
 		var changed chan struct{}
 		s.locked(func() { changed = cell.changed })
 		if result, err := s.call(ctx, c); err != nil || !yield(result) {
@@ -270,7 +281,8 @@ func (s *Sandbox) watch(ctx context.Context, c call, yield func(json.RawMessage)
 	}
 }
 
-func (s *Sandbox) runDue(row *due) error {
+// runDue runs a reminder or tell. If it fails, its pause begins at retryFrom.
+func (s *Sandbox) runDue(row *due, retryFrom time.Time) error {
 	id := entityID{row.Kind, row.Key}
 	cell := s.cell(id)
 	cell.turn <- struct{}{}
@@ -292,7 +304,11 @@ func (s *Sandbox) runDue(row *due) error {
 	if done.Error != "" {
 		err = nil // an EntityError is not retried
 	}
-	s.agenda.finish(row, s.now, err != nil)
+	if err != nil {
+		s.agenda.finish(row, retryFrom, true)
+	} else {
+		s.agenda.finish(row, s.now, false)
+	}
 	return err
 }
 

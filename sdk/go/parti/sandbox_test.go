@@ -1,9 +1,11 @@
 package parti_test
 
 import (
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"testing"
 	"time"
 	_ "time/tzdata"
@@ -100,5 +102,87 @@ func TestADefinitionThatWouldLoseDataPanics(t *testing.T) {
 			defer func() { contains(t, fmt.Sprint(recover()), words) }()
 			define()
 		}()
+	}
+}
+
+// These turns name themselves and each other, which NewTurn would make an initialization cycle.
+var (
+	player = parti.NewKind[box[[]time.Time]]("Player")
+	ping   = parti.DeclareTurn[int, none](player, "ping")
+	pong   = parti.NewTurn(player, "pong", func(t *parti.Turn[box[[]time.Time]], left int) (none, error) {
+		ping.Remind(t, left-1, parti.Schedule{After: time.Hour})
+		return none{}, nil
+	})
+	_ = ping.Define(func(t *parti.Turn[box[[]time.Time]], left int) (none, error) {
+		if t.State.Value = append(t.State.Value, t.Now); left > 0 {
+			pong.Tell(t, t.Key, left)
+		}
+		return none{}, nil
+	})
+	times = parti.NewShared(player, "times", func(s *parti.Shared[box[[]time.Time]], _ none) ([]time.Time, error) {
+		return s.State.Value, nil
+	})
+)
+
+func TestAReminderThatRenewsItselfRunsEachTimeItIsDue(t *testing.T) {
+	sandbox, start := parti.NewSandbox(player), time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	sandbox.SetNow(start)
+	of(ping.Call(t.Context(), sandbox, "a", 9)).ok(t)
+	equal(t, sandbox.Advance(150*time.Minute), nil)
+	of(times.Call(t.Context(), sandbox, "a", none{})).is(t, []time.Time{start, start.Add(time.Hour), start.Add(2 * time.Hour)})
+	equal(t, sandbox.Now().UTC(), start.Add(150*time.Minute))
+}
+
+func TestADeclaredMethodNeedsExactlyOneFunction(t *testing.T) {
+	panics := func(words string, work func()) {
+		defer func() { contains(t, fmt.Sprint(recover()), words) }()
+		work()
+	}
+	kind, run := parti.NewKind[State]("A"), func(shared, none) (int, error) { return 1, nil }
+	one := parti.DeclareShared[none, int](kind, "one")
+	panics("A.one is declared but has no function", func() { parti.NewSandbox(kind) })
+	of(one.Define(run).Call(t.Context(), parti.NewSandbox(kind), "a", none{})).is(t, 1)
+	panics("defined twice", func() { one.Define(run) })
+}
+
+func TestEachRunOfAWatchMakesItsOwnCalls(t *testing.T) {
+	kind := parti.NewKind[State]("Watcher")
+	poke := parti.NewTurn(kind, "poke", func(t turn, _ none) (none, error) { return none{}, nil })
+	runs := parti.NewWatch(kind, "runs", func(s shared, _ none) (int, error) {
+		_, err := poke.Call(s.Context(), s, s.Key, none{}, parti.WithID(rand.Text()))
+		count, other := add.Call(s.Context(), s, "runs", 1)
+		return count, errors.Join(err, other)
+	})
+	collect(runs.Call(t.Context(), parti.NewSandbox(kind, gauge), "a", none{}), 3).is(t, []int{1, 2, 3})
+}
+
+func TestTheSandboxHasTheCronFormsOfACluster(t *testing.T) {
+	path := os.Getenv("PARTI_TEST_CRON_FORMS")
+	if path == "" {
+		t.Skip("PARTI_TEST_CRON_FORMS does not name tests/sdks/cron_forms.json")
+	}
+	var forms []struct {
+		Cron, Timezone string
+		After          time.Time
+		Next           []time.Time
+	}
+	equal(t, json.Unmarshal(of(os.ReadFile(path)).ok(t), &forms), nil)
+	for _, form := range forms {
+		t.Run(form.Cron+" "+form.Timezone, func(t *testing.T) {
+			sandbox := parti.NewSandbox(gauge)
+			sandbox.SetNow(form.After)
+			planned := of(plan.Call(t.Context(), sandbox, "a", parti.Schedule{Cron: form.Cron, Timezone: form.Timezone}))
+			if form.Next == nil {
+				planned.fails(t, failed)
+				return
+			}
+			planned.ok(t)
+			for count, at := range form.Next {
+				equal(t, sandbox.Advance(at.Sub(sandbox.Now())-time.Millisecond), nil)
+				reaches(t, sandbox, "a", count)
+				equal(t, sandbox.Advance(time.Millisecond), nil)
+				reaches(t, sandbox, "a", count+1)
+			}
+		})
 	}
 }

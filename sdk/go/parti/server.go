@@ -4,8 +4,10 @@ package parti
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -19,17 +21,36 @@ import (
 const (
 	bodyBytesMax = 32 << 20
 	logEvery     = 5 * time.Second
+	shutdownMax  = time.Minute // the default timeout of a turn
 )
 
-// Serve serves entities on 127.0.0.1:$PORT. It returns only with an error.
-func Serve(kinds ...AnyKind) error {
+// Serve serves entities on 127.0.0.1:$PORT. It returns only with an error, and leaves signals to
+// the program. [ServeContext] can also shut down.
+func Serve(kinds ...AnyKind) error { return ServeContext(context.Background(), kinds...) }
+
+// ServeContext serves entities on 127.0.0.1:$PORT until ctx ends. It then accepts nothing new, waits
+// up to a minute for running methods, and returns nil if all of them were answered.
+func ServeContext(ctx context.Context, kinds ...AnyKind) error {
 	port := os.Getenv("PORT")
 	if port == "" {
 		return errors.New("parti: PORT is not set: use parti dev up --entities")
 	}
 	// Without an IdleTimeout: closing a connection could collide with the host's next request.
 	server := http.Server{Addr: net.JoinHostPort("127.0.0.1", port), Handler: Handler(kinds...)}
-	return server.ListenAndServe()
+	failed := make(chan error, 1)
+	go func() { failed <- server.ListenAndServe() }()
+	select {
+	case err := <-failed:
+		return err
+	case <-ctx.Done():
+	}
+	defer server.Close()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownMax)
+	defer cancel()
+	if err := server.Shutdown(ctx); err != nil {
+		return fmt.Errorf("parti: methods were still running %s after the shutdown began: %w", shutdownMax, err)
+	}
+	return nil
 }
 
 // Handler returns the handler of [Serve], for a server of your own. Bind that to loopback.
@@ -117,14 +138,15 @@ func writeAnswers(w http.ResponseWriter, r *http.Request, answers chan answer, u
 }
 
 // throttledLog returns a function that logs the failures of each method at most once in logEvery.
-func throttledLog() func(string, error) {
+func throttledLog() func(*invocation, error) {
 	var logged sync.Map
-	return func(title string, err error) {
+	return func(in *invocation, err error) {
+		title := in.title()
 		if last, ok := logged.Load(title); ok && time.Since(last.(time.Time)) < logEvery {
 			return
 		}
 		logged.Store(title, time.Now())
-		details := []any{"method", title, "error", err}
+		details := append(in.details(), "error", err)
 		if panicked := (*panicError)(nil); errors.As(err, &panicked) {
 			details = append(details, "stack", string(panicked.stack))
 		}

@@ -4,11 +4,14 @@ package parti_test
 
 import (
 	"bufio"
+	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/parti-dev/parti/sdk/go/parti"
 )
@@ -44,7 +47,7 @@ func TestStateFromAnotherLanguageIsKeptOrRefusedByName(t *testing.T) {
 	for state, words := range map[string][]string{
 		`{"count": 1, "new": [1e999]}`:                 {`"ok":2`, `"new":[1e999]`},
 		`{"kept":{"When":"2030-01-01T00:00:00.000Z"}}`: {`"ok":1`},
-		`{"kept":{"new":0}}`:                           {`"busy"`, `new`},
+		`{"kept":{"new":0}}`:                           {`"ok":1`, `"new":0`},
 		`{"kept":{"text":"a"}}`:                        {`"busy"`, `state.kept.text`},
 		`{"Count":1}`:                                  {`"busy"`, `state.Count`},
 		`{"count":null}`:                               {`"busy"`, `state.count is null`},
@@ -61,4 +64,54 @@ func TestWrongRequestsRunNothing(t *testing.T) {
 	contains(t, post(valid, "Parti-Manifest", "other"), "409 ")
 	contains(t, post(valid, "Origin", "http://a"), "403 ")
 	contains(t, post("{"), "400 ")
+}
+
+func TestTheLogOfAFailedMethodHasItsKeyAndCallID(t *testing.T) {
+	logged := captureLog(t)
+	post(strings.Replace(line(1, "fail", `["error"]`, "null", 600_000), "{", `{"call_id":"order-7",`, 1))
+	contains(t, logged.String(), "method=Gauge.fail key=a call_id=order-7 error=broken")
+}
+
+func TestATurnThatReturnsEarlyAtItsTimeoutSavesNothing(t *testing.T) {
+	kind := parti.NewKind[State]("Gauge")
+	parti.NewTurn(kind, "half", func(t turn, _ none) (none, error) {
+		<-t.Context().Done()
+		return none{}, nil
+	})
+	request, response := httptest.NewRequest("POST", "/parti/turns", strings.NewReader(line(1, "half", "[]", "null", 1))), httptest.NewRecorder()
+	parti.Handler(kind).ServeHTTP(response, request)
+	contains(t, response.Body.String(), `"failed"`, "deadline")
+}
+
+func TestAShutdownWaitsForARunningTurn(t *testing.T) {
+	listener := of(net.Listen("tcp", "127.0.0.1:0")).ok(t)
+	address := listener.Addr().(*net.TCPAddr)
+	_ = listener.Close()
+	t.Setenv("PORT", fmt.Sprint(address.Port))
+	waitUntilListening := func(want bool) {
+		for tries := 0; tries < 3000; tries++ {
+			connection, err := net.Dial("tcp", address.String())
+			if err == nil {
+				_ = connection.Close()
+			}
+			if want == (err == nil) {
+				return
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	kind, served := parti.NewKind[State]("Gauge"), make(chan error, 1)
+	parti.NewTurn(kind, "stop", func(t turn, _ none) (int, error) {
+		stop()
+		waitUntilListening(false)
+		return len(served), t.Context().Err()
+	})
+	go func() { served <- parti.ServeContext(ctx, kind) }()
+	waitUntilListening(true)
+	body := strings.NewReader(line(1, "stop", "[]", "null", 600_000))
+	response := of(http.Post("http://"+address.String()+"/parti/turns", "", body)).ok(t)
+	defer response.Body.Close()
+	contains(t, of(bufio.NewReader(response.Body).ReadString('\n')).ok(t), `{"n":1,"ok":0,`)
+	equal(t, <-served, nil)
 }

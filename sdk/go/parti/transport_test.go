@@ -94,6 +94,13 @@ func TestASubscriptionContinuesAfterAMove(t *testing.T) {
 	collect(counts.Call(t.Context(), client, "a", none{}), 2).is(t, []int{1, 2})
 }
 
+func TestASubscriptionTellsANewRevisionFromARepeatAfterAMove(t *testing.T) {
+	one := func(id string) string { return "id: " + id + "\ndata: {\"chunk\":1}\n\n" }
+	const moved, two = "event: error\ndata: {\"reason\":\"OWNER_LOST\"}\n\n", "id: c\ndata: {\"chunk\":2}\n\n"
+	client, _ := scripted(t, answer(one("a")+moved), answer(one("b")+moved), answer(one("b")+two))
+	collect(counts.Call(t.Context(), client, "a", none{}), 3).is(t, []int{1, 1, 2})
+}
+
 func TestALockIsLostWhenItsSessionIsOver(t *testing.T) {
 	t.Parallel()
 	client, _ := scripted(t, answer(`{"held":true,"session":1,"token":5,"valid_ms":6000}`), refuse("SESSION_OVER"))

@@ -75,16 +75,16 @@ type Schedule struct {
 // Tell runs this turn of any entity once after t is saved.
 func (m *Method[A, R]) Tell(t AnyTurn, key string, arg A) {
 	in := t.recorder()
-	args, err := encodeArguments(arg)
+	args, err := encodeArguments(arg, m.use)
 	err = cmp.Or(err, in.checkTarget(m.target), checkText(key, "the key of an entity", keyBytesMax))
 	in.record(err, func() { in.tells = append(in.tells, tell{m.kind, m.method, key, args}) })
 }
 
-// Remind schedules this turn of t's entity. Go forbids a variable that refers to itself, so a turn
-// that schedules itself uses [Remote].
+// Remind schedules this turn of t's entity. A turn that schedules itself is made with
+// [DeclareTurn].
 func (m *Method[A, R]) Remind(t AnyTurn, arg A, when Schedule) {
 	in := t.recorder()
-	args, err := encodeArguments(arg)
+	args, err := encodeArguments(arg, m.use)
 	planned := reminder{Name: cmp.Or(when.Name, m.method), Method: m.method, Args: args}
 	if m.kind != in.line.Kind {
 		err = fmt.Errorf("a reminder runs a turn of %s, not of %s", in.line.Kind, m.kind)
@@ -137,6 +137,11 @@ func (in *invocation) Context() context.Context { return in.ctx }
 func (in *invocation) title() string  { return in.line.Kind + "." + in.line.Method }
 func (in *invocation) now() time.Time { return time.UnixMilli(in.line.NowMs).UTC() }
 
+// details returns the attributes that identify the invocation in a log line.
+func (in *invocation) details() []any {
+	return []any{"method", in.title(), "key", in.line.Key, "call_id", in.line.CallID}
+}
+
 func (in *invocation) checkTarget(to target) error {
 	if in.dispatcher.method(to.kind, to.method).mode != modeTurn {
 		return fmt.Errorf("a reminder or tell needs a turn that is served, not %s.%s", to.kind, to.method)
@@ -150,7 +155,7 @@ func (in *invocation) record(err error, add func()) {
 	defer in.mutex.Unlock()
 	switch {
 	case in.ended:
-		slog.Error("parti: a reminder or tell after its turn has ended is dropped", "turn", in.title())
+		slog.Error("parti: a reminder or tell after its turn has ended is dropped", in.details()...)
 	case err != nil:
 		in.fault = cmp.Or(in.fault, err)
 	default:
@@ -168,7 +173,7 @@ func (in *invocation) end() ([]reminder, []tell, error) {
 
 // sendChunk sends a chunk. One that cannot be sent fails the turn, even if the error is ignored.
 func (in *invocation) sendChunk(pointer any) error {
-	data, err := encode(pointer, "chunk", false)
+	data, err := encode(pointer, "chunk", sent)
 	if err = cmp.Or(err, in.ctx.Err()); err == nil {
 		err = in.emit(data)
 	}
@@ -203,7 +208,7 @@ func (in *invocation) nest(c *call) error {
 // fail reports an unexpected error, and returns its answer.
 func (in *invocation) fail(err error) *answer {
 	if !errors.Is(in.ctx.Err(), context.Canceled) { // a caller may leave a stream at any time
-		in.dispatcher.report(in.title(), err)
+		in.dispatcher.report(in, err)
 	}
 	return &answer{Failed: fmt.Sprintf("%.1000s", err.Error())}
 }

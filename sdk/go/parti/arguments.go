@@ -1,0 +1,61 @@
+package parti
+
+// This file converts between a method's one argument and the argument list of the protocol.
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"slices"
+)
+
+// None is the argument or result of a method that has none.
+type None struct{}
+
+// MarshalJSON returns null.
+func (None) MarshalJSON() ([]byte, error) { return []byte("null"), nil }
+
+// UnmarshalJSON ignores its data.
+func (*None) UnmarshalJSON([]byte) error { return nil }
+
+// Args is the argument of a method that has several in another language. Its items arrive with the
+// types of JSON: every number is a float64.
+type Args []any
+
+// decodeArguments reads the argument list of a call into a method's one argument.
+func decodeArguments[A any](list []json.RawMessage) (arg A, err error) {
+	switch any(&arg).(type) {
+	case *Args:
+		return arg, decode(show(list), &arg, "args", true)
+	case *None:
+		if len(list) > 0 {
+			err = fmt.Errorf("the method accepts no argument, not %d", len(list))
+		}
+		return arg, err
+	}
+	if len(list) != 1 {
+		return arg, fmt.Errorf("the method accepts one argument, not %d", len(list))
+	}
+	return arg, decode(list[0], &arg, "args[0]", true)
+}
+
+// encodeArguments returns the argument list for a method's one argument.
+func encodeArguments[A any](arg A, use purpose) (data json.RawMessage, err error) {
+	switch list := any(&arg).(type) {
+	case *None:
+		return json.RawMessage("[]"), nil
+	case *Args:
+		spread := append(Args{}, *list...)
+		data, err = encode(&spread, "args", sent)
+	default:
+		data, err = encode(&arg, "args[0]", use)
+		data = slices.Concat([]byte("["), data, []byte("]"))
+	}
+	if err == nil && use == passed && !isPlain(reflect.TypeFor[A]()) {
+		// A tell or reminder that its method refuses would be saved, and retried for ever.
+		var list []json.RawMessage
+		must(json.Unmarshal(data, &list))
+		_, err = decodeArguments[A](list)
+	}
+	return data, err
+}

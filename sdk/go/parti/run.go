@@ -1,0 +1,99 @@
+package parti
+
+// This file runs the function of a method: it decodes a line, and encodes the answer.
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+)
+
+// load returns the state of a line in the current version, and the data that it does not know.
+func (k *Kind[S]) load(l *line, whole bool) (S, stored, error) {
+	data := l.State
+	if string(data) == "null" {
+		data = nil
+	}
+	if data != nil && l.Version < k.version && k.upgrade != nil {
+		state, err := k.upgrade(data, l.Version)
+		return state, stored{}, err
+	}
+	state, before, err := decodeState[S](data, k.defaults, whole)
+	for _, path := range before.unknown {
+		const message = "this code does not read a saved field, and keeps it; if it was renamed, use WithVersion"
+		warnOnce(message, k.name+strings.TrimPrefix(path, "state"))
+	}
+	return state, before, err
+}
+
+// prepare decodes the argument and the state, or else returns the answer.
+func prepare[S, A any](kind *Kind[S], in *invocation) (arg A, state S, before stored, refusal *answer) {
+	arg, err := decodeArguments[A](in.line.Args)
+	if err != nil {
+		return arg, state, before, &answer{Refused: in.title() + ": " + err.Error()}
+	}
+	state, before, err = kind.load(in.line, in.mode.writes())
+	if loss := (*lossError)(nil); errors.As(err, &loss) {
+		refusal = &answer{Busy: in.title() + ": " + err.Error()} // newer code may be able to run it
+	} else if err != nil {
+		refusal = in.fail(fmt.Errorf("the saved state cannot be read: %w", err))
+	}
+	return arg, state, before, refusal
+}
+
+func turnOf[S, A, R any](kind *Kind[S], run func(*Turn[S], A) (R, error)) runner {
+	var late lateWatch
+	return func(in *invocation) (done answer, err error) {
+		arg, state, before, refusal := prepare[S, A](kind, in)
+		if refusal != nil {
+			return *refusal, nil
+		}
+		t := &Turn[S]{in, state, in.line.Key, in.now(), in.line.MissedTicks, kind, nil}
+		result, err := run(t, arg)
+		// A turn that returns early because its context has ended has done only a part of its work.
+		if err = cmp.Or(err, in.ctx.Err()); err != nil {
+			return done, err
+		}
+		late.begin(&t.State, in)
+		if done.OK, err = encode(&result, "result", sent); err != nil {
+			return done, err
+		}
+		if t.blank != nil {
+			before = stored{}
+		}
+		if done.State, err = encodeState(&t.State, before, kind.defaults); err != nil {
+			return done, err
+		}
+		if string(done.State) == string(t.blank) {
+			done.State = json.RawMessage("null")
+		}
+		done.Reminders, done.Tells, err = in.end()
+		return done, err
+	}
+}
+
+func sharedOf[S, A, R any](kind *Kind[S], run func(*Shared[S], A) (R, error)) runner {
+	return func(in *invocation) (done answer, err error) {
+		arg, state, _, refusal := prepare[S, A](kind, in)
+		if refusal != nil {
+			return *refusal, nil
+		}
+		s, before := &Shared[S]{in, state, in.line.Key, in.now()}, show(&state)
+		result, err := run(s, arg)
+		if err != nil {
+			return done, err
+		}
+		if string(show(&s.State)) != string(before) {
+			// The JSON of an unchanged state may differ, as that of a set does.
+			var original S
+			if json.Unmarshal(before, &original) != nil || differ(reflect.ValueOf(s.State), reflect.ValueOf(original), saved) != nil {
+				return done, errors.New("the method is shared and changed the state: change it in a turn")
+			}
+		}
+		done.OK, err = encode(&result, "result", sent)
+		return done, err
+	}
+}

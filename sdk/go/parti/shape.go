@@ -1,0 +1,174 @@
+package parti
+
+// This file describes how encoding/json treats each type.
+
+import (
+	"cmp"
+	"encoding"
+	"encoding/json"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"unicode"
+)
+
+// shape describes a type without its parts.
+type shape struct {
+	marshals, pointerMarshals bool    // the type, or a pointer to it, encodes itself
+	unmarshals                bool    // a pointer to the type decodes itself
+	custom                    bool    // any of the three
+	fields                    []field // with those of embedded structs
+	loss                      *lossError
+}
+
+// field is a field of a struct that encoding/json writes.
+type field struct {
+	reflect.StructField
+	key       string // its name in JSON
+	omittable bool   // JSON may lack it
+}
+
+var shapes, plainTypes sync.Map
+
+func shapeOf(t reflect.Type) *shape {
+	if known, ok := shapes.Load(t); ok {
+		return known.(*shape)
+	}
+	pointer := reflect.PointerTo(t)
+	s := &shape{marshals: marshals(t), pointerMarshals: marshals(pointer), unmarshals: unmarshals(pointer)}
+	switch t.Kind() {
+	case reflect.Struct:
+		s.addFields(t, nil, false)
+	case reflect.Pointer:
+		s.marshals = false // the method is found at the value to which it points
+	case reflect.Interface:
+		if s.marshals = false; t.NumMethod() > 0 {
+			s.loss = lossy("the interface "+t.String(), "use a concrete type")
+		}
+	case reflect.Chan, reflect.Func, reflect.Complex64, reflect.Complex128, reflect.UnsafePointer:
+		s.loss = lossy("a "+t.String(), "use plain data")
+	}
+	s.custom = s.marshals || s.pointerMarshals || s.unmarshals
+	shapes.Store(t, s)
+	return s
+}
+
+func marshals(t reflect.Type) bool {
+	return t.Implements(reflect.TypeFor[json.Marshaler]()) ||
+		t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+}
+
+func unmarshals(t reflect.Type) bool {
+	return t.Implements(reflect.TypeFor[json.Unmarshaler]()) ||
+		t.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
+}
+
+// encodesItself reports whether encoding/json calls a method of v, which has this shape.
+func (s *shape) encodesItself(v reflect.Value) bool {
+	return s.marshals || s.pointerMarshals && v.CanAddr()
+}
+
+func (s *shape) addFields(t reflect.Type, index []int, behindPointer bool) {
+	for position := 0; position < t.NumField() && s.loss == nil; position++ {
+		f := t.Field(position)
+		f.Index = append(slices.Clone(index), position)
+		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
+		if strings.ContainsFunc(name, isInvalidInTag) {
+			name = ""
+		}
+		inner := f.Type
+		if inner.Kind() == reflect.Pointer && f.IsExported() {
+			inner = inner.Elem()
+		}
+		switch {
+		case f.Tag.Get("json") == "-" || f.Name == "_":
+		case f.Anonymous && name == "" && inner.Kind() == reflect.Struct && len(index) < depthMax:
+			s.addFields(inner, f.Index, behindPointer || inner != f.Type)
+		case !f.IsExported():
+			s.loss = lossy("unexported", "export it, or tag it `json:\"-\"`").in("." + f.Name)
+		case s.field(cmp.Or(name, f.Name)) != nil:
+			s.loss = lossy("a second field of its name", "rename it").in("." + f.Name)
+		default:
+			omittable := behindPointer || strings.Contains(options, "omit")
+			s.fields = append(s.fields, field{f, cmp.Or(name, f.Name), omittable})
+		}
+	}
+}
+
+// isInvalidInTag reports whether encoding/json ignores the name in a tag that has a character.
+func isInvalidInTag(r rune) bool {
+	return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("!#$%&()*+-./:;<=>?@[]^_{|}~ ", r)
+}
+
+// field returns the field with a name in JSON, or nil.
+func (s *shape) field(key string) *field {
+	if index := slices.IndexFunc(s.fields, func(f field) bool { return f.key == key }); index >= 0 {
+		return &s.fields[index]
+	}
+	return nil
+}
+
+func hasElements(t reflect.Type) bool {
+	return slices.Contains([]reflect.Kind{reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map}, t.Kind())
+}
+
+func isBytes(t reflect.Type) bool {
+	return t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8 && !shapeOf(t.Elem()).custom
+}
+
+// checkType returns the first part of a type that JSON cannot keep.
+func checkType(t reflect.Type, seen map[reflect.Type]bool) *lossError {
+	shape := shapeOf(t)
+	if seen[t] || shape.pointerMarshals || shape.marshals {
+		return nil
+	}
+	seen[t] = true
+	if shape.loss != nil {
+		return shape.loss
+	}
+	if hasElements(t) {
+		return checkType(t.Elem(), seen)
+	}
+	for _, field := range shape.fields {
+		if loss := checkType(field.Type, seen); loss != nil {
+			return loss.in("." + field.Name)
+		}
+	}
+	return nil
+}
+
+// isPlain reports whether all values of a type that pass checkValue come back equal, so that they
+// need not be read back.
+func isPlain(t reflect.Type) bool {
+	known, ok := plainTypes.Load(t)
+	if !ok {
+		known = t == reflect.TypeFor[None]() || hasOnlyPlainParts(t, map[reflect.Type]bool{})
+		plainTypes.Store(t, known)
+	}
+	return known.(bool)
+}
+
+func hasOnlyPlainParts(t reflect.Type, seen map[reflect.Type]bool) bool {
+	if seen[t] {
+		return true
+	}
+	seen[t] = true
+	switch kind := t.Kind(); {
+	case shapeOf(t).custom, t == reflect.TypeFor[json.Number](), kind == reflect.Pointer, kind == reflect.Interface:
+		return false
+	case kind == reflect.Map && !hasOnlyPlainParts(t.Key(), seen):
+		return false
+	case hasElements(t):
+		return hasOnlyPlainParts(t.Elem(), seen)
+	}
+	return !slices.ContainsFunc(shapeOf(t).fields, func(f field) bool {
+		return f.omittable && !omitsOnlyEmpty(f) || !hasOnlyPlainParts(f.Type, seen)
+	})
+}
+
+// omitsOnlyEmpty reports whether neither an IsZero method nor an embedded pointer omits a field.
+func omitsOnlyEmpty(f field) bool {
+	_, decides := reflect.PointerTo(f.Type).MethodByName("IsZero")
+	return !decides && len(f.Index) == 1
+}

@@ -1,0 +1,133 @@
+package parti_test
+
+// State across deployments, and writes after a turn's end.
+
+import (
+	"encoding/json"
+	"fmt"
+	"log"
+	"net/http/httptest"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/parti-dev/parti/sdk/go/parti"
+)
+
+type logLines struct {
+	sync.Mutex
+	text strings.Builder
+}
+
+func (l *logLines) Write(data []byte) (int, error) {
+	l.Lock()
+	defer l.Unlock()
+	return l.text.Write(data)
+}
+
+func (l *logLines) String() string {
+	l.Lock()
+	defer l.Unlock()
+	return l.text.String()
+}
+
+func captureLog(t *testing.T) *logLines {
+	lines := new(logLines)
+	log.SetOutput(lines)
+	t.Cleanup(func() { log.SetOutput(os.Stderr) })
+	return lines
+}
+
+// after runs one turn on a saved state, and returns the new state with sorted keys, or the answer.
+func after[S any](kind *parti.Kind[S], saved string, change func(*S)) string {
+	parti.NewTurn(kind, "change", func(t *parti.Turn[S], _ none) (none, error) {
+		change(&t.State)
+		return none{}, nil
+	})
+	body := strings.NewReader(line(1, "change", "[]", saved, 600_000))
+	response := httptest.NewRecorder()
+	parti.Handler(kind).ServeHTTP(response, httptest.NewRequest("POST", "/parti/turns", body))
+	var answer struct{ State any }
+	if json.Unmarshal(response.Body.Bytes(), &answer) != nil || answer.State == nil {
+		return response.Body.String()
+	}
+	sorted, _ := json.Marshal(answer.State)
+	return string(sorted)
+}
+
+type (
+	item  struct{ ID, N int }
+	order struct {
+		Items []item           `json:",omitempty"`
+		ByKey map[string]*item `json:",omitempty"`
+		Last  item             `json:",omitzero"`
+	}
+)
+
+func TestUnknownFieldsStayWithTheirPartOfTheState(t *testing.T) {
+	const a, b, plain = `{"ID":1,"N":0,"x":"a"}`, `{"ID":2,"N":0,"x":"b"}`, `{"ID":3,"N":0}`
+	const list, unclear = `{"Items":[` + a + `,` + b + `]}`, "state.Items has items with fields"
+	for name, c := range map[string]struct {
+		saved, want string
+		change      func(*order)
+	}{
+		"nothing":         {list, list, func(*order) {}},
+		"edit":            {list, `[` + a + `,{"ID":2,"N":7,"x":"b"}]`, func(o *order) { o.Items[1].N = 7 }},
+		"edit all":        {list, `"N":7,"x":"a"},{"ID":2,"N":7,"x":"b"}`, func(o *order) { o.Items[0].N, o.Items[1].N = 7, 7 }},
+		"remove":          {list, `[` + b + `]`, func(o *order) { o.Items = o.Items[1:] }},
+		"reverse":         {list, `[` + b + `,` + a + `]`, func(o *order) { slices.Reverse(o.Items) }},
+		"insert":          {list, `[` + plain + `,` + a + `,` + b + `]`, func(o *order) { o.Items = slices.Insert(o.Items, 0, item{ID: 3}) }},
+		"clear":           {list, `{}`, func(o *order) { o.Items = nil }},
+		"remove and edit": {list, unclear, func(o *order) { o.Items = []item{{2, 7}} }},
+		"swap and edit":   {list, unclear, func(o *order) { o.Items = []item{{2, 7}, {1, 7}} }},
+		"remove a twin":   {`{"Items":[` + a + `,{"ID":1,"N":0,"x":"b"}]}`, unclear, func(o *order) { o.Items = o.Items[1:] }},
+		"map": {`{"ByKey":{"a":` + a + `,"b":` + b + `}}`, `{"ByKey":{"b":{"ID":2,"N":7,"x":"b"}}}`, func(o *order) {
+			delete(o.ByKey, "a")
+			o.ByKey["b"].N = 7
+		}},
+		"assign":  {`{"Last":` + a + `,"y":1}`, `{"Last":{"ID":5,"N":0,"x":"a"},"y":1}`, func(o *order) { *o = order{Last: item{ID: 5}} }},
+		"omitted": {`{"Last":{"ID":0,"x":1}}`, `{"Last":{"ID":0,"x":1}}`, func(*order) {}},
+	} {
+		t.Run(name, func(t *testing.T) { contains(t, after(parti.NewKind[order]("Gauge"), c.saved, c.change), c.want) })
+	}
+}
+
+func TestANewNestedFieldGetsItsDefaultButADeletedKeyOrAnOmittedZeroDoesNot(t *testing.T) {
+	type terms struct {
+		Days, Fee int
+		Rebate    int `json:",omitempty"`
+		Rates     map[string]int
+	}
+	type shop struct{ Terms *terms }
+	logged := captureLog(t)
+	kind := parti.NewKind[shop]("Gauge").WithDefaults(shop{&terms{1, 5, 3, map[string]int{"a": 1}}})
+	got := after(kind, `{"Terms":{"Days":0,"Rates":{}}}`, func(*shop) {})
+	equal(t, got, `{"Terms":{"Days":0,"Fee":5,"Rates":{}}}`)
+	contains(t, logged.String(), "only in new entities", "Gauge.Terms.Rebate")
+}
+
+func TestASavedFieldThatIsNotReadIsLoggedOnce(t *testing.T) {
+	logged := captureLog(t)
+	for range 2 {
+		after(parti.NewKind[order]("Gauge"), `{"Bought":1,"Items":[{"ID":1,"Price":2}]}`, func(*order) {})
+	}
+	contains(t, logged.String(), "field=Gauge.Bought", "field=Gauge.Items[*].Price")
+	equal(t, strings.Count(logged.String(), "does not read"), 2)
+}
+
+func TestAWriteAfterTheEndOfATurnIsLogged(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the write is a data race, which -race reports")
+	}
+	logged := captureLog(t)
+	var state *order
+	after(parti.NewKind[order]("Gauge"), "null", func(o *order) { state = o })
+	state.Last.N++
+	for tries := 0; tries < 1000 && !strings.Contains(logged.String(), "field=Last"); tries++ {
+		time.Sleep(10 * time.Millisecond)
+	}
+	contains(t, fmt.Sprint(logged), "after its turn had ended", "method=Gauge.change key=a", "field=Last")
+}
