@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable
-from functools import wraps
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +15,7 @@ import click
 
 from parti_cli import output
 from parti_cli.errors import CliError, UsageError
+from parti_cli.kube.flags import global_flags, kubectl_options
 from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
 from parti_cli.kube.report import write_report
 from parti_cli.kube.rollout import wait_for_rollout
@@ -46,7 +45,6 @@ _FORWARDED_TO_APP_API = {
     "entities": "List, show and call entities; list their reminders.",
     "feeds": "How far the streams of brokers are read; set their positions.",
 }
-_Command = Callable[..., None]
 _JOINED = re.compile(r"-([no])=?(.+)")
 _LONG = {"n": "--namespace", "o": "--output"}
 
@@ -77,35 +75,18 @@ def _as_long_option(word: str) -> str:
     return f"{_LONG[found[1]]}={found[2]}" if found else word
 
 
-def _kubectl_options(command: _Command) -> _Command:
-    """Add the options that choose a cluster; the command gets a `Kubectl` first."""
-
-    @wraps(command)
-    def run(*, namespace: str, context: str, kubeconfig: str, **others: Any) -> None:
-        command(Kubectl(namespace, context, str(HomePath(readable=False)(kubeconfig))), **others)
-
-    options = (
-        click.option("-n", "--namespace", default="", help="Default: the context's namespace."),
-        click.option("--context", default="", help="Default: the current one."),
-        click.option("--kubeconfig", default="", help="Default: as kubectl finds it."),
-    )
-    decorated: _Command = run
-    for option in reversed(options):
-        decorated = option(decorated)
-    return decorated
-
-
 @click.group(
     cls=_Plugin,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )
 @click.version_option(package_name="parti", message="%(version)s")
+@global_flags
 def plugin() -> None:
     """Inspect and manage a PartiCluster.
 
     NAME is the PartiCluster's name, MEMBER a pod's name. All commands but `status`, `wait`,
     `split`, `backup` and `report` are those of `parti`; `kubectl parti COMMAND NAME --help` shows
-    their options.
+    their options. The global flags of kubectl, such as --as, work before and after COMMAND.
 
     Exit codes: 0 ok, 1 failed, 2 wrong usage, 3 cannot connect.
     """
@@ -113,7 +94,7 @@ def plugin() -> None:
 
 @plugin.command()
 @click.argument("name")
-@_kubectl_options
+@kubectl_options
 def status(kubectl: Kubectl, name: str) -> None:
     """Show the conditions and members in the status of the PartiCluster NAME."""
     cluster = kubectl.get(PARTI_CLUSTERS, name)
@@ -172,7 +153,7 @@ def _member_row(member: Any, leader: str | None) -> tuple[object, ...]:
     show_default=True,
     help="How long to wait, in seconds.",
 )
-@_kubectl_options
+@kubectl_options
 def wait(kubectl: Kubectl, name: str, timeout_s: float) -> None:
     """Wait until NAME is ready and matches its current spec.
 
@@ -187,7 +168,7 @@ def wait(kubectl: Kubectl, name: str, timeout_s: float) -> None:
 @click.argument("partitions", type=Whole(min=1))
 @click.option("--force", is_flag=True, help="Split even if workers do not follow splits.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
-@_kubectl_options
+@kubectl_options
 def split(kubectl: Kubectl, name: str, partitions: int, *, force: bool, yes: bool) -> None:
     """Multiply the partitions of NAME, to PARTITIONS in all. It cannot be undone.
 
@@ -217,7 +198,7 @@ def split(kubectl: Kubectl, name: str, partitions: int, *, force: bool, yes: boo
     type=HomePath(path_type=Path, dir_okay=False),
     help="Where to write it; default: parti-report-NAME.zip.",
 )
-@_kubectl_options
+@kubectl_options
 def report(kubectl: Kubectl, name: str, path: Path | None) -> None:
     """Collect diagnostics of NAME in a zip file: objects, events, logs and members.
 
@@ -237,7 +218,7 @@ def report(kubectl: Kubectl, name: str, path: Path | None) -> None:
 @click.argument("file", default=".")
 @click.option("--keep", metavar="N", help="Delete all but the newest N backups of the directory.")
 @click.option("-o", "--output", "form", type=click.Choice(["table", "json"]), default="table")
-@_kubectl_options
+@kubectl_options
 def backup(kubectl: Kubectl, name: str, file: str, keep: str | None, form: str) -> None:
     """Save a backup of NAME to FILE; - is standard output.
 
@@ -252,7 +233,7 @@ def backup(kubectl: Kubectl, name: str, file: str, keep: str | None, form: str) 
 def _forwarding(command: str, text: str) -> click.Command:
     @click.argument("name")
     @click.argument("rest", nargs=-1, type=click.UNPROCESSED, metavar="[ARGUMENTS]...")
-    @_kubectl_options
+    @kubectl_options
     def run(kubectl: Kubectl, name: str, rest: tuple[str, ...]) -> None:
         if not {"-h", "--help"}.isdisjoint((name, *rest)):
             _run(command, [*rest, "--help"] if command in _FORWARDED_TO_APP_API else ["--help"])

@@ -9,6 +9,7 @@ import sys
 import zipfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -16,7 +17,10 @@ from click.testing import CliRunner, Result
 
 from parti.entities.testing import Sandbox
 from parti.testing import FakeSidecar
+from parti_cli.errors import CannotConnectError
+from parti_cli.kube import prompts
 from parti_cli.kube.kubectl import PARTI_CLUSTERS
+from parti_cli.kube.kubectl import Kubectl as RealKubectl
 from parti_cli.plugin import plugin
 from parti_operator.children import pod_template
 from parti_operator.names import APP_PORT, FORCE_SPLIT_ANNOTATION, MANAGED_BY_LABEL, OPERATOR
@@ -51,6 +55,11 @@ from pathlib import Path
 here = Path(__file__).parent
 with (here / "calls").open("a") as calls:
     calls.write(json.dumps(sys.argv[1:]) + "\\n")
+if (here / "sign-in").exists():
+    print("Code QX-17? ", end="", file=sys.stderr, flush=True)
+    while "QX-17" not in (here / "terminal").read_text():
+        time.sleep(0.05)
+    (here / "terminal").write_text("")
 arguments = [each for each in sys.argv[1:] if not each.startswith("--")]
 if arguments[0] == "port-forward":
     pod = arguments[1] if arguments[1].startswith("pod/") else arguments[2]
@@ -154,6 +163,41 @@ def test_short_options_are_read_as_kubectl_reads_them(
     assert result.exit_code == 0, result.output
     assert json.loads(result.stdout)
     assert all("--namespace=shop" in call for call in kubectl.calls)
+
+
+@pytest.mark.parametrize(
+    "words", ["FLAGS members orders", "members FLAGS orders", "-n other status orders FLAGS"]
+)
+def test_global_flags_reach_kubectl_from_any_position(
+    run: Run, kubectl: Kubectl, words: str
+) -> None:
+    flags = "-n shop --as alice --as-group=a --as-group b --insecure-skip-tls-verify"
+    result = run(*words.replace("FLAGS", flags).split())
+    assert result.exit_code == 0, result.output
+    passed = {"--namespace=shop", "--as=alice", "--as-group=a", "--as-group=b"}
+    for call in kubectl.calls:
+        assert {*passed, "--insecure-skip-tls-verify=true"} <= set(call)
+        assert "--namespace=other" not in call
+
+
+def test_a_sign_in_prompt_is_shown_while_kubectl_waits(
+    run: Run, kubectl: Kubectl, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    terminal = kubectl.folder / "terminal"
+    terminal.touch()
+    (kubectl.folder / "sign-in").touch()
+    monkeypatch.setattr(prompts, "HOLD_S", 0)
+    monkeypatch.setattr(prompts, "SIGN_IN_TIMEOUT_S", 30)
+    shown = SimpleNamespace(echo=lambda text, **_: terminal.write_text(text))
+    monkeypatch.setattr(prompts, "click", shown)
+    result = run("members", "orders")
+    assert result.exit_code == 0, result.output
+    assert any("port-forward" in call for call in kubectl.calls)
+
+
+def test_a_silent_kubectl_is_ended_at_the_timeout(kubectl: Kubectl) -> None:
+    with pytest.raises(CannotConnectError, match=r"within 0\.1 s"):
+        RealKubectl().text("port-forward", "pod/orders-0", timeout_s=0.1)
 
 
 def test_an_option_is_not_taken_for_the_name(run: Run, kubectl: Kubectl) -> None:

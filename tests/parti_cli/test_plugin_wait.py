@@ -20,15 +20,22 @@ STABLE = {
 HELD = {"Progressing": ("False", "Held")}
 
 
-def objects(observed=2, set_observed=5, revision="new", **conditions):
+def objects(
+    observed=2, set_observed=5, revision="new", replicas=1, ready="True", ending=None, **conditions
+):
     rows = [
         {"type": kind, "status": status, "reason": reason}
         for kind, (status, reason) in (STABLE | conditions).items()
     ]
-    pod = {"metadata": {"name": "orders-1", "labels": {"controller-revision-hash": revision}}}
+    labels = {"controller-revision-hash": revision}
+    pod = {
+        "metadata": {"name": "orders-0", "labels": labels, "deletionTimestamp": ending},
+        "status": {"conditions": [{"type": "Ready", "status": ready}]},
+    }
     return {
         PARTI_CLUSTERS: {
             "metadata": {"generation": 2},
+            "spec": {"replicas": replicas},
             "status": {"observedGeneration": observed, "conditions": rows, "selector": "a=b"},
         },
         "statefulsets.apps": {
@@ -63,7 +70,11 @@ def wait(monkeypatch):
         (objects(Progressing=("True", "RollingUpdate")), "RollingUpdate"),
         (objects(Ready=("False", "PartitionsUnowned")), "PartitionsUnowned"),
         (objects(set_observed=4), "StatefulSet controller"),
-        (objects(revision="old"), "orders-1"),
+        (objects(revision="old"), "older revision: orders-0"),
+        (objects(replicas=2), "not ready: orders-1"),
+        (objects(ready="False"), "not ready: orders-0"),
+        (objects(ending="2026-01-01T00:00:00Z"), "not ready: orders-0"),
+        (objects(Degraded=("True", "DatabaseUnavailable")), "DatabaseUnavailable"),
     ],
 )
 def test_wait_outlasts_each_incomplete_state(wait, before, shown):

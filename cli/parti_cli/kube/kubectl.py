@@ -9,21 +9,23 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
-import queue
 import re
 import shutil
 import subprocess
 import tempfile
 import threading
 from collections.abc import Iterator, Sequence
+from concurrent.futures import Future, wait
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 from parti_cli import output
 from parti_cli.errors import CannotConnectError, CliError, UsageError
+from parti_cli.kube.prompts import ErrorOutput
 
-__all__ = ["CALL_TIMEOUT_S", "PARTI_CLUSTERS", "Kubectl"]
+__all__ = ["CALL_TIMEOUT_S", "PARTI_CLUSTERS", "Kubectl", "is_ready"]
 
 # Fully qualified, because another CRD may have the same short name.
 PARTI_CLUSTERS = "particlusters.parti.dev"
@@ -34,7 +36,7 @@ _APP_PORT = 5100
 _ADMIN_PORT = 5102
 _TLS_VOLUME = "parti-tls"
 _TLS_FILES = ("tls.crt", "tls.key", "ca.crt")
-_FORWARDING = re.compile(r"Forwarding from 127\.0\.0\.1:(\d+)")
+_FORWARDING = re.compile(rb"Forwarding from 127\.0\.0\.1:(\d+)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,30 +46,28 @@ class Kubectl:
     namespace: str = ""
     context: str = ""
     kubeconfig: str = ""
+    flags: tuple[str, ...] = ()  # further global flags, such as --as=alice
 
     def get(self, *arguments: str) -> Any:
         """Run `kubectl get ARGUMENTS` and return the parsed JSON."""
         return json.loads(self.text("get", *arguments, "-o", "json"))
 
-    def text(self, *arguments: str) -> str:
+    def text(
+        self, *arguments: str, stdin: IO[bytes] | None = None, timeout_s: float = CALL_TIMEOUT_S
+    ) -> str:
         """Run kubectl and return its stdout. Raises CliError with its stderr if it fails."""
-        try:
-            done = subprocess.run(
-                self._command(arguments),
-                capture_output=True,
-                encoding="utf-8",
-                errors="backslashreplace",  # logs hold whatever applications print
-                timeout=CALL_TIMEOUT_S,
-                check=False,
-            )
-        except subprocess.TimeoutExpired as error:
-            raise CannotConnectError(
-                f"kubectl did not answer within {CALL_TIMEOUT_S:g} s",
-                hint="Does `kubectl get nodes` work?",
-            ) from error
-        if done.returncode:
-            raise CliError(done.stderr.strip() or f"kubectl exited with code {done.returncode}")
-        return done.stdout
+        with tempfile.TemporaryFile() as stdout:
+            with self._started(arguments, stdin=stdin, stdout=stdout) as (process, errors):
+                try:
+                    errors.wait(partial(_has_exited, process), timeout_s)
+                except TimeoutError as error:
+                    hint = "Does `kubectl get nodes` work?"
+                    raise CannotConnectError(str(error), hint=hint) from error
+            if process.returncode:
+                raise CliError(errors.rest() or f"kubectl exited with code {process.returncode}")
+            stdout.seek(0)
+            # Logs hold whatever applications print.
+            return stdout.read().decode("utf-8", "backslashreplace").replace("\r\n", "\n")
 
     def pods_of(self, cluster: str) -> list[Any]:
         """Return the pods of a PartiCluster, ready ones first."""
@@ -78,7 +78,7 @@ class Kubectl:
                 hint="Is the operator running? See `kubectl describe particluster`.",
             )
         pods = self.get("pods", "-l", selector)["items"]
-        return sorted(pods, key=lambda pod: (not _is_ready(pod), pod["metadata"]["name"]))
+        return sorted(pods, key=lambda pod: (not is_ready(pod), pod["metadata"]["name"]))
 
     @contextlib.contextmanager
     def admin_access(self, cluster: str) -> Iterator[tuple[str, str]]:
@@ -144,25 +144,32 @@ class Kubectl:
     @contextlib.contextmanager
     def _forwarded(self, pod: str, port: int) -> Iterator[str]:
         arguments = ("port-forward", "--address", "127.0.0.1", f"pod/{pod}", f":{port}")
-        process = subprocess.Popen(
-            self._command(arguments),
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-        )
-        lines: queue.SimpleQueue[str | None] = queue.SimpleQueue()
-        reader = threading.Thread(target=_read, args=(process, lines))
-        reader.start()
+        with self._started(arguments, stdout=subprocess.PIPE) as (process, errors):
+            ports: Future[int | None] = Future()
+            threading.Thread(target=_read_port, args=(process, ports), daemon=True).start()
+            try:
+                errors.wait(lambda seconds: bool(wait([ports], seconds).done), _FORWARD_TIMEOUT_S)
+            except TimeoutError as error:
+                raise _unreachable(pod, str(error)) from error
+            if ports.result() is None:
+                raise _unreachable(pod, errors.rest() or "no output from kubectl port-forward")
+            yield f"127.0.0.1:{ports.result()}"
+
+    @contextlib.contextmanager
+    def _started(
+        self, arguments: Sequence[str], *, stdout: IO[bytes] | int, stdin: IO[bytes] | None = None
+    ) -> Iterator[tuple[subprocess.Popen[bytes], ErrorOutput]]:
+        """Start kubectl, and end it afterwards. It shares the terminal's input, for a sign-in."""
+        command = self._command(arguments)
+        process = subprocess.Popen(command, stdin=stdin, stdout=stdout, stderr=subprocess.PIPE)
+        assert process.stderr is not None, "a pipe was asked for"
         try:
-            yield f"127.0.0.1:{_forwarded_port(lines, pod)}"
+            yield process, ErrorOutput(process.stderr)
         finally:
             process.terminate()
-            try:
-                process.wait(_END_TIMEOUT_S)
-            except subprocess.TimeoutExpired:
+            if not _has_exited(process, _END_TIMEOUT_S):
                 process.kill()
                 process.wait()
-            reader.join()
 
     def _command(self, arguments: Sequence[str]) -> list[str]:
         program = shutil.which("kubectl")
@@ -174,7 +181,7 @@ class Kubectl:
             "--kubeconfig": self.kubeconfig,
         }
         chosen = [f"{option}={value}" for option, value in options.items() if value]
-        return [program, *chosen, *arguments]
+        return [program, *chosen, *self.flags, *arguments]
 
 
 def _mounted_secret(pod: Any) -> str:
@@ -189,29 +196,29 @@ def _is_managed_by_operator(secret: Any) -> bool:
     return bool(labels.get("app.kubernetes.io/managed-by") == "parti-operator")
 
 
-def _is_ready(pod: Any) -> bool:
+def is_ready(pod: Any) -> bool:
+    """Return whether the pod has the condition Ready."""
     conditions = pod.get("status", {}).get("conditions", [])
     return any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
 
 
-def _forwarded_port(lines: queue.SimpleQueue[str | None], pod: str) -> int:
-    last_line = ""
-    with contextlib.suppress(queue.Empty):
-        while (line := lines.get(timeout=_FORWARD_TIMEOUT_S)) is not None:
-            found = _FORWARDING.search(line)
-            if found:
-                return int(found[1])
-            last_line = line.strip() or last_line
-    raise CannotConnectError(
-        f"cannot reach pod/{pod}: {last_line or 'no output from kubectl port-forward'}",
-        hint="Is the pod running? Are you allowed to port-forward to it?",
-    )
+def _has_exited(process: subprocess.Popen[bytes], within_s: float) -> bool:
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        process.wait(within_s)
+    return process.returncode is not None
 
 
-def _read(process: subprocess.Popen[str], lines: queue.SimpleQueue[str | None]) -> None:
-    """Copy kubectl's output to `lines` until EOF, so that it never blocks on a full pipe."""
+def _unreachable(pod: str, why: str) -> CannotConnectError:
+    hint = "Is the pod running? Are you allowed to port-forward to it?"
+    return CannotConnectError(f"cannot reach pod/{pod}: {why}", hint=hint)
+
+
+def _read_port(process: subprocess.Popen[bytes], port: Future[int | None]) -> None:
+    """Report the forwarded port, or None. Reads until EOF, so that kubectl never blocks."""
     assert process.stdout is not None, "a pipe was asked for"
     with process.stdout:
         for line in process.stdout:
-            lines.put(line)
-    lines.put(None)
+            if not port.done() and (found := _FORWARDING.search(line)):
+                port.set_result(int(found[1]))
+    if not port.done():
+        port.set_result(None)

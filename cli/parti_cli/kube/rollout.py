@@ -2,7 +2,7 @@
 
 `kubectl wait` may accept a condition that the operator wrote for the previous spec. This checks the
 generation of the status, and also the pods' revision, because `kubectl rollout restart` changes
-only the StatefulSet.
+only the StatefulSet. It reads the pods' readiness itself, because the status may be out of date.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Any
 
 from parti_cli import output
 from parti_cli.errors import CliError
-from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
+from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl, is_ready
 
 __all__ = ["wait_for_rollout"]
 
@@ -40,32 +40,39 @@ def _pending(kubectl: Kubectl, name: str) -> str:
     """Return what the rollout waits for, or "" if it is complete."""
     cluster = kubectl.get(PARTI_CLUSTERS, name)
     generation, status = cluster["metadata"]["generation"], cluster.get("status", {})
-    if status.get("observedGeneration") != generation:
-        return f"the operator has not observed generation {generation} yet"
     conditions = {row["type"]: row for row in status.get("conditions", ())}
+    if status.get("observedGeneration") != generation or not conditions:
+        return f"the operator has not observed generation {generation} yet"
     if conditions["Progressing"]["reason"] == "Held":
         cause = "Degraded" if conditions["Paused"]["status"] != "True" else "Paused"
         raise CliError(f"particluster/{name} is on hold: {_described(conditions[cause])}")
-    for kind, wanted in (("Progressing", "False"), ("Ready", "True")):
+    for kind, wanted in (("Degraded", "False"), ("Progressing", "False"), ("Ready", "True")):
         if conditions[kind]["status"] != wanted:
-            is_degraded = conditions["Degraded"]["status"] == "True"
-            return _described(conditions["Degraded" if is_degraded else kind])
-    return _outdated_pods(kubectl, name, status["selector"])
+            return _described(conditions[kind])
+    return _pending_pods(kubectl, name, status["selector"], cluster["spec"]["replicas"])
 
 
 def _described(condition: Mapping[str, Any]) -> str:
     return f"{condition['reason']}: {condition.get('message', '')}"
 
 
-def _outdated_pods(kubectl: Kubectl, name: str, selector: str) -> str:
-    """Describe the pods that do not have the StatefulSet's newest revision; "" if all do."""
+def _pending_pods(kubectl: Kubectl, name: str, selector: str, replicas: int) -> str:
+    """Describe the pods that are outdated, missing or not ready; "" if there are none."""
     stateful_set = kubectl.get("statefulsets.apps", name)
     status = stateful_set.get("status", {})
     if status.get("observedGeneration") != stateful_set["metadata"]["generation"]:
         return "the StatefulSet controller has not observed the newest template yet"
-    pods = [pod["metadata"] for pod in kubectl.get("pods", "-l", selector)["items"]]
-    old = [pod["name"] for pod in pods if _is_outdated(pod, status["updateRevision"])]
-    return f"pods with an older revision: {', '.join(old)}" if old else ""
+    pods = {pod["metadata"]["name"]: pod for pod in kubectl.get("pods", "-l", selector)["items"]}
+    revision = status["updateRevision"]
+    if old := [each for each, pod in pods.items() if _is_outdated(pod["metadata"], revision)]:
+        return f"pods with an older revision: {', '.join(old)}"
+    wanted = (f"{name}-{ordinal}" for ordinal in range(replicas))
+    down = [each for each in wanted if each not in pods or not _is_up(pods[each])]
+    return f"pods that are not ready: {', '.join(down)}" if down else ""
+
+
+def _is_up(pod: Mapping[str, Any]) -> bool:
+    return is_ready(pod) and not pod["metadata"].get("deletionTimestamp")
 
 
 def _is_outdated(metadata: Mapping[str, Any], revision: str) -> bool:
