@@ -88,6 +88,8 @@ class Located(_Message, frozen=True):
 class Draining(_Message, frozen=True):
     """The order to keep no connection alive, because this member's server will stop soon."""
 
+    is_draining: bool = True  # False withdraws the order
+
 
 class Leave(_Message, frozen=True):
     """The order to finish the clients' requests, because this member stops; `Left` confirms it."""

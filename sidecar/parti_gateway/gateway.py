@@ -86,7 +86,7 @@ class Gateway:
                 links.identity = order
                 links.up[order.member] = self._local
             case control.Draining():
-                self.clients.keeps_alive = False
+                self.clients.keeps_alive = not order.is_draining
             case control.Leave():
                 self._leaving.begin(self.context.now_ms())
 

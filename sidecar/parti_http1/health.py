@@ -20,11 +20,15 @@ _log = logging.getLogger(__name__)
 class HealthCheck:
     """With a `path`, a GET of it must succeed. Without one, reaching the server is enough.
 
-    `url` names the server in the log.
+    `url` names the server in the log. `readiness_path` replaces a missing `path`; for it a redirect
+    passes too, as it does for the kubelet.
     """
 
-    def __init__(self, endpoint: Endpoint, path: str, timeout_s: float, url: str) -> None:
-        self.path = path
+    def __init__(
+        self, endpoint: Endpoint, path: str, timeout_s: float, url: str, readiness_path: str = ""
+    ) -> None:
+        self.path = path or readiness_path
+        self._passing = (2,) if path else (2, 3)  # classes of status codes
         self._endpoint = endpoint
         self._timeout_s = timeout_s
         self._url = url
@@ -42,7 +46,7 @@ class HealthCheck:
 
     def passes(self, response: Response) -> bool:
         """Return whether the response to a probe shows a healthy application."""
-        return response.status // 100 == 2 if self.path else response.error is None
+        return response.status // 100 in self._passing if self.path else response.error is None
 
     async def poll(self, *, asks: bool = False) -> bool:
         """Return whether one probe passes; if not, log a new cause and pause first."""

@@ -221,6 +221,14 @@ async def test_a_draining_origin_keeps_no_connection_alive(rig):
     assert (await client.read_response()).headers["connection"] == "close"
 
 
+async def test_connections_are_kept_alive_again_after_a_cancelled_drain(rig):
+    rig.origin.apply(control.Draining())
+    rig.origin.apply(control.Draining(is_draining=False))
+    client = await rig.origin.send("/docs/a")
+    (await rig.owner.receive())[0].send(response())
+    assert (await client.read_response()).headers.get("connection") != "close"
+
+
 async def answer_evictions(server, expected: list[str]) -> None:
     for line in expected:
         assert (await server.read_request()).line == line

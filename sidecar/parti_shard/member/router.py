@@ -296,6 +296,10 @@ class Router:
         """Return the partitions that the local worker failed to start several times in a row."""
         return self._owner.assignment_failures.lasting()
 
+    def partitions_starting(self) -> int:
+        """Count the partitions that the local worker has neither started nor repeatedly refused."""
+        return self._owner.starting()
+
     def report(self, *, load_aware: bool) -> dict[PartitionId, int]:
         """Return the load for a renewal, with 0 for each partition that the worker cannot start."""
         return dict.fromkeys(self.assignment_failures(), 0) | (self.load() if load_aware else {})

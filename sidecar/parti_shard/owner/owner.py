@@ -57,6 +57,12 @@ class Owner:
             return not self.current.closing
         return self.grace_until_ms is not None
 
+    def starting(self) -> int:
+        """Count the partitions that the worker has neither started nor repeatedly refused."""
+        held = self.current.held if self.current is not None else {}
+        assigned = {each for each, holding in held.items() if holding.stage is Stage.ASSIGNED}
+        return len(assigned.union(self._backing_off).difference(self.assignment_failures.lasting()))
+
     # -- the table
 
     def table_changed(self, partitions: Iterable[PartitionId], now_ms: int) -> None:

@@ -89,6 +89,10 @@ class QuietMoves:
         limit_ms = self._last_start_ms(self._core.limits.drain_ms, now_ms)
         self._sidecar_limit_ms = min(self._sidecar_limit_ms, limit_ms)
 
+    def sidecar_resumed(self) -> None:
+        """Restore the full patience after a cancelled drain."""
+        self._sidecar_limit_ms = _NEVER_MS
+
     def _last_start_ms(self, within_ms: int, now_ms: int) -> int:
         return now_ms + within_ms - self._core.limits.handover_ms - MOVE_MARGIN_MS
 

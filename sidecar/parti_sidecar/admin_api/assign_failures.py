@@ -21,7 +21,8 @@ Errors = dict[PartitionId, str]
 
 
 def fill_assign_failures(status: admin_pb2.Status, member: Member) -> None:
-    """Add the local worker's failed partition assignments to `status`."""
+    """Add the local worker's failed and undecided partition assignments to `status`."""
+    status.partitions_starting = member.router.partitions_starting()
     for partition, failed in list(member.router.assignment_failures().items())[:REPORTED_MAX]:
         status.troubles.add(partition=partition, failures=failed.failures, error=failed.error)
 

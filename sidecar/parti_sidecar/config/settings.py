@@ -244,6 +244,11 @@ class SidecarConfig(GatewaySettings):
         "exited",
     )
     drain_ms: int = _ms(_ROUTER.drain_ms, "longest time to hand everything over at shutdown")
+    drain_token: str = _setting(
+        LABEL,
+        "lets callers on other machines begin a handover with /wait-for-drain?begin=TOKEN",
+        default="",
+    )
     termination_grace_ms: int = _ms(
         30_000, "time from the first signal until the supervisor kills the process"
     )
@@ -298,6 +303,12 @@ class SidecarConfig(GatewaySettings):
     worker_health_path: str = _setting(
         UrlPath(),
         "with worker_url: must answer a GET with 2xx, or the application gets no partitions",
+        default="",
+    )
+    readiness_path: str = _setting(
+        UrlPath(),
+        "the health path of an HTTP worker or a gateway's server that has none set; "
+        "as in a Kubernetes probe, a redirect also counts as healthy",
         default="",
     )
     worker_partitions_path: str = _setting(

@@ -50,7 +50,7 @@ class Attachment:
         self._hooks: dict[Owned, asyncio.Task[None]] = {}
         self._lease_until_ms = 0
         self._detach_reason = ""
-        self._is_draining = False
+        self._is_draining: bool | None = None  # as last told to the gateway process
 
     async def run(self) -> None:
         """Serve until the server is unhealthy or the process has exited, then detach."""
@@ -121,9 +121,9 @@ class Attachment:
                 epochs.revoke(owned, now_ms)
         if epochs.tick(now_ms):
             self._child.kill("it has not closed the connections of a revoked partition in time")
-        if self._member.session.draining and not self._is_draining:
-            self._is_draining = True
-            epochs.orders.append(control.Draining())
+        if self._member.session.draining != self._is_draining:
+            self._is_draining = self._member.session.draining
+            epochs.orders.append(control.Draining(self._is_draining))
         orders, epochs.orders = epochs.orders, []
         self._child.send(*orders)
         hooks, epochs.hooks = epochs.hooks, []

@@ -26,7 +26,7 @@ class LocalServer:
         self._config = config
         self._hooks = asyncio.Semaphore(HOOKS_MAX)
         url, path = config.gateway_server_url, config.gateway_health_path
-        self.health = HealthCheck(self.endpoint, path, PROBE_TIMEOUT_S, url)
+        self.health = HealthCheck(self.endpoint, path, PROBE_TIMEOUT_S, url, config.readiness_path)
 
     async def wait_until_unhealthy(self) -> str:
         """Return the reason when the server stops listening, or fails several health checks."""

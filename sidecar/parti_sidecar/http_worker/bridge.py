@@ -29,7 +29,9 @@ class Bridge:
         self._verdicts = verdicts
         self._probe_s = min(max(config.worker_timeout_ms / 1000, PROBE_S_MIN), PROBE_S_MAX)
         url, path = config.worker_url, config.worker_health_path
-        self._health = HealthCheck(worker_endpoint(url), path, self._probe_s, url)
+        self._health = HealthCheck(
+            worker_endpoint(url), path, self._probe_s, url, config.readiness_path
+        )
         self._was_unhealthy = False
 
     async def run(self) -> None:
@@ -50,7 +52,7 @@ class Bridge:
         pool, failures, pause_s = attachment.pool, 0, self._probe_s
         while failures < FAILURES_MAX:
             await asyncio.sleep(pause_s)
-            if not (self._config.worker_health_path or pool.in_doubt or failures):
+            if not (self._health.path or pool.in_doubt or failures):
                 pause_s = self._probe_s
                 continue
             pool.in_doubt, began_ms = False, self._host.now_ms()

@@ -45,6 +45,7 @@ class Leaving:
         self._member = member
         self._outcomes = outcomes
         self._alone_since_ms: int | None = None
+        self._is_stopping = False
 
     async def prepare(self) -> str:
         """Hand over partitions and leadership until done or until the quorum is lost; describe what
@@ -78,12 +79,29 @@ class Leaving:
 
     async def hand_over_partitions(self) -> None:
         """Release all partitions; routing and Raft continue."""
+        self._is_stopping = True
+        self.begin()
+        await self.partitions_handed_over()
+
+    def begin(self) -> None:
+        """Begin to release all partitions."""
         member = self._member
         if not member.session.draining:
             member.session.draining = True
             event(_log, "handing over partitions", owned=member.table.owner.count(member.me))
         self._host.touch()
-        await self._until(lambda: not member.owns_anything)
+
+    def cancel(self) -> None:
+        """Take partitions again after `begin`, unless this process has been told to stop."""
+        if self._member.session.draining and not self._is_stopping:
+            self._member.session.draining = False
+            self._member.router.moves.sidecar_resumed()
+            event(_log, "taking partitions again, because the sidecar was not stopped")
+            self._host.touch()
+
+    async def partitions_handed_over(self) -> None:
+        """Wait until the member owns nothing or is stranded."""
+        await self._until(lambda: not self._member.owns_anything)
 
     async def _until(self, condition: Callable[[], bool]) -> None:
         await self._outcomes.until(lambda: condition() or self._is_stranded())

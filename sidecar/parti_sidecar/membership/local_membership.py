@@ -316,6 +316,21 @@ class LocalMembership:
             self._preparing = self._host.spawn(self._leaving.prepare(), "preparing to stop")
         return await asyncio.shield(self._preparing)
 
+    def begin_drain(self) -> None:
+        """Begin to release all partitions, in a way that `cancel_drain` can undo."""
+        if self._leaving is not None:
+            self._leaving.begin()
+
+    def cancel_drain(self) -> None:
+        """Take partitions again, unless this process has been told to stop."""
+        if self._leaving is not None:
+            self._leaving.cancel()
+
+    async def drain_ended(self) -> None:
+        """Wait until the member owns nothing or cannot hand over. Has no timeout."""
+        if self._leaving is not None:
+            await self._leaving.partitions_handed_over()
+
     async def drain_begun(self) -> None:
         """Wait until the drain has begun, or return if there is no member. Has no timeout."""
         member = self._host.member

@@ -257,7 +257,8 @@ class Sidecar:
         server.add_routes(self._data_paths.routes)
         self._add_entity_routes(server)
         server.add_routes(self._data_paths.guard(kv_routes(KvCalls(self._driver), self._watches)))
-        hook = DrainHook(self._driver.membership, self._config.drain_ms, server.spawn)
+        config = self._config
+        hook = DrainHook(self._driver.membership, config.drain_ms, server.spawn, config.drain_token)
         server.add_routes(hook.routes)
 
 

@@ -214,3 +214,24 @@ async def test_a_disk_that_hangs_at_the_end_leaves_the_loop_free(
     assert not stopping.done()
     go.set()
     await stopping
+
+
+@pytest.mark.parametrize("is_stopping", [False, True])
+async def test_a_begun_drain_can_be_cancelled_until_the_member_is_told_to_stop(
+    harness: DriverHarness, *, is_stopping: bool
+) -> None:
+    run = await harness.found(2)
+    membership = run.driver.membership
+    for each in harness.runs.values():
+        each.member.router.attach_worker(WorkerId(1), "w", 10, 10, each.driver.now_ms())
+    await until(lambda: run.member.owns_anything)
+    assert run.member.router.partitions_starting() > 0, "this worker accepts nothing"
+    membership.begin_drain()
+    async with asyncio.timeout(20):
+        await (membership.prepare_to_stop() if is_stopping else membership.drain_ended())
+    assert not run.member.owns_anything
+    membership.cancel_drain()
+    assert run.member.draining == is_stopping
+    if not is_stopping:
+        run.member.router.detach_worker(WorkerId(1), run.driver.now_ms())
+        assert run.driver.ready_missing() == ()

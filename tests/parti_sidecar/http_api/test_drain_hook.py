@@ -1,4 +1,4 @@
-"""`GET /wait-for-drain` always responds, and never starts a drain."""
+"""`GET /wait-for-drain` always responds, and begins a drain only for trusted callers."""
 
 from __future__ import annotations
 
@@ -20,9 +20,18 @@ class Member:
     async def drain_begun(self) -> None:
         await self.begun.wait()
 
-    async def hand_over_partitions(self) -> None:
-        assert self.begun.is_set(), "an unauthenticated hook must not start a drain"
+    def begin_drain(self) -> None:
+        self.begun.set()
+
+    def cancel_drain(self) -> None:
+        self.begun.clear()
+
+    async def drain_ended(self) -> None:
         await self.ended.wait()
+
+
+def request(query: str, peer: str = "192.0.2.1") -> HttpRequest:
+    return HttpRequest("GET", "", query, {"host": peer}, peer=peer)
 
 
 async def ask(member: Member, drain_ms: int, times: int = 1, query: str = "") -> list[HttpResponse]:
@@ -30,7 +39,7 @@ async def ask(member: Member, drain_ms: int, times: int = 1, query: str = "") ->
     async with asyncio.TaskGroup() as group:
         hook = drain_hook.DrainHook(member, drain_ms, group.create_task)
         for _ in range(times):
-            hook._take(HttpRequest("GET", "", query, {}, peer="192.0.2.1"), answers.append)
+            hook._take(request(query), answers.append)
     return answers
 
 
@@ -61,3 +70,54 @@ def test_the_pause_outlasts_a_drain_that_is_already_over(query: str, waited_ms: 
 async def test_waiting_hook_requests_are_limited() -> None:
     answers = await ask(Member(), 1, drain_hook.WAITING_MAX + 1)
     assert Counter(each.status for each in answers) == {200: drain_hook.WAITING_MAX, 429: 1}
+
+
+@pytest.mark.parametrize(
+    ("token", "asked", "state"),
+    [
+        ("s3", request("pause=true&begin=s3"), "ended"),
+        ("", request("begin=true", "127.0.0.1"), "ended"),
+        ("s3", request("", "127.0.0.1"), "not begun"),
+        ("s3", request("begin=s4"), "not begun"),
+        ("s3", request("begin=%C3%A9"), "not begun"),
+        ("", request("begin="), "not begun"),
+        ("", request("begin=true"), "not begun"),
+    ],
+)
+def test_only_the_token_or_a_local_caller_begins_a_drain(token, asked, state, caplog) -> None:
+    async def main() -> None:
+        member, answers = Member(), []
+        member.ended.set()
+        async with asyncio.TaskGroup() as group:
+            drain_hook.DrainHook(member, 20_000, group.create_task, token)._take(
+                asked, answers.append
+            )
+        assert json.loads(answers[0].body) == {"drain": state}
+        assert ("before the handover" in caplog.text) == (state != "ended")
+
+    run_virtual(main())
+
+
+def test_the_drain_is_cancelled_some_time_after_the_last_hook() -> None:
+    async def main() -> None:
+        member = Member()
+        member.ended.set()
+        hook = drain_hook.DrainHook(member, 20_000, asyncio.create_task, "s3")
+        for _ in range(2):
+            hook._take(request("begin=s3"), lambda _: None)
+            await asyncio.sleep(drain_hook.RESUME_S - 1)
+            assert member.begun.is_set()
+        await asyncio.sleep(2)
+        assert not member.begun.is_set()
+
+    run_virtual(main())
+
+
+async def test_other_clients_cannot_use_up_the_places_of_the_kubelet() -> None:
+    member, answers = Member(), []
+    member.ended.set()
+    async with asyncio.TaskGroup() as group:
+        hook = drain_hook.DrainHook(member, 20_000, group.create_task, "s3")
+        for query in [""] * drain_hook.WAITING_MAX + ["begin=s3"]:
+            hook._take(request(query), answers.append)
+    assert {each.status for each in answers} == {200}

@@ -99,6 +99,28 @@ async def test_the_health_path_controls_attachment(monkeypatch: pytest.MonkeyPat
         assert set(rig.app.probes) == {"GET /healthz"}
 
 
+async def test_the_readiness_path_is_a_health_path_that_may_redirect(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(bridge, "PROBE_S_MAX", 0.2)
+    async with running(readiness_path="/ready") as rig:
+        rig.app.health = 503
+        await until(lambda: rig.router.stats.workers_lost)
+        rig.app.health = 302
+        await rig.attached(2)
+        assert set(rig.app.probes) == {"GET /ready"}
+
+
+async def test_a_health_path_wins_over_the_readiness_path_and_may_not_redirect(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(bridge, "PROBE_S_MAX", 0.2)
+    async with running(worker_health_path="/up", readiness_path="/ready") as rig:
+        rig.app.health = 302
+        await until(lambda: rig.router.stats.workers_lost)
+        assert set(rig.app.probes) == {"GET /up"}
+
+
 async def test_an_unresponsive_worker_is_detached_until_it_responds(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
