@@ -241,6 +241,10 @@ def sidecar_seen(status: admin_pb2.Status) -> SidecarSeen:
         partitions_owned=status.partitions_owned,
         version=status.version,
         tls=_sidecar_tls(status.tls) if status.HasField("tls") else None,
+        database_problem=status.database_problem,
+        partitions_starting=status.partitions_starting,
+        partitions_failed=len(status.troubles),
+        failure=next((each.error for each in status.troubles), ""),
     )
 
 

@@ -213,6 +213,11 @@ class SidecarSeen:
     partitions_owned: int
     version: str
     tls: SidecarTls | None = None  # None if it has no certificate
+    database_problem: str = ""  # why its entity worker or host cannot use the database
+    partitions_starting: int = 0  # assigned to its worker, and neither accepted nor refused yet
+    # The partitions that its worker has repeatedly failed to accept, even if they have moved away.
+    partitions_failed: int = 0
+    failure: str = ""  # the worker's error for one of them
 
 
 @dataclass(frozen=True, slots=True)

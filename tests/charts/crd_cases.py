@@ -18,6 +18,25 @@ _CONTAINER: Mapping[str, Any] = {"name": "app", "image": "example/orders:1"}
 _TAKEN_PORTS = "ports 5100 to 5104 of the pod belong to the sidecar"
 _GATEWAY: Changes = {"gateway": {"port": 8080, "routes": [{"path": "/docs/{key}"}]}}
 _ENTITIES: Changes = {"entities.store.secretKeyRef": {"name": "shop-db", "key": "url"}}
+_GOOD_ROUTES = [
+    {"path": "/a-b/it's/{key}/", "pattern": "[a-z]+", "mint": False},
+    {"path": "/.well-known", "local": True, "header": ""},
+    {"path": "/new", "mint": True},
+    {"path": "/cart", "cookie": "cart", "mint": True},
+    {"path": "/", "header": "x-tenant", "local": False},
+]
+# Routes that the CRD and the operator both refuse, with a part of the CRD's message.
+BAD_ROUTES = (
+    ({"path": "docs/{key}"}, "a route's path begins with /"),
+    ({"path": "/docs/{id}"}, "a route's path begins with /"),
+    ({"path": "/{key}/*"}, "it needs no wildcard"),
+    ({"path": "/docs"}, "exactly one of"),
+    ({"path": "/{key}/{key}"}, "exactly one of"),
+    ({"path": "/{key}", "header": "x-tenant"}, "exactly one of"),
+    ({"path": "/", "query": "q", "local": True}, "a local route has none"),
+    ({"path": "/{key}", "mint": True}, "mint cannot be used"),
+    ({"path": "/", "local": True, "pattern": "a"}, "a local route has no key"),
+)
 _WEIGHTLESS = "strategy balanced or weighted-consistent-hash, because the others know no weights"
 
 
@@ -75,6 +94,7 @@ TAKEN = (
     Creation("load by time", {"placement.loadBy": "time"}),
     Creation("a gateway", _GATEWAY),
     Creation("a gateway that just fits", {**_GATEWAY, "gateway.finishTime": "9499ms"}),
+    Creation("routes of every form", {**_GATEWAY, "gateway.routes": _GOOD_ROUTES}),
     Creation("entities", {**_ENTITIES, "http.port": 8080}),
     Creation("the gateway's port without a gateway", {"http.port": 5106}),
     Creation("an HTTP server", {"http": {"port": 8080, "path": "/in", "timeout": "5s"}}),
@@ -167,12 +187,24 @@ REFUSED_BY_RULES = (
         Creation(f"a gateway with {field} {value}", {**_GATEWAY, field: value}, text, by_rule=True)
         for field, value, text in (
             ("http.port", 81, "gateway and http exclude each other"),
+            ("gateway.container", "web", "gateway.container must name a container"),
+            ("gateway.evictPath", "/cache", "gateway.evictPath must contain"),
+            *(("gateway.routes", [route], text) for route, text in BAD_ROUTES),
             ("gateway.port", 5106, "with a gateway, ports 5100 to 5106"),
             ("gateway.saveTime", "5s", "gateway.finishTime plus gateway.saveTime"),
             ("gateway.finishTime", "9500ms", "gateway.finishTime plus gateway.saveTime"),
             ("gateway.finishTime", "2h", "gateway.finishTime must lie between"),
             ("gateway.saveTime", "2h", "gateway.saveTime must lie between"),
             ("gateway.waitTime", "0s", "gateway.waitTime must lie between"),
+        )
+    ),
+    *(
+        Creation(f"http with {changes}", {"http.port": 8080, **changes}, text, by_rule=True)
+        for changes, text in (
+            ({"http.container": "web"}, "http.container must name a container"),
+            ({"http.prepares": True}, "http.prepares needs partitionsPath"),
+            ({**_ENTITIES, "http.order": "key"}, "http takes only port and container"),
+            ({**_ENTITIES, "http.port": 5107}, "port 5107 of the pod belongs to the entity host"),
         )
     ),
     Creation("entities without a port", _ENTITIES, "entities needs http.port", by_rule=True),

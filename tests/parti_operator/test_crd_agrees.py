@@ -18,6 +18,7 @@ from parti_operator import names
 from parti_operator.spec import InvalidSpecError, parse
 from parti_operator.spec.reading import duration_ms
 from parti_operator.spec.rules import RESERVED_VARIABLES
+from tests.charts.crd_cases import BAD_ROUTES
 from tests.parti_operator.defaults import SIDECAR_IMAGE, crd_schema, particluster
 from tests.parti_operator.samples import FULL
 
@@ -26,7 +27,9 @@ OPAQUE = {
     "template",
     "sidecar.resources",
     "sidecar.env[]",
+    "sidecar.volumeMounts[]",
     "entities.resources",
+    "entities.volumeMounts[]",
     "gateway.routes[]",  # parsed by the grammar that the sidecar uses too
     "service.annotations",
     "service.labels",
@@ -196,6 +199,11 @@ def test_bounds_of_durations_are_within_those_of_the_parser(path: str, text: str
 
 def test_the_fields_of_routes_are_those_of_the_grammar() -> None:
     assert set(FIELDS["gateway.routes"]["items"]["properties"]) == set(Route._fields)
+
+
+@pytest.mark.parametrize("route", [route for route, _ in BAD_ROUTES], ids=str)
+def test_the_parser_refuses_the_routes_that_the_schema_refuses(route: Mapping[str, Any]) -> None:
+    assert refused("gateway.routes", [route])
 
 
 def test_reserved_variables_are_the_same() -> None:

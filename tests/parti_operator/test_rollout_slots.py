@@ -6,6 +6,7 @@ import asyncio
 import random
 from collections.abc import Awaitable, Callable
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -22,6 +23,7 @@ from parti_operator.kube.api import (
 )
 from parti_operator.kube.cache import ClusterKey
 from parti_operator.plan.model.rollout_order import NOT_IN_ROLLOUT, RolloutState
+from parti_operator.plan.rollout import release
 from parti_operator.reconcile.fleet import Fleet
 from parti_operator.spec import parse
 from tests.parti_operator.defaults import SIDECAR_IMAGE
@@ -49,7 +51,8 @@ class Upgrade:
 
     def play(self, script: Callable[[], Awaitable[None]]) -> None:
         async def main() -> None:
-            await self._prepare()
+            with patch.object(release, "with_additions", lambda _, template: template):
+                await self._prepare()  # with the pods of an earlier release
             self.rig.kube.on_write.append(self._see)
             await script()
 

@@ -172,6 +172,26 @@ spec:
                   message: entities needs http.port, where the application serves them
                   fieldPath: .http
                   reason: FieldValueRequired
+                - rule: >-
+                    !has(self.entities) || !has(self.http) || !(has(self.http.path) ||
+                    has(self.http.concurrency) || has(self.http.order) || has(self.http.timeout) ||
+                    has(self.http.healthPath) || has(self.http.partitionsPath) || has(self.http.prepares))
+                  message: with entities, http takes only port and container, because the host calls the server
+                  fieldPath: .http
+                  reason: FieldValueForbidden
+                - rule: '!has(self.entities) || !has(self.http) || self.http.port != 5107'
+                  message: with entities, port 5107 of the pod belongs to the entity host
+                  fieldPath: .http.port
+                - rule: >-
+                    !has(self.http) || !has(self.http.container) ||
+                    self.template.spec.containers.exists(c, c.name == self.http.container)
+                  message: http.container must name a container of the template
+                  fieldPath: .http.container
+                - rule: >-
+                    !has(self.gateway) || !has(self.gateway.container) ||
+                    self.template.spec.containers.exists(c, c.name == self.gateway.container)
+                  message: gateway.container must name a container of the template
+                  fieldPath: .gateway.container
               properties:
                 replicas:
                   type: integer
@@ -511,13 +531,20 @@ spec:
                   description: >-
                     The application is an HTTP server, and the sidecar calls it for each message.
                     Not set: it attaches by the SDK or gRPC. Needs a sidecar of 0.2 or later.
+                  x-kubernetes-validations:
+                    - rule: '!has(self.prepares) || !self.prepares || has(self.partitionsPath)'
+                      message: http.prepares needs partitionsPath, below which the server is called
+                      fieldPath: .partitionsPath
+                      reason: FieldValueRequired
                   properties:
                     port:
                       type: integer
                       format: int32
                       minimum: 1
                       maximum: 65535
-                      description: Where the server listens on 127.0.0.1; its container gets it as PORT.
+                      description: >-
+                        The server's port, which the sidecar calls at 127.0.0.1. Its container gets it
+                        as PORT.
                       x-kubernetes-validations:
                         - rule: self < 5100 || self > 5104
                           message: ports 5100 to 5104 of the pod belong to the sidecar
@@ -559,7 +586,9 @@ spec:
                       type: string
                       maxLength: 900
                       pattern: ^/[!-"$-~]*$
-                      description: A path that the sidecar probes; while that fails, the pod owns nothing.
+                      description: >-
+                        A path that the sidecar probes; while that fails, the pod owns nothing. Not
+                        set: the path of the server's httpGet readiness probe, if it has one.
                     partitionsPath:
                       type: string
                       maxLength: 900
@@ -585,7 +614,9 @@ spec:
                       format: int32
                       minimum: 1
                       maximum: 65535
-                      description: Where the server listens on 127.0.0.1; its container gets it as PORT.
+                      description: >-
+                        The server's port, which the sidecar calls at 127.0.0.1. Its container gets it
+                        as PORT.
                       x-kubernetes-validations:
                         - rule: self < 5100 || self > 5106
                           message: with a gateway, ports 5100 to 5106 of the pod belong to the sidecar
@@ -606,6 +637,33 @@ spec:
                       items:
                         type: object
                         required: [path]
+                        x-kubernetes-validations:
+                          - rule: >-
+                              self.path.matches('^(/|(/([{]key[}]|[-A-Za-z0-9._~!$&\'()*+=:@]+))+/?)$') &&
+                              !self.path.matches('/([*]|[.]|[.][.])(/|$)')
+                            message: >-
+                              a route's path begins with / and holds plain segments or {key}, as in
+                              /docs/{key}; it is a prefix, so it needs no wildcard
+                            fieldPath: .path
+                          - rule: >-
+                              self.path.split('{key}').size() - 1 +
+                              (has(self.header) && self.header != '' ? 1 : 0) +
+                              (has(self.query) && self.query != '' ? 1 : 0) +
+                              (has(self.cookie) && self.cookie != '' ? 1 : 0) in
+                              (has(self.local) && self.local ? [0] : has(self.mint) && self.mint ? [0, 1] : [1])
+                            message: >-
+                              a route reads its key from exactly one of {key} in the path, header, query
+                              and cookie; a local route has none, and a route with mint may have none
+                          - rule: >-
+                              !has(self.mint) || !self.mint ||
+                              !(self.path.contains('{key}') || (has(self.local) && self.local))
+                            message: mint cannot be used with {key} in the path, or with local
+                            fieldPath: .mint
+                            reason: FieldValueForbidden
+                          - rule: '!has(self.local) || !self.local || !has(self.pattern) || self.pattern == ""'
+                            message: a local route has no key that a pattern could match
+                            fieldPath: .pattern
+                            reason: FieldValueForbidden
                         properties:
                           path:
                             type: string
@@ -667,11 +725,16 @@ spec:
                       description: >-
                         A path such as /cache/{key}, which gets a DELETE before a key's first request in
                         each epoch.
+                      x-kubernetes-validations:
+                        - rule: self.contains('/{key}')
+                          message: gateway.evictPath must contain the segment {key}, as /cache/{key} does
                     healthPath:
                       type: string
                       maxLength: 900
                       pattern: ^/[!-"$-~]*$
-                      description: A path that the sidecar probes; while that fails, the pod owns nothing.
+                      description: >-
+                        A path that the sidecar probes; while that fails, the pod owns nothing. Not
+                        set: the path of the server's httpGet readiness probe, if it has one.
                     partitionsPath:
                       type: string
                       maxLength: 900
@@ -752,6 +815,25 @@ spec:
                           description: What the host may use at most; an empty object means no limits.
                           additionalProperties:
                             x-kubernetes-preserve-unknown-fields: true
+                    volumeMounts:
+                      type: array
+                      maxItems: 32
+                      description: >-
+                        Volumes of the template that the host mounts, as in any container, such as
+                        the CA certificate of the database.
+                      items:
+                        type: object
+                        required: [name, mountPath]
+                        x-kubernetes-preserve-unknown-fields: true
+                        properties:
+                          name:
+                            type: string
+                            maxLength: 63
+                            description: Name of a volume in template.spec.volumes.
+                          mountPath:
+                            type: string
+                            maxLength: 4096
+                            description: Where the volume appears in the container.
                 tracing:
                   type: object
                   required: [endpoint]
@@ -1018,7 +1100,7 @@ spec:
                                   'PARTI_AVAILABLE_FOR_MS', 'PARTI_DRAIN_MS', 'PARTI_HANDOVER_MS',
                                   'PARTI_WORKER_GRACE_MS', 'PARTI_TERMINATION_GRACE_MS', 'PARTI_LOG_LEVEL',
                                   'PARTI_ZONE', 'PARTI_CAPACITY', 'PARTI_REMOVAL_GRACE_MS',
-                                  'PARTI_REJOIN_AFTER_REMOVAL'])
+                                  'PARTI_REJOIN_AFTER_REMOVAL', 'PARTI_DRAIN_TOKEN'])
                                 message: this variable is set by the operator, from the fields of the resource
                                 reason: FieldValueForbidden
                           value:
@@ -1028,6 +1110,25 @@ spec:
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
                             description: Where the value is taken from, as in any container.
+                    volumeMounts:
+                      type: array
+                      maxItems: 32
+                      description: >-
+                        Volumes of the template that the sidecar mounts, as in any container, such as
+                        the CA certificate of a collector.
+                      items:
+                        type: object
+                        required: [name, mountPath]
+                        x-kubernetes-preserve-unknown-fields: true
+                        properties:
+                          name:
+                            type: string
+                            maxLength: 63
+                            description: Name of a volume in template.spec.volumes.
+                          mountPath:
+                            type: string
+                            maxLength: 4096
+                            description: Where the volume appears in the container.
                     logLevel:
                       type: string
                       enum: [debug, info, warning, error]

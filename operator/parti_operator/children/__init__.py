@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any
 
+from parti_operator.children.additions import with_additions
 from parti_operator.children.admission import must_be_written, spec_hash
 from parti_operator.children.backups import CRON_JOB_KIND, backup_job, restore_mark
 from parti_operator.children.comparing import differs
@@ -56,6 +57,7 @@ __all__ = [
     "template_hash",
     "tls_secret_of",
     "tls_secret_of_pod",
+    "with_additions",
     "with_pods",
     "written_mode",
 ]
@@ -83,7 +85,7 @@ def children(
         config_map(cluster, config_name),
         headless_service(cluster),
         client_service(cluster),
-        disruption_budget(cluster),
+        disruption_budget(cluster, replicas),
     ]
     if tls_mode:
         wanted.append(mode_config_map(cluster, tls_mode))

@@ -1,7 +1,8 @@
 """Build the PodDisruptionBudget, which limits how many members are evicted at once. Pure.
 
-An unready pod may always be evicted: it serves no traffic, and protecting it would block the drain
-of its node indefinitely.
+A pod whose application is unready still votes. So it may be evicted only while enough other pods
+are ready; otherwise a node upgrade during an outage of the application would remove the quorum.
+A single voter may be evicted while it is ready, so its unready pod must not block a node's drain.
 """
 
 from __future__ import annotations
@@ -13,7 +14,9 @@ from parti_operator.children.common import child
 from parti_operator.spec import ClusterSpec
 
 
-def disruption_budget(cluster: ClusterSpec) -> dict[str, Any]:
+def disruption_budget(cluster: ClusterSpec, replicas: int = 0) -> dict[str, Any]:
+    """Build the budget. `replicas` is the number of pods, which a scale-down lowers only later."""
+    has_quorum = cluster.voters_for(max(replicas, cluster.replicas)) > 1
     return child(
         cluster.ref,
         kind=("policy/v1", "PodDisruptionBudget"),
@@ -22,7 +25,7 @@ def disruption_budget(cluster: ClusterSpec) -> dict[str, Any]:
         body={
             "spec": {
                 "maxUnavailable": cluster.max_unavailable,
-                "unhealthyPodEvictionPolicy": "AlwaysAllow",
+                "unhealthyPodEvictionPolicy": "IfHealthyBudget" if has_quorum else "AlwaysAllow",
                 "selector": {"matchLabels": names.selector_labels(cluster.ref.name)},
             }
         },

@@ -45,6 +45,7 @@ def host_container(cluster: ClusterSpec) -> dict[str, Any]:
         ],
         "ports": [container_port(names.HOST_PORT_NAME, names.HOST_PORT)],
         **probes(names.HOST_PORT, startup_path="/healthz"),
+        **({"volumeMounts": list(entities.mounts)} if entities.mounts else {}),
         "securityContext": restricted_security(),
         "resources": dict(entities.resources),
     }

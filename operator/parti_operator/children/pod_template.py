@@ -21,7 +21,11 @@ from parti_operator.children.sidecar_container import (
     pod_security,
     sidecar_container,
 )
-from parti_operator.children.stop_hooks import add_service_pause
+from parti_operator.children.stop_hooks import (
+    add_service_pause,
+    default_hook,
+    let_hooks_begin_drain,
+)
 from parti_operator.children.tls_files import tls_volume, with_tls
 from parti_operator.spec import ClusterSpec, TopologySpread
 
@@ -45,6 +49,8 @@ def pod_template(
     for container in pod["containers"]:
         _connect(cluster, container)
     sidecar = sidecar_container(cluster)
+    if pauses:
+        let_hooks_begin_drain(cluster, pod, sidecar)
     own_volumes = _volumes(cluster, config_map)
     if tls_secret:
         sidecar = with_tls(sidecar)
@@ -100,8 +106,7 @@ def _connect(cluster: ClusterSpec, container: dict[str, Any]) -> None:
     if server is not None and container["name"] == server.container:
         more[names.PORT_VARIABLE] = str(server.port)
         path = names.WAIT_FOR_DRAIN_PATH if cluster.gateway is None else names.SERVICE_PAUSE_PATH
-        hook = {"httpGet": {"path": path, "port": names.HTTP_PORT}}
-        container.setdefault("lifecycle", {}).setdefault("preStop", hook)
+        container.setdefault("lifecycle", {}).setdefault("preStop", default_hook(path))
     container["env"] = application_variables(container.get("env", []), more)
 
 

@@ -34,6 +34,9 @@ def pod_spec_hash(cluster: ClusterSpec) -> str:
     if (entities := cluster.entities) is not None and cluster.http is not None:
         store = [entities.secret, entities.secret_key]
         later.append([cluster.http.port, store, dict(entities.settings), entities.resources])
+    mounts = [sidecar.mounts, () if entities is None else entities.mounts]
+    if any(mounts):
+        later.append(mounts)
     if cluster.restore is not None:  # only until the bootstrap: see `ClusterState.rendered`
         later.append([cluster.restore.claim, cluster.restore.path])
     return digest(

@@ -46,6 +46,7 @@ def sidecar_container(cluster: ClusterSpec) -> dict[str, Any]:
         "volumeMounts": [
             {"name": names.DATA_VOLUME, "mountPath": names.DATA_MOUNT},
             {"name": names.CONFIG_VOLUME, "mountPath": names.CONFIG_MOUNT, "readOnly": True},
+            *sidecar.mounts,
         ],
         "securityContext": restricted_security(),
         "resources": dict(sidecar.resources),

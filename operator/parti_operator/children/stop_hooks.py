@@ -1,8 +1,11 @@
-"""Add the default preStop hook to the containers that serve a port of the Service. Pure.
+"""Add the default preStop hooks of the application's containers. Pure.
 
 Kubernetes signals a terminating pod's containers while proxies still send it new connections. The
 hook delays the signal. It calls the sidecar, because an image may have no `sleep` command and
 Kubernetes 1.29 has no sleep action. A container with a hook of its own keeps that.
+
+The server's hook also begins the handover, because the sidecar's own hook has to start a process,
+which can take any time on a busy node. A sidecar before 0.4 ignores that request and only waits.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from parti_operator import names
+from parti_operator.children.common import digest
 from parti_operator.spec import ClusterSpec
 from parti_operator.spec.template_rules import running_containers
 
@@ -18,8 +22,35 @@ from parti_operator.spec.template_rules import running_containers
 def add_service_pause(cluster: ClusterSpec, pod: Mapping[str, Any]) -> None:
     """Add the hook to each container of `pod` that the Service sends connections to."""
     for container in _serving(cluster, pod):
-        hook = {"httpGet": {"path": names.SERVICE_PAUSE_PATH, "port": names.HTTP_PORT}}
+        hook = default_hook(names.SERVICE_PAUSE_PATH)
         container.setdefault("lifecycle", {}).setdefault("preStop", hook)
+
+
+def let_hooks_begin_drain(cluster: ClusterSpec, pod: Mapping[str, Any], sidecar: Any) -> None:
+    """Add a token to the sidecar and to the default hook of the server, or else of each container.
+
+    The sidecar's port is open to all clients, so it demands the token. The token is derived from
+    values that only readers of the PartiCluster know, and that change only with the pods.
+    """
+    token = digest([cluster.cluster_id, cluster.template])
+    defaults = [
+        default_hook(path) for path in (names.WAIT_FOR_DRAIN_PATH, names.SERVICE_PAUSE_PATH)
+    ]
+    hooks = [
+        hook["httpGet"]
+        for container in running_containers(pod)
+        if cluster.server is None or container["name"] == cluster.server.container
+        if (hook := container.get("lifecycle", {}).get("preStop")) in defaults
+    ]
+    for hook in hooks:
+        hook["path"] += f"{'&' if '?' in hook['path'] else '?'}begin={token}"
+    if hooks:
+        sidecar["env"].append({"name": names.DRAIN_TOKEN_VARIABLE, "value": token})
+
+
+def default_hook(path: str) -> dict[str, Any]:
+    """Return a hook that calls the sidecar at `path`."""
+    return {"httpGet": {"path": path, "port": names.HTTP_PORT}}
 
 
 def _serving(cluster: ClusterSpec, pod: Mapping[str, Any]) -> list[Any]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from parti_operator.spec.mounts import read_mounts
 from parti_operator.spec.reading import Section
 from parti_operator.spec.sidecar_resources import DEFAULTS, filled, read_resources
 from parti_operator.spec.values import Entities
@@ -45,4 +46,5 @@ def read_entities(spec: Section) -> Entities | None:
         secret_key=secret.text("key"),
         settings=tuple(settings),
         resources=filled({**DEFAULTS, **read_resources(given)}),
+        mounts=read_mounts(spec, "entities"),
     )

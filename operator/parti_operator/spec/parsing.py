@@ -16,6 +16,7 @@ from parti_operator.spec.backups import read_backup, read_restore
 from parti_operator.spec.entities import read_entities
 from parti_operator.spec.gateway import read_gateway
 from parti_operator.spec.items import read_items
+from parti_operator.spec.mounts import read_mounts
 from parti_operator.spec.problems import InvalidSpecError
 from parti_operator.spec.reading import Section
 from parti_operator.spec.rules import contradictions
@@ -114,7 +115,7 @@ def _read(resource: Mapping[str, Any], sidecar_image: str) -> ClusterSpec:
         rebalance=_rebalance(spec.section("rebalance")),
         lease_ttl_ms=spec.section("lease").duration_ms("ttl", LEASE_TTL_MS_MIN, HOUR_MS),
         timeouts=_timeouts(spec.section("timeouts")),
-        sidecar=_sidecar(spec.section("sidecar"), sidecar_image),
+        sidecar=_sidecar(spec, sidecar_image),
         storage=_storage(spec.section("storage")),
         volume_claims=tuple(row.value for row in spec.objects("volumeClaimTemplates")),
         max_unavailable=spec.section("disruption").number("maxUnavailable", 0, REPLICAS_MAX),
@@ -204,7 +205,8 @@ def _timeouts(section: Section) -> Timeouts:
     )
 
 
-def _sidecar(section: Section, default_image: str) -> Sidecar:
+def _sidecar(spec: Section, default_image: str) -> Sidecar:
+    section = spec.section("sidecar")
     return Sidecar(
         image=_optional_text(section, "image") or default_image,
         names_image=bool(_optional_text(section, "image")),
@@ -212,6 +214,7 @@ def _sidecar(section: Section, default_image: str) -> Sidecar:
         resources=read_resources(section),
         env=tuple(row.value for row in section.objects("env")),
         log_level=section.text("logLevel"),
+        mounts=read_mounts(spec, "sidecar"),
     )
 
 

@@ -15,6 +15,7 @@ from parti_operator import names
 from parti_operator.quantities import amount
 from parti_operator.spec.gateway import gateway_problems
 from parti_operator.spec.problems import Problem
+from parti_operator.spec.readiness import unused_probe_warning
 from parti_operator.spec.template_rules import name_clashes, port_clashes
 from parti_operator.spec.values import VOTERS_ALLOWED, ClusterSpec, Mode, ServiceType, Strategy
 
@@ -32,6 +33,7 @@ RESERVED_VARIABLES = frozenset(
         "PARTI_CONFIG",
         "PARTI_DATA_DIR",
         "PARTI_DRAIN_MS",
+        "PARTI_DRAIN_TOKEN",
         "PARTI_HANDOVER_MS",
         "PARTI_HTTP_ADDRESS",
         "PARTI_JOIN",
@@ -296,11 +298,19 @@ def _own_stop_hook(cluster: ClusterSpec) -> str:
     hook = (server.get("lifecycle") or {}).get("preStop")
     if not hook or names.WAIT_FOR_DRAIN_PATH in str(hook):
         return ""
-    path = names.WAIT_FOR_DRAIN_PATH if cluster.gateway is None else names.SERVICE_PAUSE_PATH
+    pause = "" if cluster.gateway is None else "pause=true&"
+    path = f"{names.WAIT_FOR_DRAIN_PATH}?{pause}begin=true"
     return (
         f"container {name} has its own preStop hook: start it with a GET of "
         f"{names.HTTP_URL}{path}, or messages fail when its pod terminates"
     )
 
 
-_WARNINGS = (_host_network, _cluster_dns, _ephemeral_state, _budget_and_quorum, _own_stop_hook)
+_WARNINGS = (
+    _host_network,
+    _cluster_dns,
+    _ephemeral_state,
+    _budget_and_quorum,
+    _own_stop_hook,
+    unused_probe_warning,
+)

@@ -152,6 +152,7 @@ class Sidecar:
     resources: Mapping[str, Any]
     env: tuple[Mapping[str, Any], ...]
     log_level: str
+    mounts: tuple[Mapping[str, Any], ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -193,6 +194,7 @@ class Entities:
     secret_key: str
     settings: tuple[tuple[str, str], ...]  # variables of the host
     resources: Mapping[str, Any]
+    mounts: tuple[Mapping[str, Any], ...] = ()
 
 
 class DeclaredItem(NamedTuple):

@@ -134,10 +134,10 @@ def test_annotations_go_only_to_the_client_service() -> None:
     assert "example.com/exposed" not in headless_service(cluster)["metadata"]["annotations"]
 
 
-def test_evictions_are_limited_except_for_unhealthy_pods() -> None:
+def test_evictions_are_limited_also_for_unready_pods() -> None:
     spec = disruption_budget(samples.full())["spec"]
     assert spec["maxUnavailable"] == 2
-    assert spec["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
+    assert spec["unhealthyPodEvictionPolicy"] == "IfHealthyBudget"
 
 
 def allowed(port: int, protocol: str, source: str) -> bool:

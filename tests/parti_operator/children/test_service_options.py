@@ -15,7 +15,7 @@ from tests.parti_operator.defaults import cluster_spec
 from tests.parti_operator.kubernetes_schemas import validate
 from tests.parti_operator.plan.observations import NOW_MS, observed
 
-PAUSE = {"preStop": {"httpGet": {"path": "/wait-for-drain?pause=true", "port": 5103}}}
+PAUSE = "/wait-for-drain?pause=true"
 OWN_HOOK = {"preStop": {"sleep": {"seconds": 1}}}
 TEMPLATE = {
     "spec": {
@@ -42,7 +42,7 @@ def paused_containers(**spec):
     state = ClusterState(replace(observed(), cluster=cluster, stateful_set=None), NOW_MS)
     pod = plan_release(state).template["spec"]
     containers = (*pod["initContainers"], *pod["containers"])
-    return {each["name"] for each in containers if each.get("lifecycle") == PAUSE}
+    return {each["name"] for each in containers if PAUSE in str(each.get("lifecycle"))}
 
 
 @pytest.mark.parametrize(

@@ -170,7 +170,7 @@ def test_the_last_healthy_pod_ends_the_roll() -> None:
 def test_an_outdated_pod_that_serves_nothing_is_replaced_without_a_drain() -> None:
     members = [member(0), member(1), dead(2)]
     made = roll([0, 1, 2], members, at=2, pods={2: pod(2, revision=OLD, ready=False)})
-    assert made.replace == EvictPod("orders-2", "pod-2")
+    assert made.replace == DeletePod("orders-2", "pod-2")
 
 
 @pytest.mark.parametrize("restarting", [dead(2), drained(2, ready=False)])
@@ -183,7 +183,7 @@ def test_a_pod_whose_sidecar_restarts_is_evicted_when_it_is_back_or_late(
         pods = {2: pod(2, revision=OLD, application_runs=True, **seen)}
         record = {"phase": "Restarting", "pod": "orders-2", "lastProgress": ago(waited_ms)}
         made = roll([0, 1, 2], [member(0), member(1), own], pods=pods, status={"roll": record})
-        return made.replace == EvictPod("orders-2", "pod-2")
+        return made.replace in {EvictPod("orders-2", "pod-2"), DeletePod("orders-2", "pod-2")}
 
     assert not evicted(restarting)
     assert evicted(drained(2))
@@ -212,7 +212,7 @@ def test_a_voter_whose_sidecar_is_silent_does_not_count() -> None:
     """orders-1 has just died; the leader does not know it yet."""
     members = [member(0), member(1), member(2, ready=False, partitions_owned=0)]
     pods = {2: pod(2, revision=OLD, ready=False)}
-    assert roll([2], members, at=2, pods=pods).replace == EvictPod("orders-2", "pod-2")
+    assert roll([2], members, at=2, pods=pods).replace == DeletePod("orders-2", "pod-2")
     answers = {f"orders-{ordinal}": sidecar(ordinal) for ordinal in (0, 2)}
     assert roll([2], members, at=2, pods=pods, sidecars=answers).replace is None
 
@@ -222,7 +222,7 @@ def test_a_newer_revision_replaces_a_pod_that_the_previous_one_broke() -> None:
     members = [member(0), member(1), member(2, ready=False, partitions_owned=0, intent=DRAIN)]
     broken = pod(2, revision="revision-0", ready=False)
     made = roll([0, 1], members, at=2, pods={2: broken})
-    assert made.replace == EvictPod("orders-2", "pod-2")
+    assert made.replace == DeletePod("orders-2", "pod-2")
 
 
 def test_a_broken_pod_does_not_wait_for_another_broken_pod() -> None:
@@ -296,7 +296,7 @@ def test_an_unhealthy_owner_is_drained_first() -> None:
     assert made.wanted == {101: DRAIN}
     assert made.replace is None
     done = [member(0), drained(1), member(2)]
-    assert roll([0, 1, 2], done, at=1, pods=not_ready(1)).replace == EvictPod("orders-1", "pod-1")
+    assert roll([0, 1, 2], done, at=1, pods=not_ready(1)).replace == DeletePod("orders-1", "pod-1")
 
 
 def test_an_unhealthy_leader_transfers_leadership_first() -> None:

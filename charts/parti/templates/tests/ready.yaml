@@ -7,6 +7,9 @@ metadata:
   name: {{ include "parti.operatorName" . }}-test
   namespace: {{ .Release.Namespace | quote }}
   labels:
+    {{- with omit .Values.podLabels "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/part-of" "app.kubernetes.io/managed-by" }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
     app.kubernetes.io/name: parti-test
     app.kubernetes.io/instance: {{ .Release.Name | quote }}
     app.kubernetes.io/part-of: parti
@@ -44,11 +47,7 @@ spec:
                   time.sleep(2)
         - http://{{ include "parti.operatorName" . }}.{{ .Release.Namespace }}.svc:8080/readyz
       resources:
-        requests:
-          cpu: 10m
-          memory: 32Mi
-        limits:
-          memory: 64Mi
+        {{- toYaml .Values.resources | nindent 8 }}
       securityContext:
         {{- toYaml .Values.securityContext | nindent 8 }}
   {{- with .Values.nodeSelector }}
@@ -58,4 +57,13 @@ spec:
   {{- with .Values.tolerations }}
   tolerations:
     {{- toYaml . | nindent 4 }}
+  {{- end }}
+  {{- with .Values.priorityClassName }}
+  priorityClassName: {{ . | quote }}
+  {{- end }}
+  {{- /* Rules about other pods are meant to keep the operator's replicas apart. */}}
+  {{- with .Values.affinity.nodeAffinity }}
+  affinity:
+    nodeAffinity:
+      {{- toYaml . | nindent 6 }}
   {{- end }}

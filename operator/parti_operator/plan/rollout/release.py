@@ -12,6 +12,7 @@ ends without waiting for it to become ready.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from itertools import product
@@ -25,6 +26,7 @@ from parti_operator.children import (
     sidecar_image,
     template_hash,
     tls_secret_of,
+    with_additions,
 )
 from parti_operator.names import ConditionType
 from parti_operator.observed import ChildKey, KubeObject
@@ -37,6 +39,8 @@ from parti_operator.spec.sidecar_resources import exceeds_limits, filled
 BEGUN: Final = "begun"
 # The annotation value for a cluster that was already unready when its operator upgrade began.
 BEGUN_UNREADY: Final = "begun-ill"
+_ADDITIONS_SINCE: Final = (0, 4)
+_TAG: Final = re.compile(r":v?(\d{1,9})\.(\d{1,9})[^:/]*$")
 _MARKS = (
     names.ASKED_HASH_ANNOTATION,
     names.TEMPLATE_HASH_ANNOTATION,
@@ -120,6 +124,9 @@ def _templates(state: ClusterState, cluster: ClusterSpec, secret: str) -> list[d
     the other clusters only: defaults for omitted `sidecar.resources`, the pause of the Service's
     containers, and the members' TLS `secret` unless the spec asks for it. Defaults are also filled
     in if a request exceeds its limit, because such pods cannot exist.
+
+    A pinned image whose tag is 0.4 or later gets the hooks and `with_additions` too, with the next
+    change that replaces its pods.
     """
     specs, name = [cluster], config_name(state)
     resources = filled(cluster.sidecar.resources)
@@ -128,11 +135,21 @@ def _templates(state: ClusterState, cluster: ClusterSpec, secret: str) -> list[d
         newest = replace(cluster.sidecar, resources=resources)
         specs.insert(0, replace(cluster, sidecar=newest))
     secrets = [secret] if cluster.tls.is_asked_for else list(dict.fromkeys([secret, ""]))
-    pauses = (False,) if cluster.sidecar.names_image else (True, False)
-    return [
-        pod_template(each, name, mounted, pauses=pause)
-        for pause, mounted, each in product(pauses, secrets, specs)
+    variants = list(product(secrets, specs))
+    plain = [pod_template(each, name, mounted) for mounted, each in variants]
+    if cluster.sidecar.names_image and _tag_version(cluster.sidecar.image) < _ADDITIONS_SINCE:
+        return plain
+    newest = [
+        with_additions(each, pod_template(each, name, mounted, pauses=True))
+        for mounted, each in variants
     ]
+    return [*newest, *plain]
+
+
+def _tag_version(image: str) -> tuple[int, ...]:
+    """Return the major and minor version in an image's tag; () if the tag names none."""
+    found = _TAG.search(image.partition("@")[0])
+    return () if found is None else (int(found[1]), int(found[2]))
 
 
 def slot_marker(state: ClusterState) -> str:

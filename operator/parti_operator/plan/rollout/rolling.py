@@ -15,6 +15,9 @@ A serving pod is replaced only while all others are healthy. An unhealthy outdat
 because the new revision may fix it. If it serves nothing (it never started, or has no worker), it
 is replaced without a drain as soon as the quorum allows. If it owns partitions or leads, it takes
 the steps above next, unless an updated pod is unhealthy too: then the new revision is no fix.
+
+A new pod gets its first partitions only when its drain is lifted. So the next pod is evicted only
+after the updated workers have accepted what they were given. If one refuses, the drain is lifted.
 """
 
 from __future__ import annotations
@@ -32,6 +35,7 @@ from parti_operator.plan.membership.restoring import has_other_backup
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.progress import progress
 from parti_operator.plan.model.values import Event
+from parti_operator.plan.model.worker_problems import worker_problem
 from parti_operator.plan.rollout.batches import (
     batch_size_max,
     has_no_vote,
@@ -223,7 +227,8 @@ def _step_of_serving(state: ClusterState, queue: list[PodSeen], current: tuple[i
         going = next_batch(state, others, _updated(state))
     if blocker is not None:
         reason = f"waits for {state.pod_name(blocker)}: {_health_problem(state, blocker)}"
-        return _Step(WAITING, going if begun else (), reason)
+        keeps_draining = begun and not worker_problem(state, blocker)
+        return _Step(WAITING, going if keeps_draining else (), reason)
     if not _quorum_allows(state, member):
         return _Step(WAITING, (), _why_quorum_forbids(state))
     owned = sum(m.partitions_owned for m in _members(state, going))
@@ -231,9 +236,17 @@ def _step_of_serving(state: ClusterState, queue: list[PodSeen], current: tuple[i
         if not _has_receiver(state, besides=going):
             return _Step(WAITING, (), "no other member can take partitions")
         return _Step(DRAINING, going, f"{owned} partitions are to be moved")
+    if starting := _still_starting(state):
+        return _Step(DRAINING, going, f"waits for {starting} to accept its partitions")
     if member is not None and member.leader and _transferee(state, member) is not None:
         return _Step(TRANSFERRING, going, "leadership goes to another member")
     return _Step(RESTARTING, going, f"{pod.name} is to be evicted")
+
+
+def _still_starting(state: ClusterState) -> str:
+    """Return the name of an updated pod whose worker may yet refuse a partition, or ""."""
+    sidecars = ((m.name, state.observed.sidecars.get(m.name)) for m in _updated(state))
+    return next((name for name, each in sidecars if each and each.partitions_starting), "")
 
 
 def _members(state: ClusterState, ordinals: tuple[int, ...]) -> list[MemberSeen]:
@@ -299,11 +312,12 @@ def _serves_nothing(state: ClusterState, pod: PodSeen) -> bool:
 
 
 def _is_app_unhealthy(state: ClusterState, pod: PodSeen) -> bool:
-    """Return whether the pod's member is alive, but the pod is unready or has no worker."""
+    """Return whether the pod's member is alive, but the pod is unready or cannot serve."""
     member = state.member_at(pod.ordinal)
     if member is None or not state.is_alive(member):
         return False
-    return not pod.ready or (_workers_exist(state) and not member.ready)
+    lacks_worker = _workers_exist(state) and not member.ready
+    return not pod.ready or lacks_worker or bool(worker_problem(state, pod.ordinal))
 
 
 def _is_dispensable(state: ClusterState, member: MemberSeen | None) -> bool:
@@ -351,6 +365,8 @@ def _health_problem(state: ClusterState, ordinal: int) -> str:
         return "its member does not answer"
     if not member.caught_up:
         return "its member is catching up"
+    if problem := worker_problem(state, ordinal):
+        return problem
     if not pod.ready:
         return "its pod is not ready"
     if not member.ready and _workers_exist(state):
@@ -395,8 +411,9 @@ def _replacement(state: ClusterState, step: _Step, *, skip: bool) -> EvictPod | 
             pod = state.pods[ordinal]
             if not forced and _may_be_restarting(state, pod):
                 continue
-            if state.spec.max_unavailable == 0:
-                # Delete the pod directly, because a disruption budget of 0 rejects every eviction.
+            if state.spec.max_unavailable == 0 or not pod.ready:
+                # A budget of 0 rejects every eviction, and a used-up one that of an unready pod.
+                # The step has checked the quorum, which the budget would protect.
                 return DeletePod(pod.name, pod.uid)
             return EvictPod(pod.name, pod.uid)
     return None

@@ -16,6 +16,7 @@ from parti_operator.plan.membership.quorum import LOST_AFTER_MS
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_problems import LISTED_MAX, failing_pods, listed
 from parti_operator.plan.model.timestamps import as_text
+from parti_operator.plan.model.worker_problems import database_problem, described, refusal
 from parti_operator.plan.status.findings import Findings
 
 # Longest condition message. The CRD allows eight times as much, which would be unreadable.
@@ -231,8 +232,10 @@ def _degradations(state: ClusterState, found: Findings) -> list[tuple[str, str]]
         reasons.append(found.refused)
     if found.quorum.status == _FALSE:
         reasons.append((found.quorum.reason, found.quorum.message))
-    if state.refusal_of_workers:
-        reasons.append((_PARTITIONS_REFUSED, state.refusal_of_workers))
+    if text := described(state, database_problem):
+        reasons.append(("DatabaseUnavailable", text))
+    if text := state.refusal_of_workers or described(state, refusal):
+        reasons.append((_PARTITIONS_REFUSED, text))
     if found.splitting.differs:
         reasons.append(("PartitionsDiffer", found.splitting.differs))
     reasons.extend(("MemberLost", text) for text in found.replacing.lost)

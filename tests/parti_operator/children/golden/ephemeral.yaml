@@ -128,7 +128,7 @@ metadata:
     app.kubernetes.io/component: budget
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: 935a74264521ead6
+    parti.dev/spec-hash: 8c0591348471c89e
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -138,7 +138,7 @@ metadata:
     blockOwnerDeletion: true
 spec:
   maxUnavailable: 1
-  unhealthyPodEvictionPolicy: AlwaysAllow
+  unhealthyPodEvictionPolicy: IfHealthyBudget
   selector:
     matchLabels:
       parti.dev/cluster: orders

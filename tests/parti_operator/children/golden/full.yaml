@@ -145,7 +145,7 @@ metadata:
     app.kubernetes.io/component: budget
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: e02c83d895dc607a
+    parti.dev/spec-hash: 083040f0614edcc1
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -155,7 +155,7 @@ metadata:
     blockOwnerDeletion: true
 spec:
   maxUnavailable: 2
-  unhealthyPodEvictionPolicy: AlwaysAllow
+  unhealthyPodEvictionPolicy: IfHealthyBudget
   selector:
     matchLabels:
       parti.dev/cluster: orders

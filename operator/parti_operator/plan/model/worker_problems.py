@@ -1,0 +1,57 @@
+"""Find the workers that cannot serve although their pods may be ready. Pure.
+
+Readiness does not show these problems. A pod stays ready while its database is down, and the leader
+moves refused partitions to other members, which hides the refusal for as long as any are left.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from parti_operator.observed import SidecarSeen
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.pod_problems import LISTED_MAX
+
+
+def worker_problem(state: ClusterState, ordinal: int) -> str:
+    """Return why the pod's worker cannot serve, as a message, or "" if nothing is known."""
+    return database_problem(state, ordinal) or refusal(state, ordinal)
+
+
+def database_problem(state: ClusterState, ordinal: int) -> str:
+    """Return a message if the pod's entity worker or host cannot use its database, else ""."""
+    sidecar = _sidecar(state, ordinal)
+    if sidecar is None or not sidecar.database_problem:
+        return ""
+    return f"it cannot use the database: {sidecar.database_problem}"
+
+
+def refusal(state: ClusterState, ordinal: int) -> str:
+    """Return a message if the pod's worker refuses all its partitions, or more than another does.
+
+    A partition that fails on every worker counts against none, as in the leader's placement.
+    """
+    sidecar, member = _sidecar(state, ordinal), state.member_at(ordinal)
+    if sidecar is None or member is None or not sidecar.partitions_failed:
+        return ""
+    with_worker = (_sidecar(state, state.ordinal(each)) for each in state.staying if each.ready)
+    fewest = min((each.partitions_failed for each in with_worker if each is not None), default=0)
+    serves_some = member.partitions_owned > member.partitions_refused
+    if serves_some and sidecar.partitions_failed <= fewest:
+        return ""
+    return f"its worker refuses partitions: {sidecar.failure or 'see its log'}"
+
+
+def described(state: ClusterState, problem_of: Callable[[ClusterState, int], str]) -> str:
+    """Return one message with the first pods that have a problem, and its text for the first."""
+    found = {o: text for o in range(state.want) if (text := problem_of(state, o))}
+    if not found:
+        return ""
+    first, *others = map(state.pod_name, found)
+    text = f"{first}: {next(iter(found.values()))}"
+    more = [*others[:LISTED_MAX], *(["..."] if len(others) > LISTED_MAX else [])]
+    return f"{text} (also {', '.join(more)})" if more else text
+
+
+def _sidecar(state: ClusterState, ordinal: int) -> SidecarSeen | None:
+    return state.observed.sidecars.get(state.pod_name(ordinal))

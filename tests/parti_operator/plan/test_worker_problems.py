@@ -1,0 +1,70 @@
+"""A worker without its database, or one that refuses partitions, stops a roll and is reported."""
+
+from __future__ import annotations
+
+import pytest
+
+from parti_operator.actions import DeletePod, EvictPod
+from parti_operator.plan.planner import plan
+from tests.parti_operator.plan.observations import NOW_MS, member, observed, pod, sidecar
+from tests.parti_operator.plan.test_rolling import OLD, drained, phase, roll
+
+NO_DATABASE = {"database_problem": "password authentication failed"}
+REFUSES = {"partitions_failed": 4, "failure": "KeyError: model"}
+
+
+def sidecars(**changes):
+    """Return three sidecars, with changes for the pods named as in `pod2={...}`."""
+    return {f"orders-{o}": sidecar(o, **changes.get(f"pod{o}", {})) for o in range(3)}
+
+
+def conditions(**changes):
+    rows = plan(observed(**changes), NOW_MS).status["conditions"]
+    return {row["type"]: row for row in rows}
+
+
+@pytest.mark.parametrize(("problem", "cause"), [(NO_DATABASE, "password"), (REFUSES, "KeyError")])
+def test_an_updated_pod_with_a_problem_stops_the_roll_and_lifts_the_drain(problem, cause) -> None:
+    members = [member(0), drained(1), member(2)]
+    made = roll([0, 1], members, at=1, sidecars=sidecars(pod2=problem))
+    assert (phase(made), made.replace, made.wanted) == (("Waiting", None), None, {})
+    assert cause in made.status["reason"]
+
+
+@pytest.mark.parametrize("starting", [0, 3])
+def test_the_next_pod_stays_until_the_updated_one_has_accepted_its_partitions(starting) -> None:
+    members = [member(0), drained(1), member(2)]
+    made = roll([0, 1], members, at=1, sidecars=sidecars(pod2={"partitions_starting": starting}))
+    assert made.replace == (None if starting else EvictPod("orders-1", pod(1).uid))
+
+
+def test_a_partition_that_fails_on_every_worker_does_not_stop_the_roll() -> None:
+    failing = {f"pod{o}": {"partitions_failed": 1} for o in range(3)}
+    made = roll([0, 1], [member(0), drained(1), member(2)], at=1, sidecars=sidecars(**failing))
+    assert isinstance(made.replace, EvictPod)
+
+
+@pytest.mark.parametrize("problem", [NO_DATABASE, REFUSES])
+def test_outdated_pods_with_a_problem_do_not_block_the_revision_that_fixes_it(problem) -> None:
+    made = roll([0, 1], sidecars=sidecars(pod0=problem, pod1=problem))
+    assert phase(made) == ("Draining", "orders-1")
+
+
+def test_an_unready_pod_is_deleted_because_the_budget_may_refuse_its_eviction() -> None:
+    unready = {o: pod(o, revision=OLD, ready=False) for o in (1, 2)}
+    made = roll([0, 1, 2], [member(0), member(1), drained(2)], at=2, pods=unready)
+    assert made.replace == DeletePod("orders-2", pod(2).uid)
+
+
+def test_an_outage_of_the_database_degrades_a_ready_cluster() -> None:
+    found = conditions(sidecars=sidecars(pod0=NO_DATABASE, pod2=NO_DATABASE))
+    degraded = found["Degraded"]
+    assert (found["Ready"]["status"], degraded["reason"]) == ("True", "DatabaseUnavailable")
+    assert all(word in degraded["message"] for word in ("orders-0", "orders-2", "password"))
+
+
+def test_a_refusal_is_reported_after_the_partitions_have_moved_away() -> None:
+    members = [member(0), member(1), member(2, partitions_owned=0)]
+    degraded = conditions(members=members, sidecars=sidecars(pod2=REFUSES))["Degraded"]
+    assert degraded["reason"] == "PartitionsRefused"
+    assert "orders-2: its worker refuses partitions: KeyError" in degraded["message"]
