@@ -48,6 +48,7 @@ LEVELS: Final = {
             "members exchange their frames over gRPC streams",
         ),
     ),
+    4: Level("0.4", ("packed frames between members may carry further fields",)),
 }
 NEWEST_LEVEL: Final = max(LEVELS)
 ANNOUNCED_MOVES_LEVEL: Final = 3  # also of the policy's `move_patience_ms` and `load_by`

@@ -3,7 +3,8 @@
 A packed frame is a protobuf message with the single field 14, whose bytes are one MessagePack array
 of parallel arrays; `stream.proto` lists them. msgspec converts these to and from Python lists in
 one call, where protobuf needs a call per array. Decoding checks types and the ranges of the
-protobuf fields; the receiver checks lengths and positions, as it does for protobuf.
+protobuf fields; the receiver checks lengths and positions, as it does for protobuf. Arrays after
+the known ones are ignored, so that a later version can add a field.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ _VARINT_BYTES_MAX: Final = 5
 _LOW_BITS: Final = 0x7F  # of a byte of a varint
 _MORE: Final = 0x80
 _encode: Final = msgspec.msgpack.Encoder().encode
+_as_tuple: Final = msgspec.structs.astuple
 
 
 def is_packed(body: bytes) -> bool:
@@ -60,7 +62,7 @@ def _unpack(decode: Any, body: bytes) -> Any:
             if size != end - at - 1:
                 break
             try:
-                return decode(memoryview(body)[at + 1 :])
+                return _as_tuple(decode(memoryview(body)[at + 1 :]))
             except msgspec.DecodeError as error:
                 raise BadFrameError(f"a packed frame cannot be decoded: {error}") from None
     raise BadFrameError(f"a packed frame of {end} bytes declares a length of {size}")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Any, Final, TypeAlias, get_args
 
 import msgspec
 
@@ -23,5 +23,12 @@ Messages: TypeAlias = tuple[
 # id, epoch (empty from a worker), payload
 Results: TypeAlias = tuple[list[Uint64], list[Uint64], list[bytes]]
 
-MESSAGES: Final = msgspec.msgpack.Decoder(Messages).decode
-RESULTS: Final = msgspec.msgpack.Decoder(Results).decode
+
+def _decoder(arrays: Any) -> Any:
+    """Return a decoder for a struct of these arrays. Unlike a tuple, it ignores further arrays."""
+    fields = [(f"array_{at}", hint) for at, hint in enumerate(get_args(arrays))]
+    return msgspec.msgpack.Decoder(msgspec.defstruct("Arrays", fields, array_like=True)).decode
+
+
+MESSAGES: Final = _decoder(Messages)
+RESULTS: Final = _decoder(Results)

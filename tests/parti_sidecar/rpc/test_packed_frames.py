@@ -83,11 +83,20 @@ passes_wrong_types = pytest.mark.skipif(
 
 @passes_wrong_types
 def test_results_need_one_element_per_id() -> None:
-    wrong: list[Any] = [([1], [1, 2], []), ([1], [], [b"", b""]), ([1], []), ([1], [], [], [])]
+    wrong: list[Any] = [([1], [1, 2], []), ([1], [], [b"", b""]), ([1], [])]
     for arrays in wrong:
         for read in (codec.unpack_forward_results, codec.unpack_worker):
             with pytest.raises(MalformedFrameError):
                 read(pack(arrays))
+
+
+@passes_wrong_types
+def test_arrays_that_a_later_version_adds_are_ignored() -> None:
+    longer: Any = (*MESSAGES.values(), ["new", "field"])
+    for read in READERS:
+        assert read(pack(longer)) == read(packed(MESSAGES))
+    results: Any = ([1], [3], [b"p"], ["new"])
+    assert codec.unpack_forward_results(pack(results)) == ResultBatch([1], [3], [b"p"])
 
 
 def test_damaged_frames_raise_only_malformed_frame() -> None:
