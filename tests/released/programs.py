@@ -44,7 +44,8 @@ _MADE: Final = "made"  # the file that marks a complete environment
 # Every later version must open the data of these commits and interoperate with their programs.
 BASELINE: Final = "72016c8ad6fa2381dfa8f9505194ed3ecb362efc"
 RELEASE_0_2: Final = "490b49e638dbbdc3d79327af679c8e60fa1f0266"
-RELEASES: Final[Mapping[str, str]] = {"0.1.0": BASELINE, "0.2.0": RELEASE_0_2}
+RELEASE_0_3: Final = "2987f4ddbeb966054453f5538caae9893696ded6"
+RELEASES: Final[Mapping[str, str]] = {"0.1.0": BASELINE, "0.2.0": RELEASE_0_2, "0.3.0": RELEASE_0_3}
 # Installed from the release's development requirements, where it has them.
 _EXTRAS: Final = re.compile(
     r"^(?:aiokafka|async-timeout|asyncpg|nats-py|packaging|redis)==\S+", re.MULTILINE

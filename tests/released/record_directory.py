@@ -1,7 +1,7 @@
 """Runs a released sidecar, kills it, and archives its data directory.
 
 `python -m tests.released.record_directory VERSION` writes `stored/member-VERSION.tar.xz`, with the
-directory and the output of the release's own commands.
+directory, the output of the release's own commands and, since 0.3, a backup file.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ DONE: Final = (
     ("move", "3", "m1"),
 )
 DONE_SINCE_0_2: Final = (
-    ("level", "raise"),
     ("items", "add", "tenants", "acme", "--weight", "5", "--data", '{"plan": "gold"}'),
     ("items", "add", "tenants", "Zoë & Co"),
 )
 ASKED_SINCE_0_2: Final = {"items": ("items", "list", "tenants")}
+BACKUP: Final = "cluster.backup"
 FED: Final = 5  # records that were handled in each partition
 ASKED: Final = {
     "store": ("kv", "list"),
@@ -70,12 +70,18 @@ async def record(programs: Programs, archive: Path) -> None:
             place, 1, programs=programs, sdk=programs, partitions=PARTITIONS, arguments=SETTINGS
         ) as harness:
             said = await asyncio.to_thread(use, harness, programs)
+            has_backups = not programs.version.startswith(("0.1.", "0.2."))
+            if has_backups:
+                admin = {"PARTI_ADMIN": harness.cluster.addresses("m1").admin}
+                say(programs, admin, "backup", "save", str(place / BACKUP))
             await harness.kill("m1", part=Part.SIDECAR)
             data = harness.cluster.files.data_directory("m1")
             (place / "said.json").write_text(json.dumps(said, indent=1))
             with tarfile.open(archive, "w:xz", preset=9) as packed:
                 packed.add(data, "data")
                 packed.add(place / "said.json", "said.json")
+                if has_backups:
+                    packed.add(place / BACKUP, BACKUP)
 
 
 def use(harness: Harness, programs: Programs) -> dict[str, str]:
@@ -85,6 +91,8 @@ def use(harness: Harness, programs: Programs) -> dict[str, str]:
     for words in DONE:
         say(programs, addresses, *words)
     asked = ASKED
+    if programs.version.startswith("0.2."):  # later releases start at their own level
+        say(programs, addresses, "level", "raise")
     if programs.version != "0.1.0":
         asked = ASKED | ASKED_SINCE_0_2
         for words in DONE_SINCE_0_2:

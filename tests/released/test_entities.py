@@ -9,7 +9,11 @@ from datetime import timedelta
 import pytest
 
 from parti.entities.testing import Sandbox
+from tests.parti.entities.kinds import Log
+from tests.parti_host.conftest import app  # noqa: F401 - a fixture
+from tests.parti_host.hosted import Hosted
 from tests.released.archives import STORED, unpack
+from tests.released.journal import EXACT, Journal
 from tests.released.programs import RELEASE_0_2, released
 from tests.released.shop import KEYS, LINE, NOW, Ledger, Order
 from tests.support.postgres import running_postgres
@@ -37,6 +41,19 @@ async def test_states_receipts_reminders_and_tells_of_a_release_are_kept(url):
         for key in KEYS:
             assert await box.entity(Order, key).read() == ({0: LINE}, ["once", "daily", "daily"])
         assert await box.entity(Ledger, "all").read() == [LINE] * len(KEYS)
+
+
+@pytest.mark.parametrize("archive", sorted(STORED.glob("journal-*")), ids=lambda path: path.name)
+async def test_exact_and_json_state_of_a_release_are_kept(url, app):  # noqa: F811
+    async with Sandbox(Journal, store=url, now=NOW) as box:
+        assert await box.entity(Journal, "exact").described() == repr(EXACT)
+        assert repr(await box.entity(Journal, "exact", call_id="first").write()) == repr(EXACT)
+    async with Hosted(app, store=url, now=NOW) as box:
+        assert await box.entity(Log, "json", call_id="first").add("é") == 1
+        await box.advance(3_600)
+        assert await box.entity(Log, "json").read() == ["é", "later"]
+        await box.restart(Log)  # as a Python class
+        assert await box.entity(Log, "json").add("again") == 3
 
 
 class ScheduledOrder(Order, name="order"):

@@ -32,7 +32,9 @@ PARTITIONS = 8
 
 
 @pytest.mark.external
-@pytest.mark.parametrize(("version", "level"), [("0.1.0", 1), ("0.2.0", 1), ("0.2.0", 2)])
+@pytest.mark.parametrize(
+    ("version", "level"), [("0.1.0", 1), ("0.2.0", 1), ("0.2.0", 2), ("0.3.0", 2), ("0.3.0", 3)]
+)
 @pytest.mark.parametrize("seed", range(2))
 def test_a_released_state_machine_agrees_with_todays(seed: int, version: str, level: int) -> None:
     log = random_log(Random(seed), level)

@@ -9,12 +9,12 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from tests.surface import commands, internals, pages, python_api, schemas
+from tests.surface import commands, hosting, internals, pages, python_api, schemas
 
 
 def surface(tree: Path) -> list[str]:
     """All lines, in order."""
-    imported = {*python_api.facts(), *commands.facts(), *internals.facts()}
+    imported = {*python_api.facts(), *commands.facts(), *internals.facts(), *hosting.facts()}
     return sorted(imported | {*schemas.facts(tree), *pages.facts(tree)})
 
 

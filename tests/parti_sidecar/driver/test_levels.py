@@ -50,7 +50,8 @@ async def raised(harness: DriverHarness) -> Run:
 async def test_the_level_rises_automatically_when_all_members_support_it(
     harness: DriverHarness,
 ) -> None:
-    run = await harness.start(1, bootstrap=True, cluster_id="c", level_after_ms=0)
+    settings = {"level_after_ms": 0, "initial_level": NEWEST_LEVEL - 1}
+    run = await harness.start(1, bootstrap=True, cluster_id="c", **settings)
     await until(lambda: run.member.table.level == NEWEST_LEVEL)
 
 

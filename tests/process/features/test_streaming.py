@@ -73,7 +73,7 @@ async def test_curl_shows_a_chunk_at_once_and_a_killed_owner_gives_no_clean_end(
 
 
 @pytest.mark.external
-@pytest.mark.parametrize("version", list(RELEASES))
+@pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
 async def test_streams_are_refused_beside_an_old_member(tmp_path: Path, version: str) -> None:
     old = released(RELEASES[version])
     async with running_cluster(tmp_path, 1, programs=old, partitions=2) as harness:

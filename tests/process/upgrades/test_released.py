@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from parti_proto import admin_pb2
-from parti_shard.levels import FIRST_LEVEL
 from tests.process.harness import Harness, eventually, running_cluster
 from tests.process.history import Outcome
 from tests.process.sending import load_from
@@ -20,7 +19,7 @@ pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(120
 MEMBERS = ("m3", "m2", "m1")
 
 
-@pytest.mark.parametrize(("version", "level"), [("0.1.0", 1), ("0.2.0", 2)])
+@pytest.mark.parametrize(("version", "level"), [("0.1.0", 1), ("0.2.0", 2), ("0.3.0", 3)])
 async def test_a_released_cluster_rolls_forward_back_and_forward(
     version: str, level: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -29,7 +28,7 @@ async def test_a_released_cluster_rolls_forward_back_and_forward(
     async with running_cluster(tmp_path, 3, programs=old, sdk=old) as harness:
         addresses = {name: harness.cluster.addresses(name).app for name in MEMBERS}
         async with load_from(old, addresses, tmp_path) as sent:
-            if level > FIRST_LEVEL:
+            if (await harness.status("m1")).level not in (0, level):  # 0.1 reports none
                 await raise_level(harness, level)
             for programs in (TODAY, old, TODAY):
                 await roll(harness, programs)

@@ -12,7 +12,15 @@ import pytest
 from tests.process.pods import pods
 from tests.released.archives import STORED, unpack
 from tests.released.programs import TODAY
-from tests.released.record_directory import ASKED, ASKED_SINCE_0_2, FED, PARTITIONS, feed, say
+from tests.released.record_directory import (
+    ASKED,
+    ASKED_SINCE_0_2,
+    BACKUP,
+    FED,
+    PARTITIONS,
+    feed,
+    say,
+)
 
 pytestmark = pytest.mark.process
 
@@ -37,18 +45,28 @@ async def test_a_stored_directory_opens_whole(archive: Path, tmp_path: Path) -> 
     )  # there is no worker, so no epoch was granted
 
 
-async def test_items_and_feed_positions_of_0_2_are_kept(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("version", "source"), [("0.2.0", "data"), ("0.3.0", "data"), ("0.3.0", BACKUP)]
+)
+async def test_store_items_and_feed_positions_are_kept(
+    version: str, source: str, tmp_path: Path
+) -> None:
     async with pods(tmp_path, "m1") as (pod,):
-        unpack(STORED / "member-0.2.0.tar.xz", tmp_path)
-        (tmp_path / "data").rename(pod.data)
-        pod.start()
+        unpack(STORED / f"member-{version}.tar.xz", tmp_path)
+        if source == BACKUP:
+            pod.start("--bootstrap", "--restore", str(tmp_path / BACKUP))
+        else:
+            (tmp_path / source).rename(pod.data)
+            pod.start()
         await pod.wait_state("ready")
         addresses = {"PARTI_ADDRESS": pod.app, "PARTI_ADMIN": pod.admin}
         listed = say(TODAY, addresses, *ASKED_SINCE_0_2["items"], "-o", "json")
+        stored = say(TODAY, addresses, *ASKED["store"], "-o", "json")
         handled = await asyncio.to_thread(feed, TODAY, addresses, FED + 2)
-    then = json.loads((tmp_path / "said.json").read_text())["items"]
-    assert items(listed) == items(then)
-    assert len(items(then)) == 2
+    then = json.loads((tmp_path / "said.json").read_text())
+    assert stored == then["store"]
+    assert items(listed) == items(then["items"])
+    assert len(items(listed)) == 2
     assert handled == [[FED + 1, FED + 2]] * PARTITIONS
 
 
