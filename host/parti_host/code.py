@@ -34,7 +34,7 @@ from parti.entities._hosting import (
 from parti_host.application import AbandonedError, Application
 from parti_host.kinds import RemoteKind, state_fields
 from parti_host.lines import Job, Line
-from parti_host.plans import add_reminder, add_tell
+from parti_host.plans import read_reminder, read_tell
 
 _OK = b'{"ok":'
 
@@ -71,9 +71,9 @@ class RemoteCode:
             raise GiveBack(str(error), after=entity_limits.GIVE_BACK_S) from None
         reply = _reply(line, turn.title)
         for reminder in line.reminders or ():
-            add_reminder(turn, reminder, target.kind, now_ms)
+            read_reminder(turn, reminder, target.kind, now_ms)
         for tell in line.tells or ():
-            add_tell(turn, tell, self.kinds, now_ms)
+            read_tell(turn, tell, self.kinds, now_ms)
         if line.state:
             _record_state(effect, target.kind, bytes(line.state))
         return reply

@@ -73,6 +73,7 @@ class RemoteKind:
         self.name = name
         self.version = entry.version
         self.methods = {x: RemoteMethod(name, x, mode) for x, mode in entry.methods.items()}
+        self.logs: tuple[str, ...] = ()
         self._initial = state_fields(entry.version, b"null")
 
     def initial(self) -> bytes:

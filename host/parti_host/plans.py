@@ -11,25 +11,25 @@ from parti.entities._hosting import (
     Cron,
     Plan,
     Turn,
+    add_reminder,
+    add_tell,
     checked_name,
     checked_span_ms,
-    counted,
-    entity_key,
     pack,
 )
 from parti_host.kinds import RemoteKind
 from parti_host.lines import Reminder, Tell
 
 
-def add_tell(turn: Turn, tell: Tell, kinds: Mapping[str, RemoteKind], now_ms: int) -> None:
+def read_tell(turn: Turn, tell: Tell, kinds: Mapping[str, RemoteKind], now_ms: int) -> None:
     """Add a tell to the turn; raise ValueError if it is wrong."""
     if tell.kind not in kinds:
         raise ValueError(f"a tell names the kind {tell.kind!r}, which the manifest does not have")
     plan = Plan(_method(kinds[tell.kind], tell.method), now_ms, _wrapped(tell.args))
-    turn.tells.append((tell.kind, entity_key(tell.key), counted(turn, plan)))
+    add_tell(turn, tell.kind, tell.key, plan)
 
 
-def add_reminder(turn: Turn, reminder: Reminder, kind: RemoteKind, now_ms: int) -> None:
+def read_reminder(turn: Turn, reminder: Reminder, kind: RemoteKind, now_ms: int) -> None:
     """Add the setting or cancelling of a reminder to the turn; raise ValueError if it is wrong."""
     name = checked_name(reminder.name or reminder.method or "", "name of a reminder")
     if not reminder.method:
@@ -44,7 +44,7 @@ def add_reminder(turn: Turn, reminder: Reminder, kind: RemoteKind, now_ms: int) 
     else:
         at_ms, every_ms = _times_ms(reminder, now_ms)
         plan = Plan(method, at_ms, args, every_ms=every_ms)
-    turn.reminders[name] = plan.at_ms, counted(turn, plan)
+    add_reminder(turn, name, plan)
 
 
 def _times_ms(reminder: Reminder, now_ms: int) -> tuple[int, int]:

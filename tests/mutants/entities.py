@@ -81,7 +81,7 @@ ENTITIES: Final = (
     Mutant(
         "unsaved-state-shown",
         "an answer shows state that may never be saved",
-        "parti/entities/_runtime/admission.py",
+        "parti/entities/_runtime/records.py",
         "until_saved",
         "await cell.unsaved.outcome()",
         "pass",

@@ -136,7 +136,7 @@ class Client:
             call_id: an idempotency key for retries of your own. Calling the same method of the
                 same entity with the same id returns the first result and does not run again.
             timeout: seconds allowed for each call.
-            headers: sent with each call, beside the current trace.
+            headers: sent with each call beside the current trace; the method's `self.headers`.
         """
         from parti.entities._model.proxy import Proxy  # noqa: PLC0415  # loaded on first use
 

@@ -9,7 +9,7 @@ import pytest
 
 from parti.entities import _limits as limits
 from parti.entities._runtime.due.agenda import Agenda, Room
-from parti.entities._runtime.turns import due_row
+from parti.entities._runtime.records import due_row
 from parti.entities.stores import Page
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import Diary, Log, lines_of

@@ -17,6 +17,7 @@ Databases are in `parti.entities.stores`, a cluster for unit tests in `parti.ent
 from parti.entities._model.answers import Cancelled, EntityError
 from parti.entities._model.entity import Entity, field
 from parti.entities._model.events import events
+from parti.entities._model.log_field import Log
 from parti.entities._model.methods import resumable, shared
 from parti.entities._runtime.common import EntityCounts
 from parti.entities._runtime.worker import EntityWorker
@@ -29,6 +30,7 @@ __all__ = [
     "EntityError",
     "EntityWorker",
     "Event",
+    "Log",
     "events",
     "field",
     "resumable",

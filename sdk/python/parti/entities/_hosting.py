@@ -21,7 +21,9 @@ from parti.entities._model.json_forms import (
     state_as_json,
     value_as_json,
 )
-from parti.entities._model.plans import checked_span_ms, counted
+from parti.entities._model.logs import EntriesDroppedError, Logs, ReadTooLargeError
+from parti.entities._model.plans import add_reminder, add_tell, checked_span_ms
+from parti.entities._model.saved_fields import entry_as_json, json_entry
 from parti.entities._model.wire import (
     JSON_PLAN,
     Call,
@@ -49,24 +51,30 @@ __all__ = [
     "EncodedError",
     "Entity",
     "EntityWorker",
+    "EntriesDroppedError",
     "GiveBack",
     "InterruptedCallError",
+    "Logs",
     "PartiError",
     "Plan",
+    "ReadTooLargeError",
     "RefusedError",
     "Saved",
     "SharedCall",
     "Store",
     "Target",
     "Turn",
+    "add_reminder",
+    "add_tell",
     "answer",
     "checked_name",
     "checked_span_ms",
-    "counted",
     "entity_key",
     "entity_limits",
+    "entry_as_json",
     "is_json_state",
     "json_digest",
+    "json_entry",
     "on_stop_signals",
     "pack",
     "resolve_address",

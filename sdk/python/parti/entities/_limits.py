@@ -14,9 +14,15 @@ VALUE_BYTES_MAX: Final = 1 << 20
 CHUNKS_BYTES_MAX: Final = VALUE_BYTES_MAX - 64
 # Largest size of a state plus the extra encodings that restore its fields' exact types.
 EXACT_BYTES_MAX: Final = 8 << 20
-# Largest total size of the tells and reminders that one turn may create.
+# Largest total size of the tells, reminders and log entries that one turn may create.
 TURN_BYTES_MAX: Final = 16 << 20
 ROW_BYTES: Final = 256  # overhead that is counted for each row, in addition to its data
+VERSION_MAX: Final = 1 << 30  # of a class; the row of an entity with logs has this much more
+LOG_READ_BYTES_MAX: Final = 16 << 20  # the entries that one read of a log returns
+LOG_READ_S_MAX: Final = 5.0  # a read waits this long for the database; then its call starts over
+DROPPED_ENTRIES_KEPT_MS: Final = 60_000  # so that calls that are running can still read them
+DELETED_ENTRIES_PER_COMMIT: Final = 1_000
+DUE_ERROR_BYTES_MAX: Final = 1 << 10  # of the last error that is saved with a reminder or tell
 
 # A read-only (shared) call at nesting depth d is admitted while fewer than PLACES * (d + 1) such
 # calls run. Callers therefore cannot use up the slots that their callees need, and the worker keeps

@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Sequence
+import hashlib
+import os
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from parti.entities import _limits as limits
+from parti.entities._model.logs import Logs
 from parti.entities._model.wire import Call
+from parti_common.formats.entity_calls import ROUTE_HEADER
 
 
 @dataclass(slots=True, eq=False)
@@ -24,6 +29,10 @@ class Turn:
     # The task in which a generator runs, while `task` waits for it.
     generator_task: asyncio.Task[Any] | None = None
     cancellable: bool = True  # False for the `on_cancel` of a cancelled call
+    given_headers: Mapping[str, str] | None = None  # of its message, or saved with its tell
+    # What identifies the turn in all its attempts, if `name` does not: a reminder's tick or a tell.
+    origin: bytes = b""
+    logs: Logs | None = None  # None if the entity can have none
     cancelled: bool = False  # its task was cancelled because its call was
     # False once the turn has ended; tasks that it started may still be running then.
     running: bool = True
@@ -37,6 +46,24 @@ class Turn:
     # The one-way calls that the turn sent, as (entity kind, entity key, encoded call).
     tells: list[tuple[str, str, bytes]] = field(default_factory=list)
     _ended: asyncio.Event | None = None
+
+    @property
+    def id(self) -> str:
+        """The same in every attempt of the turn; random for a call without an id."""
+        self.origin = self.origin or self.name or os.urandom(16)
+        return hashlib.blake2b(self.origin, digest_size=16, person=b"parti turn").hexdigest()
+
+    @property
+    def headers(self) -> dict[str, str]:
+        """The headers that the method sees."""
+        return _visible(self.given_headers)
+
+    def count(self, size_bytes: int) -> None:
+        """Add to the size of what the turn saves; raise ValueError instead if it is too much."""
+        if self.size_bytes + size_bytes > limits.TURN_BYTES_MAX:
+            what = "the tells, reminders and log entries of a turn"
+            raise ValueError(f"{what} exceed {limits.TURN_BYTES_MAX} bytes")
+        self.size_bytes += size_bytes
 
     def end(self) -> None:
         """Mark the turn as finished, and wake the tasks in `until_ended`."""
@@ -59,10 +86,17 @@ class SharedCall:
     key: str
     timeout_s: float  # the time that the call had left when it began
     on_first_call: Callable[[], None]
+    given_headers: Mapping[str, str] | None = None
+    logs: Logs | None = None  # as they were saved with the state that the call reads
     running: bool = True
     # How many nested calls this call has made, by target method and entity key.
     call_counts: dict[tuple[str, str], int] = field(default_factory=dict)
     changes: Callable[[], AsyncIterator[None]] | None = None  # set if the method is a generator
+
+    @property
+    def headers(self) -> dict[str, str]:
+        """The headers that the method sees."""
+        return _visible(self.given_headers)
 
 
 @dataclass(slots=True)
@@ -82,3 +116,7 @@ def current() -> Turn | SharedCall | None:
     """Return the turn or shared call of the current context, unless it has finished."""
     activity = ACTIVITY.get()
     return activity if activity is not None and activity.running else None
+
+
+def _visible(headers: Mapping[str, str] | None) -> dict[str, str]:
+    return {name: value for name, value in (headers or {}).items() if name != ROUTE_HEADER}

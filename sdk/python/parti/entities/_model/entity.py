@@ -25,15 +25,19 @@ from parti.entities._model import activity
 from parti.entities._model.cron import Cron
 from parti.entities._model.kinds import NAME_ATTRIBUTE, Kind, kind_for
 from parti.entities._model.methods import Declared, Method, is_async
-from parti.entities._model.plans import checked_span_ms, counted
+from parti.entities._model.plans import add_reminder, add_tell, checked_span_ms
 from parti.entities._model.proxy import Proxy
 from parti.entities._model.sending import Send, Stream
-from parti.entities._model.wire import Plan, checked_name, entity_key
+from parti.entities._model.wire import Plan, checked_name
 
 T = TypeVar("T")
 E = TypeVar("E", bound="Entity")
 P = ParamSpec("P")
 Ts = TypeVarTuple("Ts")
+
+# Classes may use these names for their own members, also in a mixin, because `Entity` did not
+# have them in its first releases.
+_OVERRIDABLE = ("headers", "turn_id", "upgrade_entry")
 
 
 class Surroundings(NamedTuple):
@@ -73,6 +77,11 @@ class Entity:
     def __init_subclass__(cls, *, name: str | None = None) -> None:
         super().__init_subclass__()
         setattr(cls, NAME_ATTRIBUTE, checked_name(name or cls.__name__, "name of a kind"))
+        for title in _OVERRIDABLE:
+            bases = (base for base in cls.__mro__ if base is not Entity and title in vars(base))
+            is_hidden = inspect.getattr_static(cls, title) is vars(Entity)[title]
+            if is_hidden and (base := next(bases, None)) is not None:
+                setattr(cls, title, vars(base)[title])
         for title, member in inspect.getmembers_static(cls, inspect.isfunction):
             layers = (member, inspect.unwrap(member))
             if not title.startswith("_") and any(map(is_async, layers)):
@@ -97,6 +106,11 @@ class Entity:
         """Convert the fields saved by an older `version`, given as a dict, to the current ones."""
         return raw
 
+    @classmethod
+    def upgrade_entry(cls, field: str, raw: Any, version: int) -> Any:  # noqa: ARG003
+        """Convert an entry that an older `version` appended to the log `field`, on each read."""
+        return raw
+
     @property
     def key(self) -> str:
         """The key that identifies this entity within its kind."""
@@ -114,6 +128,19 @@ class Entity:
         """
         return _turn("missed_ticks").missed_ticks
 
+    @property
+    def turn_id(self) -> str:
+        """An idempotency key: the same in every attempt of this call, tell or reminder tick."""
+        return _turn("turn_id").id
+
+    @property
+    def headers(self) -> Mapping[str, str]:
+        """The headers of this call. A tell has only trace headers, and a reminder has none."""
+        call = activity.current()
+        if call is None:
+            raise RuntimeError("only a turn or shared method has headers, not a task after it")
+        return call.headers
+
     def entity(
         self,
         kind: type[E],
@@ -121,9 +148,11 @@ class Entity:
         *,
         call_id: str | None = None,
         timeout: float | timedelta = 30.0,
+        headers: Mapping[str, str] | None = None,
     ) -> E:
         """Return a proxy for an entity, as `Client.entity` does. A turn cannot await its calls."""
-        return cast("E", Proxy(self._parti_surroundings, kind, key, call_id, timeout))
+        proxy = Proxy(self._parti_surroundings, kind, key, call_id, timeout, headers=headers)
+        return cast("E", proxy)
 
     def changes(self) -> AsyncIterator[None]:
         """Iterate at once, and then whenever a change is saved, with the fields brought up to date.
@@ -147,8 +176,8 @@ class Entity:
         result.
         """
         turn, target = _turn("tell"), _method(method)
-        plan = _plan(turn, target, args, kwargs, self._parti_surroundings.now_ms())
-        turn.tells.append((target.kind, entity_key(key), plan))
+        plan = _plan(target, args, kwargs, self._parti_surroundings.now_ms())
+        add_tell(turn, target.kind, key, plan)
 
     def remind(
         self,
@@ -181,14 +210,14 @@ class Entity:
                 raise TypeError("`timezone` needs `cron`, which excludes `after`, `at` and `every`")
             schedule, now_ms = Cron.of(cron, timezone), self._parti_surroundings.now_ms()
             _, at_ms = schedule.next_after(now_ms, now_ms)
-            turn.reminders[name] = at_ms, _plan(turn, target, args, {}, at_ms, cron=schedule)
+            add_reminder(turn, name, _plan(target, args, {}, at_ms, cron=schedule))
             return
         every_ms = 0 if every is None else _milliseconds(every, "period")
         if every is not None and every_ms < 1:
             raise ValueError("the period of a reminder must be at least a millisecond")
         after = every if after is None and at is None else after
         at_ms = max(0, _moment_ms(self._parti_surroundings.now_ms(), after, at))
-        turn.reminders[name] = at_ms, _plan(turn, target, args, {}, at_ms, every_ms)
+        add_reminder(turn, name, _plan(target, args, {}, at_ms, every_ms))
 
     def cancel_reminder(self, which: str | Callable[..., Awaitable[object]]) -> None:
         """Delete a reminder by its name or its method, if there is one."""
@@ -196,11 +225,13 @@ class Entity:
         _turn("cancel_reminder").reminders[checked_name(name, "name of a reminder")] = None
 
     def delete_state(self) -> None:
-        """Reset all fields to their defaults and delete the entity's row. Its reminders remain."""
+        """Reset all fields, empty all logs and delete the entity's row. Its reminders remain."""
         turn, kind = _turn("delete_state"), kind_for(type(self))
         turn.deleted = [*turn.deleted, *(vars(self).get(name) for name in kind.fields)]
         vars(self).update(kind.state.defaults())
         turn.blank = kind.state_of(self)
+        if turn.logs is not None:
+            turn.logs.delete()
 
 
 # Setters that write the slots directly, which is faster than `Entity.__setattr__`.
@@ -242,7 +273,6 @@ def _method(given: object, own: type | None = None) -> Method:
 
 
 def _plan(
-    turn: activity.Turn,
     method: Method,
     args: Sequence[object],
     kwargs: Mapping[str, object],
@@ -250,13 +280,13 @@ def _plan(
     every_ms: int = 0,
     *,
     cron: Cron | None = None,
-) -> bytes:
+) -> Plan:
     name = "|".join((method.name, *(cron or ())))
     by_position, by_name, exact = method.write(args, kwargs)
     planned = Plan(name, at_ms, by_position, by_name, every_ms, exact=exact)
     # Validate the arguments now: when the scheduled call runs, no caller can receive an error.
     method.read(planned, msgpack=True)
-    return counted(turn, planned)
+    return planned
 
 
 def _moment_ms(now_ms: int, after: float | timedelta | None, at: object) -> int:

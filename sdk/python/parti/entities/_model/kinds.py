@@ -10,6 +10,8 @@ from collections.abc import Callable
 from typing import Any, ClassVar, Final, get_origin, get_type_hints
 
 from parti._arguments import bounded
+from parti.entities import _limits as limits
+from parti.entities._model.log_field import LogField, entry_hint
 from parti.entities._model.methods import Declared, Method, is_generator
 from parti.entities._model.state import StateCodec, Values
 
@@ -33,15 +35,20 @@ class Kind:
         for name, member in inspect.getmembers_static(cls):
             if isinstance(member, Declared):
                 self._add_method(name, member.function)
-        self.fields = {
+        hints = {
             name: hint
             for name, hint in get_type_hints(cls, include_extras=True).items()
             if not name.startswith("_") and ClassVar not in (hint, get_origin(hint))
         }
+        self.fields = {name: hint for name, hint in hints.items() if entry_hint(hint) is None}
+        self.logs = tuple(name for name in hints if name not in self.fields)
         self._names = list(self.fields)
-        if taken := _RESERVED & {*self.fields, *self.methods}:
+        if taken := _RESERVED & {*hints, *self.methods}:
             raise TypeError(f"{self.name}.{min(taken)} needs another name: Entity uses this one")
-        self.version = bounded(cls.version, f"version of {self.name}", 1, 1 << 30)
+        version_max = limits.VERSION_MAX - bool(self.logs)
+        self.version = bounded(cls.version, f"version of {self.name}", 1, version_max)
+        for name in self.logs:
+            self._add_log(name, entry_hint(hints[name]))
         self.state = StateCodec(self.name, self.fields, {x: self._default(x) for x in self.fields})
 
     def _add_method(self, name: str, function: Any) -> None:
@@ -58,6 +65,15 @@ class Kind:
         other = self.methods[name].after_cancel
         if other is not None and not hasattr(self.cls, other.name):
             raise TypeError(f"on_cancel of {self.name}.{name} is {other.name}, which is no method")
+
+    def _add_log(self, name: str, hint: Any) -> None:
+        """Put a log's descriptor into the class. It may have the empty default of a former list."""
+        default = getattr(self.cls, name, [])
+        if isinstance(default, dataclasses.Field) and default.default_factory is list:
+            default = []
+        if default not in ([], ()) and not isinstance(default, LogField):
+            raise TypeError(f"{self.name}.{name} is a log, which starts empty: remove its default")
+        setattr(self.cls, name, LogField(self.cls, self.name, name, hint))
 
     def initial(self) -> bytes:
         """Return the encoded state of an entity that has not been saved."""
@@ -95,7 +111,7 @@ class Kind:
             if default.default_factory is not dataclasses.MISSING:
                 return default.default_factory
             default = default.default
-        if default is dataclasses.MISSING:
+        if default is dataclasses.MISSING or isinstance(default, property | LogField):
             raise TypeError(f"{self.name}.{name} needs a default: a new entity starts with it")
         return functools.partial(copy.deepcopy, default)
 

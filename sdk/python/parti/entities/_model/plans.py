@@ -2,17 +2,30 @@
 
 from __future__ import annotations
 
+import secrets
+
 from parti.entities import _limits as limits
 from parti.entities._model.activity import Turn
-from parti.entities._model.wire import Plan, pack, within_limit
+from parti.entities._model.wire import Plan, entity_key, pack, within_limit
+from parti_common.formats.trace_context import trace_headers
 
 
-def counted(turn: Turn, plan: Plan) -> bytes:
-    """Encode a plan and add its size to the turn's; raise ValueError if either is too large."""
+def add_tell(turn: Turn, kind: str, key: str, plan: Plan) -> None:
+    """Add a tell, which continues the turn's trace; raise ValueError if it is too large."""
+    if turn.given_headers:
+        plan.headers = dict(trace_headers(turn.given_headers))
+    turn.tells.append((kind, entity_key(key), _counted(turn, plan)))
+
+
+def add_reminder(turn: Turn, name: str, plan: Plan) -> None:
+    """Set a reminder, replacing the one of that name; raise ValueError if it is too large."""
+    plan.nonce = secrets.randbits(63)
+    turn.reminders[name] = plan.at_ms, _counted(turn, plan)
+
+
+def _counted(turn: Turn, plan: Plan) -> bytes:
     data = within_limit(pack(plan), "call")
-    turn.size_bytes += len(data) + limits.ROW_BYTES
-    if turn.size_bytes > limits.TURN_BYTES_MAX:
-        raise ValueError(f"the tells and reminders of a turn exceed {limits.TURN_BYTES_MAX} bytes")
+    turn.count(len(data) + limits.ROW_BYTES)
     return data
 
 

@@ -55,6 +55,10 @@ class Plan(msgspec.Struct, omit_defaults=True):
     failures: int = 0
     exact: ExactForms = {}
     attempts: int = 0  # attempts that were recorded before the turn began and did not finish
+    # Releases before 0.4 ignore the following fields, and drop them when they save the plan again.
+    nonce: int = 0  # random, so that two reminders for the same time have different turn ids
+    headers: dict[str, str] = {}  # the trace headers of the turn that sent a tell
+    error: str = ""  # why the last attempt failed
 
     @property
     def name(self) -> str:
@@ -81,7 +85,7 @@ class Plan(msgspec.Struct, omit_defaults=True):
             at_ms = self.at_ms + (missed + 1) * self.every_ms
         else:
             return 0, None
-        return missed, msgspec.structs.replace(self, at_ms=at_ms, failures=0)
+        return missed, msgspec.structs.replace(self, at_ms=at_ms, failures=0, error="")
 
 
 ANY: Final = Reader(Any)

@@ -17,7 +17,7 @@ from parti.entities import _limits as limits
 from parti.entities._runtime.code import ServedKind
 from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.memory import Memory
-from parti.entities._runtime.records import Cell
+from parti.entities._runtime.records import Cell, until_saved
 from parti.entities._runtime.request import Request
 
 
@@ -35,17 +35,17 @@ class Admission:
     committer: Committer
     has_lease: Callable[[], bool]
 
-    async def prepare(self, message: Message, cell: Cell, kind: ServedKind) -> None:
-        """Load the entity for a turn; raise GiveBack if the turn must not begin any more."""
-        if not cell.state and not message.ending and message.remaining:
-            await self.memory.load(cell, kind)
+    async def prepare(self, message: Message, cell: Cell, kind: ServedKind | None) -> None:
+        """Load the entity if `kind` is given; raise GiveBack if its turn must not begin now."""
+        if kind is not None and not cell.state and not message.ending and message.remaining:
+            await self._load(cell, kind)
         await self.until_leased(message, cell)
         if self.committer.failure:
             raise GiveBack(self.committer.failure, after=limits.GIVE_BACK_S)
 
     async def load(self, request: Request) -> None:
         """Load the entity for a shared method."""
-        await self.memory.load(request.cell, request.target.kind)
+        await self._load(request.cell, request.target.kind)
 
     async def until_readable(self, request: Request) -> None:
         """Wait until a shared method may read the entity's current state, or raise GiveBack."""
@@ -60,13 +60,10 @@ class Admission:
         if message.ending or cell.holding.dropped or not message.remaining:
             raise GiveBack("the call was still waiting for its entity")
 
-
-async def until_saved(cell: Cell) -> None:
-    """Wait until the entity's current state is saved; raise GiveBack if saving fails."""
-    if cell.unsaved is not None:
-        await cell.unsaved.outcome()
-    if cell.holding.dropped:
-        raise GiveBack("the state that the call read was not saved")
+    async def _load(self, cell: Cell, kind: ServedKind) -> None:
+        if (conversion := await self.memory.load(cell, kind)) is not None:
+            self.committer.add(conversion)
+            self.memory.keep_until_saved(conversion)
 
 
 async def acquire_turn(cell: Cell) -> None:

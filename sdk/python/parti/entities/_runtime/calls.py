@@ -21,6 +21,7 @@ from parti.entities._runtime.admission import BusyError
 from parti.entities._runtime.code import (
     CANCEL,
     InterruptedCallError,
+    NewerStateError,
     RefusedError,
     ServedKind,
     Target,
@@ -32,7 +33,7 @@ from parti.entities._runtime.due.runner import DueTurns
 from parti.entities._runtime.due.scheduler import Scheduler
 from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.inspection import inspect
-from parti.entities._runtime.memory import Memory, NewerStateError
+from parti.entities._runtime.memory import Memory
 from parti.entities._runtime.records import Cell
 from parti.entities._runtime.request import Request
 from parti.entities._runtime.shared import SharedCalls

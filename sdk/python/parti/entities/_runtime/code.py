@@ -1,12 +1,13 @@
 """The interface between the runtime and the code of entities, which may run in another process.
 
 The runtime orders calls, remembers answers and commits. The code only computes: it gets a state
-and a call, and produces a state, an answer, reminders and tells. The runtime never reads a state.
+and a call, and produces a state, an answer, log entries, reminders and tells. The runtime never
+decodes the values of a state.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Collection, Mapping
 from typing import Any, Final, NamedTuple, Protocol
 
 from parti.entities._model.activity import SharedCall, Turn
@@ -27,6 +28,10 @@ class RefusedError(ValueError):
 
 class InterruptedCallError(Exception):
     """The method may have begun in a process that was lost. The caller repeats the call."""
+
+
+class NewerStateError(Exception):
+    """Newer code has saved the entity, and this code could corrupt its state."""
 
 
 class ServedMethod(Protocol):
@@ -65,6 +70,11 @@ class ServedKind(Protocol):
     @property
     def methods(self) -> Mapping[str, ServedMethod]:
         """The methods that can be called, by name."""
+        ...
+
+    @property
+    def logs(self) -> Collection[str]:
+        """The names of the logs that the kind declares."""
         ...
 
     def initial(self) -> bytes:
@@ -125,7 +135,8 @@ class Code(Protocol):
     async def turn(self, effect: Effect, target: Target, turn: Turn, *, msgpack: bool) -> bytes:
         """Run a turn on `effect.cell.state` and return its answer, in JSON unless `msgpack`.
 
-        The new state goes into the cell and `effect.states`, reminders and tells go into `turn`.
+        The new state goes into the cell and `effect.states`, reminders and tells go into `turn`,
+        and changes of logs into `turn.logs`.
         A generator passes its chunks to `turn.on_chunk`, and its answer is ignored.
         If this raises, neither the cell nor the effect has changed.
         """

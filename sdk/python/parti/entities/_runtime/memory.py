@@ -8,8 +8,9 @@ from collections.abc import Collection
 
 from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
-from parti.entities._runtime.code import ServedKind
+from parti.entities._runtime.code import NewerStateError, ServedKind
 from parti.entities._runtime.common import Batcher, Common, DatabaseUnavailableError, logger
+from parti.entities._runtime.logs import ENTRY_KIND, Row, check_logs, lists_as_logs
 from parti.entities._runtime.python import instances
 from parti.entities._runtime.python.tasks import track_tasks
 from parti.entities._runtime.records import Cell, Effect, Holding
@@ -64,24 +65,33 @@ class Memory:
         cell = self.enter(effect.cell.holding, effect.cell.id)
         effect.outcome().add_done_callback(lambda _: self.leave(cell))
 
-    async def load(self, cell: Cell, kind: ServedKind) -> None:
-        """Read the state of an entity that has none in memory."""
+    async def load(self, cell: Cell, kind: ServedKind) -> Effect | None:
+        """Read the state of an entity that has none in memory.
+
+        If that converts a list to a log, return the effect, which the caller must save at once.
+        """
         try:
             saved = (await self._loads.ask(cell.id)).get(cell.id)
         except DatabaseUnavailableError as error:
             raise GiveBack(str(error), after=limits.GIVE_BACK_S) from None
         if cell.state:
-            return  # Another call loaded the state first, and turns may have changed it since.
+            return None  # Another call loaded the state first, and turns may have changed it since.
         cell.revision = revision_to_check(saved)
         track_tasks()
-        if saved is None:
-            cell.state, cell.is_new = kind.initial(), True
-        elif saved.version > kind.version:
-            text = f"this {kind.name} was saved as version {saved.version}"
+        row = Row.of(saved)
+        if row.state is not None and row.state.version > kind.version:
+            text = f"this {kind.name} was saved as version {row.state.version}"
             raise NewerStateError(f"{text}, and its owner still runs version {kind.version}")
+        check_logs(kind, row.logs)
+        row, conversion = lists_as_logs(cell, kind, row)
+        if row.state is None:
+            cell.state, cell.is_new = kind.initial(), True
         else:
-            cell.state, cell.unknown = kind.restored(*saved)
-            cell.in_database = saved == (kind.version, cell.state)
+            cell.state, cell.unknown = kind.restored(*row.state)
+            cell.in_database = row.state == (kind.version, cell.state)
+        if kind.logs or row.logs:
+            cell.saved, cell.logs = row
+        return conversion
 
     def tidy(self) -> None:
         """Evict the entities that have been idle for too long."""
@@ -115,14 +125,10 @@ async def warn_of_unserved_kinds(common: Common, served: Collection[str]) -> Non
     except Exception as error:  # noqa: BLE001 - the worker can serve without this check
         logger.warning("cannot check the database for kinds that no class serves: %r", error)
         return
-    for name in (name for name in saved if name not in served):
+    for name in (name for name in saved if name not in served and name != ENTRY_KIND):
         logger.warning(
             "the database has entities of kind %r, which this worker does not serve; "
             "if the class was renamed, declare it with name=%r to keep their state",
             name,
             name,
         )
-
-
-class NewerStateError(Exception):
-    """Newer code has saved the entity, and this code could corrupt its state."""

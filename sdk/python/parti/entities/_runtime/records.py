@@ -8,7 +8,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from xxhash import xxh3_64_intdigest
+
+from parti._serving.handler import GiveBack
 from parti.entities._model.activity import Turn
+from parti.entities._model.logs import NO_LOGS, SavedLogs
 from parti.entities._runtime.due.agenda import Agenda
 from parti.entities._runtime.receipts import Receipt, Receipts
 from parti.entities.stores import Due, DueId, EntityId, Fence, Saved
@@ -46,6 +50,8 @@ class Cell:
     # The encoded state after the last turn, whether saved or not; empty until it is loaded.
     state: bytes = b""
     unknown: bytes = b""  # saved fields that this code does not have
+    logs: SavedLogs = field(default_factory=lambda: NO_LOGS)  # their bounds after the last turn
+    saved: Saved | None = None  # the state as its row has it; kept only if it can have logs
     in_database: bool = False  # the database has, or is about to get, exactly this state
     is_new: bool = False  # it has no row in the database, or its row is about to be deleted
     # The entity's Python object, kept between turns only if it has unsaved attributes.
@@ -109,3 +115,17 @@ class Effect:
         for future in self.waiters:
             if not future.done():
                 future.set_result(outcome)
+
+
+async def until_saved(cell: Cell) -> None:
+    """Wait until the entity's current state is saved; raise GiveBack if saving fails."""
+    if cell.unsaved is not None:
+        await cell.unsaved.outcome()
+    if cell.holding.dropped:
+        raise GiveBack("the state that the call read was not saved")
+
+
+def due_row(name: DueId, at_ms: int, plan: bytes, buckets: int) -> Due:
+    """Return the database row of a reminder or tell."""
+    key_hash = xxh3_64_intdigest(name[1].encode())
+    return Due(*name, at_ms, plan, key_hash % buckets, *divmod(key_hash, 1 << 32))

@@ -7,10 +7,11 @@ import time
 from parti._limits import TIMEOUT_MS_MAX
 from parti.entities import _limits as limits
 from parti.entities._model.answers import as_asked
-from parti.entities._runtime.admission import BusyError, until_saved
+from parti.entities._runtime.admission import BusyError
 from parti.entities._runtime.code import RefusedError
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.receipts import Receipt, arguments_id
+from parti.entities._runtime.records import until_saved
 from parti.entities._runtime.request import Request
 from parti_common.formats import entity_calls
 

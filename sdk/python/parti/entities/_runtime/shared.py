@@ -5,12 +5,15 @@ from __future__ import annotations
 import asyncio
 
 from parti._limits import TIMEOUT_MS_MAX
+from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
 from parti.entities._model.activity import SharedCall
 from parti.entities._model.answers import answer
+from parti.entities._model.logs import Logs
 from parti.entities._runtime.admission import Admission, BusyError, shared_slot
 from parti.entities._runtime.code import Code
 from parti.entities._runtime.common import Common
+from parti.entities._runtime.logs import open_logs
 from parti.entities._runtime.request import Request
 
 
@@ -32,14 +35,17 @@ class SharedCalls:
         try:
             if not cell.state:
                 await self._admission.load(request)
-            state = cell.state
+            state, logs = cell.state, open_logs(self._common, cell, request.target.kind)
             await self._admission.until_readable(request)
+            if logs is not None and cell.unsaved is None:
+                # The code may read the cell instead of `state` now, so the logs must match both.
+                state, logs.saved = cell.state, cell.logs
             with shared_slot(cell, depth):
-                return await self._run(request, state)
+                return await self._run(request, state, logs)
         finally:
             self._count -= 1
 
-    async def _run(self, request: Request, state: bytes) -> bytes:
+    async def _run(self, request: Request, state: bytes, logs: Logs | None) -> bytes:
         """Run a shared method. Once it calls entities, a move interrupts it.
 
         Its calls may be waiting for that move, which would otherwise wait for them.
@@ -54,12 +60,19 @@ class SharedCalls:
             if not limit.expired():
                 limit.reschedule(0)
 
-        shared = SharedCall(
-            call, cell.id[1], timeout_s, lambda: watch.append(self._common.spawn(end_at_move()))
-        )
+        def on_first_call() -> None:
+            watch.append(self._common.spawn(end_at_move()))
+
+        headers = request.message.headers
+        shared = SharedCall(call, cell.id[1], timeout_s, on_first_call, headers, logs)
         try:
             async with limit:
                 return await self._code.shared(cell, state, request.target, shared, msgpack=msgpack)
+        except GiveBack as error:
+            if not shared.call_counts:
+                raise
+            text = f"{call.call} had called other entities; then: {error}"
+            return answer(msgpack=msgpack, unknown=text)
         # A timeout may also surface as CancelledError before Python 3.13.
         except (TimeoutError, asyncio.CancelledError):
             if not limit.expired():

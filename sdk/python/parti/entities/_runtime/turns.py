@@ -10,8 +10,6 @@ import asyncio
 import itertools
 import secrets
 
-from xxhash import xxh3_64_intdigest
-
 from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
 from parti.entities._model.activity import Turn
@@ -23,16 +21,17 @@ from parti.entities._model.answers import (
     is_cancellation,
     join_chunks,
 )
-from parti.entities._runtime.admission import Admission, BusyError, acquire_turn, until_saved
+from parti.entities._runtime.admission import Admission, BusyError, acquire_turn
 from parti.entities._runtime.code import Code, Target
 from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.common import Common
+from parti.entities._runtime.logs import open_logs, record_logs
 from parti.entities._runtime.receipts import receipt_id
-from parti.entities._runtime.records import Effect, Outcome
+from parti.entities._runtime.records import Effect, Outcome, due_row, until_saved
 from parti.entities._runtime.repeats import Repeats
 from parti.entities._runtime.request import Request
 from parti.entities._runtime.streaming.runs import Run
-from parti.entities.stores import Due, DueId, StoreRefusedError
+from parti.entities.stores import StoreRefusedError
 
 
 class Turns:
@@ -123,6 +122,7 @@ class Turns:
     async def execute(self, effect: Effect, target: Target, turn: Turn, *, msgpack: bool) -> bytes:
         """Run a turn's code and return its answer. If it raises, nothing has changed."""
         effect.cell.turn = turn
+        turn.logs = open_logs(self._common, effect.cell, target.kind, turn)
         try:
             reply = await self.code.turn(effect, target, turn, msgpack=msgpack)
         except asyncio.CancelledError:
@@ -135,6 +135,9 @@ class Turns:
             if turn.cancelled and turn.task is not None:
                 turn.task.uncancel()
             turn.end()
+        effect.size_bytes += turn.size_bytes
+        if turn.logs is not None:
+            record_logs(effect, turn.logs, self._common.now_ms())
         if turn.reminders or turn.tells:
             self._record_due(effect, turn)
         return reply
@@ -143,6 +146,7 @@ class Turns:
         """Run a call's turn; return its result or its `EntityError` as an answer."""
         title, on_chunk = request.target.method.title, None if run is None else run.add
         turn = Turn(title, asyncio.current_task(), name=request.name, on_chunk=on_chunk)
+        turn.given_headers = request.message.headers
         try:
             reply = await self.execute(effect, request.target, turn, msgpack=request.msgpack)
         except asyncio.CancelledError:
@@ -160,7 +164,7 @@ class Turns:
         try:
             if found := method.on_cancel(chunks, request.call, msgpack=request.msgpack):
                 turn = Turn(found[0].title, asyncio.current_task(), name=request.name)
-                turn.cancellable = False
+                turn.cancellable, turn.given_headers = False, request.message.headers
                 await self.execute(effect, Target(kind, *found), turn, msgpack=request.msgpack)
         except Exception as error:  # noqa: BLE001 - whatever the application raises
             text = f"on_cancel of {method.title} failed for {request.cell.id[1]!r}: nothing is kept"
@@ -168,19 +172,12 @@ class Turns:
 
     def _record_due(self, effect: Effect, turn: Turn) -> None:
         cell = effect.cell
-        effect.size_bytes += turn.size_bytes
         for title, reminder in turn.reminders.items():
             name = (*cell.id, title)
             effect.due[name] = reminder and due_row(name, *reminder, cell.holding.buckets)
         for kind, key, plan in turn.tells:
             name = (kind, key, next(self._tell_names))
             effect.due[name] = due_row(name, self._common.now_ms(), plan, cell.holding.buckets)
-
-
-def due_row(name: DueId, at_ms: int, plan: bytes, buckets: int) -> Due:
-    """Return the database row of a reminder or tell."""
-    key_hash = xxh3_64_intdigest(name[1].encode())
-    return Due(*name, at_ms, plan, key_hash % buckets, *divmod(key_hash, 1 << 32))
 
 
 async def _interrupt(turn: Turn) -> None:

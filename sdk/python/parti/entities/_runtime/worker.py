@@ -97,7 +97,7 @@ class EntityWorker(Worker):
             scheduler,
             turns,
             SharedCalls(common, code, admission),
-            Generators(turns, admission, repeats),
+            Generators(common, turns, admission, repeats),
             DueTurns(common, turns, admission, committer),
         )
         # The clients for nested entity calls, one per nesting depth; None once the worker has

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
+from parti._context.tracing import join_trace
 from parti._serving.handler import GiveBack
 from parti._values import Message
 from parti.entities import _limits as limits
@@ -25,6 +26,7 @@ from parti.entities._runtime.code import target_of
 from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.due.agenda import Queue
+from parti.entities._runtime.logs import DELETE_ENTRIES, delete_entries
 from parti.entities._runtime.records import Cell, Effect, Outcome
 from parti.entities._runtime.turns import Turns
 from parti.entities.stores import Due, DueId, StoreRefusedError
@@ -61,10 +63,17 @@ class DueTurns:
             effect.due[row[:3]] = _moved(row, following, following.at_ms) if following else None
             if row[:3] in self._refused:
                 raise StoreRefusedError(self._refused.pop(row[:3]))  # noqa: TRY301 - as if it ran
+            if plan.method == DELETE_ENTRIES:
+                await self.admission.prepare(message, cell, None)
+                delete_entries(effect, row, self.common.now_ms())
+                return effect
             kinds = self.turns.code.kinds
             target = target_of(kinds, row.kind, plan.name, plan.unwrapped(), msgpack=plan.msgpack)
             await self.admission.prepare(message, cell, target.kind)
-            turn = Turn(title, asyncio.current_task(), missed)
+            turn = Turn(title, asyncio.current_task(), missed, given_headers=plan.headers)
+            turn.origin = pack((*row[:3], plan.at_ms, plan.nonce))
+            if plan.headers:
+                join_trace(plan.headers)
             await self.turns.execute(effect, target, turn, msgpack=True)
         except GiveBack:
             raise
@@ -76,7 +85,7 @@ class DueTurns:
             text = f"the reminder or tell {title} of {row.key!r} failed"
             if not isinstance(error, EntityError):
                 pause_ms = limits.DUE_RETRY_MS << min(plan.failures, limits.DUE_RETRY_DOUBLINGS)
-                plan.failures += 1
+                plan.failures, plan.error = plan.failures + 1, _summary(error)
                 effect.due[row[:3]] = _moved(row, plan, self.common.now_ms() + pause_ms)
                 text += f" and runs again in {pause_ms / 1000:g} s"
             self.common.warn(title, text, error)
@@ -170,6 +179,11 @@ class _QueueRun:
 
 def _with_attempts(row: Due, plan: Plan, attempts: int) -> Due:
     return row._replace(call=pack(replace(plan, attempts=attempts)))
+
+
+def _summary(error: Exception) -> str:
+    text = f"{type(error).__name__}: {error}".encode(errors="backslashreplace")
+    return text[: limits.DUE_ERROR_BYTES_MAX].decode(errors="ignore")
 
 
 def _moved(row: Due, plan: Plan, at_ms: int) -> Due:

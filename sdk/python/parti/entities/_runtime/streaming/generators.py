@@ -10,6 +10,8 @@ from parti._serving.handler import GiveBack
 from parti.entities._model.activity import SharedCall
 from parti.entities._model.answers import answer, as_asked, split_chunks, with_revision
 from parti.entities._runtime.admission import Admission
+from parti.entities._runtime.common import Common
+from parti.entities._runtime.logs import open_logs
 from parti.entities._runtime.repeats import Repeats
 from parti.entities._runtime.request import Request
 from parti.entities._runtime.streaming.runs import Run, Runs
@@ -20,7 +22,10 @@ from parti.entities._runtime.turns import Turns
 class Generators:
     """The calls of methods that yield, at one worker."""
 
-    def __init__(self, turns: Turns, admission: Admission, repeats: Repeats) -> None:
+    def __init__(
+        self, common: Common, turns: Turns, admission: Admission, repeats: Repeats
+    ) -> None:
+        self._common = common
         self._turns = turns
         self._admission = admission
         self._repeats = repeats
@@ -64,8 +69,11 @@ class Generators:
             if not cell.state:
                 await self._admission.load(request)
             yield b""  # confirms the subscription, whose first chunk may take long
-            states = SavedStates(cell, functools.partial(self._admission.until_readable, request))
             shared = SharedCall(request.call, cell.id[1], request.message.remaining, lambda: None)
+            shared.given_headers = request.message.headers
+            shared.logs = open_logs(self._common, cell, request.target.kind)
+            until_readable = functools.partial(self._admission.until_readable, request)
+            states = SavedStates(cell, until_readable, shared.logs)
             watch = self._turns.code.watch(cell, states, request.target, shared, msgpack=msgpack)
             try:
                 async with aclosing(watch):

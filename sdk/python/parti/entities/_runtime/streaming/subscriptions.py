@@ -10,6 +10,8 @@ from typing import Self
 from xxhash import xxh3_64_hexdigest
 
 from parti.entities import _limits as limits
+from parti.entities._model.logs import NO_LOGS, Logs
+from parti.entities._model.wire import pack
 from parti.entities._runtime.admission import BusyError
 from parti.entities._runtime.records import Cell
 
@@ -43,10 +45,15 @@ class Subscriptions:
 class SavedStates:
     """Iterates over a loaded entity's state, and then the latest one after each change.
 
-    `until_readable` must wait until the current state is saved, or raise.
+    `until_readable` must wait until the current state is saved, or raise. `logs` gets the bounds
+    that were saved with each state.
     """
 
-    def __init__(self, cell: Cell, until_readable: Callable[[], Awaitable[None]]) -> None:
+    def __init__(
+        self, cell: Cell, until_readable: Callable[[], Awaitable[None]], logs: Logs | None
+    ) -> None:
+        self._logs = logs
+        self._bounds = NO_LOGS
         self._cell = cell
         self._until_readable = until_readable
         self._state = b""
@@ -58,10 +65,13 @@ class SavedStates:
 
     async def __anext__(self) -> bytes:
         cell = self._cell
-        while cell.state == self._state and not cell.holding.dropped:
+        while (cell.state, cell.logs) == (self._state, self._bounds) and not cell.holding.dropped:
             cell.changed = cell.changed or asyncio.Event()
             await cell.changed.wait()
-        state = cell.state
+        state, self._bounds = cell.state, cell.logs
         await self._until_readable()
-        self._state, self.revision = state, xxh3_64_hexdigest(state)
+        if self._logs is not None:
+            self._logs.saved = self._bounds
+        bounds = pack(sorted(self._bounds.items())) if self._bounds else b""
+        self._state, self.revision = state, xxh3_64_hexdigest(state + bounds)
         return state

@@ -1,0 +1,126 @@
+"""`Log`: the field of a Python entity whose entries are saved separately."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Annotated, Any, Generic, NoReturn, TypeVar, get_args, get_origin
+
+from parti.entities import _limits as limits
+from parti.entities._model import activity
+from parti.entities._model.json_forms import is_json_state
+from parti.entities._model.logs import Entry, Logs
+from parti.entities._model.state import StateCodec
+
+T = TypeVar("T")
+
+
+class Log(Generic[T]):
+    """A field to which turns append entries, at a cost that does not depend on its length.
+
+    Declare it without a default, as `messages: parti.Log[str]`. Entries never change, and each
+    keeps its position. Only a running turn or shared method of its entity can use it.
+    """
+
+    __slots__ = ("_field", "_key")
+    _field: LogField
+    _key: str
+
+    def __init__(self) -> None:
+        raise TypeError("a Log needs no default: declare it as in `messages: parti.Log[str]`")
+
+    @property
+    def first(self) -> int:
+        """The position of the oldest entry that is kept."""
+        return self._logs().bounds(self._field.name)[0]
+
+    @property
+    def end(self) -> int:
+        """The position that the next entry gets."""
+        return self._logs().bounds(self._field.name)[1]
+
+    def __len__(self) -> int:
+        """Return the number of entries that are kept."""
+        return self.end - self.first
+
+    def append(self, entry: T) -> int:
+        """Add a copy of an entry, which is saved with the turn, and return its position."""
+        return self._logs().append(self._field.name, self._field.encode(entry))
+
+    def extend(self, entries: Iterable[T]) -> None:
+        """Add copies of all entries, or raise and add none."""
+        self._logs().append(self._field.name, *map(self._field.encode, entries))
+
+    async def read(self, start: int, limit: int | None = None) -> list[T]:
+        """Return copies of the entries from a position on, including those of this turn.
+
+        Args:
+            start: a position from `first` to `end`; -20 means the last 20 entries, or fewer.
+            limit: the most entries to return; by default, all up to the end.
+        """
+        entries = await self._logs().read(self._field.name, start, limit)
+        return [*map(self._field.decode, entries)]
+
+    def drop_before(self, position: int) -> None:
+        """Delete the entries below a position. The others keep their positions."""
+        self._logs().drop_before(self._field.name, position)
+
+    def _logs(self) -> Logs:
+        call, field = activity.current(), self._field
+        if call is None or call.logs is None or call.logs.entity != (field.kind, self._key):
+            raise RuntimeError(
+                f"only a turn or shared method of its entity can use {field.title}: "
+                "not `__init__`, and not a task after its turn"
+            )
+        return call.logs
+
+
+class LogField:
+    """The descriptor of a log in its class. It encodes and decodes the entries."""
+
+    def __init__(self, cls: Any, kind: str, name: str, hint: Any) -> None:
+        self.kind = kind
+        self.name = name
+        self.title = f"{kind}.{name}"
+        self._cls = cls
+        self._codec = StateCodec(kind, {name: hint}, {name: lambda: None})
+
+    def __get__(self, entity: Any, owner: type) -> Any:
+        if entity is None:
+            return self
+        log: Log[Any] = object.__new__(Log)
+        log._field, log._key = self, entity.key  # noqa: SLF001 - a Log has no public constructor
+        return log
+
+    def __set__(self, entity: object, value: object) -> NoReturn:
+        raise AttributeError(f"{self.title} is a log: use its `append` and `drop_before`")
+
+    def encode(self, entry: object) -> bytes:
+        """Return an entry's data; raise TypeError or ValueError if it cannot be saved."""
+        try:
+            return self._codec.encode({self.name: entry})
+        except ValueError:
+            text = f"an entry of {self.title} has more than {limits.VALUE_BYTES_MAX} bytes"
+            raise ValueError(text) from None
+
+    def decode(self, entry: Entry) -> Any:
+        """Return an entry's value, which `upgrade_entry` converts if an older class saved it."""
+        version, data = entry
+
+        def upgrade(raw: dict[str, Any]) -> dict[str, Any]:
+            return {self.name: self._cls.upgrade_entry(self.name, raw[self.name], version)}
+
+        try:
+            if version != self._cls.version:
+                data, _ = self._codec.load(data, upgrade)
+            elif is_json_state(data):
+                data, _ = self._codec.load(data, None)
+            return self._codec.decode(data)[self.name]
+        except TypeError as error:
+            raise TypeError(str(error).replace("`upgrade`", "`upgrade_entry`")) from error
+
+
+def entry_hint(hint: Any) -> Any:
+    """Return the annotation of the entries if a field's annotation is a `Log`, else None."""
+    if get_origin(hint) is Annotated:
+        hint = get_args(hint)[0]
+    return (*get_args(hint), Any)[0] if Log in (hint, get_origin(hint)) else None

@@ -1,0 +1,204 @@
+"""Saves, reads and deletes the entries of logs.
+
+Each entry is a row of the reserved kind `~entry`, saved in the one commit of its turn. Dropping
+entries only changes the bounds in the entity's row, and saves a reminder that deletes the rows
+later, so that running calls can still read them.
+
+The row of an entity with logs has a version above 2^30. Releases without logs take it for newer
+state and run no method on it, so they cannot orphan its entries.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import secrets
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+import msgspec
+from msgspec import Raw
+
+from parti._serving.handler import GiveBack
+from parti.entities import _limits as limits
+from parti.entities._model.activity import Turn
+from parti.entities._model.logs import NO_LOGS, Bounds, Entry, Logs, SavedLogs, entry_key
+from parti.entities._model.saved_fields import take_lists
+from parti.entities._model.values.codec import warn_once
+from parti.entities._model.wire import ANY, Plan, pack
+from parti.entities._runtime.code import NewerStateError, ServedKind
+from parti.entities._runtime.common import Common, DatabaseUnavailableError
+from parti.entities._runtime.records import Cell, Effect, due_row, until_saved
+from parti.entities.stores import Due, Saved
+
+ENTRY_KIND: Final = "~entry"
+# The method of the reminder that deletes rows. A release without logs finds no method of that name,
+# so it keeps the reminder for a later owner.
+DELETE_ENTRIES: Final = "~delete-entries"
+# Drops that begin within this many positions share a reminder, so that few rows wait.
+_POSITIONS_PER_REMINDER: Final = 64
+
+
+class _Wrapped(msgspec.Struct):
+    """The data of a row with logs."""
+
+    logs: dict[str, Bounds]
+    state: bytes  # empty if the entity has only logs
+
+
+_unwrap: Final = msgspec.msgpack.Decoder(_Wrapped).decode
+
+
+class Row(NamedTuple):
+    """What the row of an entity holds."""
+
+    state: Saved | None
+    logs: SavedLogs = NO_LOGS
+
+    @staticmethod
+    def of(saved: Saved | None) -> Row:
+        """Decode a row as the database returned it."""
+        if saved is None or saved.version <= limits.VERSION_MAX:
+            return Row(saved)
+        row = _unwrap(saved.data)
+        state = Saved(saved.version - limits.VERSION_MAX, row.state) if row.state else None
+        return Row(state, row.logs)
+
+    def encoded(self) -> Saved | None:
+        """Return the row to save. Without logs it is the state alone, which every release reads."""
+        if not self.logs:
+            return self.state
+        version, data = self.state or (1, b"")
+        return Saved(version + limits.VERSION_MAX, pack(_Wrapped({**self.logs}, data)))
+
+
+def open_logs(
+    common: Common, cell: Cell, kind: ServedKind, turn: Turn | None = None
+) -> Logs | None:
+    """Return the logs of a loaded entity for one call, or None if it can have none."""
+    if not (kind.logs or cell.logs):
+        return None
+    fetch = functools.partial(_fetch, common, None if turn is None else cell)
+    count = None if turn is None else turn.count
+    return Logs(cell.id, kind.logs, kind.version, cell.logs, fetch, count)
+
+
+def check_logs(kind: ServedKind, logs: SavedLogs) -> None:
+    """Raise NewerStateError if this code could corrupt the saved logs of an entity."""
+    for name, bounds in logs.items():
+        title = f"{kind.name}.{name}"
+        if bounds.version > kind.version:
+            text = f"the log {title} was saved as version {bounds.version}"
+            raise NewerStateError(f"{text}, and its owner still runs version {kind.version}")
+        if name in kind.logs:
+            continue
+        if bounds.version == kind.version:
+            text = f"this {kind.name} has the log {name}, which its owner's code does not declare"
+            raise NewerStateError(f"{text}: update the owner, or raise `version` to remove the log")
+        warn_once(
+            f"saved state has the log {title}, which this code does not read; it is preserved"
+        )
+
+
+def lists_as_logs(cell: Cell, kind: ServedKind, row: Row) -> tuple[Row, Effect | None]:
+    """Convert the saved lists that the kind declares as logs. Return the row without them, and
+    the effect that saves their items as entries, if they have any.
+    """
+    if row.state is None or not kind.logs:
+        return row, None
+    data, lists = take_lists(row.state.data, kind.name, kind.logs)
+    effect, logs = Effect(cell), {**row.logs}
+    for name, entries in lists.items():
+        if entries:
+            base = logs.get(name) or Bounds(secrets.token_hex(16), 0, 0, kind.version)
+            logs[name] = base._replace(end=base.end + len(entries))
+            _write(effect, base, base.end, entries, row.state.version)
+            effect.size_bytes += sum(map(len, entries)) + len(entries) * limits.ROW_BYTES
+        if effect.size_bytes > limits.TURN_BYTES_MAX:
+            raise TypeError(
+                f"the list {kind.name}.{name} has {len(entries)} items, too many to convert in one "
+                "turn: declare it as a list again, and move it into a log of another name in steps"
+            )
+    row = Row(Saved(row.state.version, data), logs)
+    if not effect.states:
+        return row, None
+    effect.states[cell.id] = row.encoded()
+    return row, effect
+
+
+def record_logs(effect: Effect, logs: Logs, now_ms: int) -> None:
+    """Add a finished turn's entries to its effect, and put the bounds into the entity's row."""
+    cell = effect.cell
+    after = {} if logs.deleted else {**cell.logs}
+    if logs.deleted:
+        for bounds in cell.logs.values():
+            _delete_later(effect, bounds, bounds.end, now_ms)
+    for name in logs.appended.keys() | logs.firsts.keys():
+        base, (first, end) = logs.base(name), logs.bounds(name)
+        if end:
+            after[name] = Bounds(base.id or secrets.token_hex(16), first, end, logs.version)
+            start = max(first, base.end)
+            kept = logs.appended.get(name, [])[start - base.end :]
+            _write(effect, after[name], start, kept, logs.version)
+            _delete_later(effect, base, min(first, base.end), now_ms)
+    if cell.id not in effect.states and after == cell.logs:
+        return
+    cell.saved = effect.states.get(cell.id, cell.saved)
+    cell.logs = {
+        name: bounds._replace(version=logs.version) if name in logs.names else bounds
+        for name, bounds in after.items()
+    }
+    effect.states[cell.id] = row = Row(cell.saved, cell.logs).encoded()
+    effect.size_bytes += len(row.data) if row else 0
+
+
+def delete_entries(effect: Effect, row: Due, now_ms: int) -> None:
+    """Run a reminder that deletes dropped entries; it is due again at once if some remain."""
+    log_id, start, stop = map(ANY.unpack, msgspec.msgpack.decode(row.call, type=Plan).args)
+    middle = min(stop, start + limits.DELETED_ENTRIES_PER_COMMIT)
+    for position in range(start, middle):
+        effect.states[ENTRY_KIND, entry_key(log_id, position)] = None
+    effect.size_bytes += (middle - start) * limits.ROW_BYTES
+    rest = row._replace(at_ms=now_ms, call=_deletion(log_id, middle, stop, now_ms))
+    effect.due[row[:3]] = rest if middle < stop else None
+
+
+def _write(effect: Effect, log: Bounds, start: int, entries: list[bytes], version: int) -> None:
+    for position, data in enumerate(entries, start):
+        effect.states[ENTRY_KIND, log.key(position)] = Saved(version, data)
+
+
+def _delete_later(effect: Effect, log: Bounds, stop: int, now_ms: int) -> None:
+    """Save the reminder that deletes a log's rows from its former `first` up to `stop`.
+
+    A reminder of the same name that it replaces has no other rows to delete.
+    """
+    if stop > log.first:
+        cell, at_ms = effect.cell, now_ms + limits.DROPPED_ENTRIES_KEPT_MS
+        start = log.first - log.first % _POSITIONS_PER_REMINDER
+        name = (*cell.id, f"~{log.key(start)}")
+        plan = _deletion(log.id, start, stop, at_ms)
+        effect.due[name] = due_row(name, at_ms, plan, cell.holding.buckets)
+
+
+def _deletion(log_id: str, start: int, stop: int, at_ms: int) -> bytes:
+    return pack(Plan(DELETE_ENTRIES, at_ms, [Raw(pack(x)) for x in (log_id, start, stop)]))
+
+
+async def _fetch(common: Common, cell: Cell | None, keys: Sequence[str]) -> list[Entry | None]:
+    """Load entries; raise GiveBack if the database stays away. A turn passes its `cell`, because
+    the turns before it may not be saved yet.
+    """
+    if cell is not None:
+        await until_saved(cell)
+    ids, loop = [(ENTRY_KIND, key) for key in keys], asyncio.get_running_loop()
+    deadline = loop.time() + limits.LOG_READ_S_MAX
+    while True:
+        try:
+            rows = await common.ask(common.database.load(ids))
+        except DatabaseUnavailableError as error:
+            if loop.time() >= deadline:
+                raise GiveBack(str(error), after=limits.GIVE_BACK_S) from None
+            await asyncio.sleep(limits.DATABASE_PAUSE_S)
+        else:
+            return [Entry(*rows[name]) if name in rows else None for name in ids]
