@@ -12,6 +12,7 @@ import itertools
 import logging
 import math
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass
 from http import HTTPStatus
 
@@ -59,6 +60,7 @@ class Application:
         self._requests: set[Request] = set()
         self._pool = IdlePool(endpoint, Connection, self._now_ms, self._dialled)
         self._flush_scheduled = False
+        self._answered_s = 0.0  # when the last response to a request for turns ended
         self._in_doubt = asyncio.Event()
         self._closed = ""  # the reason, once it is closed
 
@@ -68,7 +70,7 @@ class Application:
             raise AbandonedError(self._closed)
         job.number, job.deadline_s = next(self._numbers), self._loop.time() + job.timeout_s
         timer = self._loop.call_later(job.timeout_s, self._expire, job)
-        self._queue.append(job)
+        (self._suspects if job.losses >= limits.LOSSES_BEFORE_ALONE else self._queue).append(job)
         self._schedule_flush()
         try:
             return await job.answer
@@ -76,11 +78,17 @@ class Application:
             timer.cancel()
             self._withdraw(job)
 
-    async def watch(self) -> str:
-        """Probe the application until it is down or has changed; then close and return why."""
-        failures, refusing_since_s = 0, math.inf
+    async def watch(self, silence_s: Callable[[], float], turn_timeout_s: float) -> str:
+        """Probe the application until it is down or has changed; then close and return why.
+
+        An application that is merely silent may be at a breakpoint, or in a turn that blocks its
+        event loop. It gets `silence_s`, or the turn timeout while the jobs of that moment run.
+        """
+        failures, refusing_since_s, running = 0, math.inf, set[Request]()
         while not self._closed:
             await self._until_next_probe()
+            if not failures:
+                since_s = self._loop.time()
             try:
                 manifest = await fetch_manifest(self._endpoint)
             except ConnectionError as error:
@@ -89,8 +97,15 @@ class Application:
                 if self._loop.time() - refusing_since_s >= limits.GRACE_S:
                     self.close(f"the application does not accept connections: {error}")
             except (OSError, ValueError) as error:
-                failures += 1
-                if failures >= limits.PROBE_FAILURES_MAX:
+                running = running if failures else set(self._requests)
+                failures, allowed_s = failures + 1, 0.0
+                if isinstance(error, TimeoutError):
+                    waits = any(request.jobs for request in running & self._requests)
+                    allowed_s = max(silence_s(), turn_timeout_s if waits else 0)
+                    if self._answered_s > since_s:
+                        failures = 0  # it is too busy for the probe, but works
+                is_overdue = self._loop.time() - since_s >= allowed_s
+                if failures >= limits.PROBE_FAILURES_MAX and is_overdue:
                     self.close(f"the application failed {failures} probes: {error!r}")
             else:
                 failures, refusing_since_s = 0, math.inf
@@ -181,6 +196,8 @@ class Application:
     def _ended(self, request: Request) -> None:
         self._requests.discard(request)
         self._pool.put(request.connection, self._now_ms())
+        if request.status:
+            self._answered_s = self._loop.time()
         if request.status == HTTPStatus.CONFLICT:
             self._queue.extend(request.jobs.values())
             self.close(_CHANGED)
@@ -192,19 +209,23 @@ class Application:
             self._schedule_flush()
 
     def _lose(self, request: Request) -> list[Job]:
-        """Count a loss for each unanswered job of a request, and return those jobs."""
-        jobs = list(request.jobs.values())
+        """Count a loss for each unanswered job of a request; return those that may be repeated."""
+        jobs = [job for job in request.jobs.values() if not job.answer.done()]
         self._counts.lost_turns += len(jobs)
         for job in jobs:
-            job.losses, job.request = job.losses + 1, None
-        return jobs
+            job.losses, job.was_lost, job.request = job.losses + 1, True, None
+            if job.on_loss is not None:
+                job.on_loss(job.losses)
+            if job.losses >= limits.LOSSES_MAX:
+                text = (
+                    f"the connection to the application broke {job.losses} times during this call"
+                )
+                job.resolve(Line(failed=f"{text}: does it crash the application?"))
+        return [job for job in jobs if job.losses < limits.LOSSES_MAX]
 
     def _repeat(self, job: Job) -> None:
         if not job.repeatable:
             job.resolve(Line(failed="the connection to the application broke after a chunk"))
-        elif job.losses >= limits.LOSSES_MAX:
-            text = f"the connection to the application broke {job.losses} times during this call"
-            job.resolve(Line(failed=f"{text}: does it crash the application?"))
         elif job.losses >= limits.LOSSES_BEFORE_ALONE:
             self._suspects.append(job)
         else:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import hashlib
+import logging
 import os
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from typing import Any
@@ -20,6 +21,7 @@ from parti.entities._hosting import (
     Entity,
     EntityWorker,
     GiveBack,
+    InterruptedCallError,
     RefusedError,
     Saved,
     SharedCall,
@@ -28,12 +30,14 @@ from parti.entities._hosting import (
     answer,
     entity_limits,
     pack,
+    receipt_id,
     to_json,
     within_limit,
 )
 from parti_host.application import AbandonedError, Application
 from parti_host.kinds import RemoteKind, state_fields
 from parti_host.lines import Job, Line
+from parti_host.losses import Losses, until_losses_saved
 from parti_host.plans import read_reminder, read_tell
 
 _OK = b'{"ok":'
@@ -42,15 +46,18 @@ _OK = b'{"ok":'
 class ApplicationError(Exception):
     """A method of the application failed, or its answer is wrong."""
 
+    key = ""  # of the entity, for the log
+
 
 class RemoteCode:
     """Runs methods in the application. Answers are always JSON, which every caller reads."""
 
     def __init__(
-        self, application: Application, now_ms: Callable[[], int], timeout_s: float
+        self, application: Application, losses: Losses, now_ms: Callable[[], int], timeout_s: float
     ) -> None:
         self.kinds = {x: RemoteKind(x, entry) for x, entry in application.manifest.kinds.items()}
         self._application = application
+        self._losses = losses
         self._now_ms = now_ms
         self._timeout_s = timeout_s
 
@@ -61,47 +68,30 @@ class RemoteCode:
         job = _job(cell, cell.state, target, now_ms, more, self._timeout_s)
         if target.method.streams:
             job.on_chunk = functools.partial(_pass_chunk, job, turn)
+        line = await self._run(job, cell, turn.title, turn.name)
         try:
-            line = await self._application.run(job)
-        except AbandonedError as error:
-            # A turn that was lost may have killed the application. As a reminder or tell it must
-            # then count as failed, so that it backs off instead of killing the next owner's, too.
-            if job.losses:
-                raise BusyError(str(error)) from None
-            raise GiveBack(str(error), after=entity_limits.GIVE_BACK_S) from None
-        reply = _reply(line, turn.title)
-        for reminder in line.reminders or ():
-            read_reminder(turn, reminder, target.kind, now_ms)
-        for tell in line.tells or ():
-            read_tell(turn, tell, self.kinds, now_ms)
-        if line.state:
-            _record_state(effect, target.kind, bytes(line.state))
+            reply = _reply(line)
+            for reminder in line.reminders or ():
+                read_reminder(turn, reminder, target.kind, now_ms)
+            for tell in line.tells or ():
+                read_tell(turn, tell, self.kinds, now_ms)
+            if line.state:
+                _record_state(effect, target.kind, bytes(line.state))
+        except (ValueError, TypeError) as error:
+            raise _failure(cell, turn.title, error) from None
         return reply
 
     async def shared(
-        self, cell: Cell, state: bytes, target: Target, call: SharedCall, *, msgpack: bool
+        self,
+        cell: Cell,
+        state: bytes,
+        target: Target,
+        call: SharedCall,
+        *,
+        msgpack: bool,  # noqa: ARG002
     ) -> bytes:
         """Run a shared method and return its answer."""
-        call.on_first_call()  # the host cannot see whether the method calls other entities
-        depth, title = call.call.depth, target.method.title
-        more = b',"id":"%b","depth":%d' % (_nested_id(call), depth)
-        # The runtime interrupts the call at its deadline, so the job's own timeout must be later.
-        job = _job(cell, state, target, self._now_ms(), more, call.timeout_s + 0.05)
-        job.rank = 1 + entity_limits.DEPTH_MAX - depth
-        try:
-            line = await self._application.run(job)
-            if line.state or line.reminders or line.tells:
-                text = "only a turn can change the state, remind or tell"
-                raise ApplicationError(f"{title} is shared, and {text}")
-            return _reply(line, title)
-        except EncodedError as error:
-            return error.encoded
-        except (AbandonedError, BusyError, RefusedError) as error:
-            if job.losses:  # the lost attempt may have called other entities
-                return answer(msgpack=msgpack, unknown=f"{title} was interrupted; then: {error}")
-            if isinstance(error, AbandonedError):
-                raise GiveBack(str(error), after=entity_limits.GIVE_BACK_S) from None
-            raise
+        return await self._shared(cell, state, target, call, _nested_id(call))
 
     async def watch(
         self,
@@ -110,15 +100,64 @@ class RemoteCode:
         target: Target,
         call: SharedCall,
         *,
-        msgpack: bool,
+        msgpack: bool,  # noqa: ARG002
     ) -> AsyncGenerator[bytes, None]:
         """Run the method as a shared one on each state, and yield each answer."""
         call.timeout_s = min(call.timeout_s, self._timeout_s)  # applies to each run
         async for state in states:
-            reply = await self.shared(cell, state, target, call, msgpack=msgpack)
+            # With one id for all runs, their calls would get the answers of the first run.
+            reply = await self._shared(cell, state, target, call, _random_id())
             yield reply
             if not reply.startswith(_OK):
                 return
+
+    async def _shared(
+        self, cell: Cell, state: bytes, target: Target, call: SharedCall, nested_id: bytes
+    ) -> bytes:
+        call.on_first_call()  # the host cannot see whether the method calls other entities
+        depth, title = call.call.depth, target.method.title
+        more = b',"id":"%b","depth":%d' % (nested_id, depth)
+        # The runtime interrupts the call at its deadline, so the job's own timeout must be later.
+        job = _job(cell, state, target, self._now_ms(), more, call.timeout_s + 0.05)
+        job.rank = 1 + entity_limits.DEPTH_MAX - depth
+        name = b"" if call.call.id == "" else receipt_id(call.key.encode(), call.call)
+        line = await self._run(job, cell, title, name)
+        if line.state or line.reminders or line.tells:
+            text = "it is shared, and only a turn can change the state, remind or tell"
+            raise _failure(cell, title, text)
+        try:
+            return _reply(line)
+        except EncodedError as error:
+            return error.encoded
+        except ValueError as error:
+            raise _failure(cell, title, error) from None
+
+    async def _run(self, job: Job, cell: Cell, title: str, name: bytes) -> Line:
+        """Return a line with `ok` or `error`; raise what the runtime expects for any other outcome.
+
+        After a loss, the outcome is never "not executed", because the method may have begun. A
+        reminder or tell then counts as failed and backs off.
+        """
+        self._losses.follow(job, cell, title, name)
+        try:
+            line = await self._application.run(job)
+        except AbandonedError as error:
+            if not job.was_lost:
+                raise GiveBack(str(error), after=entity_limits.GIVE_BACK_S) from None
+            line = Line(busy=str(error))
+            await until_losses_saved(cell)
+        others = (line.error, line.failed, line.refused, line.busy)
+        if others.count(None) + (not line.ok) != len(others):
+            text = "its answer must have exactly one of ok, error, failed, refused and busy"
+            raise _failure(cell, title, text)
+        if line.ok or line.error is not None:
+            return line
+        if line.failed is not None:
+            raise _failure(cell, title, line.failed)
+        why = line.busy if line.refused is None else line.refused
+        if job.was_lost:
+            raise InterruptedCallError(f"{title} was interrupted; then: {why}")
+        raise (BusyError if line.refused is None else RefusedError)(f"{title}: {why}")
 
 
 class HostWorker(EntityWorker):
@@ -131,8 +170,26 @@ class HostWorker(EntityWorker):
         if not is_first:
             self._health.reached.set()
 
+    async def watch_application(self) -> str:
+        """Probe the application until it is down or has changed, and return why."""
+        ownership = self._ownership
+        return await self._application.watch(lambda: ownership.sidecar_silence_s, self._timeout_s)
+
     def _code(self, _kinds: tuple[type[Entity], ...], turn_timeout_s: float) -> Code:
-        return RemoteCode(self._application, self._common.now_ms, turn_timeout_s)
+        self._timeout_s, common = turn_timeout_s, self._common
+        losses = Losses(self._save, common.counts, common.now_ms)
+        return RemoteCode(self._application, losses, common.now_ms, turn_timeout_s)
+
+    def _save(self, effect: Effect) -> None:
+        self._committer.add(effect)
+
+
+def without_traceback(record: logging.LogRecord) -> bool:
+    """Log an `ApplicationError` as one line: the traceback that matters is the application's."""
+    if record.exc_info and isinstance(error := record.exc_info[1], ApplicationError):
+        record.msg = f"{record.getMessage()}: key {error.key!r}, {error}"
+        record.args, record.exc_info = (), None
+    return True
 
 
 def _job(
@@ -152,31 +209,33 @@ def _pass_chunk(job: Job, turn: Turn, chunk: Raw) -> None:
 def _nested_id(shared: SharedCall) -> bytes:
     """Return the id from which a shared call's own calls derive theirs; a repeat gets the same."""
     call = shared.call
-    origin = os.urandom(16) if call.id == "" else pack((call.call, shared.key, str(call.id)))
+    if call.id == "":
+        return _random_id()
+    origin = pack((call.call, shared.key, str(call.id)))
     return hashlib.blake2b(origin, digest_size=16).hexdigest().encode()
 
 
-def _reply(line: Line, title: str) -> bytes:
-    """Return the answer for a successful line; raise the matching error for any other."""
-    others = (line.error, line.failed, line.refused, line.busy)
-    if others.count(None) + (not line.ok) != len(others):
-        text = "must have exactly one of ok, error, failed, refused and busy"
-        raise ApplicationError(f"the answer of {title} {text}")
-    if line.ok:
-        return within_limit(b'{"ok":%b}' % line.ok, "answer")
+def _random_id() -> bytes:
+    return os.urandom(16).hex().encode()
+
+
+def _reply(line: Line) -> bytes:
+    """Return the answer for a line with `ok`; raise EncodedError for one with `error`."""
     if line.error is not None:
         raise EncodedError(answer(msgpack=False, error=(line.error, line.args or ())))
-    if line.refused is not None:
-        raise RefusedError(f"{title}: {line.refused}")
-    if line.busy is not None:
-        raise BusyError(f"{title}: {line.busy}")
-    raise ApplicationError(f"{title}: {line.failed}")
+    return within_limit(b'{"ok":%b}' % line.ok, "answer")
+
+
+def _failure(cell: Cell, title: str, why: object) -> ApplicationError:
+    error = ApplicationError(f"{title}: {why}")
+    error.key = cell.id[1]
+    return error
 
 
 def _record_state(effect: Effect, kind: RemoteKind, data: bytes) -> None:
     deleted = data == b"null"
     if not (deleted or data.startswith(b"{")):
-        raise ApplicationError(f"the state of {kind.name} must be a JSON object, not {data[:40]!r}")
+        raise ValueError(f"the state of {kind.name} must be a JSON object, not {data[:40]!r}")
     cell, state = effect.cell, state_fields(kind.version, within_limit(data, "state"))
     if state != cell.state:
         effect.states[cell.id] = None if deleted else Saved(kind.version, data)

@@ -70,7 +70,7 @@ class Host:
         self.counts.attaches += 1
         event(_log, "serving entities", kinds=",".join(manifest.kinds))
         running = asyncio.create_task(worker.run())
-        watching = asyncio.create_task(application.watch())
+        watching = asyncio.create_task(worker.watch_application())
         stopping = asyncio.create_task(self._stopping.wait())
         tasks: list[asyncio.Task[Any]] = [running, watching, stopping]
         try:

@@ -20,6 +20,8 @@ EXCERPT_BYTES: Final = 200  # how much of a wrong answer an error quotes
 # After this many losses a job runs alone, so that a job that kills the application fails alone.
 LOSSES_BEFORE_ALONE: Final = 2
 LOSSES_MAX: Final = 3
+LOSSES_KEPT_MS: Final = 3_600_000  # as long as a caller can keep repeating a call
+LOSS_SAVE_S_MAX: Final = 5.0
 
 PROBE_EVERY_S: Final = 2.0
 PROBE_TIMEOUT_S: Final = 3.0

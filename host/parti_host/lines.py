@@ -72,7 +72,9 @@ class Job:
     rank: int = 0
     number: int = 0
     deadline_s: float = 0.0
-    losses: int = 0  # how often it was sent, and its connection ended before its answer
+    losses: int = 0  # how often its call was sent, and the connection ended before the answer
+    on_loss: Callable[[int], None] | None = None  # gets `losses` after each increase
+    was_lost: bool = False  # one of the losses was of this job, so its method may have run
     request: Request | None = None
     # Set for a generator turn, which travels alone. It may raise ValueError to fail the turn.
     on_chunk: Callable[[Raw], None] | None = None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import gc
+import logging
 import os
 import sys
 
@@ -44,6 +45,7 @@ def main() -> None:
 async def _run() -> int:
     try:
         # Imported here, so that a missing extra is reported without a traceback.
+        from parti_host.code import without_traceback  # noqa: PLC0415
         from parti_host.host import Host  # noqa: PLC0415
         from parti_host.pages import routes  # noqa: PLC0415
         from parti_sidecar.http_api.server import HttpBindError, HttpServer  # noqa: PLC0415
@@ -61,6 +63,7 @@ async def _run() -> int:
     except (ValueError, HttpBindError) as error:
         return _report(error, EXIT_CANNOT_START)
     set_up_logs(settings.log_format, LogLevel.INFO, context={})
+    logging.getLogger().handlers[0].addFilter(without_traceback)
     raise_limit()  # an application without batches needs a connection for each running turn
     on_stop_signals(host.stop)
     try:

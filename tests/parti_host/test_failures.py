@@ -8,7 +8,8 @@ from asyncio import ensure_future, gather
 import pytest
 
 import parti
-from parti_host import limits
+from parti_host import application, limits
+from parti_host.code import without_traceback
 from parti_host.manifest import read_manifest
 from parti_host.settings import read_settings
 from parti_http1.dialling import Endpoint
@@ -117,15 +118,108 @@ async def test_a_host_that_was_ready_attaches_again_during_a_database_outage(box
     store.away = False
 
 
-async def test_a_frozen_application_is_given_up_after_three_probes(box, app, monkeypatch):
+async def freeze(box, monkeypatch) -> None:
+    """Let every probe time out from now on, and wait for twice as many as the host allows."""
+    probes = []
+
+    async def silent(endpoint):
+        probes.append(endpoint)
+        raise TimeoutError
+
+    monkeypatch.setattr(application, "fetch_manifest", silent)
+    await until(lambda: len(probes) > 2 * limits.PROBE_FAILURES_MAX or box.host.counts.attaches > 1)
+
+
+async def test_a_silent_application_is_given_up_after_the_sidecars_silence(box, monkeypatch):
+    monkeypatch.setattr(limits, "PROBE_EVERY_S", 0.01)
+    box.worker._ownership.sidecar_silence_s = 3_600
+    await freeze(box, monkeypatch)
+    assert box.host.counts.attaches == 1
+    box.worker._ownership.sidecar_silence_s = 0.01
+    await until(lambda: box.host.counts.attaches > 1)
+
+
+async def test_a_turn_that_blocks_the_application_runs_once(box, app, monkeypatch):
     monkeypatch.setattr(limits, "PROBE_EVERY_S", 0.01)
     turn = ensure_future(box.entity(Log, "a").add_slowly("g"))
     await GATES["g"].reached.wait()
-    monkeypatch.setattr(limits, "PROBE_TIMEOUT_S", 0)
-    await until(lambda: box.host.worker is None)
-    monkeypatch.setattr(limits, "PROBE_TIMEOUT_S", 60)
+    await freeze(box, monkeypatch)
     GATES["g"].open.set()
-    assert await turn == 1
+    assert (await turn, len(app.seen)) == (1, 1)
+
+
+async def test_a_silent_application_is_given_up_when_its_turn_has_timed_out(app, monkeypatch):
+    monkeypatch.setattr(limits, "PROBE_EVERY_S", 0.01)
+    async with Hosted(app, turn_timeout=0.5) as box:
+        turn = ensure_future(box.entity(Log, "a").add_slowly("g"))
+        await GATES["g"].reached.wait()
+        await freeze(box, monkeypatch)
+        await until(lambda: box.host.counts.attaches > 1)
+        await gather(turn, return_exceptions=True)
+
+
+def restart_slowly(box, app, monkeypatch, method: str) -> None:
+    """Make a method end the application, which returns only after the host has detached."""
+    monkeypatch.setattr(limits, "PROBE_FAILURES_MAX", 1)
+
+    async def come_back():
+        await until(lambda: box.host.worker is None)
+        app.manifest_status = 200
+
+    async def die(*_):
+        app.manifest_status = 500
+        tasks.append(ensure_future(come_back()))
+        app.crash()
+        await asyncio.Event().wait()
+
+    tasks = []
+    (app.shared if method in app.shared else app.turns)[method] = die
+
+
+@pytest.mark.parametrize("method", ["add", "read"])
+async def test_deaths_count_with_the_call_across_slow_restarts(
+    box, app, monkeypatch, caplog, method
+):
+    restart_slowly(box, app, monkeypatch, method)
+    got = await call(app.url, f"Log.{method}", "bad", timeout_ms=100_000)
+    assert (got.status, len(app.seen)) == (504, 3)
+    assert "broke 3 times" in got.body["message"]
+    logged = [x.parti_values for x in caplog.records if "killing" in x.message]
+    assert logged[-1] == {"kind": "Log", "method": method, "key": "bad", "deaths": 3}
+    await box.attached(4)
+
+
+async def test_a_repeat_of_a_fatal_call_gets_one_attempt_and_may_succeed(box, app):
+    poison(app)
+    for seen in (3, 4):
+        got = await call(app.url, "Log.add", "a", "poison", id="1")
+        assert (got.status, len(app.seen)) == (502, seen)
+    assert box.worker.entity_counts.crashes == 3
+    app.turns["add"] = app.add
+    assert (await call(app.url, "Log.add", "a", "poison", id="1")).body == 1
+
+
+@pytest.mark.parametrize("then", ["refused", "busy"])
+async def test_a_lost_turn_is_never_reported_as_not_executed(box, app, then):
+    turn = ensure_future(call(app.url, "Log.add_slowly", "a", "g", timeout_ms=2_000))
+    await GATES["g"].reached.wait()
+
+    async def decline(*_):
+        return {then: "no longer"}
+
+    app.turns["add_slowly"] = decline
+    app.crash()
+    assert (await turn).status == 504
+
+
+async def test_a_failed_method_is_logged_in_one_line_with_its_key(box, app, caplog):
+    caplog.handler.addFilter(without_traceback)
+    try:
+        assert (await call(app.url, "Log.answer", "k7", {"failed": "oops"})).status == 502
+    finally:
+        caplog.handler.removeFilter(without_traceback)
+    (record,) = [x for x in caplog.records if "oops" in x.message]
+    assert (record.exc_info, "'k7', Log.answer" in record.message) == (None, True)
 
 
 async def test_a_lost_shared_call_is_never_reported_as_not_executed(box, app):

@@ -186,3 +186,12 @@ async def test_too_many_chunks_fail_the_turn(box: Hosted) -> None:
     with pytest.raises(parti.HandlerFailed, match="chunks of a turn exceed"):
         await rest(box.entity(Log, "k").speak(*["large"] * 11))
     assert await box.entity(Log, "k").read() == []
+
+
+async def test_each_run_of_a_watch_has_its_own_id_for_nested_calls(box, app):
+    async with aclosing(events(app.url, "follow", query="&id=1")) as changes:
+        await anext(changes)
+        await call(app.url, "Log.add", "k")
+        await anext(changes)
+    first, second = (line["id"] for line in app.seen if line["method"] == "follow")
+    assert first != second

@@ -36,6 +36,8 @@ from parti.entities._model.wire import (
 )
 from parti.entities._runtime.admission import BusyError
 from parti.entities._runtime.code import Code, InterruptedCallError, RefusedError, Target
+from parti.entities._runtime.common import EntityCounts
+from parti.entities._runtime.receipts import receipt_id
 from parti.entities._runtime.records import Cell, Effect
 from parti.entities._runtime.worker import EntityWorker
 from parti.entities.stores import Saved, Store, store_at, store_from_file
@@ -50,6 +52,7 @@ __all__ = [
     "Effect",
     "EncodedError",
     "Entity",
+    "EntityCounts",
     "EntityWorker",
     "EntriesDroppedError",
     "GiveBack",
@@ -77,6 +80,7 @@ __all__ = [
     "json_entry",
     "on_stop_signals",
     "pack",
+    "receipt_id",
     "resolve_address",
     "run_with_best_loop",
     "state_as_json",

@@ -1,0 +1,78 @@
+"""Counts how often the application died during a call, across restarts and moves.
+
+An application that needs long to restart loses its partitions, and the caller repeats the call at
+another host. So each loss is saved as a receipt, which the next owner of the partition loads.
+Without that, one call would end the applications of all members in turn.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import logging
+import time
+from collections.abc import Callable
+
+from parti.entities._hosting import Cell, Effect, EntityCounts, entity_limits
+from parti_common.logs import event
+from parti_host import limits
+from parti_host.lines import Job
+
+_log = logging.getLogger(__name__)
+
+
+class Losses:
+    """The losses of one worker's calls. `save` commits an effect in the background."""
+
+    def __init__(
+        self, save: Callable[[Effect], object], counts: EntityCounts, now_ms: Callable[[], int]
+    ) -> None:
+        self._save = save
+        self._counts = counts
+        self._now_ms = now_ms
+        self._quiet_until_s: dict[str, float] = {}
+
+    def follow(self, job: Job, cell: Cell, title: str, name: bytes) -> None:
+        """Give a job the losses of its call's earlier attempts, and record its further ones.
+
+        `name` is the id of the call's receipt. Without one, only this attempt's losses count.
+        """
+        saved = cell.holding.receipts.answers
+        while name and _receipt_of(name, job.losses + 1) in saved:
+            job.losses += 1
+        job.on_loss = functools.partial(self._lost, cell, title, name)
+
+    def _lost(self, cell: Cell, title: str, name: bytes, losses: int) -> None:
+        # The last loss is not saved, so that a repeat of the failed call can find a corrected code.
+        if name and losses < limits.LOSSES_MAX:
+            receipt = (_receipt_of(name, losses), b"", self._now_ms() + limits.LOSSES_KEPT_MS)
+            self._save(Effect(cell, receipts=[receipt], size_bytes=entity_limits.ROW_BYTES))
+        if losses == 1:  # an ordinary crash or restart interrupts every call once
+            return
+        self._counts.crashes += 1
+        now_s = time.monotonic()
+        if losses >= limits.LOSSES_MAX or now_s >= self._quiet_until_s.get(title, now_s):
+            self._quiet_until_s[title] = now_s + entity_limits.LOG_EVERY_S
+            kind, _, method = title.rpartition(".")
+            text = "a call may be killing the application"
+            event(
+                _log,
+                text,
+                level=logging.ERROR,
+                kind=kind,
+                method=method,
+                key=cell.id[1],
+                deaths=losses,
+            )
+
+
+async def until_losses_saved(cell: Cell) -> None:
+    """Wait briefly for the commit, which must precede the call's repeat at the next owner."""
+    if cell.unsaved is not None:
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(cell.unsaved.outcome(), limits.LOSS_SAVE_S_MAX)
+
+
+def _receipt_of(name: bytes, losses: int) -> bytes:
+    return b"%b%d" % (name, losses)
