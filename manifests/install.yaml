@@ -1428,8 +1428,10 @@ spec:
                 type: object
                 required:
                 - schedule
-                - claimName
                 description: Scheduled backups, which a CronJob saves. A change replaces no pod.
+                x-kubernetes-validations:
+                - rule: has(self.claimName) != has(self.url)
+                  message: backup needs exactly one of claimName, url
                 properties:
                   schedule:
                     type: string
@@ -1442,17 +1444,30 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     description: Your PersistentVolumeClaim. Files go into a directory named after this
                       resource.
+                  url:
+                    type: string
+                    maxLength: 1024
+                    pattern: ^(s3|gs|az)://[^/:@?]+(/[^?]*)?$
+                    description: A directory in object storage, as s3://BUCKET/PATH, gs://... or az://...
+                  secretName:
+                    type: string
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    description: A Secret whose keys are the provider's environment variables for url,
+                      such as AWS_ACCESS_KEY_ID. Not set means the pod's workload identity.
                   keep:
                     type: integer
                     format: int32
                     minimum: 1
                     maximum: 10000
-                    description: Number of files to keep. Not set means 7.
+                    description: Number of this cluster's backups to keep. Not set means 7.
               restore:
                 type: object
-                required:
-                - claimName
                 description: The backup from which a new cluster starts. Ignored once the cluster exists.
+                x-kubernetes-validations:
+                - rule: '[has(self.claimName), has(self.url), has(self.upload) && self.upload].exists_one(given,
+                    given)'
+                  message: restore needs exactly one of claimName, url, upload
                 properties:
                   claimName:
                     type: string
@@ -1465,6 +1480,26 @@ spec:
                     maxLength: 1024
                     description: 'A file in the volume, or a directory, which means its newest backup.
                       Not set: the name of this resource.'
+                  url:
+                    type: string
+                    maxLength: 1024
+                    pattern: ^(s3|gs|az)://[^/:@?]+(/[^?]*)?$
+                    description: A backup in object storage, or a directory there, which means its newest
+                      backup.
+                  secretName:
+                    type: string
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    description: A Secret whose keys are the provider's environment variables for url,
+                      such as AWS_ACCESS_KEY_ID. Not set means the pod's workload identity.
+                  optional:
+                    type: boolean
+                    description: Start a new, empty cluster if the directory is empty. Not set means that
+                      this is refused.
+                  upload:
+                    type: boolean
+                    description: Wait for the backup that `kubectl parti restore` uploads. That command
+                      sets this field.
               disruption:
                 type: object
                 default: {}

@@ -79,6 +79,8 @@ def transformers() -> Object:
             f"{_POD}/volumes/csi/nodePublishSecretRef/name",
             f"{_POD}/imagePullSecrets/name",
             "spec/tls/secretName",
+            "spec/backup/secretName",
+            "spec/restore/secretName",
             "spec/entities/store/secretKeyRef/name",
         ],
         "ConfigMap": [*_references("configMap"), f"{_POD}/volumes/configMap/name"],

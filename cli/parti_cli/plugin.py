@@ -1,7 +1,7 @@
 """The `kubectl parti` plugin: the `parti` commands for a PartiCluster.
 
-It adds `status`, `wait`, `split`, `backup` and `report`. The other commands reach the sidecar of
-one pod through a forwarded port. Members are named after their pods.
+It adds `status`, `wait`, `split`, `backup`, `restore` and `report`. The other commands reach the
+sidecar of one pod through a forwarded port. Members are named after their pods.
 """
 
 from __future__ import annotations
@@ -15,9 +15,11 @@ import click
 
 from parti_cli import output
 from parti_cli.errors import CliError, UsageError
+from parti_cli.kube.adopt import adopt
 from parti_cli.kube.flags import global_flags, kubectl_options
 from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
 from parti_cli.kube.report import write_report
+from parti_cli.kube.restore import restore_cluster
 from parti_cli.kube.rollout import wait_for_rollout
 from parti_cli.main import root
 from parti_cli.params.numbers import Seconds, Whole
@@ -42,7 +44,7 @@ _FORWARDED = {
 }
 _FORWARDED_TO_APP_API = {
     "items": "Add, remove and find named items.",
-    "entities": "List, show and call entities; list their reminders.",
+    "entities": "List, show and call entities; `adopt` transfers their database.",
     "feeds": "How far the streams of brokers are read; set their positions.",
 }
 _JOINED = re.compile(r"-([no])=?(.+)")
@@ -85,8 +87,9 @@ def plugin() -> None:
     """Inspect and manage a PartiCluster.
 
     NAME is the PartiCluster's name, MEMBER a pod's name. All commands but `status`, `wait`,
-    `split`, `backup` and `report` are those of `parti`; `kubectl parti COMMAND NAME --help` shows
-    their options. The global flags of kubectl, such as --as, work before and after COMMAND.
+    `split`, `backup`, `restore` and `report` are those of `parti`; `kubectl parti COMMAND NAME
+    --help` shows their options. The global flags of kubectl, such as --as, work before and after
+    COMMAND.
 
     Exit codes: 0 ok, 1 failed, 2 wrong usage, 3 cannot connect.
     """
@@ -216,11 +219,11 @@ def report(kubectl: Kubectl, name: str, path: Path | None) -> None:
 @plugin.command()
 @click.argument("name")
 @click.argument("file", default=".")
-@click.option("--keep", metavar="N", help="Delete all but the newest N backups of the directory.")
+@click.option("--keep", metavar="N", help="Delete all but this cluster's newest N backups there.")
 @click.option("-o", "--output", "form", type=click.Choice(["table", "json"]), default="table")
 @kubectl_options
 def backup(kubectl: Kubectl, name: str, file: str, keep: str | None, form: str) -> None:
-    """Save a backup of NAME to FILE; - is standard output.
+    """Save a backup of NAME to FILE, a path or an s3://, gs:// or az:// URL; - is standard output.
 
     In a directory, by default the current one, the file is named parti-TIME.backup.
     """
@@ -230,12 +233,46 @@ def backup(kubectl: Kubectl, name: str, file: str, keep: str | None, form: str) 
         _run("backup", ["save", *options, *certificate, "--addr", address, "--", file])
 
 
+@plugin.command()
+@click.argument("name")
+@click.argument("file", type=HomePath(readable=False, allow_dash=True))
+@click.option(
+    "-f",
+    "--filename",
+    "manifest",
+    type=HomePath(path_type=Path, dir_okay=False),
+    help="The PartiCluster's manifest; default: that of the existing PartiCluster.",
+)
+@click.option(
+    "--timeout",
+    "timeout_s",
+    type=Seconds(min=0),
+    default=600.0,
+    show_default=True,
+    help="How long to wait, in seconds.",
+)
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@kubectl_options
+def restore(kubectl: Kubectl, name: str, file: str, *, yes: bool, **options: Any) -> None:
+    """Create NAME from the backup FILE, named as for `parti backup show` and read on this machine.
+
+    An existing NAME is deleted first, with its members' disks.
+    """
+    restore_cluster(kubectl, name, file, ask=not yes, **options)
+    click.echo(f"particluster/{name} is restored")
+    output.note(f"If it has entities, transfer their database: kubectl parti entities {name} adopt")
+
+
 def _forwarding(command: str, text: str) -> click.Command:
     @click.argument("name")
     @click.argument("rest", nargs=-1, type=click.UNPROCESSED, metavar="[ARGUMENTS]...")
     @kubectl_options
     def run(kubectl: Kubectl, name: str, rest: tuple[str, ...]) -> None:
-        if not {"-h", "--help"}.isdisjoint((name, *rest)):
+        if (command, *rest[:1]) == ("entities", "adopt"):
+            parent = click.get_current_context()
+            with adopt.make_context("adopt", [*rest[1:]], parent, obj=(kubectl, name)) as context:
+                adopt.invoke(context)
+        elif not {"-h", "--help"}.isdisjoint((name, *rest)):
             _run(command, [*rest, "--help"] if command in _FORWARDED_TO_APP_API else ["--help"])
         elif name.startswith("-"):  # kubectl would parse the name as one of its options
             usage = f"kubectl parti {command} NAME {name} ..."

@@ -32,6 +32,10 @@ nameReference:
   - kind: PartiCluster
     path: spec/tls/secretName
   - kind: PartiCluster
+    path: spec/backup/secretName
+  - kind: PartiCluster
+    path: spec/restore/secretName
+  - kind: PartiCluster
     path: spec/entities/store/secretKeyRef/name
 - kind: ConfigMap
   fieldSpecs:

@@ -68,6 +68,7 @@ spec:
   restore:
     claimName: backups
     path: full
+    optional: false
   disruption:
     maxUnavailable: 2
   service:

@@ -99,6 +99,8 @@ TLS_VARIABLE: Final = "PARTI_TLS_DIR"
 BACKUP_VOLUME: Final = f"{VOLUME_PREFIX}backups"
 BACKUP_MOUNT: Final = "/backups"
 RESTORE_VARIABLE: Final = "PARTI_RESTORE"
+RESTORE_OPTIONAL_VARIABLE: Final = "PARTI_RESTORE_OPTIONAL"
+UPLOADED_BACKUP: Final = "uploaded.backup"  # the file that `kubectl parti restore` writes
 
 ADDRESS_VARIABLE: Final = "PARTI_ADDRESS"  # read by the SDK
 POD_NAME_VARIABLE: Final = "PARTI_POD_NAME"

@@ -132,6 +132,8 @@ TAKEN = (
     ),
     Creation("a fraction as a quantity", {"sidecar.resources.requests": {"cpu": 0.5}}),
     Creation("a backup", {"backup": {"schedule": "*/5 3 * * MON-FRI", "claimName": "backups"}}),
+    Creation("a bucket", {"backup": {"schedule": "@daily", "url": "s3://backups/orders"}}),
+    Creation("an optional restore", {"restore": {"url": "az://backups", "optional": True}}),
     Creation("a named schedule", {"backup": {"schedule": "@every 6h", "claimName": "backups"}}),
     Creation("numbers as quantities", {"sidecar.resources.limits": {"cpu": 2, "memory": "1Gi"}}),
     Creation(
@@ -147,6 +149,7 @@ REFUSED_BY_SCHEMA = (
         {"backup": {"schedule": "0 0 3 * * *", "claimName": "backups"}},
         "spec.backup.schedule",
     ),
+    Creation("a key in a URL", {"restore": {"url": "s3://a:b@c/d"}}, "spec.restore.url"),
     Creation("no template", {"template": None}, "spec.template: Required value"),
     Creation("no containers", {"template.spec.containers": None}, "containers: Required value"),
     Creation("an empty list", {"template.spec.containers": []}, "should have at least 1 items"),
@@ -234,6 +237,15 @@ REFUSED_BY_RULES = (
         "all ports outside",
         {"service.type": "LoadBalancer"},
         "service.ports must say",
+        by_rule=True,
+    ),
+    Creation(
+        "a backup to nowhere", {"backup": {"schedule": "@daily"}}, "exactly one of", by_rule=True
+    ),
+    Creation(
+        "two restores",
+        {"restore": {"claimName": "a", "upload": True}},
+        "exactly one of",
         by_rule=True,
     ),
     Creation("a long name", {}, "must have at most 52 characters", by_rule=True, name="a" * 53),

@@ -10,7 +10,14 @@ from tests.charts import crd
 
 SAMPLES = sorted((crd.ROOT / "manifests" / "samples").glob("*.yaml"))
 # Fields of the spec that a full sample cannot show together with the others.
-_NOT_TOGETHER = {"placement.weights"}
+_NOT_TOGETHER = {
+    "placement.weights",
+    "backup.url",
+    "backup.secretName",
+    "restore.url",
+    "restore.secretName",
+    "restore.upload",
+}
 # Fields that exclude parts of `http`, and are shown in a sample of their name.
 _OWN_SAMPLES = ("entities", "gateway")
 

@@ -191,3 +191,15 @@ def test_a_refused_schedule_is_reported_and_does_not_stop_a_roll():
         assert rig.sidecars.observations - observations >= 10, "the passes have backed off"
 
     play(rig, script)
+
+
+def test_a_job_for_a_url_gets_the_secret_and_no_volume():
+    given = {"schedule": "@daily", "url": "s3://bucket/orders", "secretName": "bucket-keys"}
+    cluster = cluster_spec(backup=given)
+    job = backup_job(cluster, cluster.backup, "")
+    validate({**job, "metadata": {"name": JOB}})
+    pod = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+    [container] = pod["containers"]
+    assert save.make_context("save", container["command"][3:]).params["file"] == given["url"]
+    assert container["envFrom"] == [{"secretRef": {"name": "bucket-keys"}}]
+    assert names.BACKUP_VOLUME not in str(pod)

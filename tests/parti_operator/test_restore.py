@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from dataclasses import replace
 
 import pytest
 
 from parti_operator import names
 from parti_operator.admin_client import SidecarError
-from parti_operator.children import stateful_set
+from parti_operator.children import pod_template, stateful_set
 from parti_operator.kube.api import EVENT, PARTI_CLUSTER, POD
 from parti_operator.plan import plan
 from parti_operator.plan.model.cluster_state import ClusterState
@@ -21,6 +22,7 @@ from tests.parti_operator.rig import Rig
 from tests.parti_operator.test_backups import play, pod_uids
 
 RESTORE = {"claimName": "backups"}
+FROM_URL = {"url": "s3://bucket/orders", "secretName": "bucket-keys", "optional": True}
 
 
 def restore_path(pod):
@@ -75,6 +77,23 @@ def test_one_pod_restores_and_later_changes_of_the_field_replace_no_pod():
     play(rig, script)
 
 
+@pytest.mark.parametrize(
+    ("restore", "read"),
+    [(FROM_URL, "s3://bucket/orders"), ({"upload": True}, "/backups/uploaded.backup")],
+)
+def test_a_url_or_an_upload_is_restored_and_leaves_nothing_in_the_pods(restore, read):
+    rig = RestoreRig()
+    rig.sidecars.version = "0.4.0"
+
+    async def script(_):
+        rig.create(restore=restore)
+        await rig.until(rig.is_done, "restored")
+        assert rig.restored == [read]
+        assert not re.search("bucket|backups", str(list(rig.kube.all(POD))))
+
+    play(rig, script)
+
+
 def test_the_restored_pod_is_replaced_without_a_rollout_slot():
     rig = RestoreRig()
     rig.rolls_max = 0
@@ -102,14 +121,15 @@ def test_a_refused_backup_is_reported_and_the_spec_can_be_corrected(fixed, read)
     play(rig, script)
 
 
-def test_a_sidecar_that_would_ignore_the_backup_is_not_bootstrapped():
+@pytest.mark.parametrize(("version", "restore"), [("0.2.0", RESTORE), ("0.3.0", FROM_URL)])
+def test_a_sidecar_that_cannot_read_the_backup_is_not_bootstrapped(version, restore):
     rig = RestoreRig()
-    rig.sidecars.version = "0.2.0"
+    rig.sidecars.version = version
 
     async def script(_):
-        rig.create(restore=RESTORE)
+        rig.create(restore=restore)
         await asyncio.sleep(60)
-        assert (rig.reports("0.2.0 cannot restore"), rig.restored) == (True, [])
+        assert (rig.reports(f"{version} cannot restore"), rig.restored) == (True, [])
 
     play(rig, script)
 
@@ -156,8 +176,20 @@ def test_a_cluster_whose_status_was_lost_is_not_scaled_down_to_restore():
     assert names.BACKUP_VOLUME not in str(plan(seen, NOW_MS).actions)
 
 
-def test_the_restoring_pods_are_valid():
-    validate(stateful_set(cluster_spec(restore=RESTORE), 1))
+@pytest.mark.parametrize("restore", [RESTORE, FROM_URL, {"upload": True}])
+def test_the_restoring_pods_are_valid(restore):
+    validate(stateful_set(cluster_spec(restore=restore), 1))
+
+
+def test_only_an_optional_restore_may_start_empty_and_only_the_sidecar_gets_the_secret():
+    optional, required = (
+        pod_template(cluster_spec(restore={**FROM_URL, "optional": given}))["spec"]
+        for given in (True, False)
+    )
+    sidecar = optional["initContainers"].pop(0)
+    assert {"name": "PARTI_RESTORE_OPTIONAL", "value": "true"} in sidecar["env"]
+    assert sidecar["envFrom"] == [{"secretRef": {"name": "bucket-keys"}}]
+    assert ("bucket-keys" in str(optional), "OPTIONAL" in str(required)) == (False, False)
 
 
 @pytest.mark.parametrize(
@@ -165,6 +197,13 @@ def test_the_restoring_pods_are_valid():
     [
         ({"restore": {**RESTORE, "path": "/a"}}, r"restore\.path.*'/a'"),
         ({"restore": {**RESTORE, "path": "a/../.."}}, r"restore\.path.*'a/\.\./\.\.'"),
+        ({"restore": {**RESTORE, **FROM_URL}}, "exactly one of"),
+        ({"restore": {"upload": False}}, "exactly one of"),
+        ({"restore": {**FROM_URL, "path": "a"}}, "needs claimName"),
+        ({"restore": {**RESTORE, "secretName": "a"}}, "needs url"),
+        ({"restore": {"upload": True, "optional": True}}, "needs claimName or url"),
+        ({"restore": {"url": "az://a/b?sig=c"}}, "without credentials"),
+        ({"backup": {"schedule": "@daily", "url": "s3://a/b.backup"}}, "a directory"),
         ({"restore": RESTORE, "storage": {"ephemeral": True}}, "storage.ephemeral"),
         ({"restore": RESTORE, "sidecar": {"env": [{"name": "PARTI_RESTORE"}]}}, "PARTI_RESTORE"),
     ],

@@ -63,9 +63,8 @@ def backup_job(cluster: ClusterSpec, backup: Backup, tls_secret: str) -> dict[st
 
 def _pod(cluster: ClusterSpec, backup: Backup, tls_secret: str) -> dict[str, Any]:
     given, container = cluster.template["spec"], _container(cluster, backup)
-    volumes: list[dict[str, Any]] = [
-        {"name": names.BACKUP_VOLUME, "persistentVolumeClaim": {"claimName": backup.claim}}
-    ]
+    claim = {"name": names.BACKUP_VOLUME, "persistentVolumeClaim": {"claimName": backup.claim}}
+    volumes: list[dict[str, Any]] = [claim] if backup.claim else []
     if tls_secret:
         volumes.append({"name": names.TLS_VOLUME, "secret": {"secretName": tls_secret}})
         mount = {"name": names.TLS_VOLUME, "mountPath": names.TLS_MOUNT, "readOnly": True}
@@ -93,27 +92,39 @@ def _container(cluster: ClusterSpec, backup: Backup) -> dict[str, Any]:
         "name": "backup",
         "image": cluster.sidecar.image,
         "imagePullPolicy": cluster.sidecar.image_pull_policy,
-        "command": ["parti", "backup", "save", names.BACKUP_MOUNT, *options],
-        "volumeMounts": [mount],
+        "command": ["parti", "backup", "save", backup.url or names.BACKUP_MOUNT, *options],
+        **_credentials(backup.secret),
+        "volumeMounts": [mount] if backup.claim else [],
         "securityContext": restricted_security(),
         "resources": _RESOURCES,
         "terminationMessagePolicy": "FallbackToLogsOnError",
     }
 
 
+def _credentials(secret: str) -> dict[str, Any]:
+    """Return the container fields that turn a Secret's keys into variables."""
+    return {"envFrom": [{"secretRef": {"name": secret}}]} if secret else {}
+
+
 def restore_mark(restore: Restore | None) -> str:
     """Return the value of the restore label on a pod that mounts this backup; "" for none."""
-    return "" if restore is None else digest([restore.claim, restore.path])
+    return "" if restore is None else digest(restore.hashed)
 
 
 def add_restore(template: dict[str, Any], restore: Restore) -> None:
-    """Mount the backup's volume into the sidecar of a pod template, and point it to the backup."""
+    """Point the sidecar of a pod template to the backup, with its volume or its credentials."""
     pod = template["spec"]
     sidecar = next(one for one in pod["initContainers"] if one["name"] == names.SIDECAR_CONTAINER)
-    claim = {"claimName": restore.claim, "readOnly": True}
-    pod["volumes"].append({"name": names.BACKUP_VOLUME, "persistentVolumeClaim": claim})
-    mount = {"name": names.BACKUP_VOLUME, "mountPath": names.BACKUP_MOUNT, "readOnly": True}
-    sidecar["volumeMounts"].append(mount)
-    path = f"{names.BACKUP_MOUNT}/{restore.path}"
-    sidecar["env"] += plain_variables([(names.RESTORE_VARIABLE, path)])
+    if restore.url:
+        sidecar.update(_credentials(restore.secret))
+    else:
+        claim = {"persistentVolumeClaim": {"claimName": restore.claim, "readOnly": True}}
+        volume = claim if restore.claim else {"emptyDir": {}}
+        pod["volumes"].append({"name": names.BACKUP_VOLUME, **volume})
+        mount = {"name": names.BACKUP_VOLUME, "mountPath": names.BACKUP_MOUNT}
+        sidecar["volumeMounts"].append({**mount, "readOnly": True} if restore.claim else mount)
+    variables = [(names.RESTORE_VARIABLE, restore.url or f"{names.BACKUP_MOUNT}/{restore.path}")]
+    if restore.optional:
+        variables.append((names.RESTORE_OPTIONAL_VARIABLE, "true"))
+    sidecar["env"] += plain_variables(variables)
     template["metadata"]["labels"][names.RESTORE_LABEL] = restore_mark(restore)

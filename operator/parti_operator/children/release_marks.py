@@ -38,7 +38,7 @@ def pod_spec_hash(cluster: ClusterSpec) -> str:
     if any(mounts):
         later.append(mounts)
     if cluster.restore is not None:  # only until the bootstrap: see `ClusterState.rendered`
-        later.append([cluster.restore.claim, cluster.restore.path])
+        later.append(cluster.restore.hashed)
     return digest(
         [
             cluster.template,

@@ -209,7 +209,7 @@ def _optional_parts_fit(cluster: ClusterSpec) -> list[Problem]:
 def _variables_are_free(cluster: ClusterSpec) -> list[Problem]:
     taken = RESERVED_VARIABLES | dict(cluster.settings).keys()
     if cluster.restore is not None:
-        taken |= {names.RESTORE_VARIABLE}
+        taken |= {names.RESTORE_VARIABLE, names.RESTORE_OPTIONAL_VARIABLE}
     if cluster.server is not None:
         taken |= {"PARTI_WORKER_URL"}  # a sidecar has only one worker
     return [

@@ -221,19 +221,38 @@ class Storage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Backup:
-    """The schedule, volume claim and retention of backups."""
+    """The schedule, location and retention of backups. The location is a claim or a URL."""
 
     schedule: str
-    claim: str
+    claim: str = ""
+    url: str = ""
+    secret: str = ""  # its keys become the variables that hold the URL's credentials
     keep: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Restore:
-    """The location of the backup from which a new cluster starts."""
+    """The location of the backup from which a new cluster starts.
 
-    claim: str
-    path: str  # a file or a directory, relative to the volume's root
+    It is a claim or a URL. With neither, `kubectl parti restore` uploads the backup to the pod.
+    """
+
+    claim: str = ""
+    path: str = ""  # a file or a directory, relative to the volume's root
+    url: str = ""
+    secret: str = ""
+    optional: bool = False  # an empty location starts a new cluster
+
+    @property
+    def is_known_to_0_3(self) -> bool:
+        """Whether it uses only the fields that the operator and the sidecar of 0.3 have."""
+        return bool(self.claim) and not self.optional
+
+    @property
+    def hashed(self) -> list[object]:
+        """The fields for hashes, which must stay the same for a spec of 0.3."""
+        later = [] if self.is_known_to_0_3 else [self.url, self.secret, self.optional]
+        return [self.claim, self.path, *later]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -32,8 +32,11 @@ def restore_waits_for(state: ClusterState, pod: PodSeen) -> str:
     if has_other_backup(state, pod):
         return f"{pod.name} is being replaced, because spec.restore has changed"
     sidecar = state.sidecar(pod)
-    if state.restore and sidecar and sidecar.version.split(".")[:2] in _WITHOUT_RESTORE:
-        return f"sidecar version {sidecar.version} cannot restore: change spec.sidecar.image"
+    if state.restore is None or sidecar is None:
+        return ""
+    minor = sidecar.version.split(".")[:2]
+    if minor in _WITHOUT_RESTORE or (minor == ["0", "3"] and not state.restore.is_known_to_0_3):
+        return f"sidecar version {sidecar.version} cannot restore this: change spec.sidecar.image"
     return ""
 
 

@@ -1,0 +1,208 @@
+"""Create a PartiCluster whose state is a backup that this machine has read and verified.
+
+A cluster restores only at its bootstrap. So an existing PartiCluster is deleted with its members'
+disks and created again with `spec.restore.upload`. Its first pod then waits for the backup, which
+`kubectl exec` writes into it. Everything that can be checked is checked before the deletion.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import tempfile
+import time
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import click
+import yaml
+
+from parti_cli import output
+from parti_cli.commands.backup import backup_to_restore
+from parti_cli.errors import CliError, UsageError
+from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
+from parti_common.formats.backups import SAVE_S_MAX, Summary
+from parti_common.text.files import NotTextError, read_text
+
+__all__ = ["restore_cluster"]
+
+POLL_S = 1.0
+UPLOAD_PATH = "/backups/uploaded.backup"
+_SIDECAR = "parti-sidecar"
+_KEPT_METADATA = ("name", "namespace", "labels", "annotations", "ownerReferences")
+# The sidecar's refusal of a backup, except that of the file that has not arrived yet.
+_REFUSAL = re.compile(r"restore: (?!cannot read).+")
+
+
+def restore_cluster(
+    kubectl: Kubectl, name: str, source: str, manifest: Path | None, *, ask: bool, timeout_s: float
+) -> None:
+    """Return when the cluster exists with the backup's state. Raises CliError."""
+    found = backup_to_restore(source)
+    summary = found.backup.summary
+    given = None if manifest is None else _read_manifest(manifest, name)
+    if given is not None and not kubectl.namespace:
+        kubectl = replace(kubectl, namespace=given["metadata"].get("namespace", ""))
+    live = _find(kubectl, PARTI_CLUSTERS, name)
+    if (original := given or live) is None:
+        raise UsageError(f"particluster/{name} does not exist", hint="Give its manifest with -f.")
+    wanted = _restoring(original, summary)
+    _check(kubectl, wanted, live)
+    claims = _data_claims(kubectl, name)
+    if ask and (live or claims):
+        question = (
+            f"Delete the present state of {name} and its {len(claims)} disks, and restore the"
+            f" backup of {summary.taken:%Y-%m-%d %H:%M:%S} UTC ({summary.keys} keys)?"
+        )
+        click.confirm(question, abort=True, err=True)
+    deadline_s = time.monotonic() + timeout_s
+    _recreate(kubectl, original, wanted, claims, deadline_s)
+    _upload(kubectl, name, found.data, deadline_s)
+    own = _own_restore(original)
+    patch = {"spec": {"restore": {**own, "upload": None} if own else None}}
+    kubectl.text("patch", PARTI_CLUSTERS, name, "--type=merge", f"--patch={json.dumps(patch)}")
+
+
+def _read_manifest(path: Path, name: str) -> Any:
+    try:
+        documents = list(yaml.safe_load_all(read_text(path)))
+    except (OSError, NotTextError, yaml.YAMLError) as error:
+        raise CliError(f"cannot read {path}: {error}") from error
+    for document in documents:
+        match document:
+            case {"kind": "PartiCluster", "metadata": {"name": found}, "spec": {}} if found == name:
+                return document
+    raise UsageError(f"{path} has no PartiCluster named {name}")
+
+
+def _find(kubectl: Kubectl, kind: str, name: str) -> Any:
+    """Return an object, or None if it does not exist."""
+    text = kubectl.text("get", kind, name, "--ignore-not-found", "-o", "json")
+    return json.loads(text.strip() or "null")
+
+
+def _own_restore(resource: Any) -> dict[str, Any]:
+    """Return the user's `spec.restore`; {} for none, or for that of an interrupted command."""
+    restore = resource["spec"].get("restore") or {}
+    return {} if restore.get("upload") else restore
+
+
+def _creatable(resource: Any) -> dict[str, Any]:
+    """Return a resource without its status, its identity and its orders to the old cluster."""
+    metadata = {key: value for key, value in resource["metadata"].items() if key in _KEPT_METADATA}
+    annotations = (metadata.get("annotations") or {}).items()
+    metadata["annotations"] = {
+        key: value for key, value in annotations if not key.startswith("parti.dev/force-")
+    }
+    kept = {key: value for key, value in resource.items() if key != "status"}
+    return {**kept, "metadata": metadata}
+
+
+def _restoring(resource: Any, summary: Summary) -> dict[str, Any]:
+    spec = resource["spec"]
+    if spec.get("partitions") != summary.partitions:
+        output.note(f"spec.partitions becomes {summary.partitions}: change your manifest, too")
+    changes = {"partitions": summary.partitions, "restore": {"upload": True}}
+    return {**_creatable(resource), "spec": {**spec, **changes}}
+
+
+def _check(kubectl: Kubectl, wanted: Any, live: Any) -> None:
+    """Raise CliError if the restore would fail after the deletion, or delete more than it says."""
+    spec = wanted["spec"]
+    if spec.get("paused") or (spec.get("storage") or {}).get("ephemeral"):
+        raise CliError("a cluster that is paused or has storage.ephemeral cannot be restored")
+    present = live["spec"] if live else {}
+    retention = present.get("storage", {}).get("retention", {})
+    if present.get("volumeClaimTemplates") and retention.get("whenDeleted") == "Delete":
+        raise CliError(
+            "deleting this PartiCluster would delete the volumes of its volumeClaimTemplates",
+            hint="Set spec.storage.retention.whenDeleted to Retain first.",
+        )
+    try:
+        _create(kubectl, wanted, "--dry-run=server")
+    except CliError as error:
+        if "(AlreadyExists)" not in error.message:  # which the server checks last
+            raise
+
+
+def _create(kubectl: Kubectl, resource: Any, *options: str) -> None:
+    data = json.dumps(resource, default=str).encode()  # YAML turns unquoted dates into objects
+    _send(kubectl, data, "create", *options, "--filename=-")
+
+
+def _send(kubectl: Kubectl, data: bytes, *arguments: str) -> None:
+    """Run kubectl with `data` as its standard input."""
+    with tempfile.TemporaryFile() as file:
+        file.write(data)
+        file.seek(0)
+        kubectl.text(*arguments, stdin=file, timeout_s=SAVE_S_MAX)
+
+
+def _data_claims(kubectl: Kubectl, name: str) -> list[str]:
+    """Return the names of the members' claims, without those of the application's volumes."""
+    claims = (one["metadata"]["name"] for one in kubectl.get("persistentvolumeclaims")["items"])
+    return [one for one in claims if re.fullmatch(rf"parti-data-{re.escape(name)}-\d+", one)]
+
+
+def _recreate(
+    kubectl: Kubectl, original: Any, wanted: Any, claims: list[str], deadline_s: float
+) -> None:
+    name = wanted["metadata"]["name"]
+    # If this process ends after the deletion, the file is the only copy of the spec.
+    with tempfile.NamedTemporaryFile("w", prefix=f"{name}-", suffix=".yaml", delete=False) as copy:
+        yaml.safe_dump(_creatable(original), copy)
+    output.note(f"creating particluster/{name}; if this fails, repeat it with -f {copy.name}")
+    options = ("--ignore-not-found", "--wait=false")
+    kubectl.text("delete", PARTI_CLUSTERS, name, "--cascade=foreground", *options)
+    exists = "it still exists; if a GitOps tool creates it again, suspend that tool"
+    _wait(lambda: exists if _find(kubectl, PARTI_CLUSTERS, name) else "", deadline_s)
+    if claims:
+        kubectl.text("delete", "persistentvolumeclaims", *claims, *options)
+    _wait(lambda: "its disks still exist" if _data_claims(kubectl, name) else "", deadline_s)
+    _create(kubectl, wanted)
+    Path(copy.name).unlink()
+
+
+def _upload(kubectl: Kubectl, name: str, data: bytes, deadline_s: float) -> None:
+    """Write the backup into the first pod, and again if it is replaced, until it has restored."""
+    uploaded_to = ""
+
+    def pending() -> str:
+        nonlocal uploaded_to
+        status = kubectl.get(PARTI_CLUSTERS, name).get("status", {})
+        if status.get("clusterID"):
+            return ""
+        messages = {row["type"]: row.get("message", "") for row in status.get("conditions", ())}
+        if refusal := _REFUSAL.search(messages.get("Degraded", "")):
+            raise CliError(refusal[0], hint="Correct that, and repeat this command.")
+        pod = _find(kubectl, "pods", f"{name}-0")
+        if pod and pod["metadata"]["uid"] != uploaded_to and _sidecar_runs(pod):
+            output.note(f"uploading {len(data)} bytes to {name}-0")
+            copy = ("parti", "backup", "copy", "-", UPLOAD_PATH)
+            target = ("--stdin", f"{name}-0", f"--container={_SIDECAR}")
+            try:
+                _send(kubectl, data, "exec", *target, "--", *copy)
+            except CliError:
+                now = _find(kubectl, "pods", f"{name}-0")
+                if now and now["metadata"]["uid"] == pod["metadata"]["uid"] and _sidecar_runs(now):
+                    raise
+            uploaded_to = pod["metadata"]["uid"]
+        return messages.get("Degraded") or messages.get("Ready") or "the operator has not seen it"
+
+    _wait(pending, deadline_s)
+
+
+def _sidecar_runs(pod: Any) -> bool:
+    statuses = pod.get("status", {}).get("initContainerStatuses", ())
+    runs = any(one["name"] == _SIDECAR and "running" in one["state"] for one in statuses)
+    return runs and "deletionTimestamp" not in pod["metadata"]
+
+
+def _wait(pending: Callable[[], str], deadline_s: float) -> None:
+    """Poll until `pending` returns "" instead of what it waits for."""
+    while reason := pending():
+        if time.monotonic() >= deadline_s:
+            raise CliError(f"the PartiCluster was not restored in time: {reason}")
+        time.sleep(POLL_S)
