@@ -71,6 +71,8 @@ class Credentials:
     expires_unix_s: float
     server: ssl.SSLContext
     client: ssl.SSLContext
+    # The digests of the CA certificates that vouch for `certificate`; none if it is self-signed.
+    issuers: frozenset[bytes] = frozenset()
 
     @cached_property
     def anchors(self) -> frozenset[bytes]:
@@ -84,6 +86,27 @@ class Credentials:
         import grpc  # noqa: PLC0415 - the gateway process uses this module without gRPC
 
         return grpc.ssl_channel_credentials(self.trusted, self.key, self.certificate)
+
+
+def ends_trust(old: Credentials | None, new: Credentials | None) -> bool:
+    """Return whether connections that were dialled with `old` must end, now that `new` applies.
+
+    That is so if a CA is no longer trusted, or if TLS is turned on or off; None dials without TLS.
+    """
+    if old is None or new is None:
+        return old is not new
+    return old.cluster != new.cluster or not old.anchors <= new.anchors
+
+
+def needs_redial(old: Credentials | None, new: Credentials | None) -> bool:
+    """Return whether connections that were dialled with `old` are to be replaced.
+
+    A renewed certificate from the same CA needs no new connection. One from another CA does,
+    because peers are about to stop trusting the old CA, possibly before this process does.
+    """
+    if old is None or new is None or ends_trust(old, new):
+        return old is not new
+    return old.issuers & old.anchors != new.issuers & new.anchors
 
 
 def load_credentials(directory: Path, *, serves: bool = True) -> Credentials:
@@ -100,13 +123,13 @@ def load_credentials(directory: Path, *, serves: bool = True) -> Credentials:
     # `ssl` loads the certificate and key from files only, so check that they have not changed.
     if _read(directory) != before:
         raise CredentialsError(f"{directory}: the files are being replaced")
-    presented = _handshake(directory, server, client, serves=serves)
+    presented, issuers = _handshake(directory, server, client, serves=serves)
     cluster = _cluster_of(presented, serves=serves)
     if not cluster:
         needed = "DNS name" if serves else f"DNS name and no URI {_URI}CLUSTER/ROLE"
         raise CredentialsError(f"{directory}: {CERTIFICATE} has no {needed}")
     expires = ssl.cert_time_to_seconds(presented["notAfter"])
-    return Credentials(*before, cluster, expires, server, client)
+    return Credentials(*before, cluster, expires, server, client, issuers)
 
 
 def _cluster_of(presented: Mapping[str, Any], *, serves: bool) -> str:
@@ -209,8 +232,8 @@ def _refuse_password() -> str:
 
 def _handshake(
     directory: Path, server: ssl.SSLContext, client: ssl.SSLContext, *, serves: bool
-) -> dict[str, Any]:
-    """Run a handshake between both contexts in memory; return the certificate as peers see it.
+) -> tuple[dict[str, Any], frozenset[bytes]]:
+    """Run a handshake in memory; return the certificate as peers see it, and its CAs' digests.
 
     Validity dates are not checked, so that a cluster with expired certificates can start and wait
     for new ones.
@@ -230,6 +253,7 @@ def _handshake(
         )
         _complete_handshake(sides)
         presented = sides[1].getpeercert()
+        issuers = chain_of(sides[1]) - {_digest(sides[1].getpeercert(binary_form=True) or b"")}
     except ssl.SSLError as error:
         use = "server and client use" if serves else "client use"
         text = f"{directory}: {TRUSTED} does not verify {CERTIFICATE} for {use}: {error}"
@@ -241,7 +265,7 @@ def _handshake(
         client.verify_mode = ssl.CERT_REQUIRED
         client.check_hostname = True
     assert presented is not None
-    return dict(presented)
+    return dict(presented), issuers
 
 
 def _complete_handshake(sides: Iterable[ssl.SSLObject]) -> None:

@@ -12,7 +12,7 @@ Make = Callable[[], asyncio.Protocol]
 class Network:
     """Plain TCP.
 
-    A subclass calls `on_renewal` when the credentials for dialling have changed, with True if
+    A subclass calls `on_renewal` when another CA or TLS mode needs new connections, with True if
     peers will soon reject the connections that used the old ones.
     """
 

@@ -154,9 +154,9 @@ class Router:
         """Return the owners to stay connected to: those with waiting or unanswered messages."""
         return self._origin.dispatch.wanted()
 
-    def awaits_answers(self, member: MemberId) -> bool:
-        """Return whether a client is waiting for a message that was sent to this peer."""
-        return self._origin.dispatch.awaits_answers(member)
+    def awaited_answers(self, member: MemberId) -> set[int]:
+        """Return the ids of the messages to this peer that a client is waiting for."""
+        return self._origin.dispatch.awaited_answers(member)
 
     # -- links from origins
 

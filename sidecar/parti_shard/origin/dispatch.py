@@ -240,15 +240,15 @@ class Dispatch:
             members.add(table.target[lane.partition])
         return members - {NO_MEMBER, self._core.me}
 
-    def awaits_answers(self, member: MemberId) -> bool:
-        """Return whether a message that was sent to this member has no outcome yet.
+    def awaited_answers(self, member: MemberId) -> set[int]:
+        """Return the ids of the messages that were sent to this member and have no outcome yet.
 
         Streams that have begun do not count, because a subscription may last an hour.
         """
         link = self.links.get(member)
         if link is None:
-            return False
-        return any(m.state != DONE and not m.has_relayed() for m in link.unanswered.values())
+            return set()
+        return {n for n, m in link.unanswered.items() if m.state != DONE and not m.has_relayed()}
 
     # -- frames out and results in
 

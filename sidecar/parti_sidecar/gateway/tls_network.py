@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 
-from parti_common.net.credentials import Role
+from parti_common.net.credentials import Role, ends_trust, needs_redial
 from parti_gateway.links.network import Make, Network
 from parti_sidecar.tls.listener import TlsListener
 from parti_sidecar.tls.reloading import Tls
@@ -45,10 +45,8 @@ class TlsNetwork(Network):
     def _changed(self) -> None:
         old, new = self._dialled_with, self._tls.dials
         self._dialled_with = new
-        if old is not None and new is not None:
-            self.on_renewal(not old.anchors <= new.anchors)
-        elif old is not new:
-            self.on_renewal(True)
+        if needs_redial(old, new):
+            self.on_renewal(ends_trust(old, new))
         if self._listener is not None:
             reject = self._listener.connections.close_rejected
             asyncio.get_running_loop().call_later(GRACE_PERIOD_S, reject, self._tls)

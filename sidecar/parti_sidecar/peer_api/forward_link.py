@@ -64,8 +64,8 @@ class ForwardLink(MemberLink):
         self._router.peer_results(self.member, batch, self.host.now_ms())
         self.host.settle()
 
-    def owed(self) -> bool:
-        return self._router.awaits_answers(self.member)
+    def owed(self) -> set[int]:
+        return self._router.awaited_answers(self.member)
 
     def take(self) -> bytes | None:
         if self.holding:

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 
 from parti_common.logs import event
 from parti_common.net.backoff import Backoff, Schedule
-from parti_common.net.credentials import Credentials
+from parti_common.net.credentials import Credentials, needs_redial
 from parti_common.streams.errors import BadFrameError
 from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason
@@ -39,6 +39,7 @@ STEADY_AFTER_MS = 2_000  # a link that lasted this long resets the backoff
 # attempt, until the slowest handler can finish.
 HOLD_FIRST_S = 0.1
 HOLD_POLL_S = 0.002
+SLOW_ANSWERS_POLL_S = 0.1
 
 _WRONG_PEER = frozenset(
     {
@@ -105,8 +106,8 @@ class MemberLink(ABC):
 
     @property
     def is_outdated(self) -> bool:
-        """Whether the current stream was dialled with superseded TLS credentials."""
-        return self._stream is not None and self._dialled_with is not self.host.credentials
+        """Whether the current stream was dialled under another CA or TLS mode."""
+        return self._stream is not None and needs_redial(self._dialled_with, self.host.credentials)
 
     def renew(self, after_s: float = 0.0) -> None:
         """Redial the stream after `after_s` seconds if its credentials are outdated."""
@@ -146,17 +147,21 @@ class MemberLink(ABC):
         """Handle the end of an opened stream."""
         self._stream = None
 
-    def owed(self) -> bool:
-        """Return whether answers are outstanding on this stream."""
-        return False
+    def owed(self) -> set[int]:
+        """Return the ids of the messages whose answers are outstanding on this stream."""
+        return set()
 
     def broken(self) -> None:  # noqa: B027  # optional hook
         """Clean up after a stream failed or could not be opened; not called on `close`."""
 
     async def _keep(self) -> None:
+        loop = asyncio.get_running_loop()
         try:
             while True:
+                idle_since = loop.time()
                 await self.wanted()
+                if (loop.time() - idle_since) * 1000 >= UNREACHABLE_AFTER_MS:
+                    self._failing_since = None  # the peer may have been reachable meanwhile
                 await self._try_once()
         except asyncio.CancelledError:
             raise
@@ -176,7 +181,7 @@ class MemberLink(ABC):
             self.broken()
             refused = _is_permanent(error.failure)
             if self._failing_since is None:
-                self._failing_since = started
+                self._failing_since = loop.time()
             self._log_failure(error, refused=refused)
             if error.failure.reason is Reason.LEFT_BEHIND:
                 self.host.membership.left_behind(f"{self.member:016x}")
@@ -189,8 +194,8 @@ class MemberLink(ABC):
     async def _renew(self, stream: Duplex, after_s: float) -> None:
         """End the stream at a moment with no outstanding answers, so that it is redialled.
 
-        Sending pauses until the answers have arrived. If that takes too long, sending resumes for a
-        while, and the next pause is twice as long.
+        Sending pauses until the answers have arrived. If that takes too long, sending resumes until
+        the slow messages are answered, and the next pause is twice as long.
         """
         hold_s = HOLD_FIRST_S
         try:
@@ -203,7 +208,10 @@ class MemberLink(ABC):
                     return
                 self.holding = False
                 stream.wake()
+                slow = self.owed()
                 await asyncio.sleep(hold_s)
+                while stream is self._stream and slow & self.owed():  # noqa: ASYNC110
+                    await asyncio.sleep(SLOW_ANSWERS_POLL_S)
                 hold_s *= 2
         finally:
             self.holding = False

@@ -1,12 +1,20 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from itertools import pairwise
 from pathlib import Path
 
 import grpc.aio
 import pytest
 
-from parti_common.net.credentials import CredentialsError, Role, caller_from_names, load_credentials
+from parti_common.net.credentials import (
+    CredentialsError,
+    Role,
+    caller_from_names,
+    ends_trust,
+    load_credentials,
+    needs_redial,
+)
 from parti_operator.pki.certificates import authorities_of
 from tests.support.cert_manager import MEMBERS, CertManager, write
 from tests.support.certificates import CLUSTER, authority, folder
@@ -16,6 +24,16 @@ def test_loading_reads_the_cluster_name(tmp_path: Path) -> None:
     found = load_credentials(folder(tmp_path, authority()))
     assert found.cluster == CLUSTER
     assert found.channel is found.channel
+
+
+def test_only_another_ca_or_mode_needs_new_connections(tmp_path: Path) -> None:
+    old, new = authority(), authority()
+    both = old.certificate + new.certificate
+    steps = [(old, b""), (old, b""), (old, both), (new, both), (new, b"")]
+    loaded = [load_credentials(folder(tmp_path, ca, trusted=trusted)) for ca, trusted in steps]
+    changes = list(pairwise([None, *loaded, None, None]))
+    assert [needs_redial(*each) for each in changes] == [1, 0, 0, 1, 1, 1, 0]
+    assert [ends_trust(*each) for each in changes] == [1, 0, 0, 0, 1, 1, 0]
 
 
 def test_an_expired_certificate_is_loaded(tmp_path: Path) -> None:

@@ -346,6 +346,6 @@ def test_an_open_stream_does_not_hold_up_the_retry_of_a_refused_message() -> Non
 
 def test_a_link_can_be_renewed_while_a_stream_that_has_begun_is_open() -> None:
     bench = sent()
-    assert bench.router.awaits_answers(OTHER)
+    assert bench.router.awaited_answers(OTHER)
     bench.router.peer_results(OTHER, relayed(1, b"a"), bench.now_ms)
-    assert not bench.router.awaits_answers(OTHER)
+    assert not bench.router.awaited_answers(OTHER)

@@ -220,9 +220,10 @@ async def test_a_forward_link_that_broke_is_opened_again_when_it_is_wanted(
 
 
 async def test_a_stream_with_old_credentials_is_redialled_after_its_answers_arrive(
-    cluster: FakeCluster, one: FakeHost, worker: EchoWorker
+    cluster: FakeCluster, one: FakeHost, worker: EchoWorker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The redial waits for a slow handler, and other messages continue meanwhile."""
+    """The redial waits for a slow handler, and holds other messages back only once meanwhile."""
+    monkeypatch.setattr(link, "HOLD_FIRST_S", 0.002)
     links = _links(one)
     async with Client(cluster.nodes[0].bound.app) as client, asyncio.timeout(10):
         worker.answers = False
@@ -234,6 +235,9 @@ async def test_a_stream_with_old_credentials_is_redialled_after_its_answers_arri
         links.renew()
         late = asyncio.create_task(_send(client, b"late"))
         await until(lambda: b"late" in worker.delivered, "a message between two holds")
+        for _ in range(50):
+            await asyncio.sleep(0.002)
+            assert not links._forwards[TWO].holding
         assert links._forwards[TWO]._stream is before
         await worker.answer_all()
         assert (await slow, await late) == (b"slow", b"late")
@@ -241,6 +245,22 @@ async def test_a_stream_with_old_credentials_is_redialled_after_its_answers_arri
         assert await _send(client, b"new") == b"new"
     assert links.outdated() == 0
     assert (links.stats.opened, links.stats.failed) == (2, 0)
+
+
+async def test_a_link_that_was_up_for_long_does_not_warn_at_its_first_failure(
+    cluster: FakeCluster, one: FakeHost, worker: EchoWorker, monkeypatch: pytest.MonkeyPatch, caplog
+) -> None:
+    loop = asyncio.get_running_loop()
+    async with Client(cluster.nodes[0].bound.app) as client:
+        await _send(client, b"first")
+        monkeypatch.setattr(link, "UNREACHABLE_AFTER_MS", 200)
+        opened_s = loop.time()
+        await until(lambda: loop.time() > opened_s + 0.2, "a link older than the limit")
+        await _open_newer_stream(cluster.nodes[1])
+        await until(lambda: _links(one).stats.failed, "the end of the first link")
+    assert "cannot reach a member" not in [
+        r.msg for r in caplog.records if r.levelname == "WARNING"
+    ]
 
 
 async def _open_newer_stream(node: Node) -> None:
