@@ -20,6 +20,7 @@ FIELD_OVERHEAD_BYTES: Final = 32
 EMPTY_TABLE_UPDATE: Final = b"\x20"
 
 _INTEGER_SHIFT_MAX: Final = 28
+_HUFFMAN_GROWTH_MAX: Final = 4  # no code is longer than four bytes
 _NAME: Final = re.compile(rb":?[!-9;-@\[-~]+")
 _BAD_VALUE: Final = re.compile(rb"[\0\r\n]")
 _CONNECTION_SPECIFIC: Final = frozenset(
@@ -28,18 +29,21 @@ _CONNECTION_SPECIFIC: Final = frozenset(
 
 
 class Field:
-    """A header field. `valid` is whether HTTP/2 allows it (RFC 9113, section 8.2)."""
+    """A header field. `valid` is whether HTTP/2 allows it (RFC 9113, section 8.2).
+
+    `of_http1` marks the fields that are invalid only because they describe an HTTP/1.1 connection.
+    """
 
     def __init__(self, name: bytes, value: bytes) -> None:
         self.name = name
         self.value = value
         self.size_bytes = len(name) + len(value) + FIELD_OVERHEAD_BYTES
         self.pseudo = name.startswith(b":")
+        self.of_http1 = name in _CONNECTION_SPECIFIC or (name == b"te" and value != b"trailers")
         self.valid = (
             _NAME.fullmatch(name) is not None
             and _BAD_VALUE.search(value) is None
-            and name not in _CONNECTION_SPECIFIC
-            and (name != b"te" or value == b"trailers")
+            and not self.of_http1
         )
 
 
@@ -55,6 +59,7 @@ class Decoder:
         self._table_bytes_max = TABLE_BYTES_MAX
         self._block = b""
         self._at = 0
+        self._string_bytes_max = 0  # a longer encoded string fits neither the list nor the table
 
     def decode(self, block: bytes, list_bytes_max: int) -> list[Field] | None:
         """Return the block's fields, or None if they exceed the limit. Raises ProtocolError.
@@ -62,6 +67,7 @@ class Decoder:
         An oversized block is still decoded to its end, to keep the dynamic table in step.
         """
         self._block, self._at = block, 0
+        self._string_bytes_max = _HUFFMAN_GROWTH_MAX * max(list_bytes_max, TABLE_BYTES_MAX)
         fields: list[Field] = []
         list_bytes = 0
         while self._at < len(block):
@@ -134,6 +140,8 @@ class Decoder:
             raise ProtocolError(COMPRESSION_ERROR, "a header block ends within a string")
         data = self._block[self._at : end]
         self._at = end
+        if length > self._string_bytes_max:
+            return data  # only its size matters, and decoding a megabyte would block other calls
         return decode_huffman(data) if self._block[first_at] & 0x80 else data
 
 

@@ -32,8 +32,8 @@ class Limits(msgspec.Struct, frozen=True):
 
     streams_max: int = 1_024  # RST_STREAM with REFUSED_STREAM
     header_list_bytes_max: int = 16 << 10  # decoded; HTTP 431 with RESOURCE_EXHAUSTED
-    header_block_bytes_max: int = 64 << 10  # encoded; GOAWAY with ENHANCE_YOUR_CALM
-    continuations_max: int = 32  # per header block; the same GOAWAY
+    header_block_bytes_max: int = 1 << 20  # encoded; GOAWAY with ENHANCE_YOUR_CALM
+    continuations_max: int = 128  # per header block; the same GOAWAY
     resets_per_tick_max: int = 10_000  # sent or provoked by the peer; the same GOAWAY
     # PING and SETTINGS frames; the same GOAWAY. DATA restarts the count, because gRPC clients send
     # a ping whenever data arrives, to estimate the bandwidth.

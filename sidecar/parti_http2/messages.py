@@ -103,6 +103,11 @@ class Inbox:
         """Return whether the next message has arrived completely."""
         return len(self._buffer) >= PREFIX_BYTES + max(self.next_size_bytes(), 0)
 
+    def can_complete(self) -> bool:
+        """Return whether the rest of the next message can arrive within the open window."""
+        missing_bytes = PREFIX_BYTES + max(self.next_size_bytes(), 0) - len(self._buffer)
+        return not self.ended and missing_bytes <= self.stream.receive_window
+
     def next_is_compressed(self) -> bool:
         """Return whether the next message has begun to arrive and is compressed."""
         return len(self._buffer) > 0 and self._buffer[0] != 0
@@ -155,6 +160,8 @@ class Inbox:
             raise StatusError(RESOURCE_EXHAUSTED, text)
 
     def _decompressed(self, flag: int, data: bytes) -> bytes:
+        if flag == 1 and not data:
+            return data  # some compressors write nothing for an empty message
         if flag != 1 or self._encoding in (b"", b"identity"):
             raise StatusError(INTERNAL, f"compression flag {flag} does not match grpc-encoding")
         window_bits = _WINDOW_BITS.get(self._encoding)

@@ -47,18 +47,27 @@ def request_head(
 
 
 def parse_request(fields: list[Field]) -> Request | None:
-    """Return the request, or None if it is malformed."""
+    """Return the request, or None if it is malformed.
+
+    Applications copy the headers of HTTP/1.1 requests into the metadata of their calls. As grpcio
+    does, a gRPC call therefore ignores the fields that describe that other request's transport.
+    """
     request = Request()
     regular_seen = False
+    valid_as_http = True
     for field in fields:
-        if not field.valid:
+        if not field.valid and not field.of_http1:
             return None
         if not field.pseudo:
             regular_seen = True
-            if not _set_regular(request, field):
-                return None
+            if field.of_http1 or not _set_regular(request, field):
+                valid_as_http = False
         elif regular_seen or not _set_pseudo(request, field.name, field.value):
             return None
+    if request.is_grpc():
+        request.content_length = -1
+    elif not valid_as_http:
+        return None
     return request if request.method and request.scheme and request.path else None
 
 
@@ -81,7 +90,8 @@ def _set_regular(request: Request, field: Field) -> bool:
     """Store a regular field; return False if it is an invalid content-length."""
     name, value = field.name, field.value
     if name == b"content-type":
-        request.content_type = value
+        if not is_grpc_type(request.content_type):
+            request.content_type = value
     elif name == b"grpc-timeout":
         request.timeout = value
     elif name == b"grpc-encoding":

@@ -11,6 +11,7 @@ import pytest
 from parti_http2 import errors, statuses
 from parti_http2 import frames as f
 from parti_http2.errors import StatusError
+from parti_http2.hpack import Decoder
 from parti_http2.messages import prefixed
 from tests.parti_http2.echo import OPENING, Echo, data, frame, request
 
@@ -204,3 +205,13 @@ def test_timeouts_are_parsed_in_every_unit():
     for value in (b"S", b"5", b"5s", b"-5S", b"1.5S", b"9" * 5_000 + b"S"):
         with pytest.raises(StatusError, match="grpc-timeout"):
             statuses.timeout_ns(value)
+
+
+def test_a_string_beyond_the_limits_is_not_decoded_and_empties_the_table():
+    """Decoding a megabyte would block the process. These bytes are not valid Huffman code."""
+    decoder = Decoder()
+    assert decoder.decode(b"\x40\x01a\x01b", 100)
+    huge = b"\x40\x01a\xff\x81\xff\x07" + b"\xff" * (1 << 17)
+    assert decoder.decode(huge, 100) is None
+    with pytest.raises(errors.ProtocolError, match="no index 62"):
+        decoder.decode(b"\xbe", 100)

@@ -71,6 +71,7 @@ class FrameStream(asyncio.Protocol):
         self._side = side
         self._ping_after_ms = PING_AFTER_MS
         self._silence_ms_max = PING_AFTER_MS + side.answer_ms
+        self._stall_ms_max = WRITE_STALL_MS
         self._splitter = FrameSplitter(bytes_max)
         # Frames that were received and are not yet dispatched.
         self._frames: Iterator[tuple[FrameKind, bytes]] = iter(())
@@ -106,6 +107,7 @@ class FrameStream(asyncio.Protocol):
         """Fail the stream after this much silence; send pings from half of that time on."""
         self._ping_after_ms = within_ms // 2
         self._silence_ms_max = within_ms
+        self._stall_ms_max = max(WRITE_STALL_MS, within_ms)  # a paused peer does not read either
 
     def wake(self) -> None:
         """Notify the stream that the user may have frames to send."""
@@ -297,7 +299,7 @@ class FrameStream(asyncio.Protocol):
         self._silent_ms = 0
         self._stalled_ms = self._stalled_ms + CHECK_EVERY_MS if stuck else 0
         self._unwritten_bytes = unwritten_bytes
-        if self._stalled_ms >= WRITE_STALL_MS:
+        if self._stalled_ms >= self._stall_ms_max:
             self._give_up("the other side has stopped reading frames")
 
     def _check_silence(self) -> None:

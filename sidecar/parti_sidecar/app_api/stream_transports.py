@@ -15,12 +15,13 @@ import msgspec
 from google.protobuf.message import Message
 from msgspec.structs import replace
 
-from parti_common.streams.frame_stream import FrameStream
+from parti_common.streams.frame_stream import PING_AFTER_MS, WRITE_STALL_MS, FrameStream
 from parti_common.streams.packed import is_packed
 from parti_proto import app_pb2, kv_pb2, stream_pb2
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError
 from parti_shard.limits import RouterLimits
 from parti_sidecar.rpc.grpc_streams import StreamWriter, decoded, read_frame, run_stream
+from parti_sidecar.rpc.http2_call import Call
 from parti_sidecar.rpc.socket_errors import TO_APPLICATIONS
 
 # How long a half-closed stream may still deliver answers: a little longer than the longest message
@@ -100,7 +101,10 @@ class GrpcWire:
     def __init__(self, context: grpc.aio.ServicerContext) -> None:
         self._context = context
         self._stream: AppStream | None = None
-        self._writer: StreamWriter[Message] = StreamWriter(context.write, self._take)
+        stall_ms = context.stall_ms if isinstance(context, Call) else WRITE_STALL_MS
+        self._writer: StreamWriter[Message] = StreamWriter(
+            context.write, self._take, stall_ms=stall_ms
+        )
         self._failure: Failure | None = None
         self._served = False
         self._listening = asyncio.Event()
@@ -250,7 +254,7 @@ class _Kind(msgspec.Struct, frozen=True):
     rpc: str
     frames: type[Message]
     open_stream: Callable[[bytes, Wire], AppStream]
-    silence_ms_max: int = 0  # 0 selects the default timeout
+    silence_ms_max: int  # 0 selects the default timeout
 
 
 class Applications:
@@ -269,15 +273,18 @@ class Applications:
         def attach(first: bytes, wire: Wire) -> AppStream:
             return worker.open_stream(decoded(app_pb2.WorkerFrame, first), wire)
 
+        # A long silence is set for breakpoints, which also stop clients.
+        is_long = worker_silence_ms > PING_AFTER_MS + self.side.answer_ms
+        client_ms = worker_silence_ms if is_long else 0
         self._kinds: Mapping[int, _Kind] = {
             stream_pb2.APP_STREAM_KIND_SEND: _Kind(
-                SEND_STREAM, app_pb2.SendFrame, lambda _, wire: router.open_stream(wire)
+                SEND_STREAM, app_pb2.SendFrame, lambda _, wire: router.open_stream(wire), client_ms
             ),
             stream_pb2.APP_STREAM_KIND_WORKER: _Kind(
                 ATTACH, app_pb2.WorkerFrame, attach, worker_silence_ms
             ),
             stream_pb2.APP_STREAM_KIND_KV: _Kind(
-                KV_STREAM, kv_pb2.KvFrame, lambda _, wire: kv.open_stream(wire)
+                KV_STREAM, kv_pb2.KvFrame, lambda _, wire: kv.open_stream(wire), client_ms
             ),
         }
 

@@ -344,11 +344,13 @@ def _app_server(settings: ApiSettings, router: RouterService, meter: RpcMeter) -
     limits = Limits(
         streams_max=CONCURRENT_STREAMS_MAX,
         message_bytes_max=FROM_APPLICATIONS_BYTES_MAX,
+        stall_ms=max(Limits().stall_ms, silence_ms),
         ping_after_ms=KEEPALIVE_EVERY_MS,
         silence_ms_max=max(KEEPALIVE_EVERY_MS + KEEPALIVE_TIMEOUT_MS, silence_ms),
     )
     server = Http2Server(limits, meter.limits_reached, connections_max)
     server.add_shortcut(SEND_PATH, SendShortcut(router, meter))
+    server.keep_order(f"/{ROUTER.full_name}/Stream")
     return server
 
 

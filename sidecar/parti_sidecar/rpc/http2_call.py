@@ -3,6 +3,10 @@
 A `Call` offers the methods of `grpc.aio.ServicerContext` that the handlers use, so the same
 handlers run on both servers. As with grpcio, a handler's task is cancelled when its client cancels
 or its deadline passes. A method with a `Shortcut` answers small requests without a task.
+
+The handlers of ordered methods get the requests of one connection in the order in which they became
+complete. The event loop runs tasks in the order in which they became ready, so such a task becomes
+ready when its request does, and a shortcut is not taken while a task has yet to read its request.
 """
 
 from __future__ import annotations
@@ -44,6 +48,7 @@ class Method(msgspec.Struct, frozen=True):
 
     handler: grpc.RpcMethodHandler
     shortcut: Shortcut | None = None
+    ordered: bool = False
 
 
 class Carrier(Protocol):
@@ -54,6 +59,7 @@ class Carrier(Protocol):
     budget: ByteBudget
     name: str
     caller: Caller | None
+    unread: set[int]  # the streams of ordered calls whose complete request awaits its handler
 
     def flush_soon(self) -> None:
         """Write the connection's output in the next loop iteration."""
@@ -82,11 +88,13 @@ class Call:
         self._request = request
         self._handler = method.handler
         self._shortcut = method.shortcut
+        self._awaits_request = method.ordered  # until an ordered call's request has been read
         self._inbox = Inbox(carrier.connection, carrier.budget, stream, request.encoding)
         self._deadline_s: float | None = None
         if request.timeout:
             self._deadline_s = carrier.loop.time() + timeout_ns(request.timeout) / 1e9
         self._started = self._head_sent = self._over = False
+        self._status, self._status_text = statuses.OK, ""
         self._readable: asyncio.Future[None] | None = None
         self._sent: asyncio.Future[None] | None = None
 
@@ -96,21 +104,22 @@ class Call:
         """Handle request data, and start the handler as soon as it can run."""
         inbox = self._inbox
         inbox.feed(data, ended=ended)
-        if self._started:
-            _wake(self._readable)
-        elif self._stream.closed:
+        if self._stream.closed and not self._started:
             # The client cancelled the call in the same socket read; that event is handled next.
             return
-        elif self._shortcut is not None and not data and not ended:
-            self._stream.awaits_data = True  # the initial window is open for a small request
-        elif (
-            self._shortcut is None
-            or inbox.next_size_bytes() > SMALL_BYTES_MAX
-            or inbox.next_is_compressed()
-        ):
-            self._start_task()
+        complete = self._awaits_request and inbox.has_message()
+        if self._started:
+            if complete or ended or not self._awaits_request or not inbox.can_complete():
+                _wake(self._readable)
+        elif self._awaits_request and not complete and inbox.can_complete():
+            self._stream.awaits_data = True
+        elif self._shortcut is not None and (complete or ended) and self._is_next_and_small():
+            self._take_shortcut(self._shortcut)
+            return
         else:
-            self._try_shortcut(self._shortcut)
+            self._start_task()
+        if complete:
+            self._carrier.unread.add(self._stream.id)
 
     def data_sent(self) -> None:
         """Resume the handler that waits in `write`."""
@@ -122,6 +131,18 @@ class Call:
         self._forget()
         if on_cancel is not None:
             on_cancel()
+
+    def interrupt(self, status: int, text: str) -> None:
+        """End the call with a status of the server, and cancel its handler."""
+        on_cancel = self.on_cancel
+        self.fail(status, text)
+        if on_cancel is not None:
+            on_cancel()
+
+    @property
+    def stall_ms(self) -> int:
+        """How long the client may leave a message unread."""
+        return self._connection.limits.stall_ms
 
     def has_message(self) -> bool:
         """Return whether the next `read` finds a complete message, and so does not wait."""
@@ -155,17 +176,26 @@ class Call:
         fields = self._request.metadata
         return [(field.name.decode(), field.value.decode("latin-1")) for field in fields]
 
+    def set_code(self, code: grpc.StatusCode) -> None:
+        """Set the status for the handler's end, as generated code does for a missing method."""
+        self._status = code.value[0]
+
+    def set_details(self, details: str) -> None:
+        """Set the text of that status."""
+        self._status_text = details
+
     async def read(self, *, required: bool = False) -> Any:
         """Return the next request message, or EOF after the client's half-close."""
         while True:
             try:
                 message = self._inbox.next_message(required=required)
             except StatusError as error:
-                self._interrupt(error.status, error.text)
+                self.interrupt(error.status, error.text)
                 raise asyncio.CancelledError from None
             # Reading may have opened the flow-control window of this stream or another.
             self._carrier.flush_soon()
             if message is not None:
+                self._request_read()
                 return self._handler.request_deserializer(message)
             if self._over:
                 raise asyncio.CancelledError
@@ -180,7 +210,7 @@ class Call:
         del message
         if len(data) > MESSAGE_BYTES_MAX:
             text = f"sent message larger than max ({len(data)} vs. {MESSAGE_BYTES_MAX})"
-            self._interrupt(statuses.RESOURCE_EXHAUSTED, text)
+            self.interrupt(statuses.RESOURCE_EXHAUSTED, text)
         self._send(data)
         del data
         while self._stream.unsent and not self._over:
@@ -198,15 +228,25 @@ class Call:
 
     # -- running the handler
 
-    def _try_shortcut(self, shortcut: Shortcut) -> None:
+    def _is_next_and_small(self) -> bool:
+        inbox = self._inbox
+        small = inbox.next_size_bytes() <= SMALL_BYTES_MAX and not inbox.next_is_compressed()
+        return small and not self._carrier.unread
+
+    def _request_read(self) -> None:
+        if self._awaits_request:
+            self._awaits_request = False
+            self._carrier.unread.discard(self._stream.id)
+
+    def _take_shortcut(self, shortcut: Shortcut) -> None:
         try:
             message = self._inbox.next_message(required=True)
         except StatusError as error:
             self.fail(error.status, error.text)
             return
-        if message is not None:
-            self._started = True
-            shortcut(message, self)
+        assert message is not None, "it is complete, or the stream has ended"
+        self._started, self._awaits_request = True, False
+        shortcut(message, self)
 
     def _start_task(self) -> None:
         self._started = True
@@ -219,18 +259,21 @@ class Call:
         self.on_cancel = task.cancel
         if self._deadline_s is not None:
             status = statuses.DEADLINE_EXCEEDED
-            timer = loop.call_at(self._deadline_s, self._interrupt, status, "Deadline Exceeded")
+            timer = loop.call_at(self._deadline_s, self.interrupt, status, "Deadline Exceeded")
             task.add_done_callback(lambda _: timer.cancel())
 
     async def _run(self) -> None:
         try:
             await self._respond()
-            self._finish(_OK)
+            self._finish(trailers(self._status, self._status_text) if self._status else _OK)
         except grpc.aio.AbortError:
             pass
         except asyncio.CancelledError:
             self.fail(statuses.UNAVAILABLE, "the server has cancelled the call")
         except Exception as bug:  # noqa: BLE001  # logged with its traceback
+            if self._status:
+                self.fail(self._status, self._status_text)
+                return
             path = self._request.path.decode()
             event(log, "rpc handler failed", level=logging.ERROR, error=bug, rpc=path)
             self.fail(statuses.UNKNOWN, INTERNAL_TEXT)
@@ -268,16 +311,10 @@ class Call:
             self._connection.end(self._stream, block if self._head_sent else _HEAD + block)
             self._forget()
 
-    def _interrupt(self, status: int, text: str) -> None:
-        """End the call with a status of the server, and cancel its handler."""
-        on_cancel = self.on_cancel
-        self.fail(status, text)
-        if on_cancel is not None:
-            on_cancel()
-
     def _forget(self) -> None:
         self._over = True
         self.on_cancel = None
+        self._request_read()
         self._inbox.close()
         self._carrier.forget(self._stream)
         _wake(self._sent)

@@ -36,6 +36,7 @@ from parti_sidecar.rpc.http2_protocol import Http2Protocol
 ACCEPT_BACKLOG = 1_024
 LINGER_MS = 1_000  # at a stop, the time for the last frames to arrive and the client to close
 
+_STOPPING = "the server is stopping"
 _NOT_GRPC = encode_fields([(b":status", b"415"), (b"content-type", b"text/plain")])
 _NOT_GRPC_TEXT = b"This port serves gRPC. Plain HTTP is served at the sidecar's http_address.\n"
 
@@ -81,6 +82,7 @@ class Http2Server:
         self._admitted: set[AcceptedConnection] = set()
         self._services: list[grpc.GenericRpcHandler] = []
         self._shortcuts: dict[str, Shortcut] = {}
+        self._ordered: set[str] = set()
         self._methods: dict[bytes, Method] = {}
         self._sockets: dict[socket.socket, set[AcceptedConnection]] = {}
         self._socket_paths: list[Path] = []
@@ -100,6 +102,11 @@ class Http2Server:
     def add_shortcut(self, path: str, shortcut: Shortcut) -> None:
         """Answer the small, uncompressed requests of a unary method through a callback."""
         self._shortcuts[path] = shortcut
+        self.keep_order(path)
+
+    def keep_order(self, path: str) -> None:
+        """Handle a method with one request in order with the other such calls of its connection."""
+        self._ordered.add(path)
 
     def add_stream(self, path: str, open_stream: OpenStream) -> None:
         """Serve a streaming method through callbacks."""
@@ -141,10 +148,13 @@ class Http2Server:
             await asyncio.wait(closing, timeout=grace_s)
 
     async def stop(self, grace_s: float) -> None:
-        """Close the ports, give running calls the grace period, and cancel the rest."""
+        """Close the ports, give running calls the grace period, and end the rest."""
         await self.finish_calls(grace_s)
         for client in self._clients():
-            client.close("the server is stopping")
+            for call in list(client.calls.values()):
+                if isinstance(call, Call):  # a proxy reports a call without a status as INTERNAL
+                    call.interrupt(statuses.UNAVAILABLE, _STOPPING)
+            client.close(_STOPPING)
         await self._wait_closed(LINGER_MS / 1000)
         for client in self._clients():
             client.abort()
@@ -159,7 +169,8 @@ class Http2Server:
             handler = next(filter(None, (each.service(details) for each in self._services)), None)
             if handler is None:
                 raise StatusError(statuses.UNIMPLEMENTED, f"no method {details.method[:200]}")
-            self._methods[path] = Method(handler, self._shortcuts.get(details.method))
+            name = details.method
+            self._methods[path] = Method(handler, self._shortcuts.get(name), name in self._ordered)
         return self._methods[path]
 
     def _bind_unix(self, path: Path) -> None:
@@ -203,6 +214,7 @@ class AcceptedConnection(Http2Protocol):
     ) -> None:
         super().__init__(ServerConnection(server.limits, server.limits_reached))
         self.calls: dict[int, Receiver] = {}
+        self.unread: set[int] = set()
         self.caller = caller
         self.name = f"connection:{next(server.numbers)}"
         # Streams that their service limits and ends. A connection with one does not count against

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gzip
+import itertools
 from collections import defaultdict
-from functools import partial
 
 import grpc
 import h2.connection
@@ -13,13 +14,15 @@ import h2.events
 import h2.settings
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
+from msgspec.structs import replace
 
 from parti_common.net.addresses import split_address
 from parti_http2 import errors
 from parti_http2.messages import prefixed
 from parti_proto import app_pb2
+from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.limits import RouterLimits
-from parti_sidecar.app_api import router_service, stream_transports
+from parti_sidecar.app_api import router_service
 from parti_sidecar.config.connections import Connections
 from parti_sidecar.config.settings import GrpcServer
 from parti_sidecar.process.grpc_servers import ApiSettings
@@ -27,7 +30,9 @@ from parti_sidecar.rpc import http2_server
 from parti_sidecar.rpc.status import INTERNAL_TEXT
 from tests.parti_sidecar.api_clients import LIMIT_S, Client, EchoWorker, until
 from tests.parti_sidecar.fake_host import FakeCluster
+from tests.support.raw_http2 import connect, message
 
+GZIP = ("grpc-encoding", "gzip")
 SEND = app_pb2.SendRequest(partition=0, payload=b"hello")
 
 
@@ -129,24 +134,29 @@ async def test_a_frozen_worker_is_given_up_after_its_silence(start, silence_ms, 
     assert rig.node.meter.limits_reached == {"silence": 1}
 
 
-async def test_an_unread_reply_is_dropped_after_ten_seconds_but_a_watch_is_kept(start):
-    rig = await start(limits=RouterLimits(worker_silence_ms=60_000))
+@pytest.mark.parametrize(("silence_ms", "seconds"), [(5_000, 10), (60_000, 60)])
+async def test_an_unread_reply_is_kept_as_long_as_a_worker_may_be_silent_and_a_watch_for_ever(
+    start, silence_ms, seconds
+):
+    rig = await start(limits=RouterLimits(worker_silence_ms=silence_ms))
+    rig.server.limits = replace(rig.server.limits, silence_ms_max=3_600_000)
     await rig.worker()
     raw = await rig.raw()
     raw.h2.update_settings({h2.settings.SettingCodes.INITIAL_WINDOW_SIZE: 0})
     watch = raw.call("/parti.v1.Router/WatchTable", app_pb2.WatchTableRequest())
     send = raw.call("/parti.v1.Router/Send", SEND)
     await raw.until(lambda: len(raw.fields) == 2)
-    rig.tick(11)
+    rig.tick(seconds - 1)
+    assert not rig.node.meter.limits_reached
+    rig.tick(2)
     await raw.until(lambda: raw.resets)
     assert raw.resets == {send: errors.CANCEL}
     assert (rig.node.meter.limits_reached, watch in raw.fields) == ({"stall": 1}, True)
 
 
-async def test_an_unread_stream_is_ended_and_then_reset(start, monkeypatch):
-    impatient = partial(stream_transports.StreamWriter, stall_ms=20)
-    monkeypatch.setattr(stream_transports, "StreamWriter", impatient)
+async def test_an_unread_stream_is_ended_and_then_reset(start):
     rig = await start(limits=RouterLimits(worker_silence_ms=60_000))
+    rig.server.limits = replace(rig.server.limits, stall_ms=20)
     raw = await rig.raw()
     raw.h2.update_settings({h2.settings.SettingCodes.INITIAL_WINDOW_SIZE: 0})
     stream = raw.call("/parti.v1.Router/SendStream", end=False)
@@ -181,7 +191,8 @@ async def test_frames_that_arrive_together_are_routed_together_and_a_partial_one
 
 
 async def test_a_send_whose_request_never_begins_is_reset(start):
-    rig = await start(limits=RouterLimits(worker_silence_ms=60_000))
+    rig = await start()
+    rig.server.limits = replace(rig.server.limits, silence_ms_max=60_000)
     raw = await rig.raw()
     send = raw.call("/parti.v1.Router/Send", end=False)
     await raw.field(raw.call("/none"))
@@ -259,6 +270,28 @@ async def test_a_health_watch_reports_the_drain(start):
     assert (await watch.read()).status == health_pb2.HealthCheckResponse.SERVING
     await rig.node.servers.drain()
     assert (await watch.read()).status == health_pb2.HealthCheckResponse.NOT_SERVING
+
+
+@pytest.mark.parametrize("heads_first", [False, True])
+async def test_calls_are_routed_in_the_order_in_which_their_requests_end(start, heads_first):
+    rig = await start()
+    rig.node.host.table.level = NEWEST_LEVEL
+    worker = await rig.worker()
+    kinds = [("Send", 1, False), ("Send", 500, True), ("Send", 40_000, False), ("Stream", 1, False)]
+    for pair in itertools.product(kinds, repeat=2):
+        async with connect(rig.node.bound.app) as raw:
+            paths = [f"/parti.v1.Router/{method}" for method, _, _ in pair]
+            with raw.one_write():
+                early = [raw.open(path, GZIP) for path in paths[::-1] if heads_first]
+                for number, (_, size_bytes, compressed) in enumerate(pair):
+                    call = early.pop() if early else raw.open(paths[number], GZIP)
+                    request = app_pb2.SendRequest(partition=0, payload=b"%d" % number * size_bytes)
+                    body = request.SerializeToString()
+                    body = message(gzip.compress(body), 1) if compressed else message(body)
+                    call.write(body, end=True)
+            await until(lambda: len(worker.delivered) == 2, f"the messages of {pair}")
+        assert [each[:1] for each in worker.delivered] == [b"0", b"1"], pair
+        worker.delivered.clear()
 
 
 async def test_a_stop_lets_a_running_send_finish(start):
