@@ -24,8 +24,8 @@ def npm(out: Path) -> None:
         unwanted = shutil.ignore_patterns("node_modules", "build", "test")
         copy = shutil.copytree(ROOT / "sdk/typescript", Path(temporary, "sdk"), ignore=unwanted)
         shutil.copy(ROOT / "LICENSE", copy)
-        pack = ["pack", "--silent", f"--pack-destination={out / 'npm'}"]
-        for step in (["ci", "--prefer-offline"], ["run", "build"], pack):
+        pack = ["pack", "--silent", "--ignore-scripts", f"--pack-destination={out / 'npm'}"]
+        for step in (["run", "build"], pack):
             subprocess.run(["npm", *step], cwd=copy, check=True, timeout=STEP_S)
 
 
