@@ -35,7 +35,8 @@ def run_typescript(pattern: str, url: str = "") -> None:
     sdk = typescript_sdk()
     files = sorted(sdk.glob(f"build/test/{pattern}.test.js"))
     options = ["--test-reporter=tap", "--test-timeout=240000", "--test-concurrency=2"]
-    printed = output(["node", "--test", *options, *files], sdk, url)
+    forms = str(Path(__file__).with_name("cron_forms.json"))
+    printed = output(["node", "--test", *options, *files], sdk, url, PARTI_TEST_CRON_FORMS=forms)
     assert re.search(r"^# pass [1-9]", printed, re.MULTILINE), printed
     assert not url or "# SKIP" not in printed, printed
 

@@ -54,6 +54,12 @@ export class Agenda {
     return rows.filter((row) => Math.max(row.atMs, row.retryAtMs) <= nowMs).sort(byTime);
   }
 
+  /** Returns the earliest time at which a one-time reminder or a tell has its first attempt. */
+  nextOnceMs(): number {
+    const once = [...this.#rows.values()].filter((row) => !row.tick && !row.failures);
+    return once.reduce((earliest, row) => Math.min(earliest, row.atMs), Infinity);
+  }
+
   /** Returns whether a row has been neither replaced nor cancelled. */
   has(row: Due): boolean {
     return this.#rows.get(row.name) === row;

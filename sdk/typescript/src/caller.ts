@@ -111,6 +111,7 @@ function prepare(kind: string, method: string, key: string, args: unknown[], o: 
   };
   if (o.id === "") throw new TypeError("the id of a call cannot be empty: leave it out");
   const outer = invocations.getStore();
+  if (outer?.interrupted) throw new Error(`${outer.title} has failed, and cannot call ${kind}`);
   if (!outer?.running) return { ...call, id: o.id ?? randomUUID() };
   if (!outer.isShared) {
     const remedy = "use c.tell(), or call it from a shared method";

@@ -3,7 +3,7 @@
 import { type Call, type CallOptions, Caller } from "./caller.js";
 import type { Calls, Kind } from "./entity.js";
 import { PartiError } from "./errors.js";
-import { follow, readEvents, RECONNECT_MS } from "./events.js";
+import { follow, readEvents, RECONNECT_MS, type ServerEvent } from "./events.js";
 import { invocations } from "./invocation.js";
 import { acquire, type Holder, type Lock, type LockOptions, tryAcquire } from "./locks.js";
 import { Store } from "./store.js";
@@ -113,10 +113,12 @@ export class Client extends Caller {
 
   /** @internal */
   protected async *performStream(call: Call): AsyncGenerator<unknown, void> {
+    for await (const { data } of this.#events(call)) yield (data as { chunk: unknown }).chunk;
+  }
+
+  async *#events(call: Call): AsyncGenerator<ServerEvent, void> {
     const request = { ...callRequest(call), headers: { accept: "text/event-stream" } };
-    for await (const { data } of readEvents(await this.#transport.open(request), call.signal)) {
-      yield (data as { chunk: unknown }).chunk;
-    }
+    yield* readEvents(await this.#transport.open(request), call.signal);
   }
 
   /** @internal Subscribes again after a move and after each timeout, if there was a result. */
@@ -125,10 +127,12 @@ export class Client extends Caller {
     for (;;) {
       let answered = false;
       try {
-        for await (const result of this.performStream(call)) {
-          const json = JSON.stringify(result);
-          if (answered || json !== last) yield result; // each subscription begins with the latest
-          [answered, last] = [true, json];
+        for await (const { id, data } of this.#events(call)) {
+          // Each subscription begins with the latest result. Its id changes with the state, also
+          // if the result does not; older sidecars send no id.
+          const identity = id ?? JSON.stringify(data);
+          if (answered || identity !== last) yield (data as { chunk: unknown }).chunk;
+          [answered, last] = [true, identity];
         }
         return;
       } catch (error) {

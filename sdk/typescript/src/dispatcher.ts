@@ -1,16 +1,29 @@
 /** Runs the lines of the entity protocol. The HTTP server and the sandbox both use it. */
 
 import { createHash } from "node:crypto";
+import { setTimeout } from "node:timers";
+import { setImmediate as nextIteration } from "node:timers/promises";
+import { types } from "node:util";
 import type { Caller } from "./caller.js";
 import type { Code, Kind, Method } from "./entity.js";
 import { EntityError } from "./errors.js";
 import { type Environment, Invocation, invocations } from "./invocation.js";
+import { Log } from "./log.js";
 import type { Line } from "./protocol.js";
-import { argumentsToJson, checkValue, isPlainObject, mayBeRounded, toJson } from "./values.js";
+import { validatedArguments } from "./schema.js";
+import {
+  argumentsToJson,
+  checkParsed,
+  isPlainObject,
+  parseExactly,
+  stringify,
+  toJson,
+} from "./values.js";
 
 const BATCH_LINES = 64;
 const VALUE_BYTES_MAX = 1 << 20;
 const FAILURE_CHARS_MAX = 1000;
+const LATE_WRITE_CHECK_MS = 1000;
 
 type Body = Method["run"];
 
@@ -29,12 +42,15 @@ export class Dispatcher implements Environment {
   readonly digest: string;
   /** The body of `GET /parti/manifest`. */
   readonly manifest: string;
+  readonly log = new Log();
+  /** The methods of which one ended turn is waiting for its check for late writes. */
+  readonly #sampled = new Set<string>();
 
   constructor(
     kinds: readonly Kind[],
     readonly caller: () => Caller,
-    /** Receives what a method threw, because its answer has no stack trace. */
-    private readonly report: (title: string, error: unknown) => void,
+    /** In a sandbox, receives what a method threw. Without it, failures are logged. */
+    private readonly report?: (title: string, error: unknown) => void,
   ) {
     if (kinds.length === 0) throw new TypeError("give at least one kind of entity");
     for (const { name, code } of kinds) {
@@ -50,38 +66,85 @@ export class Dispatcher implements Environment {
 
   /** Starts the method that a line names. Throws only if the line is not a JSON object. */
   start(text: string, emit: Emit): Started {
-    const line = JSON.parse(text) as Line;
+    const { value, suspect } = parseExactly(text);
+    const line = value as Line;
     const invocation = new Invocation(line, this);
-    const answer = this.#answer(invocation, text, emit).then(
+    const answer = this.#answer(invocation, suspect, emit).then(
       (fields) => `{"n":${line.n},${fields}}`,
     );
     return { answer, invocation };
   }
 
   /** Returns the fields of the answer, as JSON without the braces. */
-  async #answer(invocation: Invocation, text: string, emit: Emit): Promise<string> {
+  async #answer(invocation: Invocation, suspect: boolean, emit: Emit): Promise<string> {
     const { line, code, title } = invocation;
     const method = code?.methods.get(line.method);
     if (!code || !method) return failure("refused", `there is no method ${title}`);
     if (line.version > code.version) {
       return failure("busy", `the state has version ${line.version}, this code ${code.version}`);
     }
-    const suspect = mayBeRounded(text);
     try {
-      if (suspect) checkValue(line.args, `${title}: args`);
+      if (suspect) checkParsed(line.args, `${title}: args`);
+      line.args = validatedArguments(method.schemas, line.args, `${title}: args`);
     } catch (error) {
       return failure("refused", String(error));
     }
     invocation.running = true;
     try {
+      if (suspect) checkParsed(line.state, "the saved state");
       const body = method.mode === "stream" ? streaming(invocation, method, emit) : method.run;
-      return await invocations.run(invocation, run, invocation, code, body, suspect);
+      return await new Promise((resolve, reject) => {
+        invocation.onInterrupt = reject;
+        invocations.run(invocation, () => this.#run(invocation, code, body)).then(resolve, reject);
+      });
     } catch (error) {
-      if (!invocation.cancelled) this.report(title, error);
-      return failure("failed", error instanceof Error ? String(error) : `threw a ${typeof error}`);
+      if (!invocation.cancelled) {
+        if (this.report) this.report(title, error);
+        else this.log.call(line, "failed", error);
+      }
+      return failure("failed", describeError(error));
     } finally {
       invocation.end();
     }
+  }
+
+  async #run(c: Invocation, code: Code, body: Body): Promise<string> {
+    c.load(upgraded(c.line, code));
+    const before = c.isShared ? toJson(c.state, "state") : undefined;
+    let result: unknown;
+    try {
+      result = await body(c, ...c.line.args);
+    } catch (error) {
+      if (!(error instanceof EntityError)) throw error;
+      const args = argumentsToJson(error.args, `${error.code}: args`);
+      return `"error":${toJson(error.code, "the code of an EntityError")},"args":${args}`;
+    }
+    // Node reports a rejection that the method left unhandled only after the pending promises.
+    if (!this.report) await nextIteration();
+    c.throwIfAborted();
+    const ok = `"ok":${resultJson(result)}`;
+    if (before !== undefined) {
+      if (toJson(c.state, "state") === before) return ok;
+      throw new Error(`${c.title} is shared and changed the state: make the change in a turn`);
+    }
+    const state = withinLimit(c.stateJson(), "state");
+    this.#sample(c);
+    const reminders = c.reminders.length ? `,"reminders":${stringify(c.reminders)}` : "";
+    const tells = c.tells.length ? `,"tells":${stringify(c.tells)}` : "";
+    return `${ok},"state":${state}${reminders}${tells}`;
+  }
+
+  /**
+   * Checks one turn of each method per second for a late write. The turn itself notices a late use
+   * of `c.state`, but not a write through a reference such as `const { items } = c.state`.
+   */
+  #sample(c: Invocation): void {
+    if (this.#sampled.has(c.title)) return;
+    this.#sampled.add(c.title);
+    setTimeout(() => {
+      this.#sampled.delete(c.title);
+      c.checkForLateWrite();
+    }, LATE_WRITE_CHECK_MS).unref();
   }
 }
 
@@ -89,28 +152,19 @@ function describe({ version, methods }: Code): object {
   return { version, methods: Object.fromEntries([...methods].map(([n, { mode }]) => [n, mode])) };
 }
 
-async function run(c: Invocation, code: Code, body: Body, suspect: boolean): Promise<string> {
-  const defaults = JSON.parse(code.defaults) as object;
-  c.state = { ...defaults, ...upgraded(c.line, code) };
-  if (suspect) checkValue(c.state, "the saved state");
-  const before = c.isShared ? JSON.stringify(c.state) : undefined;
-  let result: unknown;
-  try {
-    result = await body(c, ...c.line.args);
-  } catch (error) {
-    if (!(error instanceof EntityError)) throw error;
-    const args = argumentsToJson(error.args, `${error.code}: args`);
-    return `"error":${toJson(error.code, "the code of an EntityError")},"args":${args}`;
+/** Returns the text of an error. `instanceof` would miss Node's own errors under Jest. */
+function describeError(error: unknown): string {
+  return error instanceof Error || types.isNativeError(error)
+    ? String(error)
+    : `threw a ${typeof error}`;
+}
+
+function resultJson(result: unknown): string {
+  if (typeof result === "object" && result !== null && Symbol.asyncIterator in result) {
+    const remedy = "make the turn an async generator, and compile it for target es2018 or later";
+    throw new TypeError(`result is an async iterable: to stream it, ${remedy}`);
   }
-  const ok = `"ok":${withinLimit(toJson(result ?? null, "result"), "result")}`;
-  if (before !== undefined) {
-    if (toJson(c.state, "state") === before) return ok;
-    throw new Error(`${c.title} is shared and changed the state: make the change in a turn`);
-  }
-  const state = withinLimit(c.stateJson(code.defaults, Object.keys(defaults)), "state");
-  const reminders = c.reminders.length ? `,"reminders":${JSON.stringify(c.reminders)}` : "";
-  const tells = c.tells.length ? `,"tells":${JSON.stringify(c.tells)}` : "";
-  return `${ok},"state":${state}${reminders}${tells}`;
+  return withinLimit(toJson(result ?? null, "result"), "result");
 }
 
 /** Returns a body that runs a generator to its end. An abort closes it at its next `yield`. */
@@ -125,11 +179,11 @@ function streaming(c: Invocation, method: Method, emit: Emit): Body {
   };
 }
 
-function upgraded({ state, version, kind }: Line, code: Code): object | null {
+function upgraded({ state, version, kind }: Line, code: Code): Line["state"] {
   if (state === null || version === code.version || !code.upgrade) return state;
   const converted = code.upgrade(state, version);
   if (!isPlainObject(converted)) throw new TypeError(`upgrade of ${kind} must return an object`);
-  return converted;
+  return code.shape.trim(converted);
 }
 
 function withinLimit(json: string, what: string): string {

@@ -1,6 +1,8 @@
 /** The definition of entity kinds, and the types of their methods. */
 
-import { checkedName, isPlainObject, toJson } from "./values.js";
+import { isSchema, type Schema } from "./schema.js";
+import { type Shape, shapeOf } from "./state.js";
+import { checkedName } from "./values.js";
 
 /** What every method of an entity can read. */
 export interface Context {
@@ -58,11 +60,19 @@ export type Tells<Methods> = {
 /** The methods of a kind as a caller sees them. */
 export type Calls<Methods> = {
   [K in keyof Methods]: Methods[K] extends (...args: infer A) => infer R
-    ? (
-        ...args: A
-      ) => R extends AsyncIterable<infer C> ? AsyncGenerator<C, void> : Promise<Awaited<R>>
+    ? (...args: A) => Outcome<R, Awaited<R>>
     : never;
 };
+
+type Outcome<R, All> = [R] extends [never]
+  ? Promise<never>
+  : R extends AsyncIterable<infer C>
+    ? AsyncGenerator<C, void>
+    : Promise<Sent<Awaited<R>, All>>;
+
+/** A result as its caller gets it: JSON has no `undefined`, so `null` arrives in its place. */
+// eslint-disable-next-line @typescript-eslint/no-invalid-void-type
+type Sent<R, All = R> = [All] extends [void] ? R : R extends undefined ? null : R;
 
 type WithoutContext<Methods> = {
   [K in keyof Methods]: Methods[K] extends (context: never, ...args: infer A) => infer R
@@ -72,16 +82,30 @@ type WithoutContext<Methods> = {
 
 type Subscriptions<Methods> = {
   [K in keyof Methods]: Methods[K] extends (context: never, ...args: infer A) => infer R
-    ? (...args: A) => AsyncIterable<Awaited<R>>
+    ? (...args: A) => AsyncIterable<Sent<Awaited<R>>>
     : never;
 };
 
 type Handler<C> = (context: C, ...args: never[]) => unknown;
 
-/** The code of a kind. Arguments are not checked against their types at run time. */
-export interface Definition<State, Name extends string, Turns, Shareds, Watches> {
-  /** The state of a new entity, and the default of each field that a saved state lacks. */
-  state: State;
+/** For each method, the schemas of its arguments. Their outputs must fit its parameters. */
+type ArgumentSchemas<Methods> = {
+  [K in keyof Methods]?: Methods[K] extends (context: never, ...args: infer A) => unknown
+    ? { [N in keyof A]: Schema<A[N]> }
+    : never;
+};
+
+/** In a shared method, `this` is its own kind with the types of its turns. */
+// eslint-disable-next-line @typescript-eslint/no-generated-empty-object-type
+type OwnKind<Turns> = ThisType<Kind<WithoutContext<Turns>, WithoutContext<Turns>>>;
+
+/** The code of a kind. */
+export interface Definition<State, Name extends string, Turns, Shareds, Watches, Given = State> {
+  /**
+   * The state of a new entity, and the default of each field that a saved state lacks. It can also
+   * be a Standard Schema in which every field is optional or has a default.
+   */
+  state: Given;
   /** Raise it for any change of the state but a new field. The default is 1. */
   version?: number;
   /** Converts the state that an older `version` saved. */
@@ -92,17 +116,18 @@ export interface Definition<State, Name extends string, Turns, Shareds, Watches>
    */
   turns?: Turns & Record<Name, Handler<Turn<NoInfer<State>, NoInfer<Name>>>>;
   /** Methods that only read the state. They run concurrently. */
-  shared?: Shareds & Record<string, Handler<Shared<NoInfer<State>>>>;
+  shared?: Shareds & Record<string, Handler<Shared<NoInfer<State>>>> & OwnKind<NoInfer<Turns>>;
   /** Shared methods whose subscribers get the result at once, and again after each saved turn. */
-  watches?: Watches & Record<string, Handler<Shared<NoInfer<State>>>>;
+  watches?: Watches & Record<string, Handler<Shared<NoInfer<State>>>> & OwnKind<NoInfer<Turns>>;
+  /** Standard Schemas that check the arguments of methods: `{ add: [z.number()] }`. */
+  args?: NoInfer<ArgumentSchemas<Turns & Shareds & Watches>>;
 }
-
-declare const types: unique symbol;
 
 /** A kind of entity, with the types of its methods and of those among them that are turns. */
 export interface Kind<Methods = unknown, Turns = unknown> {
   readonly name: string;
-  readonly [types]?: { methods: Methods; turns: Turns };
+  /** Only for the compiler. A symbol as its key would differ between copies of the package. */
+  readonly "~types"?: { methods: Methods; turns: Turns };
   /** @internal */
   readonly code?: Code;
   /** @internal */
@@ -116,11 +141,12 @@ export type Mode = "turn" | "shared" | "stream" | "watch";
 export interface Method {
   mode: Mode;
   run: (context: unknown, ...args: unknown[]) => unknown;
+  schemas?: readonly Schema[];
 }
 
 /** @internal */
 export interface Code {
-  defaults: string;
+  shape: Shape;
   version: number;
   upgrade: ((saved: Record<string, unknown>, version: number) => unknown) | undefined;
   methods: Map<string, Method>;
@@ -129,23 +155,24 @@ export interface Code {
 /** Defines a kind of entity: an object per key, whose state is plain JSON data. */
 export function entity<State extends object, Name extends string, Turns, Shareds, Watches>(
   name: string,
-  definition: Definition<State, Name, Turns, Shareds, Watches>,
+  definition: Definition<State, Name, Turns, Shareds, Watches, Schema<State> | State>,
 ): Kind<
   WithoutContext<Turns> & WithoutContext<Shareds> & Subscriptions<Watches>,
   WithoutContext<Turns>
 > {
   const { state, version = 1, upgrade } = definition;
-  if (!isPlainObject(state)) throw new TypeError(`the state of ${name} must be a plain object`);
   if (!Number.isInteger(version) || version < 1) {
     throw new TypeError(`the version of ${name} must be a positive integer, not ${version}`);
   }
-  const methods = new Map<string, Method>();
-  addMethods(methods, "turn", definition.turns);
-  addMethods(methods, "shared", definition.shared);
-  addMethods(methods, "watch", definition.watches);
-  const code = { defaults: toJson(state, "state"), version, upgrade, methods };
-  const modes = new Map([...methods].map(([method, { mode }]) => [method, mode]));
-  return { name: checkedName(name, "kind"), code, modes };
+  const [methods, modes] = [new Map<string, Method>(), new Map<string, Mode>()];
+  const code = { shape: shapeOf(state, name), version, upgrade, methods };
+  const kind = { name: checkedName(name, "kind"), code, modes };
+  addMethods(kind, "turn", definition.turns);
+  addMethods(kind, "shared", definition.shared);
+  addMethods(kind, "watch", definition.watches);
+  addSchemas(methods, definition.args);
+  for (const [method, { mode }] of methods) modes.set(method, mode);
+  return kind;
 }
 
 /**
@@ -160,7 +187,8 @@ export function remote<Methods>(
   return { name: checkedName(name, "kind"), modes };
 }
 
-function addMethods(methods: Map<string, Method>, mode: Mode, given: object = {}): void {
+function addMethods(kind: { code: Code }, mode: Mode, given: object = {}): void {
+  const { methods } = kind.code;
   for (const [name, run] of Object.entries(given) as [string, Method["run"]][]) {
     if (/[.|]|^then$/.test(checkedName(name, "method"))) {
       throw new TypeError(`a method cannot be named "then", or contain "." or "|": rename ${name}`);
@@ -170,7 +198,18 @@ function addMethods(methods: Map<string, Method>, mode: Mode, given: object = {}
     if (streams && mode !== "turn") {
       throw new TypeError(`only a turn can be a generator: put ${name} into turns or watches`);
     }
-    methods.set(name, { mode: streams ? "stream" : mode, run });
+    methods.set(name, { mode: streams ? "stream" : mode, run: run.bind(kind) });
+  }
+}
+
+function addSchemas(methods: Map<string, Method>, given: object = {}): void {
+  for (const [name, schemas] of Object.entries(given) as [string, unknown][]) {
+    const method = methods.get(name);
+    if (!method) throw new TypeError(`args has schemas for ${name}, which is not a method`);
+    if (!Array.isArray(schemas) || !schemas.every(isSchema)) {
+      throw new TypeError(`args.${name} must be an array with a Standard Schema for each argument`);
+    }
+    method.schemas = schemas;
   }
 }
 

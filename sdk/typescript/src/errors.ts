@@ -39,3 +39,19 @@ export class EntityError extends Error {
 export class LockLost extends Error {
   override name = "LockLost";
 }
+
+/** Makes `instanceof` hold also for the errors of another copy of this package. */
+function shareAcrossCopies(type: { prototype: Error }, name: string): void {
+  const brand = Symbol.for(`parti.${name}`);
+  Object.defineProperty(type.prototype, brand, { value: true });
+  Object.defineProperty(type, Symbol.hasInstance, {
+    value(this: unknown, value: unknown): boolean {
+      if (this !== type) return Function.prototype[Symbol.hasInstance].call(this, value);
+      return typeof value === "object" && value !== null && brand in value;
+    },
+  });
+}
+
+shareAcrossCopies(PartiError, "PartiError");
+shareAcrossCopies(EntityError, "EntityError");
+shareAcrossCopies(LockLost, "LockLost");

@@ -6,6 +6,7 @@ export { entity, remote } from "./entity.js";
 export type { Calls, Context, Definition, Kind, Reminder, Shared, Tells, Turn } from "./entity.js";
 export { EntityError, type Executed, LockLost, PartiError } from "./errors.js";
 export type { Holder, Lock, LockOptions } from "./locks.js";
+export type { Schema } from "./schema.js";
 export { handler, serve } from "./server.js";
 export type * from "./store.js";
 export type { RequestOptions } from "./transport.js";

@@ -1,33 +1,51 @@
 /** One run of an entity's method: the context that the method gets, and what it has changed. */
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import { setImmediate } from "node:timers";
 import type { Caller } from "./caller.js";
 import type { Code, Kind, Reminder, Tells, Turn } from "./entity.js";
 import { methodsOf } from "./entity.js";
+import type { Log } from "./log.js";
 import type { Line, ReminderLine, TellLine } from "./protocol.js";
-import { argumentsToJson, checkedKey, checkedName, isPlainObject, toJson } from "./values.js";
+import { validatedArguments } from "./schema.js";
+import type { Loaded } from "./state.js";
+import { argumentsToJson, checkedKey, checkedName, isPlainObject } from "./values.js";
 
 const SPAN_MS_MAX = 1000 * 365 * 86_400_000;
+const INVOCATIONS = Symbol.for("parti.invocations");
+const globals = globalThis as { [INVOCATIONS]?: AsyncLocalStorage<Invocation> };
 
-/** The invocation whose method started the current asynchronous code. */
-export const invocations = new AsyncLocalStorage<Invocation>();
+/**
+ * The invocation whose method started the current asynchronous code. All copies of this package in
+ * a process share it, so later versions must keep the members that `prepare` and `call` use.
+ */
+export const invocations = (globals[INVOCATIONS] ??= new AsyncLocalStorage<Invocation>());
 
 /** What an application gives to each invocation. */
 export interface Environment {
   kinds: ReadonlyMap<string, Code>;
   /** Returns the client or sandbox that carries the calls of shared methods. */
   caller: () => Caller;
+  log: Log;
 }
 
 export class Invocation implements Turn<unknown> {
-  state: unknown;
   /** Whether the method has begun and not ended. */
   running = false;
   /** Whether the caller has stopped waiting. */
   cancelled = false;
+  /** Whether an uncaught error has failed the method, whose code may still be running. */
+  interrupted = false;
+  /** Fails the running method. */
+  onInterrupt?: (error: unknown) => void;
   readonly reminders: ReminderLine[] = [];
   readonly tells: TellLine[] = [];
   readonly #deadline: number;
+  #state: unknown;
+  #loaded?: Loaded;
+  /** The JSON of the state when the turn ended, until a later change of it has been logged. */
+  #finalJson?: string;
+  #lateCheck?: NodeJS.Immediate;
   #deleted = false;
   #counts?: Map<string, number>;
   #controller?: AbortController;
@@ -38,6 +56,16 @@ export class Invocation implements Turn<unknown> {
     readonly environment: Environment,
   ) {
     this.#deadline = performance.now() + line.timeout_ms;
+  }
+
+  get state(): unknown {
+    if (!this.running) this.#checkSoon();
+    return this.#state;
+  }
+
+  set state(state: unknown) {
+    if (!this.running) this.#checkSoon();
+    this.#state = state;
   }
 
   get key(): string {
@@ -65,6 +93,11 @@ export class Invocation implements Turn<unknown> {
     return mode === "shared" || mode === "watch";
   }
 
+  /** Whether the method has made a call with a derived id. */
+  get hasCalled(): boolean {
+    return this.#counts !== undefined;
+  }
+
   get leftMs(): number {
     return Math.max(1, this.#deadline - performance.now());
   }
@@ -82,6 +115,20 @@ export class Invocation implements Turn<unknown> {
   cancel(): void {
     this.cancelled = this.running;
     if (this.running) this.#abort("was cancelled");
+  }
+
+  /** Fails the method for an error that its code did not catch, or logs it if the method ended. */
+  interrupt(error: unknown): void {
+    if (this.running) {
+      this.interrupted = true;
+      this.onInterrupt?.(error);
+      this.#abort("has failed");
+    } else this.environment.log.call(this.line, "left an uncaught error after its end", error);
+  }
+
+  /** Throws if the method was cancelled or has timed out, although it may have ignored that. */
+  throwIfAborted(): void {
+    this.#controller?.signal.throwIfAborted();
   }
 
   #abort(why: string): void {
@@ -126,20 +173,47 @@ export class Invocation implements Turn<unknown> {
 
   deleteState(): void {
     this.#requireTurn("deleteState");
-    this.state = JSON.parse(this.code?.defaults ?? "{}");
+    this.load(null);
     this.#deleted = true;
   }
 
+  /** Sets the state that the method begins with. */
+  load(saved: Record<string, unknown> | null): void {
+    this.#loaded = this.code?.shape.load(saved, (field, problem) =>
+      this.environment.log.field(this.line, field, problem),
+    );
+    this.#state = this.#loaded?.state;
+  }
+
   /** Returns the state to save, which is `null` if the turn deleted it. */
-  stateJson(defaults: string, fields: string[]): string {
-    const { state } = this;
-    if (!isPlainObject(state)) throw new TypeError("state must be a plain object");
-    const missing = fields.find((field) => state[field] === undefined);
-    if (missing !== undefined) {
-      throw new TypeError(`state.${missing} is undefined and would get its default: use null`);
+  stateJson(): string {
+    if (!isPlainObject(this.#state)) throw new TypeError("state must be a plain object");
+    const json = this.#loaded?.save(this.#state) ?? "null";
+    this.#finalJson = json;
+    return this.#deleted && json === this.code?.shape.defaults ? "null" : json;
+  }
+
+  /** Logs if the state has changed since the turn ended, because that change is lost. */
+  checkForLateWrite(): void {
+    if (this.#finalJson === undefined || this.#isUnchanged()) return;
+    this.#finalJson = undefined;
+    const advice = "the change is not saved; look for a missing await";
+    this.environment.log.call(this.line, "changed its state after its end", advice);
+  }
+
+  #isUnchanged(): boolean {
+    try {
+      return this.#loaded?.save(this.#state as Record<string, unknown>) === this.#finalJson;
+    } catch {
+      return false;
     }
-    const json = toJson(state, "state");
-    return this.#deleted && json === defaults ? "null" : json;
+  }
+
+  #checkSoon(): void {
+    this.#lateCheck ??= setImmediate(() => {
+      this.#lateCheck = undefined;
+      this.checkForLateWrite();
+    });
   }
 
   #requireTurn(what: string): void {
@@ -150,10 +224,14 @@ export class Invocation implements Turn<unknown> {
 
   /** Returns a copy of the arguments of a reminder or tell, after checking its target. */
   #arguments(kind: string, method: string, args: unknown[]): unknown[] {
-    if (this.environment.kinds.get(kind)?.methods.get(method)?.mode !== "turn") {
+    const target = this.environment.kinds.get(kind)?.methods.get(method);
+    if (target?.mode !== "turn") {
       throw new TypeError(`a reminder or tell needs a turn that is served, not ${kind}.${method}`);
     }
-    return JSON.parse(argumentsToJson(args, `${kind}.${method}: args`)) as unknown[];
+    const name = `${kind}.${method}: args`;
+    const copy = JSON.parse(argumentsToJson(args, name)) as unknown[];
+    validatedArguments(target.schemas, copy, name);
+    return copy;
   }
 }
 

@@ -13,6 +13,10 @@ export interface Line {
   now_ms: number;
   timeout_ms: number;
   missed_ticks?: number;
+  /** The id that the caller gave, for the log. */
+  call_id?: string;
+  /** Identifies a turn, also one of a reminder or tell. */
+  turn_id?: string;
   /** For shared methods: the base of the ids of nested calls. */
   id?: string;
   depth?: number;

@@ -6,9 +6,9 @@ import type { IncomingMessage, RequestListener, Server, ServerResponse } from "n
 import { defaultClient } from "./client.js";
 import { Dispatcher, type Started } from "./dispatcher.js";
 import type { Kind } from "./entity.js";
+import { containUncaughtErrors } from "./uncaught.js";
 
 const BODY_BYTES_MAX = 32 << 20;
-const LOG_EVERY_MS = 5000;
 
 /** Serves entities on `127.0.0.1:$PORT`. Resolves when the server listens. */
 export async function serve(...kinds: Kind[]): Promise<Server> {
@@ -28,7 +28,8 @@ export async function serve(...kinds: Kind[]): Promise<Server> {
 
 /** Returns the request listener of `serve`, for a server of your own. Bind it to loopback. */
 export function handler(...kinds: Kind[]): RequestListener {
-  const dispatcher = new Dispatcher(kinds, defaultClient, throttledLog());
+  const dispatcher = new Dispatcher(kinds, defaultClient);
+  containUncaughtErrors();
   return (request, response) => {
     const route = `${request.method ?? ""} ${request.url ?? ""}`;
     const digest = request.headers["parti-manifest"] ?? dispatcher.digest;
@@ -102,14 +103,4 @@ async function writeChunk(response: ServerResponse, line: string): Promise<void>
 
 function refuse(response: ServerResponse, status: number, text: string): void {
   response.writeHead(status, { "content-type": "text/plain" }).end(text);
-}
-
-/** Returns a function that logs the failures of each method at most once in `LOG_EVERY_MS`. */
-function throttledLog(): (title: string, error: unknown) => void {
-  const logged = new Map<string, number>();
-  return (title, error) => {
-    if (performance.now() < (logged.get(title) ?? -Infinity) + LOG_EVERY_MS) return;
-    logged.set(title, performance.now());
-    console.error("parti: %s failed:", title, error);
-  };
 }

@@ -1,5 +1,6 @@
 /** Entities in unit tests: the real dispatcher, state in memory, and a clock that the test moves. */
 
+import { randomUUID } from "node:crypto";
 import { EventEmitter, once } from "node:events";
 import { Agenda, type Due } from "./agenda.js";
 import { type Call, Caller } from "./caller.js";
@@ -8,6 +9,7 @@ import type { Kind, Mode } from "./entity.js";
 import { EntityError, PartiError } from "./errors.js";
 import type { Invocation } from "./invocation.js";
 import type { Answer, Line } from "./protocol.js";
+import { stringify } from "./values.js";
 
 const TURN_TIMEOUT_MS = 60_000;
 const REMEMBER_CALLS_MS = 300_000;
@@ -61,20 +63,29 @@ export class Sandbox extends Caller {
   }
 
   /**
-   * Moves the clock in one step, and runs all reminders and tells that are due. If one of them
-   * fails, it is retried later as in a cluster, and `advance` rejects after running the others.
+   * Moves the clock, and runs all reminders and tells that are due. The clock stops at the time of
+   * each one-time reminder, so a reminder that sets itself again runs each time it is due. A
+   * periodic reminder runs once for each stop, with `missedTicks`. If a reminder or tell fails, it
+   * is retried later as in a cluster, and `advance` rejects after running the others.
    */
   async advance(ms = 0): Promise<void> {
     if (!(ms >= 0 && ms < Infinity)) throw new TypeError(`cannot advance by ${ms} ms`);
-    this.#nowMs += Math.round(ms);
+    const endMs = this.#nowMs + Math.round(ms);
     const failures: unknown[] = [];
+    do {
+      this.#nowMs = Math.max(this.#nowMs, Math.min(endMs, this.#agenda.nextOnceMs()));
+      await this.#runAllDue(failures);
+    } while (this.#nowMs < endMs);
+    if (failures.length) throw failures[0];
+  }
+
+  async #runAllDue(failures: unknown[]): Promise<void> {
     for (let runs = 0, rows; (rows = this.#agenda.due(this.#nowMs)).length; runs += rows.length) {
       if (runs > DUE_RUNS_MAX) throw new Error(`over ${DUE_RUNS_MAX} tells or reminders: a loop?`);
       for (const row of rows) {
         await this.#alone(row, () => this.#runDue(row)).catch((e: unknown) => failures.push(e));
       }
     }
-    if (failures.length) throw failures[0];
   }
 
   /** Serves other kinds, as after a deployment. Saved state, reminders and ids stay. */
@@ -95,8 +106,19 @@ export class Sandbox extends Caller {
     if (depth > DEPTH_MAX) {
       throw new PartiError(`calls are nested over ${DEPTH_MAX} deep`, "INVALID_ARGUMENT", "no");
     }
+    const receipt = this.#receipts.get(nameOfCall(call));
+    if (receipt && receipt.untilMs >= this.#nowMs) requireSameArguments(receipt, call);
     const id = Buffer.from(nameOfCall(call)).toString("base64url");
-    return resultOf(await this.#run({ ...targetOf(call), id, depth, timeout_ms: timeoutMs }));
+    const target = { ...targetOf(call), id, depth, timeout_ms: timeoutMs };
+    const run: Receipt = { untilMs: this.#nowMs + timeoutMs + REMEMBER_CALLS_MS, chunks: [] };
+    try {
+      return resultOf(await this.#run(target, undefined, run));
+    } finally {
+      // The ids of its own calls derive from this id, so other arguments would get their answers.
+      const { untilMs, invocation } = run;
+      const remembered = { untilMs, args: call.args, chunks: [] };
+      if (invocation?.hasCalled) this.#receipts.set(nameOfCall(call), remembered);
+    }
   }
 
   /** @internal The turn waits while the loop's body runs, so leaving always rolls it back. */
@@ -135,7 +157,7 @@ export class Sandbox extends Caller {
   protected async *performWatch(call: Call): AsyncGenerator<unknown, void> {
     for (;;) {
       const changed = once(this.#commits, nameOf(call), { signal: call.signal }).catch(() => []);
-      yield await this.perform(call);
+      yield await this.perform({ ...call, id: randomUUID() });
       await changed;
     }
   }
@@ -183,9 +205,7 @@ export class Sandbox extends Caller {
   async #once(call: Call, emit: Emit): Promise<string> {
     const receipt = this.#receipt(call);
     if (receipt.answer !== undefined) {
-      if ((receipt.args ?? call.args) !== call.args && !call.depth) {
-        throw new PartiError(`the id ${call.id} was used with other arguments`, "CONFLICT", "no");
-      }
+      requireSameArguments(receipt, call);
       for (const line of receipt.chunks) await emit(line);
       return receipt.answer;
     }
@@ -220,7 +240,7 @@ export class Sandbox extends Caller {
     const version = this.#dispatcher.kinds.get(kind)?.version ?? 1;
     const saved = this.#saved.get(entity) ?? { state: null, version };
     const line = { n: 0, now_ms: this.#nowMs, timeout_ms: TURN_TIMEOUT_MS, ...saved, ...target };
-    const started = this.#dispatcher.start(JSON.stringify(line), emit);
+    const started = this.#dispatcher.start(stringify(line), emit);
     if (receipt) receipt.invocation = started.invocation;
     const text = await started.answer;
     if (started.invocation.cancelled || receipt?.answer) return CANCELLED;
@@ -240,6 +260,11 @@ export class Sandbox extends Caller {
   }
 }
 
+function requireSameArguments(receipt: Receipt, call: Call): void {
+  if ((receipt.args ?? call.args) === call.args || call.depth) return;
+  throw new PartiError(`the id ${call.id} was used with other arguments`, "CONFLICT", "no");
+}
+
 function nameOf({ kind, key }: Entity): string {
   return JSON.stringify([kind, key]);
 }
@@ -248,8 +273,8 @@ function nameOfCall({ kind, method, key, id }: Call): string {
   return JSON.stringify([kind, method, key, id]);
 }
 
-function targetOf({ kind, method, key, args }: Call): Target {
-  return { kind, method, key, args: JSON.parse(args) as unknown[] };
+function targetOf({ kind, method, key, args, id }: Call): Target {
+  return { kind, method, key, call_id: id, args: JSON.parse(args) as unknown[] };
 }
 
 function chunkOf(line: string): unknown {

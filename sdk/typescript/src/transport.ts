@@ -3,7 +3,7 @@
 import { Agent, type IncomingMessage, request as httpRequest } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import { EntityError, type Executed, PartiError } from "./errors.js";
-import { type Bytes, checkValue, mayBeRounded, toBytes } from "./values.js";
+import { type Bytes, checkParsed, parseExactly, toBytes } from "./values.js";
 
 const TIMEOUT_MS = 10_000;
 const TIMEOUT_MS_MAX = 3_600_000;
@@ -160,8 +160,8 @@ export function isTransient(error: unknown): boolean {
 /** Parses JSON from the sidecar. Throws if a number in it was rounded. */
 export function parseJson(json: string): unknown {
   try {
-    const value: unknown = JSON.parse(json);
-    if (mayBeRounded(json)) checkValue(value, "result");
+    const { value, suspect } = parseExactly(json);
+    if (suspect) checkParsed(value, "result");
     return value;
   } catch (error) {
     throw new PartiError((error as Error).message, "INVALID_ARGUMENT", "yes");

@@ -15,7 +15,37 @@ interface Fault {
 /** Returns the JSON of a value. Throws a TypeError that names any part that JSON would change. */
 export function toJson(value: unknown, name: string): string {
   checkValue(value, name);
-  return JSON.stringify(value);
+  return stringify(value);
+}
+
+/** Returns JSON in which large numbers have an exponent, so that they are read as floats. */
+export function stringify(value: unknown): string {
+  return replaceUnsafeIntegers(JSON.stringify(value), (digits) => Number(digits).toExponential());
+}
+
+/** Parses JSON. An integer that would be rounded becomes `Infinity`, for `checkParsed` to name. */
+export function parseExactly(json: string): { value: unknown; suspect: boolean } {
+  const marked = replaceUnsafeIntegers(json, () => "1e999");
+  return { value: JSON.parse(marked), suspect: /\de\+?\d{3}/i.test(marked) };
+}
+
+/** Throws a TypeError that names the first number that `parseExactly` could not represent. */
+export function checkParsed(value: unknown, name: string): void {
+  if (value === Infinity || value === -Infinity) {
+    const problem = "is an integer beyond 2^53 - 1, which JavaScript would round: send a string";
+    throw new TypeError(`${name.slice(0, 300)} ${problem}`);
+  }
+  if (typeof value !== "object" || value === null) return;
+  for (const [key, inner] of Object.entries(value)) {
+    checkParsed(inner, Array.isArray(value) ? `${name}[${key}]` : `${name}.${key}`);
+  }
+}
+
+function replaceUnsafeIntegers(json: string, replace: (digits: string) => string): string {
+  if (!/(?<![\d."])\d{16}/.test(json)) return json;
+  return json.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|\d[\d.eE+-]*/g, (token) =>
+    /^\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token)) ? replace(token) : token,
+  );
 }
 
 /** Returns the JSON of an argument list, without the optional arguments that were left out. */
@@ -27,14 +57,9 @@ export function argumentsToJson(args: readonly unknown[], name: string): string 
  * Throws a TypeError that names the first part of a value that JSON would change.
  * Properties that are `undefined`, and `-0`, pass: they compare equal to what is read back.
  */
-export function checkValue(value: unknown, name: string): void {
+function checkValue(value: unknown, name: string): void {
   const fault = findFault(value, 0);
   if (fault) throw new TypeError(`${name}${fault.path.slice(0, 200)} ${fault.problem}`);
-}
-
-/** Returns whether JSON text may hold an integer that `JSON.parse` rounds. */
-export function mayBeRounded(json: string): boolean {
-  return /\d{16}/.test(json);
 }
 
 /** Returns whether a value is an object literal, also one of another realm such as Jest's. */
@@ -51,9 +76,7 @@ function findFault(value: unknown, depth: number): Fault | undefined {
     case "string":
       return value.isWellFormed() ? undefined : lossy("text with a lone surrogate", "whole text");
     case "number":
-      if (!Number.isFinite(value)) return lossy(String(value), "null or a string");
-      if (Math.abs(value) <= Number.MAX_SAFE_INTEGER) return undefined;
-      return lossy(`an integer beyond 2^53 - 1 (about ${value})`, "a string");
+      return Number.isFinite(value) ? undefined : lossy(String(value), "null or a string");
     case "object":
       if (value === null) return undefined;
       if (depth === DEPTH_MAX) return lossy(`circular or over ${DEPTH_MAX} levels deep`, "ids");

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Client, type PartiError, remote } from "../src/index.js";
+import { Client, type EntityError, type PartiError, remote } from "../src/index.js";
 import { Sandbox } from "../src/testing.js";
 import { LOSSY, Probe } from "./kinds.js";
 import { collect } from "./support.js";
@@ -39,6 +39,17 @@ test("plain data comes back unchanged", async () => {
   ) as object;
   assert.deepEqual(await probe.keep(value), value);
   assert.deepEqual((await probe.read()).kept, value);
+});
+
+test("numbers at the edges come back unchanged, wherever they go", async () => {
+  const { key, probe } = fresh();
+  const edges = [2 ** 53, -(2 ** 62), 1e20, 1e21, Number.MAX_VALUE, Number.MIN_VALUE, 0.1 + 0.2];
+  const value = { edges, text: '"12345678901234567890 1e999', empty: [[], {}, null, ""] };
+  assert.deepEqual([await probe.keep(value), (await probe.read()).kept], [value, value]);
+  const raised = await probe.raise(value).catch((error: unknown) => error as EntityError);
+  assert.deepEqual([raised.code, raised.args], ["Raised", [value]]);
+  await probe.pass(key, 2 ** 60);
+  await reaches(key, 2 ** 60);
 });
 
 test("an id runs once, and only with its arguments", async () => {
@@ -100,6 +111,10 @@ test("a repeated shared method repeats no effect", async () => {
   const once = caller.entity(Probe, key, "outer");
   assert.deepEqual([...(await once.addTwice()), ...(await once.addTwice())], [1, 2, 1, 2]);
   assert.deepEqual(await probe.addTwice(), [3, 4]);
+});
+
+test("a shared method calls its own kind through this", async () => {
+  assert.equal(await fresh().probe.addOne(), 1);
 });
 
 test("what could deadlock or get lost fails", async () => {

@@ -14,7 +14,6 @@ export const LOSSY: Record<string, [make: () => unknown, words: RegExp]> = {
   bare: [() => Object.create(null) as unknown, /deep\[0\] .* without a prototype/],
   nan: [() => NaN, /deep\[0\] is NaN/],
   infinity: [() => -Infinity, /deep\[0\] is -Infinity/],
-  unsafe: [() => 2 ** 53, /deep\[0\] is an integer beyond/],
   bigint: [() => 1n, /deep\[0\] is a bigint/],
   undefined: [() => undefined, /deep\[0\] is undefined/],
   hole: [() => new Array<number>(1), /deep\[0\]\[0\] is undefined/],
@@ -53,6 +52,9 @@ export const Probe = entity("Probe", {
       if (place === "error") throw new EntityError("Lossy", lossy(name));
       return place === "result" ? lossy(name) : null;
     },
+    raise(_, value: unknown): never {
+      throw new EntityError("Raised", value);
+    },
     pass(c, key: string, n: number) {
       c.tell(Self, key).add(n);
     },
@@ -76,6 +78,9 @@ export const Probe = entity("Probe", {
     read: (c) => c.state,
     change: (c) => (c.state.ticks as number[]).push(1),
     addTwice: async (c) => [await call(Self, c.key).add(1), await call(Self, c.key).add(1)],
+    addOne(c) {
+      return call(this, c.key).add(1);
+    },
     descend: (c) => call(Self, c.key).descend(),
   },
   watches: { counts: (c) => c.state.count },

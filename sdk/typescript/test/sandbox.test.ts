@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { parseCron } from "../src/cron.js";
-import { entity } from "../src/index.js";
+import { call, entity, remote } from "../src/index.js";
 import { Sandbox } from "../src/testing.js";
 import { Probe } from "./kinds.js";
 
@@ -20,12 +21,59 @@ test("a periodic reminder counts the runs that it missed, until it is cancelled"
   }
 });
 
-test("cron follows local time", () => {
-  const next = (expression: string) =>
-    new Date(parseCron(expression, "Europe/Berlin")(Date.parse("2030-03-29T12:00Z"))).toISOString();
-  assert.equal(next("0 9 * * mon-FRI"), "2030-04-01T07:00:00.000Z");
-  assert.equal(next("*/20 13 * * *"), "2030-03-29T12:20:00.000Z");
-  assert.equal(next("5,10 0 15 * 7"), "2030-03-30T23:05:00.000Z");
+test("cron accepts and schedules exactly the forms that a cluster does", () => {
+  type Form = { cron: string; timezone: string; after: string; next: string[] | null };
+  const path = process.env.PARTI_TEST_CRON_FORMS ?? "../../tests/sdks/cron_forms.json";
+  for (const form of JSON.parse(readFileSync(path, "utf8")) as Form[]) {
+    let at = Date.parse(form.after);
+    const next = () => (at = parseCron(form.cron, form.timezone)(at));
+    const row = JSON.stringify(form);
+    if (form.next) assert.deepEqual(form.next.map(next), form.next.map(Date.parse), row);
+    else assert.throws(next, /cron expression|time zone/, row);
+  }
+});
+
+test("a reminder that sets itself again runs each time it is due", async () => {
+  const Clock = entity("Clock", {
+    state: { hours: [] as number[] },
+    turns: {
+      strike(c) {
+        c.remind("strike", { afterMs: HOUR });
+        c.state.hours.push(c.now.getUTCHours());
+      },
+    },
+    shared: { hours: (c) => c.state.hours },
+  });
+  const sandbox = new Sandbox(Clock);
+  sandbox.now = new Date("2030-01-01T00:00Z");
+  await sandbox.entity(Clock, "a").strike();
+  await sandbox.advance(3.5 * HOUR);
+  assert.deepEqual(await sandbox.entity(Clock, "a").hours(), [0, 1, 2, 3]);
+  assert.deepEqual(sandbox.now, new Date("2030-01-01T03:30Z"));
+});
+
+const Adder = remote<{ add(n: number): number }>("Probe");
+const Front = entity("Front", {
+  state: {},
+  turns: { touch: () => null },
+  shared: { add: (c, n: number) => call(Adder, c.key).add(n), echo: (_, n: number) => n },
+  watches: { added: (c) => call(Adder, c.key).add(1) },
+});
+
+test("the id of a shared method that calls others holds only for its arguments", async () => {
+  const once = new Sandbox(Probe, Front).entity(Front, "a", "id");
+  assert.deepEqual([await once.add(1), await once.add(1)], [1, 1]);
+  await assert.rejects(once.add(2), { reason: "CONFLICT", executed: "no" });
+  assert.deepEqual([await once.echo(1), await once.echo(2)], [1, 2]);
+});
+
+test("each run of a watch makes calls of its own", async () => {
+  const front = new Sandbox(Probe, Front).entity(Front, "a");
+  const results = front.added();
+  assert.equal((await results.next()).value, 1);
+  await front.touch();
+  assert.equal((await results.next()).value, 2);
+  await results.return();
 });
 
 test("a failed reminder is reported and retried", async () => {

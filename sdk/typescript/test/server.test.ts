@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { test } from "node:test";
 import { entity, handler } from "../src/index.js";
-import { listen } from "./support.js";
+import { captureLog, listen } from "./support.js";
 
 const events = new EventEmitter();
 const Gate = entity("Gate", {
@@ -35,9 +35,14 @@ test("a slow line delays no other, and hanging up aborts it", async (t) => {
   await Promise.all([once(events, "aborted"), reader?.cancel()]);
 });
 
-test("the signal aborts at the timeout", async (t) => {
-  const response = await post(await listen(t, handler(Gate)), line(1, "wait", { timeout_ms: 1 }));
-  assert.match(await response.text(), /Gate\.wait has timed out/);
+test("a turn that ignores its timeout saves nothing", async (t) => {
+  const log = captureLog(t);
+  const response = await post(
+    await listen(t, handler(Gate)),
+    line(1, "wait", { timeout_ms: 1, call_id: "order-7" }),
+  );
+  assert.match(await response.text(), /"failed":".*Gate\.wait has timed out/);
+  assert.match(log.join(), /Gate\.wait failed \(key "a", call "order-7"\)/);
 });
 
 test("an integer that another language wrote is never rounded", async (t) => {

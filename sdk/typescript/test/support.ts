@@ -2,6 +2,8 @@ import { once } from "node:events";
 import { createServer, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";
 import type { TestContext } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { format } from "node:util";
 
 /** Serves a listener on loopback until the test ends, and returns its URL. */
 export async function listen(t: TestContext, listener: RequestListener): Promise<string> {
@@ -15,4 +17,19 @@ export async function listen(t: TestContext, listener: RequestListener): Promise
 export async function collect<T>(items: AsyncIterable<T>, into: T[] = []): Promise<T[]> {
   for await (const item of items) into.push(item);
   return into;
+}
+
+/** Returns an array that receives the lines of the log until the test ends. */
+export function captureLog(t: TestContext): string[] {
+  const lines: string[] = [];
+  for (const level of ["warn", "error"] as const) {
+    t.mock.method(console, level, (...parts: unknown[]) => lines.push(format(...parts)));
+  }
+  return lines;
+}
+
+/** Waits until a condition holds, for at most a minute. */
+export async function until(condition: () => boolean): Promise<void> {
+  const signal = AbortSignal.timeout(60_000);
+  while (!condition()) await sleep(10, undefined, { signal });
 }

@@ -125,3 +125,11 @@ test("a lock is valid from the attempt that acquired it", async (t) => {
   const { client } = await scripted(t, late, answer('{"held":true,"session":1,"valid_ms":8000}'));
   await (await client.lock("a")).release();
 });
+
+test("a subscription that resumes skips its first result only if the state is the same", async (t) => {
+  const events = (...ids: string[]) => ids.map((id) => `id: ${id}\ndata: {"chunk":7}\n\n`).join("");
+  const end = "event: end\ndata: {}\n\n";
+  const steps = [answer(events("a")), answer(events("a")), answer(events("b") + end)];
+  const { client } = await scripted(t, ...steps);
+  assert.deepEqual(await collect(client.entity(Probe, "a").counts()), [7, 7]);
+});

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { entity, remote } from "../src/index.js";
+import { call, entity, remote } from "../src/index.js";
 import { Sandbox } from "../src/testing.js";
 
 const Customer = entity("Customer", {
@@ -52,4 +52,31 @@ test("calls have the types of their methods", async () => {
   // @ts-expect-error: wrong argument
   await sandbox.entity(Article, "pear").sell("2");
   assert.deepEqual([sold, bought, more], [2, 0, 3]);
+});
+
+const Room = entity("Room", {
+  state: { guests: [] as string[] },
+  turns: { enter: (c, name: string) => c.state.guests.push(name), tidy() {} },
+  shared: {
+    find: (c, name: string) => c.state.guests.find((guest) => guest === name),
+    invite(c, name: string) {
+      return call(this, c.key).enter(name);
+    },
+    findNextDoor: (_, name: string): Promise<string | null> => call(Room, "next").find(name),
+  },
+});
+
+test("a result that may be undefined has the type null, which is what arrives", async () => {
+  const room = new Sandbox(Room).entity(Room, "a");
+  const guest: string | null = await room.find("ann");
+  const nothing: Promise<void> = room.tidy();
+  assert.equal(guest, null);
+  await nothing;
+});
+
+test("a shared method that calls its own kind keeps the types of the kind", async () => {
+  const room = new Sandbox(Room).entity(Room, "a");
+  // @ts-expect-error: the result is a number
+  const count: string = await room.invite("ann");
+  assert.deepEqual([count, await room.findNextDoor("ann")], [1, null]);
 });

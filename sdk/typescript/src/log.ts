@@ -1,0 +1,36 @@
+/** The lines that the SDK writes to standard error, with limits on their number. */
+
+import type { Line } from "./protocol.js";
+
+const LOG_EVERY_MS = 5000;
+const WARNINGS_MAX = 100;
+
+export class Log {
+  readonly #lastMs = new Map<string, number>();
+  readonly #warned = new Map<string, Set<string>>();
+
+  /** Logs what happened to a call, at most once in `LOG_EVERY_MS` for each method and event. */
+  call(line: Line, event: string, ...details: unknown[]): void {
+    const topic = `${line.kind}.${line.method} ${event}`;
+    if (performance.now() < (this.#lastMs.get(topic) ?? -Infinity) + LOG_EVERY_MS) return;
+    this.#lastMs.set(topic, performance.now());
+    console.error("parti: %s (%s):", topic, identity(line), ...details);
+  }
+
+  /** Warns of a saved field once, for up to `WARNINGS_MAX` fields of each kind. */
+  field(line: Line, field: string, problem: string): void {
+    const warned = this.#warned.get(line.kind) ?? new Set();
+    if (warned.has(field) || warned.size >= WARNINGS_MAX) return;
+    this.#warned.set(line.kind, warned.add(field));
+    console.warn("parti: %s (%s): %s %s", line.kind, identity(line), oneLine(field), problem);
+  }
+}
+
+function identity({ key, call_id: callId, turn_id: turnId }: Line): string {
+  const id = callId ? `, call ${JSON.stringify(callId)}` : turnId ? `, turn ${turnId}` : "";
+  return `key ${JSON.stringify(key)}${id}`;
+}
+
+function oneLine(text: string): string {
+  return JSON.stringify(text).slice(1, -1);
+}

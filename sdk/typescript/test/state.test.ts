@@ -1,0 +1,224 @@
+// The state of an entity across deployments, with plain defaults and with real schema libraries.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import * as v from "valibot";
+import { z } from "zod";
+import { entity } from "../src/index.js";
+import { Sandbox } from "../src/testing.js";
+import { captureLog, until } from "./support.js";
+
+/** Returns a function that deploys code with a declared state, and runs one turn of it. */
+function deployments() {
+  let sandbox: Sandbox | undefined;
+  return <State extends object>(
+    state: Parameters<typeof entity<State, never, unknown, unknown, unknown>>[1]["state"],
+    change: (c: { state: State }) => unknown = () => null,
+  ): Promise<unknown> => {
+    const Kind = entity("Shop", {
+      state,
+      turns: { run: (c) => void change(c) },
+      shared: { read: (c) => c.state as unknown },
+    });
+    (sandbox ??= new Sandbox(Kind)).restart(Kind);
+    const shop = sandbox.entity(Kind, "a");
+    return shop.run().then(() => shop.read());
+  };
+}
+
+test("old code that assigns a new state keeps newer fields", async (t) => {
+  const [deploy, log] = [deployments(), captureLog(t)];
+  await deploy({ visits: 0, credit: 0 }, (c) => (c.state.credit = 500));
+  const state = await deploy({ visits: 0 }, (c) => (c.state = { visits: c.state.visits + 1 }));
+  assert.deepEqual(state, { visits: 1, credit: 500 });
+  await sleep(1100); // until the check for late writes has run
+  assert.equal(log.length, 1);
+});
+
+test("code that knows an undeclared field can remove it", async (t) => {
+  captureLog(t);
+  type Cart = { n: number; coupon?: string };
+  const removals: ((c: { state: Cart }) => unknown)[] = [
+    (c) => delete c.state.coupon,
+    (c) => (c.state = { n: 0, coupon: undefined }),
+    (c) => {
+      const { coupon, ...rest } = c.state;
+      c.state = rest;
+      return coupon;
+    },
+  ];
+  for (const remove of removals) {
+    const deploy = deployments();
+    await deploy<Cart>({ n: 0 }, (c) => (c.state.coupon = "ten"));
+    assert.deepEqual(await deploy<Cart>({ n: 0 }, remove), { n: 0 });
+  }
+});
+
+test("an optional field that is declared, and the keys of a map, belong to the code", async (t) => {
+  const log = captureLog(t);
+  for (const state of [{ coupon: undefined }, {}] as { coupon?: string }[]) {
+    const deploy = deployments();
+    await deploy(state, (c) => (c.state.coupon = "ten"));
+    assert.deepEqual(await deploy(state, (c) => (c.state = {})), {});
+  }
+  assert.deepEqual(log, []);
+});
+
+test("a new nested field gets its default", async () => {
+  const deploy = deployments();
+  await deploy({ terms: { days: 1, late: { days: 1 } } }, (c) => (c.state.terms.days = 2));
+  assert.deepEqual(await deploy({ terms: { days: 1, fee: 5, late: { days: 9, fees: [7] } } }), {
+    terms: { days: 2, fee: 5, late: { days: 1, fees: [7] } },
+  });
+});
+
+test("a nested value that would be read as its default is refused", async () => {
+  const state = { prices: { apple: 1 } as Record<string, number> };
+  const removal = deployments()(state, (c) => delete c.state.prices.apple);
+  await assert.rejects(removal, /state\.prices\.apple is undefined and would get its default/);
+});
+
+test("the variants of a union come back as they were written", async (t) => {
+  const log = captureLog(t);
+  type Phase = { kind: "idle"; since: number } | { kind: "busy"; job: string };
+  const [deploy, state] = [deployments(), { phase: { kind: "idle", since: 0 } as Phase }];
+  const phases: Phase[] = [{ kind: "busy", job: "x" }, state.phase];
+  for (const phase of phases) {
+    assert.deepEqual(await deploy(state, (c) => (c.state.phase = phase)), { phase });
+  }
+  assert.match(log.join(), /state\.phase\.since gets no default.*removal of state\.phase\.job/);
+});
+
+test("a renamed field is reported once, and kept", async (t) => {
+  const [deploy, log] = [deployments(), captureLog(t)];
+  await deploy({ bought: 0 }, (c) => (c.state.bought = 100));
+  assert.deepEqual(await deploy({ points: 0 }), { bought: 100, points: 0 });
+  assert.equal(log.length, 1);
+  assert.match(log.join(), /Shop \(key "a".*state\.bought is saved, but this code does not read/);
+});
+
+test("a write after a forgotten await is reported", async (t) => {
+  const log = captureLog(t);
+  const Cart = entity("Cart", {
+    state: { items: [] as string[] },
+    turns: {
+      direct: (c) => void sleep(1500).then(() => c.state.items.push("apple")),
+      referenced: ({ state: { items } }) => void sleep(1).then(() => items.push("pear")),
+      reading: (c) => void sleep(1).then(() => c.state.items.length),
+    },
+  });
+  const cart = new Sandbox(Cart).entity(Cart, "a");
+  await Promise.all([cart.reading(), cart.direct(), cart.referenced()]);
+  await until(() => log.length >= 2);
+  const methods = log.map((line) => /Cart\.(\w+) changed its state after its end/.exec(line)?.[1]);
+  assert.deepEqual(methods.sort(), ["direct", "referenced"]);
+});
+
+const SCHEMAS = {
+  zod: {
+    number: z.number(),
+    trimmed: z.object({ name: z.string().trim().default("") }),
+    old: z.object({
+      terms: z.object({ days: z.number() }).default({ days: 1 }),
+      items: z.array(z.object({ n: z.number() })).default([]),
+    }),
+    new: z.object({
+      terms: z.object({ days: z.number(), fee: z.number().default(5) }).prefault({ days: 1 }),
+      items: z.array(z.object({ n: z.number(), note: z.string().default("none") })).default([]),
+    }),
+  },
+  valibot: {
+    number: v.number(),
+    trimmed: v.object({ name: v.optional(v.pipe(v.string(), v.trim()), "") }),
+    old: v.object({
+      terms: v.optional(v.object({ days: v.number() }), { days: 1 }),
+      items: v.optional(v.array(v.object({ n: v.number() })), []),
+    }),
+    new: v.object({
+      terms: v.optional(v.object({ days: v.number(), fee: v.optional(v.number(), 5) }), {
+        days: 1,
+      }),
+      items: v.optional(
+        v.array(v.object({ n: v.number(), note: v.optional(v.string(), "none") })),
+        [],
+      ),
+    }),
+  },
+};
+
+for (const [library, schemas] of Object.entries(SCHEMAS)) {
+  test(`${library}: new fields get their defaults at any depth`, async () => {
+    const deploy = deployments();
+    await deploy(schemas.old, (c) => c.state.items.push({ n: 1 }));
+    const expected = { terms: { days: 1, fee: 5 }, items: [{ n: 1, note: "none" }] };
+    assert.deepEqual(await deploy(schemas.new), expected);
+  });
+
+  test(`${library}: old code keeps newer fields at any depth, or fails by name`, async (t) => {
+    const [deploy, log] = [deployments(), captureLog(t)];
+    const items = [1, 2].map((n) => ({ n, note: `note ${n}` }));
+    await deploy(schemas.new, (c) => (c.state = { terms: { days: 1, fee: 500 }, items }));
+    await assert.rejects(
+      deploy(schemas.old, (c) => (c.state.items = c.state.items.map(({ n }) => ({ n })))),
+      /would lose state\.items\[\]\.note/,
+    );
+    const state = await deploy(schemas.old, (c) => {
+      c.state = { terms: { days: 2 }, items: c.state.items.slice(1) };
+    });
+    assert.deepEqual(state, { terms: { days: 2, fee: 500 }, items: items.slice(1) });
+    assert.match(log.join(), /state\.terms\.fee is saved.*state\.items\[\]\.note is saved/);
+  });
+
+  test(`${library}: a state that could not be read again is not saved`, async () => {
+    const wrong = deployments()(schemas.old, (c) => c.state.items.push({ n: "1" as never }));
+    await assert.rejects(wrong, /state\.items\[0\]\.n does not match its schema/);
+    const changed = deployments()(schemas.trimmed, (c) => (c.state.name = " a "));
+    await assert.rejects(changed, /state\.name would be read differently/);
+  });
+
+  test(`${library}: a wrong argument is refused by name`, async () => {
+    const Till = entity("Till", {
+      state: schemas.old,
+      turns: {
+        add: (c, n: number) => (c.state.terms.days += n),
+        later: (c) => c.remind("add", { afterMs: 1, args: ["5"] }),
+        // @ts-expect-error: the schema gives the state its type
+        wrong: (c) => void (c.state.terms.days = "5"),
+      },
+      args: { add: [schemas.number] },
+    });
+    const till = new Sandbox(Till).entity(Till, "a");
+    const refused = { reason: "INVALID_ARGUMENT", executed: "no", message: /Till\.add: args\[0\]/ };
+    await assert.rejects(till.add("5" as never), refused);
+    await assert.rejects(till.add(...([1, 2] as unknown as [1])), /has 2 items/);
+    await assert.rejects(till.later(), /Till\.add: args\[0\]/);
+    assert.equal(await till.add(5), 6);
+  });
+}
+
+test("an upgrade under a schema drops the fields of the older version", async () => {
+  const Old = entity("User", { state: { bought: 0 }, turns: { add: (c) => ++c.state.bought } });
+  const New = entity("User", {
+    state: z.object({ points: z.number().default(0) }),
+    version: 2,
+    upgrade: (saved) => ({ ...saved, points: Number(saved.bought) }),
+    shared: { read: (c) => c.state },
+  });
+  const sandbox = new Sandbox(Old);
+  await sandbox.entity(Old, "a").add();
+  sandbox.restart(New);
+  assert.deepEqual(await sandbox.entity(New, "a").read(), { points: 1 });
+});
+
+test("a schema that cannot work is refused", () => {
+  const define = (state: object) => () => entity("A", { state });
+  assert.throws(define(z.object({ n: z.number() })), /A's state\.n does not match/);
+  assert.throws(define(z.object({ at: z.date().default(new Date()) })), /state\.at .* Date/);
+  assert.throws(define(v.objectAsync({})), /asynchronous/);
+  const turns = { add: (_: unknown, n: number) => n };
+  // @ts-expect-error: no such method
+  assert.throws(() => entity("A", { state: {}, turns, args: { ad: [] } }), /ad, which is not/);
+  // @ts-expect-error: the schema does not fit the parameter
+  entity("A", { state: {}, turns, args: { add: [z.string()] } });
+});
