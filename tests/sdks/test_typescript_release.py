@@ -1,0 +1,62 @@
+"""Programs that were written for release 0.3 of the TypeScript SDK still compile and run.
+
+If a released export or signature is gone, restore it. Add it to `CHANGED` only if the new form
+accepts all that the old one did, or if the old one described a wrong result.
+"""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.programs import program
+from tests.released.programs import RELEASE_0_3, released_tree
+from tests.sdks.suites import output
+from tests.support.sdks import TYPESCRIPT, node_tool
+
+pytestmark = [pytest.mark.external, pytest.mark.timeout(600)]
+
+# The beginnings of released lines that read differently today.
+CHANGED = {
+    "parti entity <": "the state may also be a schema",
+    "parti Definition.state:": "a type parameter whose default is the same type",
+    "parti Definition.shared?:": "`this` has a type",
+    "parti Definition.watches?:": "`this` has a type",
+    "parti Calls =": "a result that may be undefined arrives as null, and has that type",
+}
+
+
+@pytest.fixture(scope="module")
+def release():
+    with released_tree(RELEASE_0_3) as tree:
+        yield tree / "sdk" / "typescript"
+
+
+def surface(sdk: Path) -> set[str]:
+    script = Path(__file__).with_name("typescript_surface.cjs")
+    return set(output(["node", script, program("typescript-tools"), sdk], sdk).splitlines())
+
+
+def test_every_released_export_and_signature_still_exists(release):
+    released, today = surface(release), surface(TYPESCRIPT)
+    assert len(released) > 150
+    gone = released - today
+    assert sorted(line for line in gone if not line.startswith(tuple(CHANGED))) == []
+    for start in CHANGED:
+        assert any(line.startswith(start) for line in gone), f"{start} has not changed"
+        assert any(line.startswith(start) for line in today), f"{start} is gone"
+
+
+def test_the_tests_of_the_release_compile_and_pass_with_the_sources_of_today(release, tmp_path):
+    sdk = shutil.copytree(release, tmp_path / "sdk", ignore=shutil.ignore_patterns("src"))
+    shutil.copytree(TYPESCRIPT / "src", sdk / "src")
+    (sdk / "node_modules").symlink_to(program("typescript-tools"))
+    # That release refused every number beyond 2^53 - 1, although JSON keeps it.
+    kinds = sdk / "test" / "kinds.ts"
+    lines = kinds.read_text().splitlines(keepends=True)
+    kinds.write_text("".join(line for line in lines if "2 ** 53" not in line))
+    output([node_tool("tsc")], sdk)
+    files = sorted(sdk.glob("build/test/*.test.js"))
+    assert "# pass 35\n" in output(["node", "--test", "--test-reporter=tap", *files], sdk)
