@@ -181,6 +181,7 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "pyright": npm_package("pyright", "1.1.414"),
     "schemathesis": python_package("schemathesis", "4.32.5"),
     "typescript-tools": npm_folder(ROOT / "sdk" / "typescript"),
+    "jest-tools": npm_folder(ROOT / "tests" / "sdks" / "jest"),
     "staticcheck": go_module("honnef.co/go/tools/cmd/staticcheck", "v0.8.2"),
     "curl": Packaged("curl"),
     "example-docs": docs_example(),

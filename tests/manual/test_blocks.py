@@ -77,7 +77,7 @@ RUN: dict[str, dict[str, str]] = {
     },
     "examples/docs/README.md": {"sh": "examples/docs/test_browser.py"},
     "sdk/go/README.md": {"go": "sdks/test_cluster.py", "sh": "sdks/test_cluster.py"},
-    "sdk/typescript/README.md": {"ts": "sdks/test_cluster.py", "sh": "sdks/test_cluster.py"},
+    "sdk/typescript/README.md": dict.fromkeys(("ts", "sh", "json"), "sdks/test_npm_package.py"),
 }
 
 

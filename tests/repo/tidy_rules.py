@@ -35,7 +35,7 @@ _MAKE_RULE = re.compile(r"^([a-z][a-z-]*):", re.MULTILINE)
 HOSTS_ALLOWED = frozenset(
     {"127.0.0.1", "localhost", "a", "www.apache.org", "keepachangelog.com", "github.com"}
     | {"docs.restate.dev", "rivet.dev", "developers.cloudflare.com"}
-    | {"eslint.org", "opencollective.com"}  # npm writes links for donations into its lock file
+    | {"eslint.org", "opencollective.com", "tidelift.com"}  # donation links in npm's lock files
 )
 
 

@@ -15,7 +15,7 @@ from tests.manual.pages import blocks
 from tests.sdks.deployment import WAIT_S, Deployment, wait_until
 from tests.sdks.suites import output, run_go, run_typescript
 from tests.support.layout import ROOT
-from tests.support.sdks import compile_typescript, go_app, go_tests, typescript_app, typescript_sdk
+from tests.support.sdks import go_app, go_tests, typescript_app, typescript_sdk
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(900)]
 
@@ -63,14 +63,6 @@ def install(language: str, part: str, fence: str, folder: Path) -> None:
     go = {"GOMODCACHE": f"{folder}/.go", "GOFLAGS": "-modcacherw -trimpath", "CGO_ENABLED": "0"}
     [commands] = blocks(readme, "sh")
     output(["sh", "-ec", commands], folder, DIST=f"{folder}/dist", npm_config_offline="true", **go)
-
-
-def test_the_readme_of_the_npm_package_runs(hosted, tmp_path):
-    (tmp_path / "package.json").write_text("{}")
-    install("typescript", "npm", "ts", tmp_path)
-    compile_typescript(tmp_path)
-    hosted.deploy(["node", tmp_path / "app.mjs"], serves="Counter.read")
-    assert output(["node", "ask.mjs"], tmp_path, PARTI_URL=hosted.url) == "2\n2\n"
 
 
 def test_the_readme_of_the_go_module_runs(hosted, tmp_path):
