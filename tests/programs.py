@@ -165,6 +165,19 @@ def docs_example() -> Built:
     return Built(hashlib.sha256(b"".join(map(Path.read_bytes, files))).hexdigest()[:12], build)
 
 
+def unpack_promtool(home: Path) -> None:
+    """Take promtool from the distribution's package, whose installation would start a server."""
+    if not shutil.which("apt-get"):
+        raise TestbedError("promtool is taken from a package of Debian or Ubuntu")
+    if not os.geteuid():
+        apt_get("update")
+    is_separate = run(["apt-cache", "search", "--names-only", "^promtool$"]).strip()
+    download = ["apt-get", "download", "promtool" if is_separate else "prometheus"]
+    run(download, folder=home, deadline_s=BUILD_S)
+    run(["dpkg", "--extract", *home.glob("*.deb"), home / "package"], deadline_s=BUILD_S)
+    (home / "promtool").symlink_to("package/usr/bin/promtool")
+
+
 def kafka_jars(home: Path) -> None:
     """Download Apache Kafka as a folder of jars for the class path of `java`."""
     shutil.copy(Path(__file__).with_name("feeds") / "kafka-pom.xml", home / "pom.xml")
@@ -186,6 +199,8 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "curl": Packaged("curl"),
     "example-docs": docs_example(),
     "nginx": Packaged("nginx-light", "usr/sbin/nginx"),
+    "promtool": Built("debian", unpack_promtool),
+    "lua5.1": Packaged("lua5.1"),  # the version of Lua in Argo CD
     "socat": Packaged("socat"),
     "weed": conda_package("seaweedfs", "4.18", "weed"),
     "docker-registry": Packaged("docker-registry"),

@@ -50,6 +50,44 @@ parti-clusters:
     annotations:
       summary: "{{ $value | humanizePercentage }} of the messages of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} fail"
       description: Senders get errors. The label reason of parti_messages_failed_total says which.
+  - alert: PartiDatabaseFailing
+    expr: sum by (namespace, parti_dev_cluster) (parti_entity_database_failing) > 0
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: "{{ $value }} pods of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} cannot use their database"
+      description: Calls of entities fail, or a new pod cannot start. The condition Degraded of the PartiCluster names the cause.
+  - alert: PartiCallsFailing
+    expr: >-
+      sum by (namespace, parti_dev_cluster) (rate(parti_entity_call_failures_total[5m]))
+      / sum by (namespace, parti_dev_cluster) (rate(parti_entity_call_failures_total[5m]) + rate(parti_entity_turns_total[5m])) > 0.05
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "{{ $value | humanizePercentage }} of the entity calls of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} fail"
+      description: Methods raise unexpected errors or time out. The application's log names them.
+  - alert: PartiRemindersLate
+    expr: max by (namespace, parti_dev_cluster) (parti_entity_due_late_seconds) > 60
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "Reminders of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} are {{ $value | humanizeDuration }} late"
+      description: Reminders and tells become due faster than they run, or their entities are busy.
+  - alert: PartiCallKillsApplication
+    expr: sum by (namespace, parti_dev_cluster) (increase(parti_entity_crashes_total[15m])) > 0
+    labels: {severity: critical}
+    annotations:
+      summary: "A call keeps killing the application of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }}"
+      description: The application died more than once during the same call, reminder or tell. Each death interrupts all calls of its pod.
+  - alert: PartiRequestsFailing
+    expr: >-
+      sum by (namespace, parti_dev_cluster) (rate(parti_gateway_requests_total{outcome=~"lost|unavailable"}[5m]))
+      / sum by (namespace, parti_dev_cluster) (rate(parti_gateway_requests_total[5m])) > 0.01
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} fail"
+      description: Clients of the gateway get a status of 500 or above.
   - alert: PartiOutcomesUnknown
     expr: sum by (namespace, parti_dev_cluster) (increase(parti_messages_failed_total{reason=~"owner_lost|worker_lost|connection_lost"}[15m])) > 0
     for: 15m

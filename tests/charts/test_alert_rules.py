@@ -1,0 +1,82 @@
+"""Prometheus accepts the chart's alerts, and fires them only for failing series."""
+
+from __future__ import annotations
+
+import subprocess
+
+import pytest
+import yaml
+
+from tests.charts import chart
+from tests.programs import program
+
+pytestmark = pytest.mark.external
+POD = 'namespace="shop",parti_dev_cluster="orders",pod="orders-0"'
+# For each alert: series that must fire it and series that must not, with one value per minute.
+CASES = {
+    "PartiDatabaseFailing": (
+        {"parti_entity_database_failing{}": "0x9 1x5"},
+        {"parti_entity_database_failing{}": "0x14 1"},
+    ),
+    "PartiCallsFailing": (
+        {"parti_entity_call_failures_total{}": "0+5x15", "parti_entity_turns_total{}": "7x15"},
+        {"parti_entity_call_failures_total{}": "0+1x15", "parti_entity_turns_total{}": "0+99x15"},
+    ),
+    "PartiRemindersLate": (
+        {"parti_entity_due_late_seconds{}": "0+30x15"},
+        {"parti_entity_due_late_seconds{}": "1x12 600x2"},
+    ),
+    "PartiCallKillsApplication": (
+        {"parti_entity_crashes_total{}": "0x13 1 1"},
+        {"parti_entity_crashes_total{}": "3x15"},
+    ),
+    "PartiRequestsFailing": (
+        {
+            'parti_gateway_requests_total{outcome="answered"}': "0+90x15",
+            'parti_gateway_requests_total{outcome="unavailable"}': "0+10x15",
+        },
+        {
+            'parti_gateway_requests_total{outcome="answered"}': "0+90x15",
+            'parti_gateway_requests_total{outcome="no_route"}': "0+10x15",
+        },
+    ),
+}
+
+
+def promtool(folder, *arguments):
+    values = {"monitoring": {"prometheusRule": {"enabled": True}}}
+    rules = chart.one(chart.rendered(values), "PrometheusRule")["spec"]
+    (folder / "rules.yaml").write_text(yaml.safe_dump(rules))
+    command = [program("promtool"), *arguments]
+    done = subprocess.run(
+        command, cwd=folder, capture_output=True, text=True, timeout=120, check=False
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def case(alert, series, *, fires):
+    firing = f'ALERTS{{alertname="{alert}",alertstate="firing"}}'
+    labels = '{namespace="shop",parti_dev_cluster="orders"}'
+    check = {
+        "expr": f"count by (namespace, parti_dev_cluster) ({firing})",
+        "eval_time": "15m",
+        "exp_samples": [{"labels": labels, "value": 1}] if fires else [],
+    }
+    given = [
+        {"series": name.replace("{", f"{{{POD},"), "values": values}
+        for name, values in series.items()
+    ]
+    return {"interval": "1m", "input_series": given, "promql_expr_test": [check]}
+
+
+def test_every_rule_and_template_is_valid(tmp_path):
+    promtool(tmp_path, "check", "rules", "rules.yaml")
+
+
+@pytest.mark.parametrize("alert", CASES)
+def test_an_alert_fires_only_for_a_lasting_or_large_failure(tmp_path, alert):
+    failing, sound = CASES[alert]
+    tests = [case(alert, failing, fires=True), case(alert, sound, fires=False)]
+    document = {"rule_files": ["rules.yaml"], "evaluation_interval": "1m", "tests": tests}
+    (tmp_path / "tests.yaml").write_text(yaml.safe_dump(document))
+    promtool(tmp_path, "test", "rules", "tests.yaml")
