@@ -1461,6 +1461,55 @@ spec:
                     minimum: 1
                     maximum: 10000
                     description: Number of this cluster's backups to keep. Not set means 7.
+                  resources:
+                    type: object
+                    description: Processor time and memory of the job, with the defaults of sidecar.resources.
+                    properties:
+                      requests:
+                        type: object
+                        description: What the job asks for.
+                        additionalProperties:
+                          x-kubernetes-preserve-unknown-fields: true
+                      limits:
+                        type: object
+                        description: What the job may use at most; an empty object means no limits.
+                        additionalProperties:
+                          x-kubernetes-preserve-unknown-fields: true
+                  labels:
+                    type: object
+                    description: Labels of the job's pods, which do not get those of the template.
+                    additionalProperties:
+                      type: string
+                  annotations:
+                    type: object
+                    description: Annotations of the job's pods.
+                    additionalProperties:
+                      type: string
+                  affinity:
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    description: Affinity of the job's pods, as in any pod. Not set means the template's
+                      nodeAffinity.
+                  volumeMounts:
+                    type: array
+                    maxItems: 32
+                    description: Volumes of the template that the job mounts, as in any container, such
+                      as the CA certificate of an object store.
+                    items:
+                      type: object
+                      required:
+                      - name
+                      - mountPath
+                      x-kubernetes-preserve-unknown-fields: true
+                      properties:
+                        name:
+                          type: string
+                          maxLength: 63
+                          description: Name of a volume in template.spec.volumes.
+                        mountPath:
+                          type: string
+                          maxLength: 4096
+                          description: Where the volume appears in the container.
               restore:
                 type: object
                 description: The backup from which a new cluster starts. Ignored once the cluster exists.

@@ -16,8 +16,14 @@ spec:
     resources:
       requests: {cpu: 250m}
       limits: {memory: 1Gi}
+    # The URL names the file: postgresql://...?sslmode=verify-full&sslrootcert=/etc/db-ca/ca.crt
+    volumeMounts:
+      - {name: db-ca, mountPath: /etc/db-ca}
   template:
     spec:
       containers:
         - name: app
           image: example/shop:1
+      volumes:
+        - name: db-ca
+          secret: {secretName: shop-db-ca}

@@ -52,6 +52,8 @@ spec:
         value: "50000"
       - name: PARTI_PARKED_AGE_MS_MAX
         value: "10000"
+    volumeMounts:
+      - {name: company-ca, mountPath: /etc/company-ca}
   storage:
     size: 2Gi
     className: fast
@@ -65,6 +67,14 @@ spec:
     schedule: "0 3 * * *"
     claimName: backups
     keep: 14
+    resources:
+      requests: {cpu: 100m}
+      limits: {cpu: "1"}
+    labels: {team: orders}
+    annotations: {example/scrape: "false"}
+    affinity: {}
+    volumeMounts:
+      - {name: company-ca, mountPath: /etc/company-ca}
   restore:
     claimName: backups
     path: full
@@ -197,7 +207,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [sh, -c, "curl -s $PARTI_URL/wait-for-drain; flush"]
+                command: [sh, -c, "curl -s $PARTI_URL/wait-for-drain?begin=true; flush"]
           securityContext:
             allowPrivilegeEscalation: false
             runAsNonRoot: true
@@ -207,3 +217,5 @@ spec:
       volumes:
         - name: scratch
           emptyDir: {}
+        - name: company-ca
+          configMap: {name: company-ca}

@@ -45,3 +45,18 @@ def test_the_pod_succeeds_once_the_operator_is_ready(monkeypatch: pytest.MonkeyP
 def test_the_pod_fails_with_the_cause_before_its_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(SystemExit, match="connection refused"):
         run_script(monkeypatch, [URLError("connection refused")] * 1_000)
+
+
+def test_the_pod_is_admitted_and_placed_like_the_operator() -> None:
+    nodes = {"preferredDuringSchedulingIgnoredDuringExecution": []}
+    values = {
+        "resources": {"limits": {"cpu": "1"}},
+        "priorityClassName": "high",
+        "podLabels": {"team": "shop"},
+        "affinity": {"nodeAffinity": nodes, "podAntiAffinity": nodes},
+    }
+    pod = chart.one(chart.rendered(values), "Pod")
+    spec = pod["spec"]
+    assert (spec["priorityClassName"], spec["affinity"]) == ("high", {"nodeAffinity": nodes})
+    assert spec["containers"][0]["resources"]["limits"]["cpu"] == "1"
+    assert pod["metadata"]["labels"]["team"] == "shop"

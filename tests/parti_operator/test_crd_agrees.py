@@ -28,6 +28,9 @@ OPAQUE = {
     "sidecar.resources",
     "sidecar.env[]",
     "sidecar.volumeMounts[]",
+    "backup.affinity",
+    "backup.resources",
+    "backup.volumeMounts[]",
     "entities.resources",
     "entities.volumeMounts[]",
     "gateway.routes[]",  # parsed by the grammar that the sidecar uses too

@@ -6,6 +6,7 @@ disruption budget. Each cluster saves into its own directory, so clusters can sh
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
 from parti_operator import names
@@ -23,22 +24,25 @@ CRON_JOB_KIND = "CronJob"
 # Runs never overlap, so a pod that cannot start (a missing claim) must not block the next for ever.
 _DEADLINE_S = 1_800
 _RETRIES = 4  # with Kubernetes' back-off, this outlasts an election or the restart of a member
-# The backup job's resources. Its command holds the whole backup in memory.
-_RESOURCES = {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "512Mi"}}
-# Template fields that the job may need to pull the sidecar's image or to find a node.
-_INHERITED = ("imagePullSecrets", "serviceAccountName", "nodeSelector", "tolerations")
+# Template fields that the job may need to pull the sidecar's image, to be admitted, to find a node
+# or to resolve the name of an object store.
+_INHERITED = (
+    *("imagePullSecrets", "serviceAccountName", "priorityClassName", "runtimeClassName"),
+    *("nodeSelector", "tolerations", "hostAliases", "dnsConfig"),
+)
 # Annotations that keep service mesh proxies out of the backup job's pods. The admin port bypasses
 # the mesh anyway, and a proxy could keep the job running.
 _NO_PROXY = {
-    "istio": {"annotations": {"sidecar.istio.io/inject": "false"}},
-    "linkerd": {"annotations": {"linkerd.io/inject": "disabled"}},
+    "istio": {"sidecar.istio.io/inject": "false"},
+    "linkerd": {"linkerd.io/inject": "disabled"},
 }
 
 
 def backup_job(cluster: ClusterSpec, backup: Backup, tls_secret: str) -> dict[str, Any]:
     """Build the CronJob. `tls_secret` names its client certificate, or is "" for plaintext."""
-    labels = {names.BACKUP_LABEL: cluster.ref.name}
-    metadata = {"labels": labels, **_NO_PROXY.get(mesh_of(cluster.template), {})}
+    labels = {**backup.labels, names.BACKUP_LABEL: cluster.ref.name}
+    annotations = {**_NO_PROXY.get(mesh_of(cluster.template), {}), **backup.annotations}
+    metadata = {"labels": labels, **({"annotations": annotations} if annotations else {})}
     job = {
         "activeDeadlineSeconds": _DEADLINE_S,
         "backoffLimit": _RETRIES,
@@ -65,6 +69,8 @@ def _pod(cluster: ClusterSpec, backup: Backup, tls_secret: str) -> dict[str, Any
     given, container = cluster.template["spec"], _container(cluster, backup)
     claim = {"name": names.BACKUP_VOLUME, "persistentVolumeClaim": {"claimName": backup.claim}}
     volumes: list[dict[str, Any]] = [claim] if backup.claim else []
+    mounted = {mount["name"] for mount in backup.mounts}
+    volumes += [volume for volume in given.get("volumes") or () if volume.get("name") in mounted]
     if tls_secret:
         volumes.append({"name": names.TLS_VOLUME, "secret": {"secretName": tls_secret}})
         mount = {"name": names.TLS_VOLUME, "mountPath": names.TLS_MOUNT, "readOnly": True}
@@ -74,12 +80,21 @@ def _pod(cluster: ClusterSpec, backup: Backup, tls_secret: str) -> dict[str, Any
     security = {key: value for key, value in inherited if value is not None}
     return {
         **{field: given[field] for field in _INHERITED if given.get(field)},
+        **_affinity(given, backup),
         "restartPolicy": "Never",
         "automountServiceAccountToken": False,
         "securityContext": {**pod_security(), **security},
         "containers": [container],
         "volumes": volumes,
     }
+
+
+def _affinity(members: Mapping[str, Any], backup: Backup) -> dict[str, Any]:
+    """Return the job's affinity field. Rules about other pods are meant for the members only."""
+    nodes = (members.get("affinity") or {}).get("nodeAffinity")
+    inherited = {"nodeAffinity": nodes} if nodes else {}
+    affinity = inherited if backup.affinity is None else backup.affinity
+    return {"affinity": affinity} if affinity else {}
 
 
 def _container(cluster: ClusterSpec, backup: Backup) -> dict[str, Any]:
@@ -94,9 +109,9 @@ def _container(cluster: ClusterSpec, backup: Backup) -> dict[str, Any]:
         "imagePullPolicy": cluster.sidecar.image_pull_policy,
         "command": ["parti", "backup", "save", backup.url or names.BACKUP_MOUNT, *options],
         **_credentials(backup.secret),
-        "volumeMounts": [mount] if backup.claim else [],
+        "volumeMounts": [*([mount] if backup.claim else []), *backup.mounts],
         "securityContext": restricted_security(),
-        "resources": _RESOURCES,
+        "resources": dict(backup.resources),
         "terminationMessagePolicy": "FallbackToLogsOnError",
     }
 

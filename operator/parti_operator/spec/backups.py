@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 
 from parti_operator import names
+from parti_operator.spec.mounts import read_mounts
 from parti_operator.spec.reading import Section
+from parti_operator.spec.sidecar_resources import DEFAULTS, filled, read_resources
 from parti_operator.spec.values import Backup, Restore
 
 KEEP_DEFAULT = 7
@@ -22,12 +24,20 @@ def read_backup(spec: Section) -> Backup | None:
     url, secret = _bucket(given)
     if url.endswith((".backup", ".gz")):
         raise given.refusal("url", "must name a directory, not a file")
+    labels = given.mapping("labels")
+    if names.CLUSTER_LABEL in labels:
+        raise given.refusal("labels", f"{names.CLUSTER_LABEL} would make the job's pods members")
     return Backup(
         schedule=given.text("schedule"),
         claim=_text(given, "claimName"),
         url=url,
         secret=secret,
         keep=given.number("keep", 1, KEEP_MAX) if given.has("keep") else KEEP_DEFAULT,
+        resources=filled({**DEFAULTS, **read_resources(given)}),
+        labels=labels,
+        annotations=given.mapping("annotations"),
+        affinity=given.mapping("affinity") if given.has("affinity") else None,
+        mounts=read_mounts(spec, "backup"),
     )
 
 

@@ -228,6 +228,12 @@ class Backup:
     url: str = ""
     secret: str = ""  # its keys become the variables that hold the URL's credentials
     keep: int
+    # The remaining fields describe the job's pod.
+    resources: Mapping[str, Any]
+    labels: Mapping[str, str]
+    annotations: Mapping[str, str]
+    affinity: Mapping[str, Any] | None  # None: the node affinity of the members
+    mounts: tuple[Mapping[str, Any], ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -139,11 +139,11 @@ def _templates(state: ClusterState, cluster: ClusterSpec, secret: str) -> list[d
     plain = [pod_template(each, name, mounted) for mounted, each in variants]
     if cluster.sidecar.names_image and _tag_version(cluster.sidecar.image) < _ADDITIONS_SINCE:
         return plain
-    newest = [
+    complete = [
         with_additions(each, pod_template(each, name, mounted, pauses=True))
         for mounted, each in variants
     ]
-    return [*newest, *plain]
+    return [*complete, *plain]
 
 
 def _tag_version(image: str) -> tuple[int, ...]:
