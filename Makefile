@@ -12,7 +12,7 @@ STAMP := $(VENV)/.installed
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo docs test test-all test-deps verify unit quick pure process external long kube scenarios testbed kube-up kube-down mutants fuzz dependencies compiled test-compiled dist bench format proto clean
+.PHONY: help setup demo docs test test-all test-deps verify unit quick pure process external long kube scenarios testbed kube-up kube-down mutants fuzz dependencies compiled test-compiled images dist bench format proto clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
@@ -153,6 +153,10 @@ compiled: $(STAMP) ## A copy of the packages in build/compiled, with the busiest
 test-compiled: compiled ## `make unit`, with the simulator's seeds, on compiled modules
 	PYTHONPATH=$(COMPILED) \
 	  PYTEST_ADDOPTS="-p tests.compiled -o pythonpath=. --deselect tests/mutants" $(MAKE) unit
+
+images: ## Build the images; with REGISTRY=HOST/PATH, push them there. Prints the flags for Helm
+	@$(PYTHON) tools/images.py --registry="$(REGISTRY)" --tag="$(TAG)" --platform="$(PLATFORM)" \
+	  --base="$(BASE)" --compile="$(COMPILE)"
 
 dist: $(STAMP) ## Wheels, source distribution, SDKs, chart, images and SBOMs in dist/
 	rm -rf dist

@@ -9,7 +9,6 @@ import argparse
 import hashlib
 import os
 import re
-import shlex
 import shutil
 import subprocess
 import sys
@@ -19,13 +18,12 @@ from pathlib import Path
 import helm_python
 
 from parti_common.version import VERSION
+from tools.images import IMAGES, STEP_S, engine, image_name
 from tools.render_manifests import CHART
 from tools.sdk_packages import go, npm
 
 ROOT = Path(__file__).resolve().parent.parent
-IMAGES = ("sidecar", "operator", "example")
 SUMS = "SHA256SUMS"
-STEP_S = 3_600
 _PINNED = re.compile(r"\S+@sha256:[0-9a-f]{64}")
 
 
@@ -49,11 +47,6 @@ def chart(out: Path) -> None:
     with helm_python.Chart.load(CHART) as loaded:
         loaded.save(out)
     shutil.copy(ROOT / "manifests" / "install.yaml", out)
-
-
-def engine() -> list[str]:
-    """Return the command that builds images."""
-    return shlex.split(os.environ.get("ENGINE", "")) or ["docker"]
 
 
 def is_buildah() -> bool:
@@ -86,7 +79,7 @@ def images(out: Path) -> None:
     build = [*engine(), "build", f"--build-arg=BASE={base}"]
     label = f"--label=org.opencontainers.image.base.name={base}"
     for target in IMAGES:
-        name = f"ghcr.io/parti-dev/parti-{target}:{VERSION}"
+        name = image_name(target)
         archive = out / f"parti-{target}-{VERSION}.image.tar"
         run(*build, label, "--target", target, "--tag", name, ".", BUILDAH_LAYERS="true")
         if is_buildah():

@@ -126,20 +126,36 @@ def test_a_base_without_a_digest_is_refused(calls: Path, monkeypatch: pytest.Mon
     assert "docker build" not in calls.read_text()
 
 
+@pytest.mark.parametrize("registry", ["", "127.0.0.1:5000/shop/"])
+def test_make_images_pushes_only_to_a_given_registry(calls: Path, registry: str) -> None:
+    flags = type_in(ROOT, f"make -s images REGISTRY={registry} TAG=7 PLATFORM=linux/amd64")
+    name = f"{registry or 'ghcr.io/parti-dev/'}parti-sidecar"
+    assert f"--set sidecarImage.repository={name} --set-string sidecarImage.tag=7" in flags
+    lines = calls.read_text().splitlines()
+    assert f"docker build --platform=linux/amd64 --target sidecar --tag {name}:7 ." in lines
+    assert [line.split()[1] for line in lines] == ["build"] * 3 + ["push"] * (3 if registry else 0)
+
+
+def test_make_images_refuses_a_registry_with_a_scheme_before_it_builds(calls: Path) -> None:
+    printed = type_in(ROOT, "make -s images REGISTRY=https://127.0.0.1:5000 2>&1 || true")
+    assert ("without a scheme" in printed, calls.exists()) == (True, False)
+
+
 def test_the_release_page_publishes_what_was_built(
     built: Path, calls: Path, tmp_path: Path
 ) -> None:
     dist.images(shutil.copytree(built, tmp_path / "dist"))
     saved = re.findall(r"save --output .*/(dist/\S+) (\S+)", calls.read_text())
+    registry = saved[0][1].rpartition("/")[0]
     calls.unlink()
     [steps] = blocks(DOCS / "releasing.md", "sh")
-    before = f"""set -e; V={VERSION}; PATH="$PWD:$PATH"; mkdir wheelhouse; touch wheelhouse/a.whl
+    before = f"""set -e; V={VERSION}; REGISTRY={registry}; PATH="$PWD:$PATH"
+        mkdir wheelhouse; touch wheelhouse/a.whl
         unset GIT_DIR GIT_INDEX_FILE; export GIT_CONFIG_GLOBAL=/dev/null
         git init; git init --bare remote; git remote add origin remote
         git -c user.name=test -c user.email=test@localhost commit --allow-empty -m release"""
     assert type_in(tmp_path, f"{before}\n{steps}git -C remote tag").endswith(f"\nv{VERSION}\n")
     chart, source, wheel = (next(built.glob(f"*.{end}")).name for end in ("tgz", "tar.gz", "whl"))
-    registry = saved[0][1].rpartition("/")[0]
     assert calls.read_text() == (
         "".join(f"docker load --input {file}\ndocker push {name}\n" for file, name in saved)
         + f"helm push dist/{chart} oci://{registry}/charts\n"

@@ -66,14 +66,18 @@ def _filled(name: str, arguments: Mapping[str, str]) -> str:
     return re.sub(r"\$\{?(\w+)\}?", lambda found: arguments.get(found[1], found[0]), name)
 
 
-def _buildah(*arguments: str | Path, deadline_s: float = 120.0) -> str:
+def command() -> list[str]:
+    """Return the command that runs buildah on the testbed's store."""
     store = layout.cache_folder() / "buildah"
     where = ["--root", f"{store}/root", "--runroot", f"{store}/run", "--storage-driver", "overlay"]
+    # nice: tests that need no image may run meanwhile.
+    return ["nice", "-n", "19", "buildah", *where]
+
+
+def _buildah(*arguments: str | Path, deadline_s: float = 120.0) -> str:
     # chroot: a RUN step needs no runtime, cgroup or network of its own.
     environment = {**os.environ, "BUILDAH_ISOLATION": "chroot"}
-    # nice: tests that need no image may run meanwhile.
-    command = ["nice", "-n", "19", "buildah", *where, *arguments]
-    return run(command, deadline_s=deadline_s, environment=environment)
+    return run([*command(), *arguments], deadline_s=deadline_s, environment=environment)
 
 
 def build(folder: Path, target: str, name: str, dockerfile: Path | None = None) -> None:

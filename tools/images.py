@@ -1,0 +1,85 @@
+"""Build the images, push them to a registry, and print the Helm flags that use them.
+
+`make images` runs this. It needs only the standard library and a container engine.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+IMAGES = ("sidecar", "operator", "example")
+# The chart and the samples name their images after this registry.
+DEFAULT_REGISTRY = "ghcr.io/parti-dev"
+VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]["version"]
+STEP_S = 3_600
+_REGISTRY = re.compile(r"[A-Za-z0-9.-]+(:\d+)?(/[a-z0-9._-]+)*")
+
+
+def engine() -> list[str]:
+    """Return the command that builds images."""
+    return shlex.split(os.environ.get("ENGINE", "")) or ["docker"]
+
+
+def image_name(target: str, registry: str = DEFAULT_REGISTRY, tag: str = VERSION) -> str:
+    """Return the name of the image of a Dockerfile's target."""
+    return f"{registry}/parti-{target}:{tag}"
+
+
+def helm_flags(registry: str, tag: str) -> str:
+    """Return the flags with which the chart uses these images."""
+    return " ".join(
+        f"--set {value}.repository={registry}/parti-{target} --set-string {value}.tag={tag}"
+        for value, target in (("image", "operator"), ("sidecarImage", "sidecar"))
+    )
+
+
+def _run(*arguments: str) -> None:
+    """Run the engine. Its output goes to stderr, so that stdout has only the Helm flags."""
+    environment = {"BUILDAH_LAYERS": "true", **os.environ}  # the images share most of their layers
+    command = [*engine(), *arguments]
+    subprocess.run(
+        command, cwd=ROOT, env=environment, stdout=sys.stderr, check=True, timeout=STEP_S
+    )
+
+
+def main() -> None:
+    """Build all images before pushing any, so that a failed build leaves the registry unchanged."""
+    parser = argparse.ArgumentParser(prog="make images", description=__doc__)
+    for option in ("registry", "tag", "platform", "base", "compile"):
+        parser.add_argument(f"--{option}", default="", help=f"make's {option.upper()}")
+    given = parser.parse_args()
+    registry, tag = given.registry.rstrip("/") or DEFAULT_REGISTRY, given.tag or VERSION
+    if not _REGISTRY.fullmatch(registry):
+        parser.error(f"REGISTRY is HOST[:PORT][/path], without a scheme, not {given.registry!r}")
+    if not shutil.which(engine()[0]):
+        parser.error(f"{engine()[0]} is not installed; ENGINE may name docker, podman or buildah")
+    options = {
+        "--platform=": given.platform,
+        "--build-arg=BASE=": given.base,
+        "--build-arg=COMPILE=": given.compile,
+    }
+    chosen = [option + value for option, value in options.items() if value]
+    names = {target: image_name(target, registry, tag) for target in IMAGES}
+    try:
+        for target, name in names.items():
+            _run("build", *chosen, "--target", target, "--tag", name, ".")
+        for name in names.values() if given.registry else ():
+            _run("push", name)
+    except subprocess.SubprocessError as error:
+        sys.exit(f"the images are not complete: {error}")
+    done = "Pushed" if given.registry else "Built"
+    sys.stderr.write(f"{done} {', '.join(names.values())}. The flags for Helm are:\n")
+    print(helm_flags(registry, tag))
+
+
+if __name__ == "__main__":
+    main()
