@@ -130,4 +130,5 @@ def _refusal(fence: Fence, taken: Taken, cluster_id: str) -> str:
     if taken.cluster_id != cluster_id:
         cause = f"the database belongs to cluster {taken.cluster_id}"
     command = f"python -m parti.entities adopt STORE {cluster_id}"
+    command += " (on Kubernetes: kubectl parti entities NAME adopt)"
     return f"{cause}; if this cluster is new and replaces the former one, run: {command}"
