@@ -173,7 +173,7 @@ class Generator:
         def value() -> Any:
             if self.random.random() < 0.05:
                 self.unsupported = True
-                return self.random.choice([Opaque(), 2**80, 1j])
+                return self.random.choice([Opaque(), 2**80, range(3)])
             return item.value()
 
         return self.random.choice(

@@ -71,6 +71,16 @@ class Codec(Reader):
         for the receiver to refuse.
         """
         try:
+            return self._send(value, checked=checked)
+        except TypeError:
+            with contextlib.suppress(*VALUE_ERRORS):
+                conformer = Conformer(may_drop=True, to_builtins=True)
+                value = conformer.conform(copy.deepcopy(value), self.hint)
+                return self._send(value, checked=checked)
+            raise
+
+    def _send(self, value: Any, *, checked: bool) -> tuple[bytes, bytes]:
+        try:
             data = pack(value)
         except VALUE_ERRORS as error:
             raise TypeError(f"{self.title} cannot be sent: {error}") from None

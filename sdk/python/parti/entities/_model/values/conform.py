@@ -17,20 +17,35 @@ from msgspec import ValidationError
 from parti.entities._model.values import records, unknown
 from parti.entities._model.values.compare import is_mutable
 from parti.entities._model.values.decoding import build
-from parti.entities._model.values.hints import Option, entry_hints, item_hints, members, options
+from parti.entities._model.values.hints import (
+    ANYTHING,
+    Option,
+    entry_hints,
+    item_hints,
+    members,
+    options,
+)
 from parti.entities._model.values.plain import pack, unpack
+from parti.entities._model.values.scalars import as_builtin, base_of, is_numpy
 
 
 class Conformer:
-    """Converts values to their annotated types, and copies mutable objects that occur twice."""
+    """Converts values to their annotated types, and copies mutable objects that occur twice.
 
-    def __init__(self, *, may_drop: bool = False) -> None:
+    With `to_builtins`, other libraries' scalars and arrays become built-in values, unless the
+    annotation names their class.
+    """
+
+    def __init__(self, *, may_drop: bool = False, to_builtins: bool = False) -> None:
+        self._to_builtins = to_builtins
         self.converted = ""  # describes a conversion whose result is not equal to the original
         self._may_drop = may_drop
         self._seen: dict[int, object] = {}
 
     def conform(self, value: Any, hint: Any) -> Any:
         """Return the value as annotated; raise ValidationError if it cannot be converted."""
+        if self._to_builtins:
+            value = builtin_for(value, hint)
         option = _matching(value, hint)
         if option is None:
             return self._converted(value, hint)
@@ -78,6 +93,8 @@ class Conformer:
             )
             if result is not value and not as_value:
                 records.assign(record, name, result)
+        if model and self._to_builtins and record.model_extra:
+            self._mapping(record.model_extra, ANYTHING)
 
     def _mapping(self, mapping: dict[Any, Any], option: Option) -> None:
         key_hint, hint, named = entry_hints(option)
@@ -101,6 +118,15 @@ class Conformer:
         sequence.clear()
         (sequence.update if isinstance(sequence, set) else sequence.extend)(items)
         return sequence
+
+
+def builtin_for(value: Any, hint: Any) -> Any:
+    """Return another library's scalar or array as a built-in, unless the annotation names it."""
+    classes = [option.cls for option in options(hint)]
+    if is_numpy(value) and value.ndim:
+        return value if object in classes else value.tolist()
+    is_named = any(base_of(cls) and isinstance(value, cls) for cls in classes)
+    return value if is_named else as_builtin(value)
 
 
 def _matching(value: object, hint: Any) -> Option | None:

@@ -2,9 +2,11 @@
 
 Scalars and lists represent themselves. Every other value is a map with these keys:
 
-    t  the tag: a key of `_TEXTS` or `_CONTAINERS`, "time", "enum", "secret", "text" or "record"
+    t  the tag: a key of `_TEXTS` or `_CONTAINERS`, "time", "enum", "secret", "text", "scalar" or
+       "record"
     v  the content
     c  the class as module, name, and whether it is the only class that the annotation names
+    g  the origin and arguments of a generic pydantic model, whose class may not exist yet
     x  a time zone, a `maxlen`, the default of a `defaultdict`, or a record's undeclared attributes
     h  true if the record's `__post_init__` has to recreate attributes that cannot be saved
     s  the fields of a pydantic model that were set explicitly
@@ -14,15 +16,18 @@ Reading never imports a module, and creates only records, enums, containers and 
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import functools
+import operator
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterator
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
-from typing import Any, Final
+from types import UnionType
+from typing import Any, Final, Union, get_args, get_origin
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
@@ -32,6 +37,7 @@ from parti.entities._model.values import records
 from parti.entities._model.values.compare import CONTAINERS, SCALARS, is_mutable, same, zone_name
 from parti.entities._model.values.hints import mentioned
 from parti.entities._model.values.plain import pack, unpack
+from parti.entities._model.values.scalars import as_builtin, base_of, is_value_type
 
 Scope = tuple[type, ...]  # the classes that the annotation of the enclosing field names
 
@@ -40,7 +46,6 @@ _CONTAINERS: Final[dict[str, Any]] = {
     x.__name__: x for x in (defaultdict, OrderedDict, Counter, *CONTAINERS)
 }
 _FACTORIES: Final = {x.__name__: x for x in (*SCALARS, *CONTAINERS, Counter, Decimal)}
-_VALUE_PACKAGES: Final = {"fractions", "ipaddress", "pathlib", "pydantic", "pydantic_core"}
 
 
 class UnknownClassError(TypeError):
@@ -84,8 +89,10 @@ class Writer:
         if hasattr(cls, "get_secret_value"):
             secret = self.write(value.get_secret_value(), scope)
             return {"t": "secret", "c": _name(cls, scope), "v": secret}
-        if _is_value_type(cls):
+        if is_value_type(cls):
             return {"t": "text", "c": _name(cls, scope), "v": str(value)}
+        if base_of(cls) in SCALARS and issubclass(cls, scope):
+            return {"t": "scalar", "c": _name(cls, scope), "v": as_builtin(value)}
         raise TypeError(f"a value of type {cls.__name__} cannot be sent or saved")
 
     def _container(self, value: Any, scope: Scope) -> dict[str, Any]:
@@ -132,6 +139,10 @@ class Writer:
         self._undeclared = outer
         if records.is_model(cls):
             node["s"] = sorted(record.model_fields_set)
+            if _generic_parts(cls)[1] and cls not in scope and cls is not _loaded(*node["c"][:2]):
+                with contextlib.suppress(TypeError):  # then the class has to exist in the reader
+                    if _annotation(described := _described(cls)) is cls:
+                        node["g"] = described
         return node
 
 
@@ -164,10 +175,13 @@ def _read_leaf(node: dict[str, Any], scope: Scope) -> Any:
         return moment.replace(tzinfo=ZoneInfo(zone) if zone else moment.tzinfo, fold=fold)
     if tag == "unset":
         return msgspec.UNSET
+    if tag == "scalar":
+        cls = _find(node["c"], scope, lambda cls: base_of(cls) is type(content))
+        return type(content).__new__(cls, content)
     accepted: dict[str, Callable[[Any], bool]] = {
         "enum": lambda cls: issubclass(cls, Enum),
         "secret": lambda cls: hasattr(cls, "get_secret_value"),
-        "text": _is_value_type,
+        "text": is_value_type,
     }
     return _find(node["c"], scope, accepted[tag])(read(content, scope))
 
@@ -193,7 +207,7 @@ def _read_container(node: dict[str, Any], scope: Scope, inner: Callable[[Any], A
 
 
 def _read_record(node: dict[str, Any], scope: Scope) -> Any:
-    cls = _find(node["c"], scope, lambda cls: records.fields(cls) is not None)
+    cls = _record_class(node, scope)
     declared = records.fields(cls) or {}
 
     def read_fields() -> dict[str, Any]:
@@ -218,13 +232,47 @@ def _read_record(node: dict[str, Any], scope: Scope) -> Any:
     return record
 
 
+def _record_class(node: dict[str, Any], scope: Scope) -> Any:
+    if "g" in node:
+        with contextlib.suppress(UnknownClassError):
+            if isinstance(cls := _annotation(node["g"]), type) and records.is_model(cls):
+                return cls
+    return _find(node["c"], scope, lambda cls: records.fields(cls) is not None)
+
+
+def _generic_parts(hint: Any) -> tuple[Any, tuple[Any, ...]]:
+    """Return the origin and the arguments of an annotation such as `Page[Row]` or `list[int]`."""
+    generic = vars(hint).get("__pydantic_generic_metadata__") if isinstance(hint, type) else None
+    if generic and generic["origin"]:
+        return generic["origin"], generic["args"]
+    return get_origin(hint) or hint, get_args(hint)
+
+
+def _described(hint: Any) -> Any:
+    """Return an annotation as module, name and arguments; a union has no module."""
+    origin, args = _generic_parts(hint)
+    if origin is None or origin is type(None):
+        return None
+    if origin in (Union, UnionType):
+        return ["", "|" if origin is UnionType else "Union", *map(_described, args)]
+    if not isinstance(origin, type):
+        raise TypeError(f"{hint} is not a class")
+    return [origin.__module__, origin.__qualname__, *map(_described, args)]
+
+
+def _annotation(described: Any) -> Any:
+    if described is None:
+        return None
+    module, name, *inner = described
+    args = tuple(map(_annotation, inner))
+    if name == "|":
+        return functools.reduce(operator.or_, args)
+    origin: Any = _find([module, name, False], (), bool) if module else Union
+    return origin[args] if args else origin
+
+
 def _settable(model: Any) -> set[str]:
     return {*type(model).model_fields, *(model.model_extra or ())}
-
-
-def _is_value_type(cls: Any) -> bool:
-    """Return whether the class is a library's type that can be created from its `str`."""
-    return cls.__module__.partition(".")[0] in _VALUE_PACKAGES and cls.__str__ is not object.__str__
 
 
 def _name(cls: type, scope: Scope) -> list[Any]:
@@ -238,15 +286,21 @@ def _find(name: list[Any], scope: Scope, accepts: Callable[[Any], bool]) -> Any:
     named = [cls for cls in related if cls.__qualname__ == qualname and accepts(cls)]
     if not named and was_only and len(scope) == 1 and accepts(scope[0]):
         return scope[0]  # the annotated class was renamed
-    loaded: Any = sys.modules.get(module)
-    for part in qualname.split("."):
-        loaded = getattr(loaded, "__dict__", {}).get(part)
+    loaded = _loaded(module, qualname)
     if isinstance(loaded, type) and accepts(loaded):
         named.append(loaded)
     if not named:
         text = "import it in every process, or name it in the annotation"
         raise UnknownClassError(f"the class {module}.{qualname} is not known: {text}")
     return next((cls for cls in named if cls.__module__ == module), named[0])
+
+
+def _loaded(module: str, qualname: str) -> Any:
+    """Return what a module that is already imported has under a name, or None."""
+    loaded: Any = sys.modules.get(module)
+    for part in qualname.split("."):
+        loaded = getattr(loaded, "__dict__", {}).get(part)
+    return loaded
 
 
 def _descendants(cls: type) -> Iterator[type]:

@@ -7,6 +7,8 @@ from typing import Any, Final
 
 import msgspec
 
+from parti.entities._model.values.scalars import as_builtin, is_value_type
+
 
 def to_builtin(value: Any) -> Any:
     """Convert a value that msgspec cannot encode; raise TypeError for unsupported types."""
@@ -14,6 +16,10 @@ def to_builtin(value: Any) -> Any:
         return value.model_dump(mode="json", by_alias=True, round_trip=True)
     if isinstance(value, deque):
         return list(value)
+    if (builtin := as_builtin(value)) is not value:
+        return builtin
+    if is_value_type(type(value)) and not hasattr(value, "get_secret_value"):  # its text is masked
+        return str(value)
     raise TypeError(f"a value of type {type(value).__name__} cannot be sent or saved")
 
 
