@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 import parti
+from parti.entities._model.values import copies
 from parti.entities.testing import Sandbox
 from tests.parti.entities.generated import Generator, described
 
@@ -52,7 +53,9 @@ class Case:
 
 
 @pytest.mark.parametrize("batch", range(BATCHES))
-async def test_a_value_comes_back_unchanged_or_the_turn_names_its_field(batch: int) -> None:
+async def test_a_value_comes_back_unchanged_or_the_turn_names_its_field(batch, monkeypatch):
+    if batch % 2:  # treat every state as a large one, of which a decoded copy is kept
+        monkeypatch.setattr(copies, "STATE_BYTES_MIN", 0)
     cases = [Case(batch * SEEDS_PER_BATCH + at) for at in range(SEEDS_PER_BATCH)]
     async with Sandbox(*(case.kind for case in cases)) as box:
         for case in cases:

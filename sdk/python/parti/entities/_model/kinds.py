@@ -89,13 +89,16 @@ class Kind:
                     raise AttributeError(f"{self.name}.{name} is not a field: {text}")
         return {name: attributes[name] for name in self.fields}
 
-    def state_of(self, entity: object) -> bytes:
-        """Return an entity's encoded state, and convert its fields to their annotated types."""
+    def state_of(self, entity: object, before: bytes = b"") -> bytes:
+        """Return an entity's encoded state, and convert its fields to their annotated types.
+
+        `before` is the state that the entity had, which spares decoding its unchanged parts.
+        """
         # fast path: the entity has no attribute besides its fields
         if [*vars(entity)] == self._names:
-            return self.state.encode(vars(entity))
+            return self.state.encode(vars(entity), before)
         values = self.values_of(entity)
-        state = self.state.encode(values)
+        state = self.state.encode(values, before)
         vars(entity).update(values)
         return state
 

@@ -17,7 +17,7 @@ from xxhash import xxh3_64_digest
 
 from parti.entities import _limits as limits
 from parti.entities._model.json_forms import EXACT_KEY, is_json_state, state_as_msgpack
-from parti.entities._model.values import records, unknown
+from parti.entities._model.values import copies, records, unknown
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, warn_once
 from parti.entities._model.values.compare import Comparison, same
 from parti.entities._model.values.conform import Conformer
@@ -62,13 +62,19 @@ class StateCodec:
         classes = (cls for hint in hints.values() for cls in mentioned(hint))
         has_records = any(records.fields(cls) is not None for cls in classes)
         self._has_hooks = has_records and self._is_ordinary is None
+        self._kept = copies.KeptCopies()
 
     def defaults(self) -> Values:
         """Return a dict with a freshly created default value for each field."""
         return {name: default() for name, default in self._defaults.items()}
 
-    def encode(self, values: Values) -> bytes:
-        """Return bytes that decode to the same values. Converts `values` to their annotations."""
+    def encode(self, values: Values, before: bytes = b"") -> bytes:
+        """Return bytes that decode to the same values. Converts `values` to their annotations.
+
+        `before` is the state from which the values were decoded, if there is one.
+        """
+        if len(before) >= copies.STATE_BYTES_MIN and (state := self._changed(values, before)):
+            return state
         try:
             state = pack(values)
             if self._is_ordinary is not None and self._is_ordinary(values.values()):
@@ -86,6 +92,20 @@ class StateCodec:
 
     def decode(self, state: bytes) -> Values:
         """Return new values from bytes that `encode` has returned."""
+        if len(state) < copies.STATE_BYTES_MIN or self._is_ordinary is not None:
+            return self._decoded(state)
+        kept = self._kept.get(state)
+        if kept is None:
+            self._kept.keep(state, kept := self._decoded(state))
+        values = {}
+        for name in self._codecs:
+            try:
+                values[name] = copies.copied(kept[name])
+            except copies.CannotCopyError:
+                values[name] = self._field(name, self._split(state).get(name))
+        return values
+
+    def _decoded(self, state: bytes) -> Values:
         if _EXACT_MARK not in state:
             try:
                 values = msgspec.structs.asdict(self._struct.unpack(state))
@@ -143,19 +163,49 @@ class StateCodec:
             still_kept[name] = forms.setdefault(name, stored)
         return _joined(forms), _joined(still_kept)
 
+    def _changed(self, values: Values, before: bytes) -> bytes | None:
+        """Encode values, decoding only what differs from the kept copy of `before`.
+
+        Every value is still compared with its decoded copy, because a change need not show in the
+        bytes, as with a time zone. Returns None if the values need the full procedure.
+        """
+        kept = self._kept.get(before)
+        if kept is None:
+            return None
+        forms, decoded, comparison = self._split(before), {}, Comparison()
+        try:
+            for name, codec in self._codecs.items():
+                old, plain = forms[name], pack(values[name])
+                if plain == old.plain:
+                    decoded[name] = kept[name]
+                elif old.exact:
+                    forms[name] = self._forms(name, values, Conformer())
+                    decoded[name] = _value(codec, forms[name])
+                else:
+                    forms[name] = Forms(plain)
+                    decoded[name] = copies.decode_changes(codec, plain, old.plain, kept[name])
+            ours = [values[name] for name in decoded]
+            if not comparison.same(ours, [*decoded.values()]) or comparison.aliased:
+                return None
+        except VALUE_ERRORS:
+            return None
+        state = _joined({name: forms[name] for name in decoded})
+        self._kept.keep(state, decoded, instead_of=before)
+        return state
+
     # -- encoding and decoding of a single field
 
     def _forms(self, name: str, values: Values, conformer: Conformer) -> Forms:
         codec = self._codecs[name]
+        conformer.converted = ""
         try:
-            # Encode first, to reject cycles and unsupported types before the value is traversed.
-            pack(values[name])
-            conformer.converted = ""
-            value = values[name] = conformer.conform(values[name], codec.hint)
-            plain = pack(value)
-            forms = Forms(
-                plain, b"" if same(value, codec.unpack(plain)) else codec.exact_form(value)
-            )
+            try:
+                # Encode first, to reject cycles before the value is traversed.
+                pack(values[name])
+                forms = _conformed(codec, name, values, conformer)
+            except (TypeError, ValueError):
+                conformer = Conformer(to_builtins=True)
+                forms = _conformed(codec, name, values, conformer)
         except msgspec.DecodeError as error:
             text = f"the state of {self._name} is not as annotated: {codec.title}: {error}"
             raise TypeError(text) from None
@@ -167,12 +217,11 @@ class StateCodec:
         return forms
 
     def _values(self, stored: dict[str, Forms]) -> Values:
-        values = {}
-        for name, codec in self._codecs.items():
-            with self._reading(name):
-                forms = stored.get(name)
-                values[name] = self._defaults[name]() if forms is None else _value(codec, forms)
-        return values
+        return {name: self._field(name, stored.get(name)) for name in self._codecs}
+
+    def _field(self, name: str, forms: Forms | None) -> Any:
+        with self._reading(name):
+            return self._defaults[name]() if forms is None else _value(self._codecs[name], forms)
 
     def _upgraded(self, old: dict[str, Forms], upgrade: Upgrade) -> tuple[bytes, dict[str, Forms]]:
         """Return the upgraded state, and the fields that `upgrade` returned and the class lacks."""
@@ -253,6 +302,13 @@ class StateCodec:
             f"the fields of {self._name} hold one object in two places, and it is saved as two "
             "copies: store a copy or a key, or keep an index in an attribute that begins with `_`"
         )
+
+
+def _conformed(codec: Codec, name: str, values: Values, conformer: Conformer) -> Forms:
+    """Convert a field to its annotation, in place, and return its verified encodings."""
+    value = values[name] = conformer.conform(values[name], codec.hint)
+    plain = pack(value)
+    return Forms(plain, b"" if same(value, codec.unpack(plain)) else codec.exact_form(value))
 
 
 def _value(codec: Codec, forms: Forms) -> Any:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Collection, Mapping
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 import msgspec
 from msgspec import Raw, ValidationError
@@ -24,8 +24,10 @@ from parti.entities._model.values.hints import (
     members,
     mentioned,
     options,
+    per_class,
 )
 from parti.entities._model.values.plain import pack, to_json, unpack
+from parti.entities._model.values.scalars import base_of, is_value_type
 
 _SEQUENCES: Final = (list, tuple, set, frozenset, deque)
 
@@ -56,18 +58,29 @@ def build(raw: Any, hint: Any, *, saved: bool = False) -> Any:
 
     With `saved`, the fields of records keep their values even if validators would change them.
     """
-    choices = options(hint)
-    if any(option.cls is object for option in choices):
+    unchanged = _unchanged_types(hint)
+    if unchanged is None or type(raw) in unchanged:
         return raw
     if _is_native(hint) and not (saved and type(raw) not in SCALARS):
         return _convert(raw, hint)
-    failures = []
-    for option in sorted(choices, key=lambda option: _distance(raw, option)):
+    choices, failures = options(hint), []
+    for option in sorted(choices, key=lambda x: _distance(raw, x)) if choices[1:] else choices:
         try:
             return _build_as(raw, option, saved=saved)
         except (ValidationError, TypeError, ValueError) as error:
             failures.append(str(error))
     raise ValidationError("; ".join(dict.fromkeys(failures)))
+
+
+@cached
+def _unchanged_types(hint: Any) -> frozenset[type] | None:
+    """Return the scalar types that an annotation accepts as they are, or None for all values."""
+    choices = options(hint)
+    if any(option.cls is object for option in choices):
+        return None
+    if any(hasattr(one, "__metadata__") for one in (hint, *get_args(hint))):
+        return frozenset()  # `Annotated` may have constraints
+    return frozenset(x.cls for x in choices if x.cls in SCALARS and x.hint is x.cls)
 
 
 @cached
@@ -90,15 +103,29 @@ def _custom(hint: Any, raw: Any) -> Any:
     option = options(hint)[0]
     if option.cls in (Counter, OrderedDict, defaultdict, deque):
         return _build_as(raw, option, saved=False)
+    if (base := base_of(option.cls)) in SCALARS:
+        return base.__new__(option.cls, _convert(raw, base))
+    if type(raw) is str and is_value_type(option.cls):
+        return option.cls(raw)
     return raw
 
 
 def _distance(raw: Any, option: Option) -> int:
     """Rank the members of a union: the value's own type, then records by differing field names."""
-    declared = records.fields(option.cls)
-    if declared is not None and isinstance(raw, dict):
-        return len(raw.keys() ^ {field.key for field in declared.values()})
+    if isinstance(raw, dict) and records.fields(option.cls) is not None:
+        return len(raw.keys() ^ _keys(option.cls))
     return 0 if type(raw) is option.cls else 1
+
+
+@per_class
+def _keys(cls: Any) -> frozenset[str]:
+    return frozenset(field.key for field in (records.fields(cls) or {}).values())
+
+
+@cached
+def _field_hints(option: Option) -> dict[str, Any]:
+    hints = {name: field.hint for name, field in (records.fields(option.cls) or {}).items()}
+    return hints if records.is_model(option.cls) else hints | members(option.hint)
 
 
 def _build_as(raw: Any, option: Option, *, saved: bool) -> Any:
@@ -161,10 +188,7 @@ def _sequence(raw: Any, option: Option, *, saved: bool) -> Any:
 
 def _record(raw: Any, option: Option, *, saved: bool) -> Any:
     cls, declared = option.cls, records.fields(option.cls) or {}
-    hints = {name: field.hint for name, field in declared.items()}
-    if not records.is_model(cls):
-        hints |= members(option.hint)
-    given = {}
+    hints, given = _field_hints(option), {}
     if isinstance(raw, dict):
         keys = {name: x.key if x.key in raw else name for name, x in declared.items()}
         given = {name: raw[key] for name, key in keys.items() if key in raw}

@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple, TypeVar, get_args, get_origin, get_ty
 
 T = TypeVar("T")
 
+_CACHED_MAX: Final = 16_384
 _WRAPPERS: Final = (typing.Annotated, typing.Final, typing.Required, typing.NotRequired)
 
 
@@ -31,15 +32,16 @@ def per_class(function: Callable[[Any], T]) -> Callable[[Any], T]:
 
 
 def cached(function: Callable[[Any], T]) -> Callable[[Any], T]:
-    """Cache a function of one annotation, except for annotations that are not hashable."""
-    remembering = functools.lru_cache(4_096)(function)
+    """Cache a function of one annotation by its identity; hashing one is slow or impossible."""
+    results: dict[int, tuple[T, Any]] = {}  # keeps each annotation, so that its id is not reused
 
     def call(hint: Any) -> T:
-        try:
-            hash(hint)
-        except TypeError:
-            return function(hint)
-        return remembering(hint)
+        found = results.get(id(hint))
+        if found is None:
+            if len(results) >= _CACHED_MAX:
+                results.clear()
+            found = results[id(hint)] = function(hint), hint
+        return found[0]
 
     return call
 

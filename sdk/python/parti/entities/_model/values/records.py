@@ -52,6 +52,11 @@ def is_frozen(cls: Any) -> bool:
     return bool(config.frozen if config else getattr(cls, "model_config", {}).get("frozen"))
 
 
+def has_slots(cls: Any) -> bool:
+    """Return whether instances of a record class keep attributes outside their `__dict__`."""
+    return bool(_layout(cls)[0]) or not cls.__dictoffset__
+
+
 def attributes(record: Any) -> dict[str, Any]:
     """Return everything that an object holds, except for cached properties. Do not modify it."""
     slots, caches = _layout(type(record))

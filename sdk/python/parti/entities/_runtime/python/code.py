@@ -48,7 +48,7 @@ class PythonCode:
             if method.streams:
                 work = pass_chunks(work, method, turn, msgpack=msgpack)
             result = await within(self._timeout_s, work, method.title)
-            state = kind.state_of(entity)
+            state = kind.state_of(entity, cell.state)
             reply = b"" if method.streams else method.answer(result, msgpack=msgpack)
             self._record_state(effect, kind, state, turn.blank)
         except BaseException as error:

@@ -1,0 +1,135 @@
+"""A turn decodes only the changed parts of a large state, and still verifies every value."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import Any, ClassVar
+from zoneinfo import ZoneInfo
+
+import pydantic
+import pytest
+
+import parti
+from parti.entities._model.kinds import kind_for
+from parti.entities._model.values import copies
+from parti.entities.testing import Sandbox
+
+NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
+COUNT = 100
+KEPT_OUTSIDE: list[Any] = []
+
+
+@dataclass
+class Note:
+    decoded: ClassVar[int] = 0
+    text: str
+    at: datetime = NOON
+
+    def __post_init__(self) -> None:
+        Note.decoded += 1
+
+
+@dataclass
+class Twins:
+    left: list[int] = field(default_factory=list)
+    right: list[int] = field(default_factory=list)
+
+    def __post_init__(self) -> None:
+        self.right = self.left
+
+
+class Account(pydantic.BaseModel):
+    name: str = ""
+    token: str = pydantic.Field("", exclude=True)
+
+
+class Book(parti.Entity):
+    notes: list[Note] = []
+    by_name: dict[str, Note] = {}
+    account: Account = Account()
+    twins: Twins = Twins()
+    counts: Counter[str] = Counter()
+
+    async def fill(self) -> None:
+        self.notes = [Note(f"{at:50}") for at in range(COUNT)]
+        self.by_name = {str(at): Note(f"{at:50}") for at in range(COUNT)}
+
+    async def run(self, change: str) -> str:
+        CHANGES[change](self)
+        return self._described()
+
+    async def fail(self) -> None:
+        self.notes[0].text = "changed"
+        raise ValueError("as requested")
+
+    @parti.shared
+    async def described(self) -> str:
+        return self._described()
+
+    def _described(self) -> str:
+        return repr((self.notes, self.by_name, vars(self.account), self.twins, self.counts))
+
+
+CHANGES = {
+    "nothing": lambda _: None,
+    "append": lambda book: book.notes.append(Note("new")),
+    "trim": lambda book: book.notes.pop(0),
+    "reverse": lambda book: book.notes.reverse(),
+    "edit": lambda book: setattr(book.notes[7], "text", "edited"),
+    "put": lambda book: book.by_name.update(new=Note("new")),
+    "count": lambda book: book.counts.update("a"),
+    "twins": lambda book: book.twins.left.append(1),
+    # The plain encoding of the next two is the same as before.
+    "zone": lambda book: setattr(book.notes[3], "at", NOON.astimezone(ZoneInfo("Asia/Tokyo"))),
+    "excluded": lambda book: setattr(book.account, "token", "secret"),
+    "leak": lambda book: KEPT_OUTSIDE.append(book.notes),
+}
+
+
+@pytest.mark.parametrize("change", CHANGES)
+async def test_a_change_is_what_the_next_call_and_the_next_owner_see(change):
+    async with Sandbox(Book) as box:
+        book = box.entity(Book, "k")
+        await book.fill()
+        await book.run("nothing")
+        for _ in range(2):
+            expected = await book.run(change)
+            assert await book.described() == expected
+        kind_for(Book).state._kept = copies.KeptCopies()
+        await box.move("k")
+        assert await book.described() == expected
+
+
+@pytest.mark.parametrize("change", ["nothing", "append", "trim", "reverse", "edit", "put", "count"])
+async def test_unchanged_items_are_not_decoded_again(change):
+    async with Sandbox(Book) as box:
+        book = box.entity(Book, "k")
+        await book.fill()
+        await book.run("nothing")
+        Note.decoded = 0
+        await book.run(change)
+        await book.described()
+        assert Note.decoded <= 2
+
+
+async def test_neither_a_failed_turn_nor_a_leaked_reference_changes_the_state():
+    async with Sandbox(Book) as box:
+        book = box.entity(Book, "k")
+        await book.fill()
+        before = await book.run("leak")
+        KEPT_OUTSIDE.pop()[0].text = "changed"
+        with pytest.raises(parti.HandlerFailed):
+            await book.fail()
+        assert await book.run("nothing") == before
+
+
+def test_kept_copies_are_bounded_by_the_size_of_their_states():
+    kept = copies.KeptCopies()
+    states = [bytes([at]) * (copies.KEPT_BYTES_MAX // 2) for at in range(3)]
+    for state in states[:2]:
+        kept.keep(state, {})
+    kept.get(states[0])
+    kept.keep(states[2], {})
+    assert [kept.get(state) is not None for state in states] == [True, False, True]
