@@ -141,6 +141,9 @@ async def test_a_history_of_pydantic_ai_is_saved_and_can_be_copied_without_decod
     from pydantic_ai.messages import ModelMessage  # noqa: PLC0415
     from pydantic_ai.models.test import TestModel  # noqa: PLC0415
 
-    history = (await Agent(TestModel()).run("hello")).new_messages()
+    def double(number: int) -> int:
+        return 2 * number
+
+    history = (await Agent(TestModel(), tools=[double]).run("hello")).new_messages()
     decoded = loaded(list[ModelMessage], saved(list[ModelMessage], history))
     assert copied(decoded) == decoded == history

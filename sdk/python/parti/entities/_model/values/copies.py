@@ -151,11 +151,12 @@ def _with_copied_values(entries: dict[Any, Any], originals: list[Any]) -> dict[A
 
 
 def _dataclass(record: Any, originals: list[Any]) -> Any:
-    cls = type(record)
-    if not record.__dict__.keys() <= (records.fields(cls) or {}).keys():
-        raise CannotCopyError  # a hook has set other attributes, which may be shared objects
+    cls, held = type(record), record.__dict__
+    for name in held.keys() - (records.fields(cls) or {}).keys():
+        if type(held[name]) not in _IMMUTABLE:
+            raise CannotCopyError  # a hook has set this attribute, perhaps to a shared object
     copy = object.__new__(cls)
-    object.__setattr__(copy, "__dict__", _with_copied_values(record.__dict__, originals))
+    object.__setattr__(copy, "__dict__", _with_copied_values(held, originals))
     return copy
 
 
