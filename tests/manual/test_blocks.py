@@ -56,7 +56,7 @@ RUN: dict[str, dict[str, str]] = {
     },
     "docs/kv.md": {"python": _HERE, "console": _HERE},
     "docs/meshes.md": {"yaml": "parti_operator/injection/test_meshes.py"},
-    "docs/moves.md": {"python": "parti/test_warm.py"},
+    "docs/moves.md": {"python": "parti/test_warm.py", "console": "manual/test_moves_page.py"},
     "docs/protocol.md": {"sh": "manual/test_protocol_page.py"},
     "docs/releasing.md": {"sh": "repo/test_packaging.py"},
     "docs/runbooks.md": {"sh": _HERE},

@@ -175,7 +175,7 @@ async def test_the_example_of_the_manual_loads_each_cart_once(
     load_carts, load_model = AsyncMock(return_value={"ann": 1}), AsyncMock(return_value="model")
     names: dict[str, Any] = {"json": json, "parti": parti, "handle": nothing}
     names |= {"load_carts": load_carts, "load_model": load_model}
-    exec(page.split("```python\n")[1].split("```")[0], names)
+    exec(page.partition("## Warm moves")[2].split("```python\n")[1].split("```")[0], names)
     async with names["worker"]:
         await sidecar.wait_started()
         names["carts"][3]["bob"] = 2
