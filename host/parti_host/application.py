@@ -225,7 +225,8 @@ class Application:
 
     def _repeat(self, job: Job) -> None:
         if not job.repeatable:
-            job.resolve(Line(failed="the connection to the application broke after a chunk"))
+            text = "the connection to the application broke after a chunk"
+            job.resolve(Line(busy=text) if job.resumable else Line(failed=text))
         elif job.losses >= limits.LOSSES_BEFORE_ALONE:
             self._suspects.append(job)
         else:

@@ -8,12 +8,14 @@ import hashlib
 import logging
 import os
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
-from typing import Any
+from typing import Any, Final
 
+import msgspec
 from msgspec import Raw
 
 from parti.entities._hosting import (
     BusyError,
+    Call,
     Cell,
     Code,
     Effect,
@@ -22,6 +24,7 @@ from parti.entities._hosting import (
     EntityWorker,
     GiveBack,
     InterruptedCallError,
+    Logs,
     RefusedError,
     Saved,
     SharedCall,
@@ -35,12 +38,13 @@ from parti.entities._hosting import (
     within_limit,
 )
 from parti_host.application import AbandonedError, Application
-from parti_host.kinds import RemoteKind, state_fields
+from parti_host.kinds import OK, RemoteKind, state_fields
 from parti_host.lines import Job, Line
+from parti_host.logs import Grant, LogReads, change_logs
 from parti_host.losses import Losses, until_losses_saved
 from parti_host.plans import read_reminder, read_tell
 
-_OK = b'{"ok":'
+_field_names: Final = msgspec.json.Decoder(dict[str, Raw]).decode
 
 
 class ApplicationError(Exception):
@@ -53,10 +57,16 @@ class RemoteCode:
     """Runs methods in the application. Answers are always JSON, which every caller reads."""
 
     def __init__(
-        self, application: Application, losses: Losses, now_ms: Callable[[], int], timeout_s: float
+        self,
+        application: Application,
+        reads: LogReads,
+        losses: Losses,
+        now_ms: Callable[[], int],
+        timeout_s: float,
     ) -> None:
         self.kinds = {x: RemoteKind(x, entry) for x, entry in application.manifest.kinds.items()}
         self._application = application
+        self._reads = reads
         self._losses = losses
         self._now_ms = now_ms
         self._timeout_s = timeout_s
@@ -64,19 +74,27 @@ class RemoteCode:
     async def turn(self, effect: Effect, target: Target, turn: Turn, *, msgpack: bool) -> bytes:  # noqa: ARG002
         """Run a turn and return its answer. If it raises, neither effect nor state has changed."""
         cell, now_ms = effect.cell, self._now_ms()
-        more = b',"missed_ticks":%d' % turn.missed_ticks if turn.missed_ticks else b""
-        job = _job(cell, cell.state, target, now_ms, more, self._timeout_s)
+        name = turn.name
+        if not name and turn.origin:  # a reminder or tell
+            name = receipt_id(cell.id[1].encode(), Call(turn.title, id=turn.id))
+        more = b',"turn_id":"%b"' % turn.id.encode()
+        if turn.missed_ticks:
+            more += b',"missed_ticks":%d' % turn.missed_ticks
+        job = _job(cell, cell.state, target, turn, now_ms, more, self._timeout_s)
         if target.method.streams:
             job.on_chunk = functools.partial(_pass_chunk, job, turn)
-        line = await self._run(job, cell, turn.title, turn.name)
+            job.resumable = target.method.resumable
+        line = await self._run(job, cell, turn.title, name, turn.logs)
         try:
             reply = _reply(line)
             for reminder in line.reminders or ():
                 read_reminder(turn, reminder, target.kind, now_ms)
             for tell in line.tells or ():
                 read_tell(turn, tell, self.kinds, now_ms)
-            if line.state:
-                _record_state(effect, target.kind, bytes(line.state))
+            state = bytes(line.state) or (b"null" if line.deleted else b"")
+            change_logs(turn.logs, line, deleted=line.deleted or state == b"null")
+            if state:
+                _record_state(effect, target.kind, state)
         except (ValueError, TypeError) as error:
             raise _failure(cell, turn.title, error) from None
         return reply
@@ -108,7 +126,7 @@ class RemoteCode:
             # With one id for all runs, their calls would get the answers of the first run.
             reply = await self._shared(cell, state, target, call, _random_id())
             yield reply
-            if not reply.startswith(_OK):
+            if not reply.startswith(OK):
                 return
 
     async def _shared(
@@ -118,12 +136,12 @@ class RemoteCode:
         depth, title = call.call.depth, target.method.title
         more = b',"id":"%b","depth":%d' % (nested_id, depth)
         # The runtime interrupts the call at its deadline, so the job's own timeout must be later.
-        job = _job(cell, state, target, self._now_ms(), more, call.timeout_s + 0.05)
+        job = _job(cell, state, target, call, self._now_ms(), more, call.timeout_s + 0.05)
         job.rank = 1 + entity_limits.DEPTH_MAX - depth
         name = b"" if call.call.id == "" else receipt_id(call.key.encode(), call.call)
-        line = await self._run(job, cell, title, name)
-        if line.state or line.reminders or line.tells:
-            text = "it is shared, and only a turn can change the state, remind or tell"
+        line = await self._run(job, cell, title, name, call.logs)
+        if line.changes:
+            text = "it is shared, and only a turn can change the state or a log, remind or tell"
             raise _failure(cell, title, text)
         try:
             return _reply(line)
@@ -132,20 +150,18 @@ class RemoteCode:
         except ValueError as error:
             raise _failure(cell, title, error) from None
 
-    async def _run(self, job: Job, cell: Cell, title: str, name: bytes) -> Line:
+    async def _run(self, job: Job, cell: Cell, title: str, name: bytes, logs: Logs | None) -> Line:
         """Return a line with `ok` or `error`; raise what the runtime expects for any other outcome.
 
         After a loss, the outcome is never "not executed", because the method may have begun. A
         reminder or tell then counts as failed and backs off.
         """
         self._losses.follow(job, cell, title, name)
-        try:
-            line = await self._application.run(job)
-        except AbandonedError as error:
-            if not job.was_lost:
-                raise GiveBack(str(error), after=entity_limits.GIVE_BACK_S) from None
-            line = Line(busy=str(error))
-            await until_losses_saved(cell)
+        grant = None
+        if logs is not None and logs.names:
+            grant = self._reads.grant(logs)
+            job.fields += self._reads.fields(grant)
+        line = await self._answer(job, cell, grant)
         others = (line.error, line.failed, line.refused, line.busy)
         if others.count(None) + (not line.ok) != len(others):
             text = "its answer must have exactly one of ok, error, failed, refused and busy"
@@ -159,6 +175,24 @@ class RemoteCode:
             raise InterruptedCallError(f"{title} was interrupted; then: {why}")
         raise (BusyError if line.refused is None else RefusedError)(f"{title}: {why}")
 
+    async def _answer(self, job: Job, cell: Cell, grant: Grant | None) -> Line:
+        """Return the job's line, or raise GiveBack if the call should start over."""
+        try:
+            line = await self._application.run(job)
+        except AbandonedError as error:
+            obstacle = str(error)
+        else:
+            obstacle = grant.unavailable if grant and line.failed is not None else ""
+            if not obstacle:
+                return line
+        finally:
+            if grant is not None:
+                self._reads.revoke(grant)
+        if not job.was_lost:
+            raise GiveBack(obstacle, after=entity_limits.GIVE_BACK_S)
+        await until_losses_saved(cell)
+        return Line(busy=obstacle)
+
 
 class HostWorker(EntityWorker):
     """An `EntityWorker` whose kinds are those of an application's manifest."""
@@ -166,6 +200,7 @@ class HostWorker(EntityWorker):
     def __init__(self, application: Application, *, is_first: bool, **options: Any) -> None:
         """Only the host's first worker waits for the database; later outages keep it ready."""
         self._application = application
+        self._reads = LogReads()
         super().__init__(**options)
         if not is_first:
             self._health.reached.set()
@@ -178,7 +213,15 @@ class HostWorker(EntityWorker):
     def _code(self, _kinds: tuple[type[Entity], ...], turn_timeout_s: float) -> Code:
         self._timeout_s, common = turn_timeout_s, self._common
         losses = Losses(self._save, common.counts, common.now_ms)
-        return RemoteCode(self._application, losses, common.now_ms, turn_timeout_s)
+        return RemoteCode(self._application, self._reads, losses, common.now_ms, turn_timeout_s)
+
+    async def _serve(self) -> None:
+        try:
+            if any(kind.logs for kind in self._application.manifest.kinds.values()):
+                await self._reads.start()
+            await super()._serve()
+        finally:
+            await self._reads.stop()
 
     def _save(self, effect: Effect) -> None:
         self._committer.add(effect)
@@ -193,8 +236,20 @@ def without_traceback(record: logging.LogRecord) -> bool:
 
 
 def _job(
-    cell: Cell, state: bytes, target: Target, now_ms: int, more: bytes, timeout_s: float
+    cell: Cell,
+    state: bytes,
+    target: Target,
+    call: Turn | SharedCall,
+    now_ms: int,
+    more: bytes,
+    timeout_s: float,
 ) -> Job:
+    if call.logs is not None and call.logs.saved and state == target.kind.initial():
+        state = state_fields(target.kind.version, b"{}")  # answering `null` would delete the logs
+    if headers := call.headers:
+        more += b',"headers":%b' % to_json(headers)
+    if call.call_id:
+        more += b',"call_id":%b' % to_json(call.call_id)
     values = (target.method.fields, to_json(cell.id[1]), target.arguments, state, now_ms, more)
     fields = b'%b,"key":%b,"args":%b,%b,"now_ms":%d%b' % values
     return Job(fields, timeout_s, asyncio.get_running_loop().create_future())
@@ -203,7 +258,7 @@ def _job(
 def _pass_chunk(job: Job, turn: Turn, chunk: Raw) -> None:
     if turn.on_chunk is not None:
         job.repeatable = False
-        turn.on_chunk(b"%b%b}" % (_OK, chunk))
+        turn.on_chunk(b"%b%b}" % (OK, chunk))
 
 
 def _nested_id(shared: SharedCall) -> bytes:
@@ -236,6 +291,8 @@ def _record_state(effect: Effect, kind: RemoteKind, data: bytes) -> None:
     deleted = data == b"null"
     if not (deleted or data.startswith(b"{")):
         raise ValueError(f"the state of {kind.name} must be a JSON object, not {data[:40]!r}")
+    if kind.logs and not deleted and (both := _field_names(data).keys() & set(kind.logs)):
+        raise ValueError(f"the state has the field {min(both)!r}, which is the name of a log")
     cell, state = effect.cell, state_fields(kind.version, within_limit(data, "state"))
     if state != cell.state:
         effect.states[cell.id] = None if deleted else Saved(kind.version, data)

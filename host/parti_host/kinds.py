@@ -1,7 +1,7 @@
 """The kinds and methods of a manifest, in the form that the entity runtime needs.
 
 A `Cell.state` of these kinds is the two fields `"version":1,"state":{...}` of a request line. So
-the host never parses a state, and the application learns under which version it was saved.
+the host need not parse a state, and the application learns under which version it was saved.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from parti.entities._hosting import (
 )
 from parti_host.manifest import KindEntry, Mode
 
+OK = b'{"ok":'  # the start of a successful answer, and of a chunk
 _items = msgspec.json.Decoder(list[Raw]).decode
 _NO_LINE_BREAKS = bytes.maketrans(b"\r\n", b"  ")
 
@@ -43,6 +44,7 @@ class RemoteMethod:
         self.shared = mode in ("shared", "watch")
         self.streams = mode in ("stream", "watch")
         self.resumable = False
+        self.after_cancel: RemoteMethod | None = None  # its `on_cancel`
         self.fields = b'"kind":%b,"method":%b' % (to_json(kind), to_json(name))
 
     def read(self, call: Call | Plan, *, msgpack: bool) -> bytes:
@@ -62,8 +64,15 @@ class RemoteMethod:
         """Return the hash that the same arguments have in a JSON call."""
         return json_digest(_items(arguments), {})
 
-    def on_cancel(self, chunks: list[bytes], call: Call, *, msgpack: bool) -> None:
-        """Return None, because no method of a manifest is resumable."""
+    def on_cancel(
+        self, chunks: list[bytes], call: Call, *, msgpack: bool
+    ) -> tuple[RemoteMethod, bytes] | None:
+        """Return the turn that follows a cancellation, with the chunks and the call's arguments."""
+        if self.after_cancel is None:
+            return None
+        values = b",".join(chunk.removeprefix(OK)[:-1] for chunk in chunks)
+        arguments = [b"[%b]" % values, *map(bytes, _items(self.read(call, msgpack=msgpack)))]
+        return self.after_cancel, one_line(b"[%b]" % b",".join(arguments))
 
 
 class RemoteKind:
@@ -73,7 +82,10 @@ class RemoteKind:
         self.name = name
         self.version = entry.version
         self.methods = {x: RemoteMethod(name, x, mode) for x, mode in entry.methods.items()}
-        self.logs: tuple[str, ...] = ()
+        for method, options in entry.resumable.items():
+            self.methods[method].resumable = True
+            self.methods[method].after_cancel = self.methods.get(options.on_cancel or "")
+        self.logs = entry.logs
         self._initial = state_fields(entry.version, b"null")
 
     def initial(self) -> bytes:

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from typing import Final
 
-PROTOCOL: Final = 1
+PROTOCOLS: Final = (1, 2)  # 2 adds logs and resumable methods
 BATCH_MAX: Final = 1_024
-VERSION_MAX: Final = 1 << 30
 MANIFEST_BYTES_MAX: Final = 1 << 20
 REQUEST_BYTES_TARGET: Final = 4 << 20  # a request accepts no further line once it has this size
-# An answer holds a state and a result of 1 MiB each, and 16 MiB of reminders and tells.
+# An answer holds a state and a result of 1 MiB each, and 16 MiB of reminders, tells and entries.
 LINE_BYTES_MAX: Final = 20 << 20
+READ_S_MAX: Final = 20.0  # a read of a log waits this long for the commits of earlier turns
 EXCERPT_BYTES: Final = 200  # how much of a wrong answer an error quotes
 
 # After this many losses a job runs alone, so that a job that kills the application fails alone.

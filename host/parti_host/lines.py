@@ -54,6 +54,15 @@ class Line(msgspec.Struct, frozen=True):
     state: Raw = Raw()
     reminders: list[Reminder] | None = None
     tells: list[Tell] | None = None
+    deleted: bool | None = None  # the turn deleted the entity before it made its other changes
+    append: dict[str, list[Raw]] | None = None  # new entries, by log
+    drop_before: dict[str, int] | None = None
+
+    @property
+    def changes(self) -> bool:
+        """Whether it asks for something that only a turn may do."""
+        asked = (self.state, self.reminders, self.tells, self.append, self.drop_before)
+        return self.deleted or any(asked)
 
 
 _decode: Final = msgspec.json.Decoder(Line).decode
@@ -79,6 +88,7 @@ class Job:
     # Set for a generator turn, which travels alone. It may raise ValueError to fail the turn.
     on_chunk: Callable[[Raw], None] | None = None
     repeatable: bool = True  # False once a caller has got one of its chunks
+    resumable: bool = False  # its readers can follow another run of the call
 
     def pass_chunk(self, chunk: Raw) -> None:
         """Pass a chunk to the caller, unless the job has ended."""

@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta
 
-from parti.entities._hosting import checked_name
+from parti.entities._hosting import checked_name, entity_limits
 from parti_host import limits
 from parti_http1.connection import fetch
 from parti_http1.dialling import Endpoint
@@ -15,11 +15,19 @@ from parti_http1.dialling import Endpoint
 Mode = Literal["turn", "shared", "stream", "watch"]
 
 
+class Resumable(msgspec.Struct, frozen=True):
+    """The options of a `stream` method that continues without readers."""
+
+    on_cancel: str | None = None  # the turn that runs after a cancellation
+
+
 class KindEntry(msgspec.Struct, frozen=True):
     """One kind of a manifest."""
 
     methods: dict[str, Mode]
-    version: Annotated[int, Meta(ge=1, le=limits.VERSION_MAX)] = 1
+    version: Annotated[int, Meta(ge=1, le=entity_limits.VERSION_MAX)] = 1
+    logs: tuple[str, ...] = ()
+    resumable: dict[str, Resumable] = {}
 
 
 class Manifest(msgspec.Struct, frozen=True):
@@ -51,12 +59,34 @@ def read_manifest(body: bytes) -> Manifest:
         manifest = msgspec.json.decode(body, type=Manifest)
     except msgspec.DecodeError as error:
         raise ValueError(f"the manifest is wrong: {error}") from None
-    if manifest.protocol != limits.PROTOCOL:
-        text = f"the manifest has protocol {manifest.protocol}, and this host has {limits.PROTOCOL}"
-        raise ValueError(f"{text}: update parti")
+    if manifest.protocol not in limits.PROTOCOLS:
+        text = f"the manifest has protocol {manifest.protocol}"
+        raise ValueError(f"{text}, and this host has {limits.PROTOCOLS[-1]}: update parti")
     for kind, entry in manifest.kinds.items():
         checked_name(kind, "name of a kind")
         for name in entry.methods:
             if {".", "|"} & set(checked_name(name, "name of a method")):
                 raise ValueError(f"the method {name!r} of {kind} has . or | in its name: rename it")
+        # A host of 0.3 would ignore these fields, and acknowledge entries that it has not saved.
+        if manifest.protocol == 1 and (entry.logs or entry.resumable):
+            raise ValueError(f"{kind} has logs or resumable methods: say protocol 2, not 1")
+        _check_logs(kind, entry)
+        _check_resumable(kind, entry)
     return manifest
+
+
+def _check_logs(kind: str, entry: KindEntry) -> None:
+    for name in entry.logs:
+        if entry.logs.count(checked_name(name, "name of a log")) > 1:
+            raise ValueError(f"{kind} lists the log {name!r} twice")
+    if entry.logs and entry.version == entity_limits.VERSION_MAX:
+        raise ValueError(f"{kind} has logs, so its version must be below {entry.version}")
+
+
+def _check_resumable(kind: str, entry: KindEntry) -> None:
+    for name, options in entry.resumable.items():
+        if entry.methods.get(name) != "stream":
+            raise ValueError(f"{kind}.{name} is resumable, so it must be listed as a stream")
+        if options.on_cancel is not None and entry.methods.get(options.on_cancel) != "turn":
+            text = f"{kind}.{options.on_cancel} is the on_cancel of {name}"
+            raise ValueError(f"{text}, so it must be listed as a turn")

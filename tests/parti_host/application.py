@@ -64,6 +64,7 @@ class Application:
         self.turns: dict[str, Method] = {one.__name__: one for one in turns}
         self.shared: dict[str, Method] = {"read": self.read, "chain": self.chain}
         self.modes: dict[str, str] = {}  # of methods that are no plain turns or shared methods
+        self.more: Line = {}  # further fields of the kind, which need protocol 2
         self._server: asyncio.Server | None = None
         self._connections: dict[asyncio.Task[Any], asyncio.StreamWriter] = {}
 
@@ -116,9 +117,14 @@ class Application:
     def manifest(self) -> Line:
         methods = dict.fromkeys(self.turns, "turn") | dict.fromkeys(self.shared, "shared")
         methods |= self.modes
-        kinds = {"Log": {"version": self.version, "methods": methods}}
-        digest = f"v{self.version}-{len(methods)}"
-        return {"protocol": 1, "digest": digest, "batch": self.batch, "kinds": kinds}
+        kinds = {"Log": {"version": self.version, "methods": methods, **self.more}}
+        digest = f"v{self.version}-{len(methods)}-{len(self.more)}"
+        return {
+            "protocol": 2 if self.more else 1,
+            "digest": digest,
+            "batch": self.batch,
+            "kinds": kinds,
+        }
 
     async def start(self) -> None:
         self._server = await asyncio.start_server(self._serve, "127.0.0.1", self.port)

@@ -318,7 +318,15 @@ async def test_a_shared_method_cannot_change_the_state(box, app):
 @pytest.mark.parametrize(
     ("kinds", "cause"),
     [
-        ('{"A":{"methods":{}}},"protocol":2', "protocol 2"),
+        ('{"A":{"methods":{}}},"protocol":3', "protocol 3"),
+        ('{"A":{"methods":{},"logs":["a"]}}', "say protocol 2"),
+        ('{"A":{"methods":{},"logs":["a","a"]}},"protocol":2', "'a' twice"),
+        ('{"A":{"methods":{},"logs":["a"],"version":1073741824}},"protocol":2', "below 1073741824"),
+        ('{"A":{"methods":{"a":"turn"},"resumable":{"a":{}}}},"protocol":2', "A.a is resumable"),
+        (
+            '{"A":{"methods":{"a":"stream"},"resumable":{"a":{"on_cancel":"b"}}}},"protocol":2',
+            "A.b",
+        ),
         ("{}", "length >= 1"),
         ('{"A":{"methods":{"a.b":"turn"}}}', "'a.b'"),
         ('{"A":{"methods":{"a":"Turn"}}}', "'Turn'"),

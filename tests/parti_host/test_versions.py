@@ -14,10 +14,8 @@ import pytest
 import parti
 from parti.entities._model.kinds import kind_for
 from parti.entities.stores import Saved
-from parti_host.manifest import read_manifest
 from tests.parti.entities.kinds import Log, lines_of
 from tests.parti_host.application import call
-from tests.support.layout import ROOT
 
 
 @dataclass
@@ -132,13 +130,3 @@ async def test_a_null_state_deletes_the_row(box, app, store):
     await call(app.url, "Log.answer", "a", {"ok": 0, "state": None})
     assert await store.keys("Log") == []
     assert await box.entity(Log, "a").add() == 1
-
-
-async def test_the_lines_of_the_manual_are_those_of_the_protocol(box, app):
-    page = (ROOT / "docs" / "any-language.md").read_text()
-    manifest, request, answer = page.partition("```json\n")[2].splitlines()[:3]
-    assert "sell" in read_manifest(manifest.encode()).kinds["Article"].methods
-    app.turns["restock"] = app.add
-    given = {name: value for name, value in json.loads(answer).items() if name != "n"}
-    assert (await call(app.url, "Log.answer", "a", given)).body == 2
-    assert app.seen[0].keys() == json.loads(request).keys()

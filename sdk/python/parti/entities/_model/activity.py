@@ -30,6 +30,7 @@ class Turn:
     generator_task: asyncio.Task[Any] | None = None
     cancellable: bool = True  # False for the `on_cancel` of a cancelled call
     given_headers: Mapping[str, str] | None = None  # of its message, or saved with its tell
+    call_id: str = ""  # the id that its caller chose, for logs
     # What identifies the turn in all its attempts, if `name` does not: a reminder's tick or a tell.
     origin: bytes = b""
     logs: Logs | None = None  # None if the entity can have none
@@ -92,6 +93,11 @@ class SharedCall:
     # How many nested calls this call has made, by target method and entity key.
     call_counts: dict[tuple[str, str], int] = field(default_factory=dict)
     changes: Callable[[], AsyncIterator[None]] | None = None  # set if the method is a generator
+
+    @property
+    def call_id(self) -> str:
+        """The id that the caller chose, for logs."""
+        return self.call.chosen_id
 
     @property
     def headers(self) -> dict[str, str]:

@@ -41,6 +41,11 @@ class Call(msgspec.Struct, omit_defaults=True):
     inspect: str | None = None  # what to read about the kind `call`, instead of running a method
     stream: bool = False  # the caller reads the chunks of a generator one by one
 
+    @property
+    def chosen_id(self) -> str:
+        """The id, unless an SDK generated it, so that its caller would not recognize it."""
+        return "" if self.generated else str(self.id)
+
 
 class Plan(msgspec.Struct, omit_defaults=True):
     """The stored form of a reminder's or tell's call."""

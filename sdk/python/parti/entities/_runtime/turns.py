@@ -146,7 +146,7 @@ class Turns:
         """Run a call's turn; return its result or its `EntityError` as an answer."""
         title, on_chunk = request.target.method.title, None if run is None else run.add
         turn = Turn(title, asyncio.current_task(), name=request.name, on_chunk=on_chunk)
-        turn.given_headers = request.message.headers
+        turn.given_headers, turn.call_id = request.message.headers, request.call.chosen_id
         try:
             reply = await self.execute(effect, request.target, turn, msgpack=request.msgpack)
         except asyncio.CancelledError:
