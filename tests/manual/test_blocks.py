@@ -30,9 +30,10 @@ _HERE = "manual/test_examples.py"
 # Other blocks must be shell commands or YAML that can be compared with the project.
 RUN: dict[str, dict[str, str]] = {
     "README.md": {"python": _HERE, "console": _HERE},
-    "docs/any-language.md": {"json": "parti_host/test_versions.py"},
+    "docs/any-language.md": dict.fromkeys(("js", "console"), "parti_host/test_pages.py"),
     "docs/configuration.md": {"console": _HERE},
     "docs/entities.md": {"python": "examples/test_tutorial.py"},
+    "docs/entity-host.md": dict.fromkeys(("python", "console", "json"), "parti_host/test_pages.py"),
     "docs/fencing.md": {
         "sql": _HERE,
         "python": _HERE,

@@ -15,6 +15,8 @@ from msgspec.structs import fields
 
 import parti.feeds
 from parti_cli.main import root as cli_root
+from parti_host.lines import Line
+from parti_host.manifest import Resumable
 from parti_host.pages import METRICS as HOST_METRICS
 from parti_operator.metrics import Metrics
 from parti_proto import admin_pb2, app_pb2, errors_pb2
@@ -129,7 +131,8 @@ def test_every_metric_that_asks_for_an_alert_is_explained() -> None:
 
 def test_settings_and_fields_named_on_pages_exist() -> None:
     known = {row.name for row in SETTINGS} | METRICS
-    for values in (Policy, RouterLimits, CoordinatorTimes):
+    known |= {"now_ms"}  # of the entity host's request lines, which are written as bytes
+    for values in (Policy, RouterLimits, CoordinatorTimes, Line, Resumable):
         known |= {field.name for field in fields(values)}
     for module in (app_pb2, admin_pb2, errors_pb2):
         for message in module.DESCRIPTOR.message_types_by_name.values():
