@@ -37,6 +37,11 @@ class Log(kinds.Log):
         async for _ in self.changes():
             yield self.lines
 
+    @parti.shared
+    async def same(self) -> AsyncIterator[str]:
+        async for _ in self.changes():
+            yield "changed"
+
 
 async def speak(turn: Line, *words: str) -> AsyncIterator[Line]:
     """The same generator in the protocol's lines."""
@@ -53,10 +58,15 @@ async def speak(turn: Line, *words: str) -> AsyncIterator[Line]:
     yield {"ok": None, "state": {"lines": lines}}
 
 
+async def same(_line: Line) -> Line:
+    return {"ok": "changed"}
+
+
 @pytest.fixture
 async def app(app: Application) -> Application:
     app.turns["speak"], app.shared["follow"] = speak, app.read
-    app.modes = {"speak": "stream", "follow": "watch"}
+    app.shared["same"] = same
+    app.modes = {"speak": "stream", "follow": "watch", "same": "watch"}
     return app
 
 
@@ -67,23 +77,33 @@ async def route(request: pytest.FixtureRequest, box: Hosted, app: Application) -
     return app.url
 
 
-async def events(url: str, method: str, *args: object, query: str = "") -> AsyncIterator[Any]:
-    """Yield the chunks of a streamed call, and last its final event or its failed response."""
+async def events(
+    url: str, method: str, *args: object, query: str = "", after: str | None = None
+) -> AsyncIterator[Any]:
+    """Yield the chunks of a streamed call, and last its final event or its failed response.
+
+    With `after`, which is sent as `Last-Event-ID`, a chunk is its event's id and whole data.
+    """
     at, body = urlsplit(url), json.dumps(args).encode()
     reader, writer = await asyncio.open_connection(at.hostname, at.port)
     with closing(writer):
         head = f"POST /v1/entities/Log/{method}?key=k{query} HTTP/1.1\r\nhost: {at.netloc}\r\n"
+        head += f"last-event-id: {after}\r\n" if after else ""
         head += f"accept: text/event-stream\r\ncontent-length: {len(body)}\r\n\r\n"
         writer.write(head.encode() + body)
         first, headers = await read_head(reader)
         if headers["content-type"] != "text/event-stream":
             yield int(first.split()[1])
             return
-        name = ""
+        name = event_id = ""
         async for line in reader:
             field, _, value = line.decode().strip().partition(": ")
             if field == "event":
                 name = value
+            elif field == "id":
+                event_id = value
+            elif field == "data" and after is not None and not name:
+                yield event_id, json.loads(value)
             elif field == "data":
                 yield (name, json.loads(value)) if name else json.loads(value)["chunk"]
 
@@ -113,6 +133,38 @@ async def test_failures_are_statuses_before_the_first_chunk_and_events_after_it(
     assert await rest(events(route, "speak", "a", "refuse")) == ["a", error]
     assert await rest(events(route, "speak")) == [END]
     assert await rest(events(route, "add")) == [1, END]
+
+
+@pytest.mark.parametrize(
+    ("again", "expected"),
+    [
+        ("abc", [{"chunk": "c"}]),
+        ("ab", []),
+        ("axc", [{"chunk": "a", "first": True}, {"chunk": "x"}, {"chunk": "c"}]),
+        ("a", [{"chunk": "a", "first": True}]),
+    ],
+)
+async def test_last_event_id_continues_an_equal_run_and_starts_another_over(
+    route: str, again: str, expected: list[object]
+) -> None:
+    async with aclosing(events(route, "speak", "a", "b", "@", query="&id=1", after="")) as chunks:
+        (_, first), (last_id, _) = await anext(chunks), await anext(chunks)
+    assert first == {"chunk": "a"}
+    assert (await call(route, "Log.add", "k")).body == 1  # the turn was rolled back
+    for _ in ("run", "replay"):
+        *got, end = await rest(events(route, "speak", *again, query="&id=1", after=last_id))
+        assert ([data for _, data in got], end) == (expected, END)
+
+
+async def test_a_subscription_s_event_id_names_its_state(route: str) -> None:
+    async with aclosing(events(route, "same", after="")) as chunks:
+        last_id, data = await anext(chunks)
+    async with aclosing(events(route, "same", after="")) as chunks:
+        assert await anext(chunks) == (last_id, data)
+    await call(route, "Log.add", "k")
+    async with aclosing(events(route, "same", after=last_id)) as chunks:
+        new_id, equal = await anext(chunks)
+    assert (new_id != last_id, equal) == (True, data)
 
 
 async def test_hanging_up_rolls_the_turn_back(route: str) -> None:

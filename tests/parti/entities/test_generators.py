@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from decimal import Decimal
 
 RUNS: Counter[str] = Counter()
+TASKS: list[asyncio.Task[None]] = []
 NOON = datetime(2030, 1, 1, 12, tzinfo=ZoneInfo("Europe/Berlin"))
 
 
@@ -49,6 +50,26 @@ class Chat(Log):
         with suppress(asyncio.CancelledError):
             await GATES["stubborn"].pass_through()
         return await self.add("finished")
+
+    async def speak_stubbornly(self) -> AsyncIterator[str]:
+        with suppress(asyncio.CancelledError):
+            self.lines.append("half")
+            yield "half"
+            await GATES["stubborn"].pass_through()
+        yield "stopped"
+
+    async def wait_for_a_call(self) -> AsyncIterator[int]:
+        yield await self.entity(Chat, "other").add()
+
+    async def start_a_task(self) -> AsyncIterator[int]:
+        TASKS.append(asyncio.create_task(GATES["task"].pass_through()))
+        yield 1
+
+    @parti.shared
+    async def notices(self) -> AsyncIterator[str]:
+        async with asyncio.TaskGroup():
+            async for _ in self.changes():
+                yield "changed"
 
     async def times(self) -> AsyncIterator[datetime]:
         yield NOON
@@ -122,6 +143,50 @@ async def test_leaving_rolls_the_turn_back_and_a_repeat_runs_it_again(box: Sandb
     GATES["@g"].open.set()
     assert await rest(chat.speak("a", "@g")) == ["a"]
     assert RUNS == {"begun": 2, "ended": 2}
+
+
+@pytest.mark.parametrize("how", ["leave", "cancel"])
+async def test_a_generator_that_catches_its_cancellation_is_rolled_back(
+    box: Sandbox, how: str
+) -> None:
+    chat = box.entity(Chat, "k", call_id="1")
+    async with aclosing(chat.speak_stubbornly()) as chunks:
+        await anext(chunks)
+        await GATES["stubborn"].reached.wait()
+        if how == "cancel":
+            assert await box.client.cancel(Chat.speak_stubbornly, "k", "1")
+            with pytest.raises(Cancelled):
+                await anext(chunks)
+    assert await chat.add("next") == 1
+
+
+async def test_a_turn_that_catches_its_timeout_is_rolled_back() -> None:
+    GATES.clear()
+    async with Sandbox(Chat, turn_timeout=0.05) as box:
+        chat = box.entity(Chat, "k")
+        for call in (chat.finish_anyway(), rest(chat.speak_stubbornly())):
+            with pytest.raises(parti.HandlerFailed, match="ran longer"):
+                await call
+        assert await chat.read() == []
+
+
+async def test_a_generator_s_own_task_counts_as_its_turn(box: Sandbox) -> None:
+    chat = box.entity(Chat, "k", timeout=limits.AWAITED_CALL_S - 1)
+    with pytest.raises(parti.HandlerFailed, match="cannot wait for"):
+        await rest(chat.wait_for_a_call())
+    await rest(chat.start_a_task())
+    await until(TASKS[-1].cancelled)  # its entity was evicted
+
+
+async def test_a_reader_that_leaves_during_a_move_is_not_logged_as_a_cut_off(
+    box: Sandbox, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with aclosing(box.entity(Chat, "k").speak("a", "@g")) as chunks:
+        await anext(chunks)
+        moving = asyncio.create_task(box.move("k"))
+        await until(lambda: box.sidecar.partition_of("k") not in box.worker.partitions)
+    await moving
+    assert "cut off" not in caplog.text
 
 
 async def test_leaving_during_the_commit_loses_no_state(box: Sandbox, store: Tapped) -> None:
@@ -319,6 +384,17 @@ async def test_a_subscription_outlives_moves_without_repeating_itself(box: Sandb
         await chat.add("a")
         assert await waiting == ["a"]
     await until(lambda: box.worker.entity_counts.awake == 0)
+
+
+async def test_a_subscription_repeats_an_equal_chunk_if_the_state_changed_meanwhile(
+    box: Sandbox,
+) -> None:
+    chat = box.entity(Chat, "k")
+    async with aclosing(chat.notices()) as notices, asyncio.timeout(30):
+        await anext(notices)
+        await box.move("k")
+        await chat.add()
+        assert await anext(notices) == "changed"
 
 
 async def test_a_stalled_subscriber_delays_neither_turns_nor_moves(box: Sandbox) -> None:
