@@ -125,6 +125,21 @@ async def test_a_plain_generator_keeps_the_thread_of_its_handler(form: str) -> N
     await until(lambda: not any(thread.is_alive() for thread in threads.values()))
 
 
+async def test_a_message_fails_if_the_system_refuses_its_thread(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def refuse(_thread: threading.Thread) -> None:
+        raise RuntimeError("can't start new thread")
+
+    async with serving("fake", lambda message: message.payload) as setup:
+        await setup.client.locate(key="k")
+        with monkeypatch.context() as patch:
+            patch.setattr(threading.Thread, "start", refuse)
+            with pytest.raises(parti.HandlerFailed, match="new thread"):
+                await setup.client.send(key="k")
+        assert (await setup.client.send(key="k", payload="a")).payload == b"a"
+
+
 async def test_an_async_handler_may_return_a_plain_iterator() -> None:
     async def handle(_message: parti.Message) -> Iterator[str]:
         return (str(threading.get_ident()) for _ in range(20))

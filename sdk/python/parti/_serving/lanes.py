@@ -105,7 +105,8 @@ class Runners:
         # Message queues paused by a `GiveBack`, each with the timer that resumes it.
         self._paused: dict[Lane, asyncio.TimerHandle] = {}
         self._idle: list[asyncio.Future[None]] = []
-        self._tasks: set[asyncio.Task[None]] = set()
+        # The runners, each with the lane that it is to continue until it has taken its first step.
+        self._tasks: dict[asyncio.Task[None], Lane | None] = {}
         self._waking = False  # a runner is about to check the ready lanes
         self._log_after_ms = 0
         self._slice_until_ms = 0  # end of the current time slice; 0 if none has started
@@ -131,9 +132,7 @@ class Runners:
             if not idle.done():
                 idle.set_result(None)
                 return
-        task = self._loop.create_task(self._run(), name="parti-worker-runner")
-        self._tasks.add(task)
-        task.add_done_callback(self._ended)
+        self._start_runner(None)
 
     def prolong(self, lease_until_ms: int) -> None:
         """Store a new lease deadline, even a past one, and wake everything that waits for it."""
@@ -172,11 +171,20 @@ class Runners:
             idle.cancel()
         self._idle.clear()
 
-    async def _run(self) -> None:
+    def _start_runner(self, lane: Lane | None) -> None:
+        task = self._loop.create_task(self._run(lane), name="parti-worker-runner")
+        self._tasks[task] = lane
+        task.add_done_callback(self._ended)
+
+    async def _run(self, first: Lane | None) -> None:
+        """Continue the lane `first`, or without one, run ready lanes and wait for more."""
         # Look up the current task only once, because the call is slow.
         runner = asyncio.current_task()
         assert runner is not None
-        running = self.callers.running
+        if first is not None:
+            self._tasks[runner], self._slice_until_ms = None, 0
+            await self._occupy(runner, first)
+            return
         while True:
             self._waking = False
             self._slice_until_ms = 0
@@ -184,26 +192,32 @@ class Runners:
                 lane = self._ready.popleft()
                 if self._ready:
                     self.wake()
-                lane.runner = runner
-                running[runner] = lane
-                lane.counted_to_s = perf_counter()
-                lane.suspended = False
-                try:
-                    await self._run_lane(lane)
-                except asyncio.CancelledError:  # between two messages
-                    if self._is_shutdown(lane):
-                        raise
-                self._seconds[lane.assignment.partition] += perf_counter() - lane.counted_to_s
-                if lane.runner is runner:
-                    self._leave(lane)
-                if lane.suspended or runner.cancelling():
-                    self.wake()
+                if not await self._occupy(runner, lane):
                     return
             if self._closed or len(self._idle) >= RUNNERS_IDLE_MAX:
                 return
             idle = self._loop.create_future()
             self._idle.append(idle)
             await idle
+
+    async def _occupy(self, runner: asyncio.Task[None], lane: Lane) -> bool:
+        """Run a lane, and pass on what is left of it; return whether the runner may continue."""
+        lane.runner, lane.suspended, lane.counted_to_s = runner, False, perf_counter()
+        self.callers.running[runner] = lane
+        try:
+            await self._run_lane(lane)
+        except asyncio.CancelledError:  # between two messages
+            if self._is_shutdown(lane):
+                raise
+        self._seconds[lane.assignment.partition] += perf_counter() - lane.counted_to_s
+        if lane.runner is runner:  # it neither waits for a lease nor is paused
+            lane.runner = None
+            if lane.queue:
+                self._start_runner(lane)
+            else:
+                lane.scheduled = False
+                lane.assignment.lanes.pop(lane.name, None)
+        return not (lane.suspended or runner.cancelling())
 
     async def _run_lane(self, lane: Lane) -> None:  # noqa: C901, PLR0912 - calls cost every message
         """Run a lane's messages until it is empty, the lease expires or the runner must end."""
@@ -251,15 +265,6 @@ class Runners:
             assignment.open_count -= 1
             if assignment.state is not SERVING:
                 assignment.check_idle()
-
-    def _leave(self, lane: Lane) -> None:
-        """Free a lane from its runner; remove it if it is empty, and otherwise make it ready."""
-        lane.runner = None
-        if lane.queue:
-            self._ready.append(lane)
-        else:
-            lane.scheduled = False
-            lane.assignment.lanes.pop(lane.name, None)
 
     def _is_shutdown(self, lane: Lane) -> bool:
         """Return whether a runner's cancellation comes from the shutdown of the event loop."""
@@ -402,7 +407,8 @@ class Runners:
             assignment.outbox.succeed(message.id, payload)
 
     def _ended(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
+        if lane := self._tasks.pop(task):
+            self._ready.append(lane)
         self.callers.running.pop(task, None)
         self.crash.watch(task)
         if task.cancelled() and self.crash.awaited:  # it may have been woken for the ready lanes
