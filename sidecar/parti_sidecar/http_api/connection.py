@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import Counter
-from collections.abc import AsyncGenerator, Coroutine
+from collections.abc import Coroutine
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from enum import IntEnum, auto
@@ -293,14 +293,11 @@ class Connection(asyncio.Protocol):
         if self._transport.is_closing():
             return
         crowded = len(self._callers.connections) > self._callers.held_max
-        if (response.is_open_ended or crowded) and self._state is State.HANDLING:
+        if (response.stall_s or crowded) and self._state is State.HANDLING:
             self._move_to(State.HANDLING_LAST)
         last, is_head = self._state is State.HANDLING_LAST, self._method == "HEAD"
         head = _head(response, last=last)
         self._transport.write(head if is_head else head + response.body)
-        if response.stream is not None and not is_head and self._input is not Input.EOF:
-            self._streaming = self._server.spawn(self._stream(response.stream))
-            return
         if response.stall_s and not is_head:
             self._stall_s, self.deadline = response.stall_s, self._now() + KEEP_ALIVE_S
             return
@@ -317,18 +314,8 @@ class Connection(asyncio.Protocol):
             if not self._advancing:
                 self._advance()
 
-    async def _stream(self, pieces: AsyncGenerator[bytes, None]) -> None:
-        try:
-            async with aclosing(pieces):
-                async for piece in pieces:
-                    if self._transport.is_closing():
-                        break
-                    await self._write(piece)
-        finally:
-            self._end_body()
-
     def serve(self, pieces: Pieces) -> None:
-        """Answer the request that was dispatched last with the output of a `Streaming` handler."""
+        """Answer the request that was dispatched last with a handler's response and its body."""
         self._streaming = self._server.spawn(self._serve(pieces))
 
     async def _serve(self, pieces: Pieces) -> None:
@@ -337,32 +324,29 @@ class Connection(asyncio.Protocol):
             assert isinstance(response, HttpResponse), "the response comes first"
             if response.stall_s and self._method != "HEAD":
                 self.respond(response)
-                try:
-                    async for piece in pieces:
-                        if self._transport.is_closing():
-                            break
-                        await self._write(cast("bytes", piece))
-                finally:
-                    self._end_body()
+                await self._write_body(pieces)
                 return
         self._streaming = None
         self.respond(response)
 
-    async def _write(self, piece: bytes) -> None:
-        self._transport.write(piece)
-        if self._blocked is not None:
-            await self._blocked.wait()
-
-    def _end_body(self) -> None:
-        """Close the connection once the client has read the rest of an open-ended body."""
-        self.deadline = self._now() + (self._stall_s or ANSWER_TIMEOUT_S)
-        self._streaming, self._stall_s = None, 0.0
-        self._transport.close()
+    async def _write_body(self, pieces: Pieces) -> None:
+        """Write an open-ended body, and close the connection once the client has read it."""
+        try:
+            async for piece in pieces:
+                if self._transport.is_closing():
+                    break
+                self._transport.write(cast("bytes", piece))
+                if self._blocked is not None:
+                    await self._blocked.wait()
+        finally:
+            self.deadline = self._now() + (self._stall_s or ANSWER_TIMEOUT_S)
+            self._streaming, self._stall_s = None, 0.0
+            self._transport.close()
 
 
 def _head(response: HttpResponse, *, last: bool) -> bytes:
     """Encode the status line and headers. A streamed response has no Content-Length."""
-    lines = "" if response.is_open_ended else f"content-length: {len(response.body)}\r\n"
+    lines = "" if response.stall_s else f"content-length: {len(response.body)}\r\n"
     for name, value in response.headers:
         lines += f"{name}: {value}\r\n"
     if last:

@@ -18,10 +18,10 @@ from parti_sidecar.app_api.unary_sends import UnarySends
 from parti_sidecar.http_api.batches import Batches
 from parti_sidecar.http_api.exchange import (
     Direct,
-    Handler,
     HttpRequest,
     HttpResponse,
     MixedRoutes,
+    Opener,
     Pieces,
     Respond,
     Routes,
@@ -40,7 +40,7 @@ _STRANDED = Failure(
     Reason.NO_LEADER, Executed.UNKNOWN, "this sidecar is stopping and no other member can answer"
 )
 
-Answer = Callable[[HttpRequest, Query], Awaitable[HttpResponse]]
+Answer = Callable[[HttpRequest, Query], Awaitable[HttpResponse | Pieces]]
 
 
 class DataPaths:
@@ -174,8 +174,8 @@ class DataPaths:
 
         return Streaming(handler)
 
-    def _guarded(self, answer: Answer) -> Handler:
-        async def handler(request: HttpRequest) -> HttpResponse:
+    def _guarded(self, answer: Answer) -> Opener:
+        async def handler(request: HttpRequest) -> HttpResponse | Pieces:
             refusal = self._admit(request)
             if refusal is not None:
                 return refusal

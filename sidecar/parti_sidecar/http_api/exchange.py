@@ -48,19 +48,16 @@ class HttpResponse(msgspec.Struct, frozen=True):
     body: bytes
     content_type: str = "text/plain; charset=utf-8"
     headers: tuple[tuple[str, str], ...] = ()
-    # Chunks sent after the body until the client disconnects. The handler limits open streams.
-    stream: AsyncGenerator[bytes, None] | None = None
-    # Set by `events.opening`: a `Streaming` handler writes the body. The client may stop reading
-    # it for this many seconds.
+    # Set by `events.opening`: the body has no length and follows as `Pieces`. The client may stop
+    # reading it for this many seconds.
     stall_s: float = 0.0
 
-    @property
-    def is_open_ended(self) -> bool:
-        """Whether the body has no length and ends with the connection."""
-        return self.stream is not None or self.stall_s > 0
 
-
+# One response, then the pieces of an open-ended body.
+Pieces = AsyncGenerator[HttpResponse | bytes, None]
 Handler = Callable[[HttpRequest], Awaitable[HttpResponse]]
+# A handler that may open a stream instead of responding. It limits the number of its streams.
+Opener = Callable[[HttpRequest], Awaitable[HttpResponse | Pieces]]
 Respond = Callable[[HttpResponse], None]
 
 
@@ -70,10 +67,6 @@ class Direct(msgspec.Struct, frozen=True):
     """
 
     take: Callable[[HttpRequest, Respond], None]
-
-
-# The output of a `Streaming` handler: one response, then the pieces of an open-ended body.
-Pieces = AsyncGenerator[HttpResponse | bytes, None]
 
 
 class Streaming(msgspec.Struct, frozen=True):
@@ -95,8 +88,8 @@ class ByAccept(msgspec.Struct, frozen=True):
 
 # path -> method -> handler. The GET handler also serves HEAD. A path that ends with a slash, except
 # "/" itself, matches everything below it.
-Routes = Mapping[str, Mapping[str, Handler]]
-MixedRoutes = Mapping[str, Mapping[str, Handler | Direct | Streaming | ByAccept]]
+Routes = Mapping[str, Mapping[str, Opener]]
+MixedRoutes = Mapping[str, Mapping[str, Opener | Direct | Streaming | ByAccept]]
 
 
 def json_response(

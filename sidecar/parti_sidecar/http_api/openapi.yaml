@@ -93,14 +93,20 @@ paths:
           in: query
           description: The id is random, and is not repeated after the timeout.
           schema: {type: boolean}
+        - name: Last-Event-ID
+          in: header
+          description: >-
+            With the same id and arguments, continues an event stream behind this event. If the
+            turn ran again with other chunks, they come from the start, and the first has `first`.
+          schema: {type: string}
       requestBody:
         description: The arguments. Python entities also accept an object of named arguments.
         content: {application/json: {schema: {type: [array, object]}}}
       responses:
         "200":
           description: >-
-            The result, saved once. A request that accepts text/event-stream gets one event with
-            `chunk` for each chunk, and last `end`, or `error` with the body of a failure.
+            The result, saved once. A request that accepts text/event-stream gets one event with an
+            id and `chunk` for each chunk, and last `end`, or `error` with the body of a failure.
           headers: &call_id {Parti-Call-Id: {required: true, schema: {type: string}}}
           content: {application/json: {schema: {}}, text/event-stream: {}}
         "404": *failure

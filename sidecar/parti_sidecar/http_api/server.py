@@ -30,12 +30,11 @@ from parti_sidecar.http_api.events import EVENT_STREAM
 from parti_sidecar.http_api.exchange import (
     ByAccept,
     Direct,
-    Handler,
     HttpRequest,
     HttpResponse,
     MixedRoutes,
+    Opener,
     Pieces,
-    Respond,
     Streaming,
     plain_response,
 )
@@ -72,7 +71,7 @@ class HttpServer:
         self.body_bytes_max = max(BODY_BYTES_MAX, payload_bytes_max)
         self.local = Callers(local_connections_max, LOCAL_IDLE_S)
         self._remote = Callers(CONNECTIONS_MAX, REQUEST_TIMEOUT_S)
-        self._routes: dict[str, Mapping[str, Handler | Direct | Streaming | ByAccept]] = {}
+        self._routes: dict[str, Mapping[str, Opener | Direct | Streaming | ByAccept]] = {}
         self._server: asyncio.Server | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._next_sweep: asyncio.TimerHandle | None = None
@@ -157,9 +156,9 @@ class HttpServer:
             except Exception as error:  # noqa: BLE001 - logged; the client gets a 500
                 respond(_crashed(request, error))
         elif isinstance(handler, Streaming):
-            connection.serve(_logged(handler, request))
+            connection.serve(_logged(handler.serve(request), request))
         else:
-            self.spawn(_run(handler, request, respond))
+            self.spawn(_run(handler, request, connection))
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run a coroutine as a task that is cancelled when the server stops."""
@@ -181,7 +180,7 @@ class HttpServer:
                 connection.expire()
 
 
-async def _run(handler: Handler, request: HttpRequest, respond: Respond) -> None:
+async def _run(handler: Opener, request: HttpRequest, connection: Connection) -> None:
     try:
         async with asyncio.timeout(HANDLER_TIMEOUT_S):
             response = await handler(request)
@@ -189,14 +188,17 @@ async def _run(handler: Handler, request: HttpRequest, respond: Respond) -> None
         response = plain_response(HTTPStatus.GATEWAY_TIMEOUT)
     except Exception as error:  # noqa: BLE001 - logged; the client gets a 500
         response = _crashed(request, error)
-    respond(response)
+    if isinstance(response, HttpResponse):
+        connection.respond(response)
+    else:
+        connection.serve(_logged(response, request))
 
 
-async def _logged(handler: Streaming, request: HttpRequest) -> Pieces:
+async def _logged(pieces: Pieces, request: HttpRequest) -> Pieces:
     """Yield the handler's output; log its exception, which gives a 500 or ends the body early."""
     responded = False
     try:
-        async with aclosing(handler.serve(request)) as pieces:
+        async with aclosing(pieces):
             async for piece in pieces:
                 responded = True
                 yield piece

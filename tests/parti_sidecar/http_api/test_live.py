@@ -48,10 +48,15 @@ async def ask(given: dict[str, str], body: bytes = b"", *, controls: bool = True
     return await routes[path][method](HttpRequest(method, path, "", headers, body, peer))
 
 
+async def opened(pieces):
+    """Read the response and the line that sets the reconnection time; return the events."""
+    assert ((await anext(pieces)).status, await anext(pieces)) == (200, b"retry: 1000\n\n")
+    return pieces
+
+
 @pytest.mark.parametrize("given", NOT_LOCAL)
 async def test_non_local_clients_get_no_events(given: dict[str, str]) -> None:
-    answer = await ask(given)
-    assert (answer.status, answer.stream) == (403, None)
+    assert (await ask(given)).status == 403
 
 
 async def test_viewers_are_limited() -> None:
@@ -60,17 +65,17 @@ async def test_viewers_are_limited() -> None:
         "GET"
     ]
     request = HttpRequest("GET", "/live/events", "", {"host": "localhost"}, b"", "::1")
-    late, *streams = [(await watch(request)).stream for _ in range(VIEWERS_MAX + 1)]
+    late, *streams = [await opened(await watch(request)) for _ in range(VIEWERS_MAX + 1)]
     async with AsyncExitStack() as stack:
         for stream in streams:
             await anext(await stack.enter_async_context(aclosing(stream)))
         assert (await watch(request)).status == 503
         assert await anext(late, None) is None
-    assert (await watch(request)).status == 200
+    await (await opened(await watch(request))).aclose()
 
 
 async def test_events_report_that_the_member_has_no_cluster() -> None:
-    async with aclosing((await ask({})).stream) as events:
+    async with aclosing(await opened(await ask({}))) as events:
         data = json.loads((await anext(events)).removeprefix(b"data: "))
     assert data["rates"] is None
     assert "not in a cluster yet" in data["parts"]["summary"]

@@ -424,21 +424,19 @@ async def until(condition: Callable[[], bool]) -> None:
 
 
 @pytest.mark.parametrize("leaves", [True, False])
-async def test_a_stream_ends_when_its_caller_leaves_or_stops_reading(
-    monkeypatch: pytest.MonkeyPatch, *, leaves: bool
-) -> None:
-    monkeypatch.setattr(http_connection, "ANSWER_TIMEOUT_S", 0.05)
+async def test_a_stream_ends_when_its_caller_leaves_or_stops_reading(*, leaves: bool) -> None:
     ended = asyncio.Event()
 
-    async def pieces() -> AsyncGenerator[bytes, None]:
+    async def pieces() -> AsyncGenerator[HttpResponse | bytes, None]:
+        yield HttpResponse(200, b"first ", stall_s=0.05)
         try:
             yield b"second" + bytes(0 if leaves else LARGE_BYTES)
             await asyncio.Event().wait()
         finally:
             ended.set()
 
-    async def stream(_request: HttpRequest) -> HttpResponse:
-        return HttpResponse(200, b"first ", stream=pieces())
+    async def stream(_request: HttpRequest) -> AsyncGenerator[HttpResponse | bytes, None]:
+        return pieces()
 
     async with serving() as (server, address), asyncio.timeout(4 * DEADLINE_S):
         server.add_routes({"/stream": {"GET": stream}})

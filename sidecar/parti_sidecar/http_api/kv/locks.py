@@ -19,7 +19,7 @@ from parti_kv.values import LockView, SessionId, Status
 from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.leases.lease import holder_term_ms
 from parti_sidecar.http_api.events import event
-from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
+from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse, Pieces
 from parti_sidecar.http_api.kv.bodies import bytes_field, ok
 from parti_sidecar.http_api.kv.watches import event_stream
 from parti_sidecar.http_api.queries import Query, as_bytes, number, required
@@ -79,7 +79,7 @@ class Locks:
         name = _name(query)
         return ok(_state((await self._calls.read(store_timeout_ms(query))).lock(name)))
 
-    async def watch(self, _request: HttpRequest, query: Query) -> HttpResponse:
+    async def watch(self, _request: HttpRequest, query: Query) -> Pieces:
         """Stream the lock's state, now and after each change."""
         name = _name(query)
         store = await self._calls.read(store_timeout_ms(query))

@@ -8,19 +8,18 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
-from http import HTTPStatus
 
 from parti_kv.store import KvStore
 from parti_kv.values import Change, Revision
 from parti_shard.errors import PartiError
-from parti_sidecar.http_api.events import error_event, event
-from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
+from parti_sidecar.http_api.events import error_event, event, opening
+from parti_sidecar.http_api.exchange import HttpRequest, Pieces
 from parti_sidecar.http_api.kv.bodies import bytes_field
 from parti_sidecar.http_api.queries import Query, as_bytes, number
 from parti_sidecar.kv_api.watches import Watches, changes_after, within
 
 
-async def watch_keys(watches: Watches, request: HttpRequest, query: Query) -> HttpResponse:
+async def watch_keys(watches: Watches, request: HttpRequest, query: Query) -> Pieces:
     """Start a watch. Raise PartiError if the changes that it asks for are no longer kept."""
     after, history = query.get("after"), query.get("history", "")
     if last := request.headers.get("last-event-id"):
@@ -32,18 +31,15 @@ async def watch_keys(watches: Watches, request: HttpRequest, query: Query) -> Ht
     return event_stream(_events(watches, store, reached, prefix))
 
 
-def event_stream(events: AsyncGenerator[bytes, None]) -> HttpResponse:
-    """Return a response that sends the events, and a last event `error` if they raise."""
-
-    async def with_error() -> AsyncGenerator[bytes, None]:
-        try:
-            async with aclosing(events):
-                async for each in events:
-                    yield each
-        except PartiError as error:
-            yield error_event(error.failure)
-
-    return HttpResponse(HTTPStatus.OK, b"", "text/event-stream", stream=with_error())
+async def event_stream(events: AsyncGenerator[bytes, None]) -> Pieces:
+    """Yield a response and the events, and a last event `error` if they raise."""
+    yield opening()
+    try:
+        async with aclosing(events):
+            async for each in events:
+                yield each
+    except PartiError as error:
+        yield error_event(error.failure)
 
 
 async def _events(

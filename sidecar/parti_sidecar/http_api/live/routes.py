@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import Callable
 from contextlib import suppress
 from http import HTTPStatus
 from typing import Final
@@ -18,7 +18,8 @@ from parti_proto import admin_pb2
 from parti_shard.errors import PartiError
 from parti_sidecar.app_api.table_messages import table_of
 from parti_sidecar.host.host import Host
-from parti_sidecar.http_api.exchange import Handler, HttpRequest, HttpResponse, Routes
+from parti_sidecar.http_api.events import opening
+from parti_sidecar.http_api.exchange import Handler, HttpRequest, HttpResponse, Pieces, Routes
 from parti_sidecar.http_api.live.cluster_page import ClusterPage
 from parti_sidecar.http_api.live.controls import Controls
 from parti_sidecar.http_api.live.markup import asset, parts
@@ -59,16 +60,17 @@ class LivePage:
             "/live/order": {"POST": self._controls.answer},
         }
 
-    async def _watch(self, request: HttpRequest) -> HttpResponse:
+    async def _watch(self, request: HttpRequest) -> HttpResponse | Pieces:
         why = why_not_local(request)
         if why:
             return HttpResponse(HTTPStatus.FORBIDDEN, f"{why}\n".encode())
         if self._viewers >= VIEWERS_MAX:
             return HttpResponse(HTTPStatus.SERVICE_UNAVAILABLE, b"too many viewers\n")
-        first = b"retry: 1000\n\n"
-        return HttpResponse(HTTPStatus.OK, first, "text/event-stream", stream=self._events())
+        return self._events()
 
-    async def _events(self) -> AsyncGenerator[bytes, None]:
+    async def _events(self) -> Pieces:
+        yield opening()
+        yield b"retry: 1000\n\n"
         loop, sent = asyncio.get_running_loop(), None
         self._viewers += 1
         try:
