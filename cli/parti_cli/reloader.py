@@ -3,6 +3,9 @@
 `python -m parti_cli.reloader DIR` polls for as long as the state file names this process. It
 watches the Python files below the workers' folder and the files named in their command, and skips
 hidden folders, installed packages and caches.
+
+A command may also name a file that the worker writes, such as its log. Such a file shows itself by
+changing soon after each restart that it caused, and is then no longer watched.
 """
 
 from __future__ import annotations
@@ -21,6 +24,9 @@ from parti_cli.errors import CliError
 _POLL_S = 0.3
 _SLEEP_FACTOR = 20  # sleep this many times as long as a scan took, which caps CPU use at about 5%
 _SKIPPED = frozenset({"__pycache__", "node_modules", "site-packages"})
+_SOURCE_SUFFIXES = frozenset({".py", ".js", ".mjs", ".cjs", ".ts", ".mts", ".cts", ".go", ".sh"})
+_SOON_S = 10.0
+_RESTARTS_IN_A_ROW_MAX = 3
 
 Snapshot = dict[str, tuple[int, int]]  # path: (mtime, size)
 
@@ -45,6 +51,25 @@ def changed(before: Snapshot, now: Snapshot) -> list[str]:
     return sorted(path for path in before.keys() | now.keys() if before.get(path) != now.get(path))
 
 
+class Outputs:
+    """Recognizes the files that the workers write. Source files and programs are never such."""
+
+    def __init__(self) -> None:
+        self.known: set[str] = set()
+        self._in_a_row: dict[str, int] = {}
+        self._restarted_s = 0.0
+
+    def restarted(self, because_of: Sequence[str], began_s: float, ended_s: float) -> list[str]:
+        """Record a restart and its causes; return the files that are now known to be outputs."""
+        before = self._in_a_row if began_s - self._restarted_s <= _SOON_S else {}
+        data = (x for x in because_of if Path(x).suffix not in _SOURCE_SUFFIXES)
+        self._in_a_row = {x: before.get(x, 0) + 1 for x in data if not os.access(x, os.X_OK)}
+        self._restarted_s = ended_s
+        found = [x for x, count in self._in_a_row.items() if count >= _RESTARTS_IN_A_ROW_MAX]
+        self.known.update(found)
+        return found
+
+
 def _python_files(folder: Path) -> Iterator[Path]:
     for name, folders, files in os.walk(folder):
         folders[:] = [each for each in folders if _is_source(Path(name, each))]
@@ -63,11 +88,12 @@ def main() -> None:
         state = cluster.files.load()
     folder = Path(state.worker_directory)
     seen = scan(folder, state.worker_command)
+    outputs = Outputs()
     while _is_current_reloader(cluster):
         began = time.monotonic()
         now = scan(folder, state.worker_command)
         scan_s = time.monotonic() - began
-        different, seen = changed(seen, now), now
+        different, seen = [x for x in changed(seen, now) if x not in outputs.known], now
         if different:
             names = ", ".join(os.path.relpath(path, folder) for path in different)
             try:
@@ -75,6 +101,9 @@ def main() -> None:
             # Keep running after a failed restart; the next file change triggers another attempt.
             except CliError as error:
                 print(error, flush=True)
+            for path in outputs.restarted(different, began, time.monotonic()):
+                text = "keeps changing, so the worker seems to write it: it is no longer watched"
+                cluster.note_in_worker_logs(f"{os.path.relpath(path, folder)} {text}")
         time.sleep(max(_POLL_S, _SLEEP_FACTOR * scan_s))
 
 

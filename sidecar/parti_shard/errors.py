@@ -107,3 +107,8 @@ class MalformedFrameError(PartiError):
 
     def __init__(self, message: str) -> None:
         super().__init__(Failure(Reason.MALFORMED_FRAME, message=message))
+
+
+# In the text of an owner's refusal, this precedes the error with which its worker gave the
+# partition back. The origin tells it to callers whose messages time out.
+WORKER_REFUSES = ", whose worker does not accept it: "

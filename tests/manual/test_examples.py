@@ -32,6 +32,8 @@ def test_a_first_session_prints_what_it_shows(page: str, tmp_path: Path) -> None
         program("curl")
     with DevCluster(tmp_path / ".parti" / "dev"):  # stops the cluster if a step fails
         follow(ROOT / page, tmp_path)
+    # Nothing that a second run would find may remain, such as a database.
+    assert {path.suffix for path in tmp_path.iterdir() if path.is_file()} <= {".py", ""}
 
 
 @pytest.mark.process

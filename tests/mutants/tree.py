@@ -7,14 +7,14 @@ from pathlib import Path
 
 
 def unknown_tests(root: Path, tests: list[str]) -> list[str]:
-    """Return the node ids whose file or function does not exist, ignoring parameters."""
+    """Return the node ids whose file, function or class does not exist, ignoring parameters."""
     known: dict[str, set[str]] = {}
     unknown = []
     for test in tests:
         file, _, name = test.partition("::")
         if file not in known:
             known[file] = _names(root / file)
-        if name.partition("[")[0] not in known[file]:
+        if name.partition("[")[0].partition("::")[0] not in known[file]:
             unknown.append(test)
     return unknown
 

@@ -29,7 +29,7 @@ from parti_cli.dev.processes import Process, is_running, wait_ended
 from parti_cli.dev.state import ClusterFiles
 from parti_cli.errors import DevClusterError
 from parti_cli.main import root
-from parti_cli.reloader import scan
+from parti_cli.reloader import Outputs, scan
 
 _STUB = (sys.executable, str(Path(__file__).with_name("stub_sidecar.py")))
 _SLEEP = f"{sys.executable} -c 'import signal; signal.pause()'"
@@ -189,6 +189,32 @@ def test_an_edit_restarts_all_workers(project: Path) -> None:
     assert reloader is not None
     assert dev("down").exit_code == 0
     assert wait_ended(reloader, _DEADLINE_S)
+
+
+def test_a_file_that_the_worker_writes_stops_causing_restarts(project: Path) -> None:
+    (project / "app.py").write_text("import signal; signal.pause()")
+    command = f"{sys.executable} app.py out.log"
+    assert dev("up", "-n", "1", "--reload", "--worker", command).exit_code == 0
+    log = ClusterFiles(project / ".parti/dev").log("m1", "worker")
+    (project / "app.py").write_text(
+        "import signal, sys; open(sys.argv[1], 'a').write('x')\n"
+        "print('wrote', flush=True); signal.pause()"
+    )
+    until(lambda: "out.log keeps changing" in log.read_text())
+    (project / "app.py").write_text("print('edited', flush=True); import signal; signal.pause()")
+    until(lambda: "edited" in log.read_text())
+    assert log.read_text().count("out.log changed") == 3
+
+
+@pytest.mark.parametrize(
+    ("name", "pause_s", "is_output"),
+    [("out.log", 1, True), ("config.yaml", 60, False), ("app.ts", 1, False)],
+)
+def test_only_data_that_changes_after_each_restart_is_an_output(name, pause_s, is_output) -> None:
+    outputs = Outputs()
+    for number in range(3):
+        outputs.restarted([name], number * pause_s, number * pause_s)
+    assert (name in outputs.known) == is_output
 
 
 def test_reload_replaces_workers_and_leaves_sidecars_alone(project: Path) -> None:

@@ -426,10 +426,13 @@ def _note_missing_quorum(cluster: DevCluster, name: str = "") -> None:
 def _fail_if_workers_exited(cluster: DevCluster, names: Sequence[str]) -> None:
     """If `names` is not empty, report that their workers exited, show a log and exit with 1.
 
-    Workers that wait for their database are only reported, because it may still be starting.
+    Workers that wait for their database or refuse partitions are only reported, because what they
+    need may still be starting.
     """
     for name, problem in cluster.database_problems().items():
         output.note(f"the entities of {name} are not served: {problem}")
+    for name, error in cluster.refusals().items():
+        output.note(f"the worker of {name} refuses its partitions: {error or 'see its log'}")
     if not names:
         return
     for name in names:

@@ -46,6 +46,7 @@ _POLL_S = 0.05
 _CALL_TIMEOUT_S = 2.0
 _KILL_TIMEOUT_S = 10.0
 _WORKER_TIMEOUT_S = 3.0  # time for a new worker to attach or exit
+_ACCEPT_TIMEOUT_S = 5.0  # time for an attached worker to accept or refuse its partitions
 _WORKER_END_S = 10.0  # time for a worker to exit before it is killed and replaced
 START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 40.0  # a sidecar drains for 20 s at most by default
@@ -253,9 +254,14 @@ class DevCluster:
             if member.worker and not wait_ended(member.worker, deadline - time.monotonic()):
                 self.kill(member.name, Part.WORKER)
             if because:
-                with self.files.log(member.name, "worker").open("a", encoding="utf-8") as log:
-                    log.write(f"parti: {because}: restarting\n")
+                self.note_in_worker_logs(f"{because}: restarting", [member.name])
         self._start_workers([member.name for member in chosen])
+
+    def note_in_worker_logs(self, text: str, names: Sequence[str] = ()) -> None:
+        """Add a line to the logs of these members' workers (default: all running)."""
+        for name in names or self.running():
+            with self.files.log(name, "worker").open("a", encoding="utf-8") as log:
+                log.write(f"parti: {text}\n")
 
     def remove(self, name: str, timeout_s: float = STOP_TIMEOUT_S) -> None:
         """Remove a member permanently: drain it, stop it and delete its data."""
@@ -370,6 +376,25 @@ class DevCluster:
                 if problem := self.status(name).database_problem:
                     problems[name] = problem
         return problems
+
+    def refusals(self, *, timeout_s: float = _ACCEPT_TIMEOUT_S) -> dict[str, str]:
+        """Return, by member, the error with which its worker refuses partitions.
+
+        First waits up to `timeout_s` for the attached workers to accept or refuse theirs.
+        """
+        deadline = time.monotonic() + timeout_s
+        while True:
+            found, undecided = {}, False
+            for name in self.answering():
+                with contextlib.suppress(CliError):
+                    unsettled, status = self._unsettled(name), self.status(name)
+                    if status.troubles:
+                        found[name] = status.troubles[0].error
+                    if status.worker_attached and (unsettled or status.partitions_starting):
+                        undecided = True
+            if found or not undecided or time.monotonic() >= deadline:
+                return found
+            time.sleep(_POLL_S)
 
     # --- internals ---
 

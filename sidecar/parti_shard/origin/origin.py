@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from parti_shard.errors import Executed, Failure, Reason
+from parti_shard.errors import WORKER_REFUSES, Executed, Failure, Reason
 from parti_shard.ids import NO_EPOCH, MemberId, StreamId
 from parti_shard.messages.batches import ResultBatch, SendBatch
 from parti_shard.messages.context import Core
@@ -81,6 +81,8 @@ class Origin:
         self.parking = self.dispatch.parking
         self.pace = Pace(core)
         self._streams = OriginStreams(core, self._outcomes, self._remove)
+        # By partition, the last refusal that names a worker's error, and when it came.
+        self._worker_refusals: dict[int, tuple[str, int]] = {}
 
     def open_client(self, stream: StreamId) -> None:
         assert stream not in self.clients, f"client stream {stream} is open"
@@ -264,6 +266,8 @@ class Origin:
     def _failed(self, message: Outgoing, failure: Failure, epoch: int, now_ms: int) -> None:
         refused = failure.executed is Executed.NO and failure.reason in PUT_BACK
         lost = failure.executed is Executed.UNKNOWN and failure.reason in LOST
+        if refused and WORKER_REFUSES in failure.message:
+            self._worker_refusals[message.lane.partition] = failure.message, now_ms
         if refused or lost:
             self.dispatch.hold(message.lane, failure, now_ms)
         if message.state == DONE:
@@ -292,9 +296,16 @@ class Origin:
     def _give_up(self, messages: list[Outgoing], unsent: Failure, now_ms: int) -> None:
         states = [message.state for message in messages]
         for message, state in zip(messages, states, strict=True):
-            failure = _GIVEN_UP.get(state, unsent)
+            failure = _GIVEN_UP.get(state) or self._with_cause(unsent, message.lane, now_ms)
             self._outcomes.fail(message, failure)
         self._remove(messages, states, now_ms)
+
+    def _with_cause(self, unsent: Failure, lane: Lane, now_ms: int) -> Failure:
+        """Return the failure with a worker's error, if one has refused the partition lately."""
+        text, at_ms = self._worker_refusals.get(lane.partition, ("", 0))
+        if not text or now_ms - at_ms > self._core.limits.parked_age_ms_max:
+            return unsent
+        return Failure(unsent.reason, Executed.NO, f"waited in vain: {text}")
 
     def _remove(self, messages: list[Outgoing], states: list[int], now_ms: int) -> None:
         """Remove completed messages from all queues. Sent ones still count in their lanes,

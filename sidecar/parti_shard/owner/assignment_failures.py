@@ -85,6 +85,11 @@ class AssignmentFailures:
                 return
             del self._known[partition]
 
+    def error_of(self, partition: PartitionId) -> str:
+        """Return why the worker last failed to start the partition, or "" if it did not."""
+        failure = self._known.get(partition)
+        return "" if failure is None else failure.error or "see its log"
+
     def lasting(self) -> dict[PartitionId, AssignmentFailure]:
         """Return the partitions that reached the failure threshold, newest first."""
         enough = self._limits.failures_before_moving

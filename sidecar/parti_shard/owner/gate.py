@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from parti_shard.errors import Executed, Failure, Reason
+from parti_shard.errors import WORKER_REFUSES, Executed, Failure, Reason
 from parti_shard.ids import NO_SESSION, Epoch, PartitionId, SessionId
 from parti_shard.messages.context import Core
+from parti_shard.owner.assignment_failures import AssignmentFailures
 from parti_shard.state_machine.table_state import OWNED
 
 # Refusals after which the same epoch may admit messages again.
@@ -21,10 +22,18 @@ TRANSIENT: Final = frozenset({Reason.LEASE_EXPIRED, Reason.NO_WORKER})
 class Gate:
     """Checks this member's ownership against the table, its session and its lease."""
 
-    __slots__ = ("_core", "live_until_ms", "overtime_from_ms", "session", "stopped")
+    __slots__ = (
+        "_core",
+        "assignment_failures",
+        "live_until_ms",
+        "overtime_from_ms",
+        "session",
+        "stopped",
+    )
 
     def __init__(self, core: Core) -> None:
         self._core = core
+        self.assignment_failures = AssignmentFailures(core.limits)
         self.session = NO_SESSION
         self.live_until_ms = 0
         # In available mode, messages admitted from this time on count as admitted without a lease.
@@ -80,10 +89,13 @@ class Gate:
     def refusal(self, reason: Reason, partition: PartitionId) -> Failure:
         """Return a refusal with the table's state, so that the origin knows when to retry."""
         core, table = self._core, self._core.table
+        text = f"partition {partition} refused by member {core.me}"
+        if error := self.assignment_failures.error_of(partition):
+            text += f"{WORKER_REFUSES}{error}"
         return Failure(
             reason,
             Executed.NO,
-            f"partition {partition} refused by member {core.me}",
+            text,
             core.limits.refusal_retry_ms if reason in TRANSIENT else 0,
             table.owner[partition],
             table.epoch[partition],

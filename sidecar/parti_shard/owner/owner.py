@@ -15,7 +15,6 @@ from parti_shard.errors import MalformedFrameError, Reason
 from parti_shard.ids import Epoch, PartitionId, SessionId, WorkerId
 from parti_shard.messages.batches import WorkerInput, WorkerOutput
 from parti_shard.messages.context import Core
-from parti_shard.owner.assignment_failures import AssignmentFailures
 from parti_shard.owner.attached_worker import Worker
 from parti_shard.owner.delivery import Delivery
 from parti_shard.owner.gate import Gate
@@ -42,7 +41,7 @@ class Owner:
         self.current: Worker | None = None
         # Until this time, a worker that disconnected may attach again.
         self.grace_until_ms: int | None = None
-        self.assignment_failures = AssignmentFailures(core.limits)
+        self.assignment_failures = self._gate.assignment_failures
         # Partitions that the worker failed to start and that wait for a retry.
         self._backing_off: dict[PartitionId, HeldPartition] = {}
         self.released: list[tuple[PartitionId, Epoch]] = []

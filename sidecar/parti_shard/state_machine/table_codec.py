@@ -122,8 +122,13 @@ def refuse_rollback(mine: TableState, other: TableState) -> None:
     """Raise RollbackError if restoring `other` would undo anything that `mine` has applied."""
     if not mine.cluster_id:
         return
-    if (mine.cluster_id, mine.splits.counts[0]) != (other.cluster_id, other.splits.counts[0]):
+    if mine.cluster_id != other.cluster_id:
         raise RollbackError(f"a snapshot of cluster {other.cluster_id}, this is {mine.cluster_id}")
+    if mine.splits.counts[0] != other.splits.counts[0]:
+        raise RollbackError(
+            f"a snapshot of another cluster with the id {other.cluster_id}: it was founded with "
+            f"{other.splits.counts[0]} partitions, this one with {mine.splits.counts[0]}"
+        )
     if other.applied_index < mine.applied_index:
         raise RollbackError(f"a snapshot of index {other.applied_index}, behind the table")
     if other.splits.counts[: len(mine.splits.counts)] != mine.splits.counts:

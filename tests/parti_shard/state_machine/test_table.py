@@ -250,6 +250,9 @@ def test_a_snapshot_never_takes_a_table_back() -> None:
     foreign = Table.initial("other", 4, Policy(), member(1))
     with pytest.raises(RollbackError, match="cluster"):
         table.restore(foreign.snapshot())
+    namesake = Table.initial(table.cluster_id, table.partitions + 1, Policy(), member(1))
+    with pytest.raises(RollbackError, match=f"{table.partitions + 1} partitions, this one with"):
+        table.restore(namesake.snapshot())
 
 
 def test_a_damaged_snapshot_is_refused_as_a_whole() -> None:

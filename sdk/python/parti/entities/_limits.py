@@ -48,6 +48,7 @@ AWAITED_CALL_S: Final = 5.0
 CLOCKS_APART_MS_MAX: Final = 30_000
 # Shortest time that a call's answer is remembered for retries after the call's deadline.
 RECEIPT_MS_MIN: Final = 2 * CLOCKS_APART_MS_MAX
+REMEMBER_PAUSE_S: Final = 0.05  # receipts for which no call waits are collected this long
 RECEIPTS_BYTES_MAX: Final = 512 << 20
 AWAKE_BYTES_MAX: Final = 256 << 20
 YOUNG_OBJECTS: Final = 50_000  # allocations between two runs of the garbage collector

@@ -15,7 +15,8 @@ from parti.entities import _limits as limits
 from parti.entities._model.wire import pack
 from parti.entities._runtime.common import Common, DatabaseUnavailableError
 from parti.entities._runtime.holdings import Holdings
-from parti.entities._runtime.records import Effect, Holding, Outcome
+from parti.entities._runtime.receipts import Receipt
+from parti.entities._runtime.records import Cell, Effect, Holding, Outcome
 from parti.entities.stores import StoreRefusedError, Write
 
 
@@ -46,6 +47,18 @@ class Committer:
         self._queue.append(effect)
         self._filled.set()
         return effect.outcome()
+
+    def remember(self, cell: Cell, receipt: Receipt) -> None:
+        """Save a receipt for which no call waits, soon and together with others.
+
+        While commits fail, it is only kept in memory, so that the queue stays bounded.
+        """
+        cell.holding.receipts.add(*receipt)
+        if self.failure or len(self._queue) >= limits.CREDITS:
+            return
+        if not self._queue:
+            asyncio.get_running_loop().call_later(limits.REMEMBER_PAUSE_S, self._filled.set)
+        self._queue.append(Effect(cell, receipts=[receipt], is_turn=False))
 
     async def run(self) -> None:
         while True:
@@ -118,7 +131,7 @@ class Committer:
     def _saved(self, holding: Holding, group: list[Effect]) -> None:
         holding.fence = holding.fence._replace(token=holding.fence.token + 1)
         for effect in group:
-            if not effect.attempts:
+            if effect.is_turn:
                 self._common.counts.turns += 1
             if effect.due:
                 holding.agenda.saved()

@@ -107,7 +107,7 @@ def lists_as_logs(cell: Cell, kind: ServedKind, row: Row) -> tuple[Row, Effect |
     if row.state is None or not kind.logs:
         return row, None
     data, lists = take_lists(row.state.data, kind.name, kind.logs)
-    effect, logs = Effect(cell), {**row.logs}
+    effect, logs = Effect(cell, is_turn=False), {**row.logs}
     for name, entries in lists.items():
         if entries:
             base = logs.get(name) or Bounds(secrets.token_hex(16), 0, 0, kind.version)

@@ -97,6 +97,7 @@ class Effect:
     revision: bytes | None = None
     receipts: Sequence[Receipt] = ()
     size_bytes: int = 0
+    is_turn: bool = True  # False for what the runtime saves for itself
     why: str = ""  # the reason, if it was not saved
     waiters: list[asyncio.Future[Outcome]] = field(default_factory=list)
 

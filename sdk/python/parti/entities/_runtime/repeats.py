@@ -27,10 +27,13 @@ class Repeats:
         """Return the answer of an earlier call with this id, which may not be saved yet."""
         return request.cell.holding.receipts.answers.get(request.name)
 
+    def first_arguments(self, request: Request) -> bytes:
+        """Return the hash of the arguments of an earlier call with this id, or b""."""
+        return request.cell.holding.receipts.answers.get(arguments_id(request.name), b"")
+
     async def answer_again(self, request: Request, first: bytes) -> bytes:
         """Return the first answer once it is saved. Raises like `compare_arguments`."""
-        answers = request.cell.holding.receipts.answers
-        self.compare_arguments(request, answers.get(arguments_id(request.name), b""))
+        self.compare_arguments(request, self.first_arguments(request))
         self._common.counts.repeats += 1
         await until_saved(request.cell)
         return as_asked(first, msgpack=request.msgpack)
@@ -46,10 +49,10 @@ class Repeats:
         )
         if entity_calls.ROUTE_HEADER in request.message.headers and not call.depth:
             raise RefusedError(f"{text} arguments: use a new id", entity_calls.CONFLICT)
-        self._common.warn(
-            f"call_id of {call.call}",
-            f"{text} arguments: the call did not run and got the first call's answer; use a new id",
-        )
+        result = "the call did not run and got the first call's answer"
+        if request.target.method.shared:
+            result = "its calls of turns may get the answers of the first call's"
+        self._common.warn(f"call_id of {call.call}", f"{text} arguments: {result}; use a new id")
 
     def check_room(self) -> None:
         """Raise BusyError if the worker cannot remember another answer."""
@@ -65,6 +68,17 @@ class Repeats:
         if request.digest:
             receipts.append((arguments_id(request.name), request.digest, until_ms))
         return receipts
+
+    def arguments_receipt(self, request: Request) -> Receipt | None:
+        """Return the receipt for a shared call's arguments, or None if it needs or gets none.
+
+        Reads must not use up the memory that turns need for their answers.
+        """
+        has_arguments = request.digest and (request.call.args or request.call.kwargs)
+        has_room = 2 * self._common.counts.receipt_bytes < limits.RECEIPTS_BYTES_MAX
+        if not (has_arguments and has_room) or self.first_arguments(request):
+            return None
+        return arguments_id(request.name), request.digest, self._until_ms(request)
 
     def _until_ms(self, request: Request) -> int:
         call = request.call

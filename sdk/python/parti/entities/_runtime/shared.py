@@ -1,4 +1,9 @@
-"""Runs shared methods, which read a saved state beside the turns and may call other entities."""
+"""Runs shared methods, which read a saved state beside the turns and may call other entities.
+
+A shared method has no receipt: a repeat runs it again, and its own calls get the same ids. With
+other arguments, those calls would get the first call's answers and not run. So once a method calls
+entities, the hash of its arguments is remembered under the id that its caller chose.
+"""
 
 from __future__ import annotations
 
@@ -14,13 +19,15 @@ from parti.entities._runtime.admission import Admission, BusyError, shared_slot
 from parti.entities._runtime.code import Code
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.logs import open_logs
+from parti.entities._runtime.repeats import Repeats
 from parti.entities._runtime.request import Request
 
 
 class SharedCalls:
     """The calls of shared methods at one worker."""
 
-    def __init__(self, common: Common, code: Code, admission: Admission) -> None:
+    def __init__(self, common: Common, code: Code, admission: Admission, repeats: Repeats) -> None:
+        self._repeats = repeats
         self._common = common
         self._code = code
         self._admission = admission
@@ -40,6 +47,9 @@ class SharedCalls:
             if logs is not None and cell.unsaved is None:
                 # The code may read the cell instead of `state` now, so the logs must match both.
                 state, logs.saved = cell.state, cell.logs
+            if not (request.call.generated or depth):
+                request.identify()
+                self._repeats.compare_arguments(request, self._repeats.first_arguments(request))
             with shared_slot(cell, depth):
                 return await self._run(request, state, logs)
         finally:
@@ -62,6 +72,8 @@ class SharedCalls:
 
         def on_first_call() -> None:
             watch.append(self._common.spawn(end_at_move()))
+            if not cell.holding.dropped and (receipt := self._repeats.arguments_receipt(request)):
+                self._admission.committer.remember(cell, receipt)
 
         headers = request.message.headers
         shared = SharedCall(call, cell.id[1], timeout_s, on_first_call, headers, logs)

@@ -96,7 +96,7 @@ class EntityWorker(Worker):
             memory,
             scheduler,
             turns,
-            SharedCalls(common, code, admission),
+            SharedCalls(common, code, admission, repeats),
             Generators(common, turns, admission, repeats),
             DueTurns(common, turns, admission, committer),
         )

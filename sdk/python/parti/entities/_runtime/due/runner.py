@@ -172,7 +172,7 @@ class _QueueRun:
     async def _save(self, rows: list[Due]) -> None:
         """Overwrite queued reminders and tells in the database; raise GiveBack if that fails."""
         size_bytes = sum(len(row.call) + limits.ROW_BYTES for row in rows)
-        effect = Effect(self.cell, attempts=rows, size_bytes=size_bytes)
+        effect = Effect(self.cell, attempts=rows, size_bytes=size_bytes, is_turn=False)
         if await self.due.committer.add(effect) is not Outcome.SAVED:
             raise GiveBack(effect.why)
 

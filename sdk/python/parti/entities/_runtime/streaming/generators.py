@@ -6,6 +6,8 @@ import functools
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 
+from msgspec.structs import replace
+
 from parti._serving.handler import GiveBack
 from parti.entities._model.activity import SharedCall
 from parti.entities._model.answers import answer, as_asked, split_chunks, with_revision
@@ -69,7 +71,9 @@ class Generators:
             if not cell.state:
                 await self._admission.load(request)
             yield b""  # confirms the subscription, whose first chunk may take long
-            shared = SharedCall(request.call, cell.id[1], request.message.remaining, lambda: None)
+            # Without an id, each run's calls get new ids, and not the answers of an earlier run.
+            call = replace(request.call, id="")
+            shared = SharedCall(call, cell.id[1], request.message.remaining, lambda: None)
             shared.given_headers = request.message.headers
             shared.logs = open_logs(self._common, cell, request.target.kind)
             until_readable = functools.partial(self._admission.until_readable, request)
