@@ -728,10 +728,23 @@ spec:
                 required:
                 - port
                 - routes
-                description: The application is an unmodified HTTP or WebSocket server, and port 80 of
-                  the Service passes each request to the server beside its key's owner. Reserves the ports
-                  5105 and 5106. Needs a sidecar of 0.3 or later.
+                description: The application is an unmodified HTTP, WebSocket or gRPC server, and port
+                  80 of the Service passes each request to the server beside its key's owner. Reserves
+                  the ports 5105 and 5106. Needs a sidecar of 0.3 or later.
+                x-kubernetes-validations:
+                - rule: '!has(self.evictPath) || (has(self.protocol) && self.protocol == ''grpc'') ||
+                    self.evictPath.contains(''/{key}'')'
+                  message: gateway.evictPath must contain the segment {key}, as /cache/{key} does
+                - rule: '!has(self.partitionsPath) || !has(self.protocol) || self.protocol != ''grpc'''
+                  message: gateway.partitionsPath is not available with the protocol grpc
                 properties:
+                  protocol:
+                    type: string
+                    enum:
+                    - http
+                    - grpc
+                    description: What the clients and the server speak; not set means http. HTTP/1.1 also
+                      passes with grpc, which needs sidecars of 0.4 or later in all members and senders.
                   port:
                     type: integer
                     format: int32
@@ -839,16 +852,14 @@ spec:
                     maxLength: 512
                     pattern: ^/[!-"$-~]*$
                     description: A path such as /cache/{key}, which gets a DELETE before a key's first
-                      request in each epoch.
-                    x-kubernetes-validations:
-                    - rule: self.contains('/{key}')
-                      message: gateway.evictPath must contain the segment {key}, as /cache/{key} does
+                      request in each epoch. With grpc, the method that is called instead.
                   healthPath:
                     type: string
                     maxLength: 900
                     pattern: ^/[!-"$-~]*$
                     description: 'A path that the sidecar probes; while that fails, the pod owns nothing.
-                      Not set: the path of the server''s httpGet readiness probe, if it has one.'
+                      Not set: the path of the server''s httpGet readiness probe, if it has one. With
+                      grpc, a method that must answer SERVING; not set: that of a grpc readiness probe.'
                   partitionsPath:
                     type: string
                     maxLength: 900

@@ -1,4 +1,4 @@
-"""The gateway process, which carries HTTP requests and WebSockets to the owner of their key.
+"""The gateway process, which carries HTTP requests, WebSockets and gRPC calls to their owners.
 
 It runs as a child of the sidecar, so that no amount of traffic delays a lease renewal. A request
 enters at an *origin*, travels as a stream on a *link*, and is delivered by the *owner* to the

@@ -23,6 +23,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     evict_path: str = ""
     partitions_path: str = ""
     traces: bool = False
+    speaks_grpc: bool = False  # clients and the server use gRPC, and `evict_path` names a method
 
 
 class _Message(msgspec.Struct, frozen=True, tag=True, array_like=True):

@@ -59,12 +59,14 @@ class Gateway:
         await self._network.close()
         for client in list(self.clients.open):
             client.cut("stopping")
+        for grpc_client in list(self.clients.grpc.open):
+            grpc_client.cut("stopping")
         self.dispatcher.links.close()
         for link in list(self._inbound):
             link.close()
         for end in list(self._local_owner.ends.values()):
             end.on_link_lost()
-        self.owner.pool.close()
+        self.owner.close()
 
     def apply(self, order: control.Order) -> None:
         """Carry out one order of the sidecar."""
@@ -87,6 +89,8 @@ class Gateway:
                 links.up[order.member] = self._local
             case control.Draining():
                 self.clients.keeps_alive = not order.is_draining
+                if order.is_draining:
+                    self.clients.grpc.go_away()
             case control.Leave():
                 self._leaving.begin(self.context.now_ms())
 
@@ -115,6 +119,7 @@ class Gateway:
             connections={
                 "http": len(self.clients.open) - tunnels,
                 "websocket": tunnels,
+                "grpc": len(self.clients.grpc.open),
                 "server": self.owner.streams,
             },
             waiting=len(self.dispatcher.waiting),
@@ -129,7 +134,8 @@ class Gateway:
 
     def _new_inbound_link(self) -> SocketLink:
         identity = self.dispatcher.links.identity
-        hello = hello_to(identity.member, identity) if identity is not None else None
+        settings = self.context.settings
+        hello = hello_to(identity.member, identity, settings) if identity is not None else None
         link = SocketLink(self.context, hello, self._inbound_changed)
         link.accept = self.owner.accept
         return link

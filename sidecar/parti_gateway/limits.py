@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-CLIENTS_MAX: Final = 10_000
+CLIENTS_MAX: Final = 10_000  # connections and gRPC calls
+CALLS_PER_CONNECTION_MAX: Final = 1_024
 WAITING_MAX: Final = 4_096  # requests that wait for an owner
 BUFFERED_BYTES_MAX: Final = 128 << 20  # over all connections; beyond it, the slowest is reset
 EVICTED_KEYS_MAX: Final = 100_000
@@ -19,9 +20,11 @@ HELD_BYTES: Final = 64 << 10  # what an origin reads of a request before the own
 SMALL_BYTES: Final = 4 << 10  # what a client may hold without counting against the total
 WINDOW_BYTES: Final = 256 << 10  # per stream and direction
 WINDOW_UPDATE_BYTES: Final = 64 << 10  # consumed bytes are acknowledged in steps of this size
+WINDOW_LOW_BYTES: Final = 60_000  # a smaller HTTP/2 window is reopened; a short call never is
 
 HEAD_MS: Final = 10_000  # for a complete request head
 IDLE_MS: Final = 75_000  # between two requests
+PING_AFTER_MS: Final = 60_000  # of silence on an HTTP/2 connection of a client
 STALL_MS: Final = 60_000  # without progress in a request body, or in writing to a socket
 TRICKLE_MS: Final = 1_000  # at `CLIENTS_MAX`, a body that pauses this long makes room
 LINGER_MS: Final = 2_000  # for a peer to close its side after the gateway has closed its own

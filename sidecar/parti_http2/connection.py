@@ -46,10 +46,11 @@ class Connection(ABC):
         self._events: list[Event] = []
         self._preface = preface  # the part that has not arrived yet
         self._unparsed = b""
-        self._settings_received = False
-        self._highest_id = 0  # streams above it are idle
+        self.settings_received = False
+        self.highest_id = 0  # streams above it are idle
         self._last_accepted_id = 0  # the peer's last stream that may have been processed
         self._initial_send_window = frames.INITIAL_WINDOW_BYTES
+        self._peer_streams_max = frames.U31_MAX
         self._received_bytes = 0  # since the connection's window was last refilled
         # Whether each recently closed stream was reset by this side.
         self._recently_closed: dict[int, bool] = {}
@@ -113,6 +114,10 @@ class Connection(ABC):
     def needs_flush(self) -> bool:
         """Return whether there may be output to write, or the connection is finished."""
         return self._sender.has_output() or self.finished()
+
+    def buffered_bytes(self) -> int:
+        """Return the size of the framed output and of the incomplete header block."""
+        return self._sender.size_bytes + len(self._block)
 
     def data_to_send(self) -> bytes:
         """Return the next bytes to write, or none. Call it only while the socket accepts more."""
@@ -217,7 +222,7 @@ class Connection(ABC):
         self._unparsed = data[at:]
 
     def _check_order(self, kind: int, stream_id: int) -> None:
-        if not self._settings_received and kind != frames.SETTINGS:
+        if not self.settings_received and kind != frames.SETTINGS:
             raise ProtocolError(errors.PROTOCOL_ERROR, "the first frame must be SETTINGS")
         if (stream_id if kind == frames.CONTINUATION else 0) != self._block_id:
             text = "CONTINUATION frames must directly follow their HEADERS frame"
@@ -269,13 +274,15 @@ class Connection(ABC):
             _check_setting(identifier, value)
             if identifier == frames.INITIAL_WINDOW_SIZE:
                 window = value
+            elif identifier == frames.MAX_CONCURRENT_STREAMS:
+                self._peer_streams_max = value
         for stream in self.streams.values():
             stream.send_window += window - self._initial_send_window
             if stream.send_window > frames.U31_MAX:
                 raise ProtocolError(errors.FLOW_CONTROL_ERROR, "a setting overflows a window")
             self._sender.schedule(stream)
         self._initial_send_window = window
-        self._settings_received = True
+        self.settings_received = True
         self._sender.frame(frames.SETTINGS, frames.ACK, 0, b"")
 
     # -- frames of streams
@@ -288,7 +295,7 @@ class Connection(ABC):
         elif kind == frames.WINDOW_UPDATE:
             self._window_update(stream_id, u32_at(payload, 0) & frames.U31_MAX)
         elif kind == frames.RST_STREAM:
-            self._reset_by_peer(stream_id)
+            self._reset_by_peer(stream_id, u32_at(payload, 0))
         elif kind == frames.CONTINUATION:
             self._continuations += 1
             if self._continuations > self.limits.continuations_max:
@@ -346,6 +353,7 @@ class Connection(ABC):
                 return
         if data:
             stream.stalled_ms = self._pings = 0
+        stream.received_bytes += len(data)
         stream.remote_ended = ended
         self._events.append(DataReceived(stream, data, ended=ended))
 
@@ -358,9 +366,10 @@ class Connection(ABC):
             else:
                 self._sender.schedule(stream)
 
-    def _reset_by_peer(self, stream_id: int) -> None:
+    def _reset_by_peer(self, stream_id: int, code: int) -> None:
         stream = self._open_stream(stream_id)
         if stream is not None:
+            stream.reset_code = code
             self._events.append(StreamReset(stream))
             self._close_stream(stream, reset_locally=False)
             self._count_reset()
@@ -369,7 +378,7 @@ class Connection(ABC):
 
     def _open_stream(self, stream_id: int) -> Stream | None:
         """Return the stream, or None if it is closed. Raises ProtocolError if it is idle."""
-        if stream_id > self._highest_id or stream_id % 2 == 0:  # without push, even ids stay idle
+        if stream_id > self.highest_id or stream_id % 2 == 0:  # without push, even ids stay idle
             raise ProtocolError(errors.PROTOCOL_ERROR, f"stream {stream_id} was never opened")
         return self.streams.get(stream_id)
 

@@ -21,6 +21,7 @@ EMPTY_TABLE_UPDATE: Final = b"\x20"
 
 _INTEGER_SHIFT_MAX: Final = 28
 _HUFFMAN_GROWTH_MAX: Final = 4  # no code is longer than four bytes
+_SHORT: Final = [bytes([length]) for length in range(0x7F)]  # the lengths that fit one byte
 _NAME: Final = re.compile(rb":?[!-9;-@\[-~]+")
 _BAD_VALUE: Final = re.compile(rb"[\0\r\n]")
 _CONNECTION_SPECIFIC: Final = frozenset(
@@ -45,6 +46,13 @@ class Field:
             and _BAD_VALUE.search(value) is None
             and not self.of_http1
         )
+        self._encoded = b""
+
+    def encoded(self) -> bytes:
+        """Return the field as `encode_field` does. Fields of the tables are encoded only once."""
+        if not self._encoded:
+            self._encoded = encode_field(self.name, self.value)
+        return self._encoded
 
 
 _STATIC: Final = [Field(name, value) for name, value in STATIC_TABLE]
@@ -147,7 +155,14 @@ class Decoder:
 
 def encode_fields(fields: Iterable[tuple[bytes, bytes]]) -> bytes:
     """Return a header block of literal fields that the peer does not add to its table."""
-    return b"".join([b"\x00" + _string(name) + _string(value) for name, value in fields])
+    return b"".join([encode_field(name, value) for name, value in fields])
+
+
+def encode_field(name: bytes, value: bytes) -> bytes:
+    """Return one literal field of a header block."""
+    if len(name) < 0x7F and len(value) < 0x7F:
+        return b"\x00" + _SHORT[len(name)] + name + _SHORT[len(value)] + value
+    return b"\x00" + _string(name) + _string(value)
 
 
 def _string(data: bytes) -> bytes:

@@ -15,7 +15,8 @@ _OF_TRANSPORT: Final = frozenset({b"te", b"user-agent", b"grpc-accept-encoding"}
 class Request:
     """The head of a request. Absent fields are empty."""
 
-    def __init__(self) -> None:
+    def __init__(self, fields: list[Field]) -> None:
+        self.fields = fields  # all of them, as they arrived
         self.method = b""
         self.scheme = b""
         self.path = b""
@@ -52,7 +53,7 @@ def parse_request(fields: list[Field]) -> Request | None:
     Applications copy the headers of HTTP/1.1 requests into the metadata of their calls. As grpcio
     does, a gRPC call therefore ignores the fields that describe that other request's transport.
     """
-    request = Request()
+    request = Request(fields)
     regular_seen = False
     valid_as_http = True
     for field in fields:

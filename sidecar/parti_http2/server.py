@@ -23,6 +23,7 @@ class ServerConnection(Connection):
 
     def __init__(self, limits: Limits, limits_reached: dict[str, int]) -> None:
         super().__init__(limits, limits_reached, frames.PREFACE)
+        self.refusal_fields = b""  # added to the status of a call whose metadata is too large
         self._shutting_down = False
         self._accepting = True
         self._start(
@@ -62,8 +63,8 @@ class ServerConnection(Connection):
         self._close_stream(stream, reset_locally=not stream.remote_ended)
 
     def _headers_received(self, stream_id: int, fields: list[Field] | None, *, ended: bool) -> None:
-        if stream_id > self._highest_id and stream_id % 2 == 1:
-            self._highest_id = stream_id
+        if stream_id > self.highest_id and stream_id % 2 == 1:
+            self.highest_id = stream_id
             self._request_received(stream_id, fields, ended=ended)
             return
         stream = self._open_stream(stream_id)
@@ -90,7 +91,8 @@ class ServerConnection(Connection):
         stream.remote_ended = ended
         if fields is None:
             text = f"the metadata exceeds the limit of {self.limits.header_list_bytes_max} bytes"
-            self.end(stream, response_head(431) + trailers(RESOURCE_EXHAUSTED, text))
+            status = trailers(RESOURCE_EXHAUSTED, text) + self.refusal_fields
+            self.end(stream, response_head(431) + status)
             return
         request = parse_request(fields)
         if request is None or (ended and request.content_length > 0):

@@ -7,6 +7,7 @@ its earlier events is handled. Sending on a closed stream does nothing.
 from __future__ import annotations
 
 from parti_http2.frames import INITIAL_WINDOW_BYTES
+from parti_http2.hpack import Field
 from parti_http2.requests import Request
 from parti_http2.responses import Response
 
@@ -18,6 +19,7 @@ class Stream:
         self.id = stream_id
         self.send_window = send_window
         self.receive_window = INITIAL_WINDOW_BYTES
+        self.received_bytes = 0  # all data so far, without padding; its events may be pending
         self.remote_ended = False
         self.closed = False
         self.content_bytes_left = -1  # negative without a content-length
@@ -27,6 +29,12 @@ class Stream:
         self.awaits_data = False  # a message is incomplete although its window is open
         self.slow_reader_allowed = False  # unsent data does not count as a stall
         self.stalled_ms = 0
+        # The code with which the peer has reset the stream; REFUSED_STREAM also after its GOAWAY.
+        self.reset_code = -1
+
+    def unsent_bytes(self) -> int:
+        """Return the size of the data that waits for a window or for the socket."""
+        return sum([len(data) for data in self.unsent]) - self.unsent_at if self.unsent else 0
 
 
 class Event:
@@ -54,11 +62,15 @@ class ResponseReceived(Event):
 
 
 class ResponseEnded(Event):
-    """The response is complete and its stream is closed; `response` includes the trailers."""
+    """The response is complete and its stream is closed; `response` includes the trailers.
 
-    def __init__(self, stream: Stream, response: Response) -> None:
+    `last` has the regular fields of the block that ended it, and none if data ended it.
+    """
+
+    def __init__(self, stream: Stream, response: Response, last: list[Field]) -> None:
         self.stream = stream
         self.response = response
+        self.last = last
 
 
 class DataReceived(Event):

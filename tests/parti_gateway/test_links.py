@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from parti_gateway.links.frames import LOCAL, REFUSE, VERSION, Batch, Hello, Open
+from parti_gateway.links.frames import LOCAL, REFUSE, VERSION, WITH_TRAILERS, Batch, Hello, Open
 from parti_gateway.packets import PacketReader, packet
 from parti_sidecar.gateway.tls_network import TlsNetwork
 from parti_sidecar.tls.reloading import Tls
@@ -42,7 +42,7 @@ async def test_a_link_for_another_version_cluster_or_member_is_closed(rig, openi
 
 
 async def test_another_member_cannot_use_a_local_route(rig):
-    peer, hello = await dial(rig), encoded(Hello(VERSION, "test", 0, 2))
+    peer, hello = await dial(rig), encoded(Hello(VERSION, "test", 0, 2, WITH_TRAILERS))
     peer.send(hello)
     assert await peer.read(len(hello)) == hello
     peer.send(encoded(Batch([Open(1, LOCAL, 0, b"", 0, request("/docs/a"), True)], [])))
@@ -90,7 +90,11 @@ async def test_a_renewed_certificate_closes_no_websocket_but_a_removed_ca_does(t
             folder(tls.directory, ca, trusted=both)
             tls.reload_if_changed()
         await rig.websocket()
-        assert len(rig.owner.gateway._inbound) == 2, "a new stream uses the new certificate"
+        assert len(rig.owner.gateway._inbound) == 1, "a renewal needs no new link"
+        folder(origin.directory, old_ca, trusted=both)
+        origin.reload_if_changed()
+        await rig.websocket()
+        assert len(rig.owner.gateway._inbound) == 2, "a new stream uses the other CA's certificate"
         for _ in range(2):
             await rig.advance(60_000)
         server.send(frame(b"still open"))

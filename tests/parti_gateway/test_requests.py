@@ -255,7 +255,7 @@ async def test_reports_count_requests_connections_and_load(rig):
     await client.ask("/api")
     origin, owner = (node.gateway.take_report() for node in (rig.origin, rig.owner))
     assert origin.requests == {("/docs/{key}", "answered"): 2, ("/api", "invalid"): 1}
-    assert origin.connections == {"http": 1, "websocket": 1, "server": 0}
+    assert origin.connections == {"http": 1, "websocket": 1, "grpc": 0, "server": 0}
     assert (owner.load, owner.connections["server"]) == ({0: (2, 0)}, 1)
     rig.now_ms += 700
     assert rig.owner.gateway.take_report().load == {0: (1, 700)}

@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from enum import StrEnum
 from typing import Final, NamedTuple
 
 from parti_common.text.user_input import bare
@@ -33,6 +34,15 @@ _RESERVED_HEADER: Final = re.compile(
 )
 # A comma ends a pattern only before another option, because `{2,8}` contains one.
 _AFTER_PATTERN: Final = re.compile(r",\s*(?=(?:header|query|cookie)=|(?:mint|local)(?:[,=]|$))")
+GRPC_HEALTH_PATH: Final = "/grpc.health.v1.Health/Check"
+_METHOD: Final = re.compile(r"/[A-Za-z0-9_.]+/[A-Za-z0-9_]+")
+
+
+class GatewayProtocol(StrEnum):
+    """What the gateway's clients and its server speak. HTTP/1.1 also passes with `GRPC`."""
+
+    HTTP = "http"
+    GRPC = "grpc"
 
 
 class Route(NamedTuple):
@@ -131,6 +141,32 @@ def check_evict_path(path: str) -> str:
     if KEY not in checked:
         raise ValueError(f"the path {path!r} must contain the segment {KEY}, as /cache/{KEY} does")
     return checked
+
+
+def check_method(path: str) -> str:
+    """Return `path` if it names a gRPC method."""
+    if not _METHOD.fullmatch(path):
+        raise ValueError(
+            f"with the protocol grpc, the path {path[:200]!r} must name a method, as "
+            "/shop.Carts/Forget does"
+        )
+    return path
+
+
+def check_grpc_routes(routes: Iterable[Route]) -> None:
+    """Check that no route reads its key from metadata that is not the application's text."""
+    for route in routes:
+        name = route.header.lower()
+        if name.endswith("-bin") or name.startswith("grpc-"):
+            raise ValueError(
+                f"the route {route.path} cannot read its key from the metadata {route.header}, "
+                "which is binary or belongs to gRPC: choose another name"
+            )
+
+
+def is_method(path: str) -> bool:
+    """Return whether the path has the form of a gRPC method's."""
+    return _METHOD.fullmatch(path) is not None
 
 
 def check_hook_path(path: str, routes: Iterable[Route]) -> None:

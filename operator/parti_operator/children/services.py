@@ -72,7 +72,8 @@ def default_ports(cluster: ClusterSpec) -> list[dict[str, Any]]:
     ports = list(_application_ports(cluster.template["spec"]))
     if cluster.gateway is None:
         return ports
-    gateway = _sidecar_port(names.GATEWAY_PORT_NAME, names.GATEWAY_PORT, "http")
+    protocol = "kubernetes.io/h2c" if cluster.gateway.speaks_grpc else "http"
+    gateway = _sidecar_port(names.GATEWAY_PORT_NAME, names.GATEWAY_PORT, protocol)
     server = (cluster.gateway.server.port, "TCP")
     return [
         {**gateway, "port": names.GATEWAY_SERVICE_PORT},

@@ -6,9 +6,12 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from parti_common.formats.gateway_routes import (
+    GatewayProtocol,
     Route,
     check_evict_path,
+    check_grpc_routes,
     check_hook_path,
+    check_method,
     routes_from_objects,
     routes_to_json,
 )
@@ -33,6 +36,7 @@ _PATHS: Final = {
     "partitionsPath": "PARTI_GATEWAY_PARTITIONS_PATH",
     "healthPath": "PARTI_GATEWAY_HEALTH_PATH",
 }
+_PROTOCOL: Final = "PARTI_GATEWAY_PROTOCOL"
 _SERVER_URL: Final = "PARTI_GATEWAY_SERVER_URL"
 _LINK_ADDRESS: Final = "PARTI_GATEWAY_LINK_ADDRESS"
 _ADDRESS: Final = "PARTI_GATEWAY_ADDRESS"
@@ -47,8 +51,11 @@ def read_gateway(spec: Section) -> Gateway | None:
     given = spec.section("gateway")
     times = _times(given)
     server, routes = read_server(spec, "gateway"), _routes(given)
-    _check_hooks(given, routes)
+    protocol = given.choice("protocol", GatewayProtocol) if given.has("protocol") else None
+    speaks_grpc = protocol is GatewayProtocol.GRPC
+    _check_hooks(given, routes, speaks_grpc=speaks_grpc)
     return Gateway(
+        speaks_grpc=speaks_grpc,
         server=server,
         routes=routes,
         closing_ms=times.get("finishTime", FINISH_MS_DEFAULT)
@@ -60,6 +67,7 @@ def read_gateway(spec: Section) -> Gateway | None:
             (_LINK_ADDRESS, f"0.0.0.0:{names.GATEWAY_LINK_PORT}"),
             *((_TIMES[field][0], str(value)) for field, value in times.items()),
             *text_variables(given, _PATHS),
+            *([(_PROTOCOL, GatewayProtocol.GRPC.value)] if speaks_grpc else []),
         ),
     )
 
@@ -89,12 +97,25 @@ def _routes(given: Section) -> tuple[Route, ...]:
     return routes
 
 
-def _check_hooks(given: Section, routes: tuple[Route, ...]) -> None:
-    """Reject hook paths with which the sidecar would not start."""
+def _check_hooks(given: Section, routes: tuple[Route, ...], *, speaks_grpc: bool) -> None:
+    """Reject hook paths and routes with which the sidecar would not start."""
+    if speaks_grpc:
+        _check_grpc(given, routes)
     for field in filter(given.has, ("evictPath", "partitionsPath")):
         path = given.text(field)
         try:
-            check_hook_path(check_evict_path(path) if field == "evictPath" else path, routes)
+            has_key = field == "evictPath" and not speaks_grpc
+            check_hook_path(check_evict_path(path) if has_key else path, routes)
+        except ValueError as error:
+            raise given.refusal(field, str(error)) from None
+
+
+def _check_grpc(given: Section, routes: tuple[Route, ...]) -> None:
+    if given.has("partitionsPath"):
+        raise given.refusal("partitionsPath", "is not available with the protocol grpc: remove it")
+    for field in filter(given.has, ("routes", "evictPath", "healthPath")):
+        try:
+            check_grpc_routes(routes) if field == "routes" else check_method(given.text(field))
         except ValueError as error:
             raise given.refusal(field, str(error)) from None
 

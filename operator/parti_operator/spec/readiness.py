@@ -10,6 +10,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from parti_common.formats.gateway_routes import GRPC_HEALTH_PATH
 from parti_operator import names
 from parti_operator.spec.values import ClusterSpec
 
@@ -22,7 +23,11 @@ _PATH = re.compile(r'/[!-"$-~]{0,899}')  # what the CRD accepts as a healthPath
 def readiness_path(cluster: ClusterSpec) -> str:
     """Return the path of the server's readiness probe if it is the health check, else ""."""
     container = _server_without_health_check(cluster)
-    request = (container.get("readinessProbe") or {}).get("httpGet")
+    probe = container.get("readinessProbe") or {}
+    if cluster.gateway is not None and cluster.gateway.speaks_grpc and (call := probe.get("grpc")):
+        is_whole = call.get("port") == cluster.gateway.server.port and not call.get("service")
+        return GRPC_HEALTH_PATH if is_whole else ""
+    request = probe.get("httpGet")
     if cluster.server is None or not request:
         return ""
     declared = container.get("ports") or ()

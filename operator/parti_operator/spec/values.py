@@ -184,6 +184,7 @@ class Gateway:
     routes: tuple[Route, ...]
     closing_ms: int  # the time to finish responses plus the time to save
     settings: tuple[tuple[str, str], ...]  # variables of a member's sidecar
+    speaks_grpc: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,6 +12,7 @@ _OUTCOMES: Final = {
     404: "no_route",
     502: "lost",
     503: "unavailable",
+    504: "timed_out",
 }
 
 
@@ -61,6 +62,11 @@ def no_route() -> RefusalError:
 def unavailable(reason: str, text: str) -> RefusalError:
     """Return the refusal of a request that the server has not received."""
     return RefusalError(503, reason, text)
+
+
+def timed_out(text: str) -> RefusalError:
+    """Return the failure of a request whose deadline has passed. Only an origin may use it."""
+    return RefusalError(504, "DEADLINE_EXCEEDED", text)
 
 
 def lost(reason: str, text: str) -> RefusalError:

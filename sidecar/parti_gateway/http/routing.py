@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 from typing import Final
-from urllib.parse import unquote_to_bytes
+from urllib.parse import quote_from_bytes, unquote_to_bytes
 
 from parti_common.formats.gateway_routes import KEY, Route, key_pattern
 from parti_gateway.http.refusals import invalid, no_route
@@ -60,16 +60,20 @@ class Hooks:
     def __init__(self, evict_path: str, partitions_path: str) -> None:
         paths = filter(None, (evict_path, partitions_path))
         self.prefixes = [Prefix(path.partition("?")[0]) for path in paths]
-        self._evicts = bool(evict_path)
+        self._evicts_by_path = KEY in evict_path
 
     def check(self, head: bytes, encoded_key: bytes) -> None:
         """Raise RefusalError if the request, or the eviction of its key, has a forbidden path."""
         start = head.index(b" ") + 1
-        _, folded = _paths(head[start : head.index(b" ", start)])
+        self.check_target(head[start : head.index(b" ", start)])
+        if self._evicts_by_path and _LEAVES_SEGMENT.search(encoded_key):
+            raise invalid("the key must fit into one path segment, since the server evicts by path")
+
+    def check_target(self, target: bytes) -> None:
+        """Raise RefusalError if the target is that of a hook."""
+        _, folded = _paths(target)
         if any(prefix.match_any_case(folded) for prefix in self.prefixes):
             raise no_route()
-        if self._evicts and _LEAVES_SEGMENT.search(encoded_key):
-            raise invalid("the key must fit into one path segment, since the server evicts by path")
 
 
 class Routes:
@@ -97,13 +101,14 @@ def _paths(target: bytes) -> tuple[bytes, bytes]:
         return path, path
     if _AMBIGUOUS_PATH.search(path):
         raise invalid(r"the path contains //, \, ;, an encoded slash or a control character")
-    decoded = _decoded(path)
+    decoded = decoded_text(path)
     if not {b".", b".."}.isdisjoint(decoded.split(b"/")):
         raise invalid("the path contains a dot segment")
     return decoded, decoded.decode(errors="replace").upper().casefold().encode()
 
 
-def _decoded(text: bytes) -> bytes:
+def decoded_text(text: bytes) -> bytes:
+    """Return the text with its percent escapes decoded. Raises RefusalError."""
     if b"%" not in text:
         return text
     if _BAD_ESCAPE.search(text):
@@ -124,8 +129,13 @@ def key_of(bound: BoundRoute, request: Request, from_path: bytes) -> bytes:
         if not key and (values or not bound.route.mint):
             raise invalid(f"{_source(bound)} is missing or empty")
     if key:
-        _check_key(bound, key)
+        check_key(bound, key)
     return key
+
+
+def encoded_key(key: bytes) -> bytes:
+    """Return the key as the server and the owner get it."""
+    return key if key.isalnum() else quote_from_bytes(key, safe="").encode()
 
 
 def _source(bound: BoundRoute) -> str:
@@ -134,7 +144,8 @@ def _source(bound: BoundRoute) -> str:
     return f"the {kind} {bound.name.decode()}"
 
 
-def _check_key(bound: BoundRoute, key: bytes) -> None:
+def check_key(bound: BoundRoute, key: bytes) -> None:
+    """Raise RefusalError unless the decoded key is valid on this route."""
     if len(key) > KEY_BYTES_MAX:
         raise invalid(f"the key has {len(key)} bytes, and the limit is {KEY_BYTES_MAX}")
     try:
@@ -155,7 +166,7 @@ def _in_header(bound: BoundRoute, request: Request) -> list[bytes]:
         if folded == bound.folded_name:
             if name.lower() != bound.name.lower():
                 raise invalid(f"another name resembles {_source(bound)}")
-            values += map(_decoded, value.split(b",", 1))  # proxies join repeated headers
+            values += map(decoded_text, value.split(b",", 1))  # proxies join repeated headers
     return values
 
 
@@ -169,7 +180,7 @@ def _in_query(bound: BoundRoute, request: Request) -> list[bytes]:
     for pair in query.replace(b"+", b" ").split(b"&"):
         name, _, value = pair.partition(b"=")
         if _is_named(bound, name, unquote_to_bytes(name)):
-            values.append(_decoded(value))
+            values.append(decoded_text(value))
     return values
 
 
@@ -181,7 +192,7 @@ def _in_cookie(bound: BoundRoute, request: Request) -> list[bytes]:
     if line.count(b"=") + line.count(b";") > 2 * PARAMETERS_MAX:
         raise invalid(f"the request has more than {PARAMETERS_MAX} cookies")
     pairs = (pair.strip(b" \t").partition(b"=") for pair in line.split(b";"))
-    values = [_decoded(value) for name, _, value in pairs if name == bound.name]
+    values = [decoded_text(value) for name, _, value in pairs if name == bound.name]
     # Some servers also split cookies at commas and spaces, or decode their names.
     readings = sum(_is_named(bound, name, name) for name in _COOKIE_NAME.findall(line))
     if readings != len(values) or any(map(_AMBIGUOUS_COOKIE.search, values)):

@@ -1,7 +1,8 @@
 """The format of links. A link begins with a `Hello` from each side; then packets carry `Batch`es.
 
 Gateways of two versions meet during a rolling update. A field may be appended with a default,
-which older versions ignore. Any other change needs a new `VERSION`, and must still speak the old.
+which older versions ignore. A new kind of frame or stream needs a feature, which both sides name in
+their `Hello`. `VERSION` cannot change, because released gateways compare it for equality.
 """
 
 from __future__ import annotations
@@ -12,6 +13,11 @@ import msgspec
 
 VERSION: Final = 1
 LOCAL: Final = -1  # the partition of a request on a local route
+
+# The features of a link.
+WITH_TRAILERS: Final = 1  # the frame TRAILERS
+WITH_GRPC: Final = 2  # streams with a `CallHead`; only gateways with the protocol gRPC have it
+ALL_FEATURES: Final = WITH_TRAILERS | WITH_GRPC
 
 # The kinds of a frame (stream, kind, number, data). Data is HTTP as its receiver will write it.
 DATA: Final = 0
@@ -24,6 +30,9 @@ RESPONSE: Final = 5  # HEAD and END in one frame
 # for the client, and `data` is "REASON text".
 REFUSE: Final = 6
 GO_AWAY: Final = 7  # asks the origin to close the WebSocket with code 1012
+# Like END, but `data` is the trailers. In a call it is a header block, `number` is the gRPC status,
+# and without a HEAD before it the block is the whole response.
+TRAILERS: Final = 8
 
 Frame = tuple[int, int, int, bytes]
 
@@ -35,6 +44,15 @@ class Hello(msgspec.Struct, frozen=True):
     cluster_id: str
     incarnation: int
     owner: int
+    features: int = 0  # the sender's; the link has those that both sides name
+
+
+class CallHead(msgspec.Struct, array_like=True, gc=False):
+    """The head of a gRPC call. In its stream, HEAD has a header block, and DATA has messages."""
+
+    path: bytes
+    block: bytes  # without the timeout, and without `traceparent` if `Open` has one
+    timeout_ms: int  # what remains; 0 without a deadline
 
 
 class Open(msgspec.Struct, array_like=True, gc=False):
@@ -48,6 +66,7 @@ class Open(msgspec.Struct, array_like=True, gc=False):
     data: bytes
     is_complete: bool
     traceparent: str = ""  # set if the request is sampled
+    call: CallHead | None = None  # set for a gRPC call, whose `data` is the start of its messages
 
 
 class Batch(msgspec.Struct, array_like=True, gc=False):

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from parti_gateway.limits import WINDOW_BYTES
-from parti_gateway.links.frames import Frame, Open
+from parti_gateway.links.frames import ALL_FEATURES, Frame, Open
 
 
 class StreamEnd(Protocol):
@@ -34,6 +34,7 @@ class Link:
         self.ends: dict[int, StreamEnd] = {}
         self.blocked: list[StreamEnd] = []
         self.is_congested = False
+        self.features = ALL_FEATURES  # those that both sides have
         self.accept: Callable[[Link, Open], None] | None = None  # set on the owner's side
         self._call_soon = asyncio.get_running_loop().call_soon
         self._opens: list[Open] = []

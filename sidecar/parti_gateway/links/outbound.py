@@ -9,9 +9,9 @@ from typing import Final
 
 from parti_common.logs import event
 from parti_gateway.context import Context
-from parti_gateway.control import Identity, Locate, Located
+from parti_gateway.control import Identity, Locate, Located, Settings
 from parti_gateway.deadlines import Deadlines
-from parti_gateway.links.frames import VERSION, Hello
+from parti_gateway.links.frames import ALL_FEATURES, VERSION, WITH_GRPC, Hello
 from parti_gateway.links.link import Link
 from parti_gateway.links.network import Network
 from parti_gateway.links.socket_link import HANDSHAKE_S, SocketLink
@@ -23,9 +23,10 @@ LAST_BYTES_MS: Final = 250
 _log = logging.getLogger(__name__)
 
 
-def hello_to(owner: int, identity: Identity) -> Hello:
+def hello_to(owner: int, identity: Identity, settings: Settings) -> Hello:
     """Return the handshake of a link to `owner`."""
-    return Hello(VERSION, identity.cluster_id, identity.incarnation, owner)
+    features = ALL_FEATURES if settings.speaks_grpc else ALL_FEATURES & ~WITH_GRPC
+    return Hello(VERSION, identity.cluster_id, identity.incarnation, owner, features)
 
 
 class OutboundLinks:
@@ -62,7 +63,8 @@ class OutboundLinks:
             settled.set()
             self._changed(link, member)
 
-        link = SocketLink(self._context, hello_to(member, self.identity), changed)
+        hello = hello_to(member, self.identity, self._context.settings)
+        link = SocketLink(self._context, hello, changed)
         try:
             if target.port:
                 async with asyncio.timeout(HANDSHAKE_S):

@@ -34,7 +34,7 @@ _log = logging.getLogger(__name__)
 
 
 class SocketLink(Link, asyncio.Protocol):
-    """One side of a link. Both sides must have the same `hello`; the origin sends its own first.
+    """One side of a link. Both sides must have the same `hello`, except for its features.
 
     `on_change` is called when the handshake has succeeded, and when the connection has closed.
     """
@@ -80,10 +80,12 @@ class SocketLink(Link, asyncio.Protocol):
 
     def _check_hello(self, theirs: Hello) -> None:
         assert self._transport is not None
-        if theirs != self._hello:
-            raise ValueError(f"the peer expects {theirs}, but this is {self._hello}")
+        ours = self._hello
+        if ours is None or msgspec.structs.replace(theirs, features=ours.features) != ours:
+            raise ValueError(f"the peer expects {theirs}, but this is {ours}")
+        self.features = theirs.features & ours.features
         if self.accept is not None:
-            self._transport.write(packet(_encode(theirs)))
+            self._transport.write(packet(_encode(ours)))
         self._timer.cancel()
         self._reader.bytes_max = PACKET_BYTES_MAX
         self.is_up = True

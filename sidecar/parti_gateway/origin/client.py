@@ -15,6 +15,7 @@ from parti_gateway.http.requests import Request, RequestReader
 from parti_gateway.http.routing import Routes, key_of
 from parti_gateway.origin.dispatch import Dispatcher
 from parti_gateway.origin.exchange import Exchange
+from parti_gateway.origin.grpc_client import PREFACE_START, GrpcClients
 
 
 class Clients:
@@ -25,6 +26,7 @@ class Clients:
         self.dispatcher = dispatcher
         self.routes = Routes(routes_from_json(context.settings.routes))
         self.open: set[Client] = set()
+        self.grpc = GrpcClients(context, dispatcher, self.routes, self.make_room)
         self.tunnels = 0
         self.keeps_alive = True  # False once this member drains
         self.is_leaving = False  # this member is stopping
@@ -37,17 +39,19 @@ class Clients:
         self.going: Deadlines[Client] = Deadlines(limits.CLOSE_MS, lambda c: c.cut("close_timeout"))
 
     def make_room(self) -> bool:
-        """Return whether one more client fits, closing the longest silent one if needed.
+        """Return whether one more client or call fits, closing the longest silent one if needed.
 
         Connections that send no request, or trickle its body, therefore cannot lock others out.
         """
-        if len(self.open) < self._count_max:
+        if len(self.open) + len(self.grpc.open) + self.grpc.calls < self._count_max:
             return True
         for timer in (self.lingering, self.heads, self.idle):
             for client in timer.due:
                 if not client.unsent_bytes():
                     client.cut("crowded")
                     return True
+        if self.grpc.close_an_idle_one():
+            return True
         slowest, due_ms = next(iter(self.bodies.due.items()), (None, 0))
         if slowest is None or self.context.now_ms() < due_ms - limits.STALL_MS + limits.TRICKLE_MS:
             return False
@@ -58,6 +62,7 @@ class Clients:
         """Apply the timeouts."""
         for timer in (self.heads, self.bodies, self.idle, self.lingering, self.going):
             timer.tick(now_ms)
+        self.grpc.tick(now_ms)
 
 
 class Client(asyncio.Protocol):
@@ -107,6 +112,8 @@ class Client(asyncio.Protocol):
             exchange.upload(data)
         elif not self._is_closing:
             self._reader.pending += data
+            if exchange is None and self._all.context.settings.speaks_grpc and self._hand_over():
+                return
             self._advance()
 
     def eof_received(self) -> None:
@@ -133,6 +140,15 @@ class Client(asyncio.Protocol):
             self._await_request()
 
     # -- requests
+
+    def _hand_over(self) -> bool:
+        """Pass the connection to a `GrpcClient` if HTTP/2 has begun; return whether it has."""
+        received = self._reader.pending
+        if self.is_write_paused or not received.startswith(PREFACE_START):
+            return False
+        self.connection_lost(None)
+        self._all.grpc.adopt(self._transport, self._address, received)
+        return True
 
     def _advance(self) -> None:
         """Process as much of the pending input as the connection's state allows."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Protocol
+from typing import Final, Protocol
 
 from parti_gateway.context import Context
 from parti_gateway.http.refusals import RefusalError, unavailable
@@ -13,11 +13,20 @@ from parti_gateway.links.network import Network
 from parti_gateway.links.outbound import OutboundLinks
 from parti_gateway.origin.table import Table
 
+BACKOFF_MS_FIRST: Final = 20
+BACKOFF_MS_LAST: Final = 320
+
+
+def backoff_ms(attempts: int) -> int:
+    """Return the pause before a request is sent again, after this many earlier repeats."""
+    return min(BACKOFF_MS_FIRST << min(attempts, 8), BACKOFF_MS_LAST)
+
 
 class Routable(Protocol):
     """A request that needs an owner."""
 
     key: bytes  # empty on a local route
+    features: int  # those that its link must have; it waits for an owner that has them
     deadline_ms: int
     # After a refusal, the request waits until `retry_ms`, unless its key gets another epoch.
     epoch: int
@@ -70,6 +79,8 @@ class Dispatcher:
         if link is None:
             if owner:
                 self.links.want(owner, now_ms)
+            return False
+        if request.features & ~link.features:
             return False
         request.send_on(link, partition, epoch)
         return True

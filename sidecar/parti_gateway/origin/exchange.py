@@ -7,22 +7,20 @@ After an unknown outcome, only a safe method without a body is repeated, and onl
 from __future__ import annotations
 
 from typing import Final, Protocol
-from urllib.parse import quote_from_bytes
 
 from parti_gateway import spans
 from parti_gateway.context import Context
 from parti_gateway.http.refusals import RefusalError, lost
 from parti_gateway.http.requests import Request
 from parti_gateway.http.responses import FOR_HEAD, FOR_HTTP10, FOR_UPGRADE, SWITCHING_PROTOCOLS
+from parti_gateway.http.routing import encoded_key
 from parti_gateway.http.websocket import ServerFrames
 from parti_gateway.limits import HELD_BYTES, WINDOW_BYTES, WINDOW_UPDATE_BYTES
 from parti_gateway.links import frames
 from parti_gateway.links.link import Link
-from parti_gateway.origin.dispatch import Dispatcher
+from parti_gateway.origin.dispatch import Dispatcher, backoff_ms
 
 REPEATS_MAX: Final = 2  # after unknown outcomes; the request itself may be what kills servers
-BACKOFF_MS_FIRST: Final = 20
-BACKOFF_MS_LAST: Final = 320
 _SAFE_METHODS: Final = frozenset((b"GET", b"HEAD", b"OPTIONS"))
 
 
@@ -61,6 +59,7 @@ class Exchange:
         "_stream",
         "deadline_ms",
         "epoch",
+        "features",
         "held",
         "is_uploaded",
         "key",
@@ -78,6 +77,7 @@ class Exchange:
         self._link: Link | None = None
         self._span: spans.OpenSpan | None = None
         self.tunnel: ServerFrames | None = None
+        self.features = 0
         self._stream = self._owed = self._attempts = self._repeats = self.epoch = self.retry_ms = 0
 
     def begin(
@@ -118,7 +118,7 @@ class Exchange:
         assert request is not None
         assert held is not None
         if key:
-            key = key if key.isalnum() else quote_from_bytes(key, safe="").encode()
+            key = encoded_key(key)
             form = b"%bParti-Key: %b\r\nParti-Partition: %d\r\nParti-Epoch: %d\r\n\r\n%b"
             data = form % (self._head, key, partition, epoch, held)
         else:
@@ -274,7 +274,7 @@ class Exchange:
 
     def _try_again(self) -> None:
         now_ms = self._context.now_ms()
-        self.retry_ms = now_ms + min(BACKOFF_MS_FIRST << min(self._attempts, 8), BACKOFF_MS_LAST)
+        self.retry_ms = now_ms + backoff_ms(self._attempts)
         self._attempts += 1
         self._dispatcher.route(self, now_ms)
         self._client.update_reading()

@@ -2,6 +2,7 @@
 
 A load balancer still sends requests for a moment after a pod has begun to stop. So the gateway
 keeps answering, with `Connection: close`, until requests stop arriving or `finish_ms` has passed.
+gRPC clients get GOAWAY instead.
 """
 
 from __future__ import annotations
@@ -32,12 +33,15 @@ class Leaving:
         self._until_ms = now_ms + self._clients.context.settings.finish_ms
         for client in list(self._clients.open):
             client.go_away()
+        self._clients.grpc.is_leaving = True
+        self._clients.grpc.go_away()
 
     def tick(self, now_ms: int) -> bool:
         """Advance the shutdown, if it has begun; return whether no client is left."""
         clients = self._clients
-        if clients.requests_begun != self._requests_seen:
-            self._requests_seen, self._quiet_at_ms = clients.requests_begun, now_ms + QUIET_MS
+        begun = clients.requests_begun + clients.grpc.calls_begun
+        if begun != self._requests_seen:
+            self._requests_seen, self._quiet_at_ms = begun, now_ms + QUIET_MS
         if not clients.is_leaving or now_ms < min(self._quiet_at_ms, self._until_ms):
             return False
         if self._is_listening:
@@ -51,4 +55,8 @@ class Leaving:
                 client.close()
             elif is_overdue:
                 client.cut("stopping")
-        return not clients.open
+        if is_overdue:
+            clients.grpc.end_calls()
+        else:
+            clients.grpc.go_away()
+        return not clients.open and not clients.grpc.open

@@ -12,13 +12,14 @@ from typing import Protocol
 
 from parti_common.logs import event
 from parti_gateway import spans
-from parti_gateway.context import Context, reset
+from parti_gateway.context import reset
 from parti_gateway.deadlines import Deadlines
 from parti_gateway.http.refusals import RefusalError
 from parti_gateway.http.responses import SWITCHING_PROTOCOLS, BadResponseError, ResponseReader
 from parti_gateway.limits import HELD_BYTES, SMALL_BYTES, WINDOW_BYTES, WINDOW_UPDATE_BYTES
 from parti_gateway.links import frames
 from parti_gateway.links.link import Link
+from parti_gateway.owner.ends import EndsOwner, OwnerEnd, send_refusal
 from parti_gateway.owner.gate import Gate, HeldEpoch
 from parti_gateway.owner.pool import Pool, ServerConnection
 from parti_http1.dialling import acknowledge_at_once
@@ -26,24 +27,19 @@ from parti_http1.dialling import acknowledge_at_once
 _log = logging.getLogger(__name__)
 
 
-class OwnerSide(Protocol):
+class OwnerSide(EndsOwner, Protocol):
     """The owner, as its deliveries use it."""
 
-    context: Context
-    gate: Gate[Delivery]
+    gate: Gate[OwnerEnd]
     pool: Pool
-    responding: dict[Delivery, None]  # admitted streams with a key, except tunnels; oldest first
-    lingering: Deadlines[Delivery]
+    lingering: Deadlines[OwnerEnd]
 
     def confirm_lease(self) -> None:
         """Reset all streams with a key, unless a renewal has arrived."""
 
-    def finished(self, delivery: Delivery, now_ms: int) -> None:
-        """Forget a stream that has closed."""
 
-
-class Delivery:
-    """One stream at its owner. `held` is its epoch; None on a local route."""
+class Delivery(OwnerEnd):
+    """One HTTP/1.1 request at its owner."""
 
     __slots__ = (
         "_credit",
@@ -58,16 +54,12 @@ class Delivery:
         "_server",
         "_span",
         "_stream",
-        "held",
-        "is_open",
-        "is_tunnel",
-        "key",
-        "started_ms",
     )
 
     def __init__(
-        self, owner: OwnerSide, link: Link, request: frames.Open, held: HeldEpoch[Delivery] | None
+        self, owner: OwnerSide, link: Link, request: frames.Open, held: HeldEpoch[OwnerEnd] | None
     ) -> None:
+        super().__init__(request.key, held)
         self._owner = owner
         self._link = link
         self._stream = request.stream
@@ -77,11 +69,7 @@ class Delivery:
         self._server: ServerConnection | None = None
         self._span: spans.OpenSpan | None = None
         self._credit, self._owed = WINDOW_BYTES, 0
-        self.key = request.key
-        self.held = held
-        self.started_ms = 0  # 0 until admission
-        self.is_open = self._is_writable = True
-        self.is_tunnel = self._is_read_paused = False
+        self._is_writable, self._is_read_paused = True, False
         if request.traceparent and owner.context.settings.traces:
             span = self._span = spans.OpenSpan(spans.DELIVER, request.traceparent)
             span.attributes |= {"parti.partition": request.partition, "parti.epoch": request.epoch}
@@ -94,6 +82,9 @@ class Delivery:
         return self.is_open
 
     # -- towards the server
+
+    def proceed(self) -> None:
+        self._owner.pool.acquire(self)
 
     def on_connection(self, connection: ServerConnection) -> None:
         """Admit the request and write it, if the gate is still open."""
@@ -239,6 +230,10 @@ class Delivery:
 
     # -- closing
 
+    def cut_at_ms(self, finish_ms: int) -> int:
+        assert self.held is not None
+        return self.held.deadline_ms(self.started_ms, finish_ms, is_tunnel=self.is_tunnel)
+
     def wind_down(self) -> None:
         """React to a revocation: refuse a request that has not begun, and close a WebSocket."""
         if self._server is None:
@@ -247,14 +242,12 @@ class Delivery:
             self._link.send(self._stream, frames.GO_AWAY)
 
     def refuse(self, final: RefusalError | None = None) -> None:
-        """Return a request that has not been admitted; its origin repeats it unless `final`."""
         if self.is_open:
             assert self._server is None, "the server has received nothing"
             send_refusal(self._link, self._stream, final)
             self._close(error=final.reason if final else "NOT_OWNER")
 
     def cut(self, reason: str, for_client: str = "OWNER_LOST") -> None:
-        """Reset the stream and count the reason; refuse it if it has not been admitted."""
         if self._server is None:
             self.refuse()
         else:
@@ -288,11 +281,3 @@ class Delivery:
 
     def held_bytes(self) -> int:
         return len(self._queued)
-
-
-def send_refusal(link: Link, stream: int, final: RefusalError | None = None) -> None:
-    """Refuse a stream. Its origin repeats the request, unless there is a `final` answer."""
-    if final is None:
-        link.send(stream, frames.REFUSE)
-    else:
-        link.send(stream, frames.REFUSE, final.status, f"{final.reason} {final.text}".encode())

@@ -12,9 +12,12 @@ from parti_gateway.http.routing import Hooks
 from parti_gateway.limits import LINGER_MS, LONG_RESPONSE_MS
 from parti_gateway.links import frames
 from parti_gateway.links.link import Link, LocalLink
-from parti_gateway.owner.delivery import Delivery, send_refusal
+from parti_gateway.owner.delivery import Delivery
+from parti_gateway.owner.ends import OwnerEnd, send_refusal
 from parti_gateway.owner.evictions import Evictions
 from parti_gateway.owner.gate import Gate, HeldEpoch
+from parti_gateway.owner.grpc_delivery import GrpcDelivery
+from parti_gateway.owner.grpc_pool import GrpcPool
 from parti_gateway.owner.pool import Pool
 
 
@@ -23,11 +26,13 @@ class Owner:
 
     def __init__(self, context: Context, local: Link, read_orders: Callable[[], None]) -> None:
         self.context = context
-        self.gate: Gate[Delivery] = Gate()
+        self.gate: Gate[OwnerEnd] = Gate()
         self.pool = Pool(context)
-        self.responding: dict[Delivery, None] = {}
-        self.lingering: Deadlines[Delivery] = Deadlines(LINGER_MS, lambda d: d.cut("close_timeout"))
-        self.evictions = Evictions(context, local, self.pool.acquire)
+        self._calls = GrpcPool(context, self._check_lease)
+        self._local_calls = GrpcPool(context, lambda: None)  # local routes need no lease
+        self.responding: dict[OwnerEnd, None] = {}
+        self.lingering: Deadlines[OwnerEnd] = Deadlines(LINGER_MS, lambda d: d.cut("close_timeout"))
+        self.evictions = Evictions(context, local)
         self.streams = 0
         self._read_orders = read_orders
         self._evicts = bool(context.settings.evict_path)
@@ -40,7 +45,10 @@ class Owner:
         held, is_local = None, request.partition == frames.LOCAL and isinstance(link, LocalLink)
         if self._hooks.prefixes and (request.key or is_local):  # an eviction has neither
             try:
-                self._hooks.check(request.data, request.key)
+                if request.call is None:
+                    self._hooks.check(request.data, request.key)
+                else:
+                    self._hooks.check_target(request.call.path)
             except RefusalError as refusal:
                 send_refusal(link, request.stream, refusal)
                 return
@@ -50,16 +58,22 @@ class Owner:
             if held is None:
                 send_refusal(link, request.stream)
                 return
-        delivery = link.ends[request.stream] = Delivery(self, link, request, held)
+        delivery: Delivery | GrpcDelivery
+        if request.call is None:
+            delivery = Delivery(self, link, request, held)
+        else:
+            pool = self._local_calls if is_local else self._calls
+            delivery = GrpcDelivery(self, pool, link, request, held)
+        link.ends[request.stream] = delivery
         self.streams += 1
         if held is not None:
             held.streams[delivery] = None
         if self._evicts and request.key:
             self.evictions.admit(delivery)
         else:
-            self.pool.acquire(delivery)
+            delivery.proceed()
 
-    def finished(self, delivery: Delivery, now_ms: int) -> None:
+    def finished(self, delivery: OwnerEnd, now_ms: int) -> None:
         """Forget a stream that has closed, and report its epoch if that has closed with it."""
         self.streams -= 1
         if delivery.is_tunnel:
@@ -90,9 +104,20 @@ class Owner:
     def confirm_lease(self) -> None:
         """Reset all streams with a key, unless a renewal has arrived."""
         if not self._has_lease():
+            self._calls.reset("lease_ended")
             for held in (*self.gate.held.values(), *self.gate.closing):
                 for delivery in list(held.streams):
                     delivery.cut("lease_ended")
+
+    def _check_lease(self) -> None:
+        if self.context.now_ms() >= self.gate.live_until_ms:
+            self.confirm_lease()
+
+    def close(self) -> None:
+        """Close the connections to the server."""
+        self.pool.close()
+        self._calls.close()
+        self._local_calls.close()
 
     def _has_lease(self) -> bool:
         """Return whether the lease is live. A renewal may wait behind thousands of sockets."""
@@ -107,7 +132,7 @@ class Owner:
             self.confirm_lease()
         for held in list(self.gate.closing):
             self._cut_overdue(held, now_ms)
-        for part in (self.lingering, self.pool, self.evictions):
+        for part in (self.lingering, self.pool, self._calls, self._local_calls, self.evictions):
             part.tick(now_ms)
         busy = set()
         for delivery in self.responding:
@@ -132,12 +157,12 @@ class Owner:
                 held.finished = held.finished_ms = 0
         return load
 
-    def _cut_overdue(self, held: HeldEpoch[Delivery], now_ms: int) -> None:
+    def _cut_overdue(self, held: HeldEpoch[OwnerEnd], now_ms: int) -> None:
         finish_ms = self.context.settings.finish_ms
         for each in list(held.streams):
-            if now_ms >= held.deadline_ms(each.started_ms, finish_ms, is_tunnel=each.is_tunnel):
+            if now_ms >= each.cut_at_ms(finish_ms):
                 each.cut("move")
 
-    def _report_if_closed(self, held: HeldEpoch[Delivery]) -> None:
+    def _report_if_closed(self, held: HeldEpoch[OwnerEnd]) -> None:
         if (closed := self.gate.confirm_closed(held)) is not None:
             self.context.notify(closed)

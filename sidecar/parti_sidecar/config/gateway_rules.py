@@ -5,7 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from ipaddress import ip_address
 
-from parti_common.formats.gateway_routes import check_hook_path, routes_from_json
+from parti_common.formats.gateway_routes import (
+    GatewayProtocol,
+    check_evict_path,
+    check_grpc_routes,
+    check_hook_path,
+    check_method,
+    routes_from_json,
+)
 from parti_common.net.addresses import split_address
 from parti_sidecar.config.settings import Role, SidecarConfig
 
@@ -53,6 +60,25 @@ def _hooks_hide_no_route(config: SidecarConfig) -> str | None:
     return None
 
 
+def _paths_fit_protocol(config: SidecarConfig) -> str | None:
+    checks: dict[str, Callable[[str], object]] = {"gateway_evict_path": check_evict_path}
+    if config.gateway_protocol is GatewayProtocol.GRPC:
+        if config.gateway_partitions_path:
+            return "gateway_partitions_path is not available with gateway_protocol grpc"
+        checks = {
+            "gateway_evict_path": check_method,
+            "gateway_health_path": check_method,
+            "gateway_routes": lambda routes: check_grpc_routes(routes_from_json(routes)),
+        }
+    for name, check in checks.items():
+        try:
+            if value := getattr(config, name):
+                check(value)
+        except ValueError as error:
+            return f"{name} is invalid: {error}"
+    return None
+
+
 # Each check with the settings that it reads besides `gateway_routes`.
 CHECKS: dict[Callable[[SidecarConfig], str | None], tuple[str, ...]] = {
     _server_matches_role: ("gateway_server_url", "role"),
@@ -60,4 +86,5 @@ CHECKS: dict[Callable[[SidecarConfig], str | None], tuple[str, ...]] = {
     _handover_fits: ("gateway_finish_ms", "gateway_save_ms", "handover_ms"),
     _links_are_reachable: ("gateway_link_address", "peer_address"),
     _hooks_hide_no_route: (),
+    _paths_fit_protocol: ("gateway_protocol",),
 }

@@ -8,7 +8,8 @@ from typing import Any
 import msgspec
 
 from parti_common.formats import gateway_routes
-from parti_sidecar.config.kinds import BadValueError, BindAddress, Kind, Number
+from parti_common.formats.gateway_routes import GatewayProtocol
+from parti_sidecar.config.kinds import BadValueError, BindAddress, Choice, Kind, Number
 from parti_sidecar.config.worker_url import UrlPath, worker_endpoint
 
 _HOUR_MS = 3_600_000
@@ -56,11 +57,13 @@ class ServerUrl(msgspec.Struct, frozen=True):
 
 
 class EvictPath(msgspec.Struct, frozen=True):
-    """A path with the segment `{key}`; empty for none."""
+    """A path with the segment `{key}`, or a gRPC method; empty for none."""
 
     label: str = "/PATH"
 
     def parse(self, raw: object) -> object:
+        if gateway_routes.is_method(str(raw)):
+            return raw  # a rule compares it with the protocol
         try:
             return gateway_routes.check_evict_path(str(raw)) if raw != "" else ""
         except ValueError as error:
@@ -90,6 +93,11 @@ class GatewaySettings:
         "the gateway's local server, such as http://127.0.0.1:8080 or unix:SOCKET; only with role "
         "worker",
     )
+    gateway_protocol: GatewayProtocol = _row(  # noqa: RUF009 - it returns a field
+        Choice(GatewayProtocol),
+        GatewayProtocol.HTTP,
+        "what the gateway's clients and its server speak; HTTP/1.1 also passes with grpc",
+    )
     gateway_address: str = _row(BindAddress(), "127.0.0.1:5106", "the gateway, for clients")
     gateway_link_address: str = _row(
         BindAddress(),
@@ -110,7 +118,8 @@ class GatewaySettings:
     gateway_evict_path: str = _row(
         EvictPath(),
         "",
-        "such as /cache/{key}: the server gets a DELETE before a key's first request in each epoch",
+        "such as /cache/{key}: the server gets a DELETE before a key's first request in each "
+        "epoch; with grpc, the method that is called instead",
     )
     gateway_partitions_path: str = _row(
         UrlPath(),
@@ -118,5 +127,8 @@ class GatewaySettings:
         "the server gets PUT and DELETE of PATH/7 when it gains and loses partition 7",
     )
     gateway_health_path: str = _row(
-        UrlPath(), "", "the server must answer a GET with 2xx, or it gets no partitions"
+        UrlPath(),
+        "",
+        "the server must answer a GET with 2xx, or it gets no partitions; with grpc, this method "
+        "must answer SERVING",
     )

@@ -57,7 +57,7 @@ def _traffic_of(report: Report) -> admin_pb2.GatewayTraffic:
     return admin_pb2.GatewayTraffic(
         requests_per_s=sum(requests.values()) / seconds,
         failed_per_s=failed / seconds,
-        http_connections=report.connections["http"],
+        http_connections=report.connections["http"] + report.connections.get("grpc", 0),
         websockets=report.connections["websocket"],
         waiting=report.waiting,
         server_connections=report.connections["server"],

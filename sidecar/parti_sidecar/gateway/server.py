@@ -6,11 +6,13 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
+from parti_common.formats.gateway_routes import GRPC_HEALTH_PATH, GatewayProtocol
 from parti_http1.connection import fetch
 from parti_http1.dialling import NOT_LISTENING
 from parti_http1.health import FAILURES_MAX, POLL_S, HealthCheck
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.config.worker_url import worker_endpoint
+from parti_sidecar.gateway.grpc_health import GrpcHealthCheck
 from parti_sidecar.http_worker.answers import Verdict, verdict_of
 
 WATCH_S: Final = 1.0
@@ -26,7 +28,11 @@ class LocalServer:
         self._config = config
         self._hooks = asyncio.Semaphore(HOOKS_MAX)
         url, path = config.gateway_server_url, config.gateway_health_path
-        self.health = HealthCheck(self.endpoint, path, PROBE_TIMEOUT_S, url, config.readiness_path)
+        is_call = config.gateway_protocol is GatewayProtocol.GRPC and (
+            path or config.readiness_path == GRPC_HEALTH_PATH
+        )
+        check = GrpcHealthCheck if is_call else HealthCheck
+        self.health = check(self.endpoint, path, PROBE_TIMEOUT_S, url, config.readiness_path)
 
     async def wait_until_unhealthy(self) -> str:
         """Return the reason when the server stops listening, or fails several health checks."""

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
-from parti_common.formats.gateway_routes import routes_from_json
+from parti_common.formats.gateway_routes import GatewayProtocol, routes_from_json
 from parti_common.logs import event
 from parti_common.net.addresses import split_address
 from parti_common.net.grpc_transport import bind_socket
@@ -131,6 +131,7 @@ class GatewayService:
             evict_path=config.gateway_evict_path,
             partitions_path=config.gateway_partitions_path,
             traces=self.reports.export_span is not None,
+            speaks_grpc=config.gateway_protocol is GatewayProtocol.GRPC,
         )
         return Launch(settings, config.tls_dir, config.log_format, config.log_level, config.name)
 

@@ -141,6 +141,19 @@ def test_the_probe_is_not_used_beside_another_check_or_without_a_server(spec) ->
     assert not warnings(cluster)
 
 
+@pytest.mark.parametrize(
+    ("call", "path"),
+    [
+        ({"port": 8080, "service": ""}, "/grpc.health.v1.Health/Check"),
+        ({"port": 8080, "service": "carts"}, None),
+        ({"port": 9090}, None),
+    ],
+)
+def test_a_grpc_probe_of_the_whole_server_is_the_health_check(call, path) -> None:
+    cluster = probed({"grpc": call}, gateway={**GATEWAY, "protocol": "grpc"})
+    assert sidecar_variables(newest(cluster)).get("PARTI_READINESS_PATH") == path
+
+
 def test_the_host_gets_its_url_as_a_file_and_for_old_images_as_a_variable() -> None:
     pod = newest(shop({"volumeMounts": [CA]}, template=WITH_CA))["spec"]
     host = pod["initContainers"][-1]

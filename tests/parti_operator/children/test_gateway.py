@@ -19,6 +19,7 @@ from parti_operator.children import (
 from parti_operator.kube.api import EVENT, POD
 from parti_operator.plan.rollout.route_changes import key_change_warning
 from parti_operator.spec import InvalidSpecError, warnings
+from parti_operator.spec.gateway import sender_settings
 from parti_sidecar.config.gateway_settings import GatewaySettings
 from parti_sidecar.config.settings import shown
 from parti_sidecar.config.sources import load_config, parse_arguments
@@ -59,6 +60,34 @@ def test_the_sidecar_understands_every_field() -> None:
     assert {name: own[name] for name in expected} == expected
     assert config_text(cluster) == config_text(cluster_spec()), "released sidecars read this file"
     validate(stateful_set(cluster, 3))
+
+
+def test_the_protocol_grpc_reaches_members_senders_and_the_service() -> None:
+    paths = {"evictPath": "/shop.Carts/Forget", "healthPath": "/grpc.health.v1.Health/Check"}
+    cluster = cluster_spec(gateway={**GATEWAY, **paths, "protocol": "grpc"})
+    given = variables(pod_template(cluster)["spec"]["initContainers"][0])
+    del given["PARTI_CONFIG"]
+    assert load_config(parse_arguments(["--data-dir=d"], ""), given).gateway_protocol == "grpc"
+    assert sender_settings(cluster.gateway)["PARTI_GATEWAY_PROTOCOL"] == "grpc"
+    assert client_service(cluster)["spec"]["ports"][0]["appProtocol"] == "kubernetes.io/h2c"
+    default, explicit = (
+        cluster_spec(gateway=GATEWAY | each) for each in ({}, {"protocol": "http"})
+    )
+    assert pod_spec_hash(default) == pod_spec_hash(explicit) != pod_spec_hash(cluster)
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"partitionsPath": "/parts"},
+        {"evictPath": "/cache/{key}"},
+        {"healthPath": "/up"},
+        {"routes": [{"path": "/", "header": "tenant-bin"}]},
+    ],
+)
+def test_fields_that_do_not_fit_grpc_are_refused(fields) -> None:
+    with pytest.raises(InvalidSpecError, match=f"spec.gateway.{next(iter(fields))}"):
+        cluster_spec(gateway={**GATEWAY, **fields, "protocol": "grpc"})
 
 
 def test_the_defaults_that_the_operator_checks_are_the_sidecars() -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from parti_common.formats.gateway_routes import GatewayProtocol
 from parti_shard.limits import LeaseTimes, RouterLimits
 from parti_sidecar.config.rules import RULES, contradictions
 from parti_sidecar.config.settings import SETTINGS, Mode, Role, SidecarConfig, shown
@@ -274,6 +275,10 @@ CONTRADICTIONS: list[tuple[dict[str, object], str]] = [
             "gateway_evict_path: clients never reach /Docs/{key}, which hides the route "
             "/docs/{key}: give the hook a path of its own"
         ),
+    ),
+    (
+        GATEWAY | {"gateway_protocol": GatewayProtocol.GRPC, "gateway_partitions_path": "/p"},
+        "gateway_partitions_path is not available with gateway_protocol grpc",
     ),
 ]
 

@@ -63,4 +63,4 @@ def test_a_span_is_exported_below_the_clients_span():
 
 def test_every_reason_for_a_reset_is_exported_from_zero():
     source = "".join(path.read_text() for path in Path(parti_gateway.__file__).parent.rglob("*.py"))
-    assert set(re.findall(r'\.cut\("(\w+)"', source)) | {"upstream"} == set(CUT_REASONS)
+    assert set(re.findall(r'\.cut\("(\w+)"', source)) | {"upstream", "flood"} == set(CUT_REASONS)

@@ -10,7 +10,9 @@ import pytest
 from parti_cli.dev.launching import import_path_environment
 from parti_sidecar.config.gateway_settings import EvictPath, Routes, ServerUrl
 from parti_sidecar.config.kinds import BadValueError
+from parti_sidecar.config.sources import ConfigError, load_config, parse_arguments
 
+GRPC = "--gateway-protocol=gRPC"
 ROUTE = '[{"path":"/a","header":"X"}]'
 
 
@@ -43,6 +45,27 @@ def test_a_value_has_one_form_that_parses_to_itself(kind, raw, value):
 def test_an_invalid_value_is_refused_with_its_cause(kind, raw, named):
     with pytest.raises(BadValueError, match=named):
         kind.parse(raw)
+
+
+def loaded(*flags):
+    given = ["--data-dir=d", "--gateway-server-url=localhost:1", "--gateway-routes=/a,header=X"]
+    return load_config(parse_arguments([*given, *flags], ""), {})
+
+
+@pytest.mark.parametrize(
+    ("flags", "named"),
+    [
+        (["--gateway-evict-path=/shop.Carts/Forget"], "{key}"),
+        ([GRPC, "--gateway-evict-path=/cache/{key}"], "must name a method"),
+        ([GRPC, "--gateway-health-path=/healthz"], "must name a method"),
+        ([GRPC, "--gateway-routes=/a,header=Tenant-Bin"], "Tenant-Bin"),
+        ([GRPC, "--gateway-routes=/a,header=grpc-timeout"], "grpc-timeout"),
+    ],
+)
+def test_paths_and_routes_must_fit_the_protocol(flags, named):
+    assert loaded(GRPC, "--gateway-evict-path=/shop.Carts/Forget").gateway_protocol == "grpc"
+    with pytest.raises(ConfigError, match=named):
+        loaded(*flags)
 
 
 def test_the_gateway_process_does_not_import_grpc():

@@ -8,7 +8,7 @@ from parti_sidecar.metrics.catalog.rows import Read, by_pair, counter, from_zero
 from parti_sidecar.metrics.exposition import Sample
 from parti_sidecar.metrics.meters import GatewayMeter
 
-OUTCOMES = ("answered", "abandoned", "invalid", "no_route", "unavailable", "lost")
+OUTCOMES = ("answered", "abandoned", "invalid", "no_route", "unavailable", "lost", "timed_out")
 CUT_REASONS = (
     "move",
     "lease_ended",
@@ -20,6 +20,7 @@ CUT_REASONS = (
     "stalled",
     "memory",
     "crowded",
+    "flood",
     "close_timeout",
     "stopping",
 )
@@ -38,15 +39,17 @@ GATEWAY = (
     counter(
         "parti_gateway_requests_total",
         "Requests of clients at this gateway: answered by the server with any status, abandoned by "
-        "the client, invalid (400, 431), no_route (404), lost (502) or unavailable (503).",
+        "the client, invalid (400, 431), no_route (404), lost (502), unavailable (503) or "
+        "timed_out (504). gRPC calls count likewise.",
         _of(_requests),
         "route",
         "outcome",
     ),
     gauge(
         "parti_gateway_connections",
-        "Open connections: of clients (http, websocket), and in use to the local server (server).",
-        _of(lambda meter: from_zero(("http", "websocket", "server"), meter.connections)),
+        "Open connections of clients (http, websocket, grpc), and the requests and calls that are "
+        "open at the local server (server).",
+        _of(lambda meter: from_zero(("http", "websocket", "grpc", "server"), meter.connections)),
         "kind",
     ),
     gauge(

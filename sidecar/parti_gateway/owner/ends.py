@@ -1,0 +1,62 @@
+"""What the owner's end of every stream has, whether it carries HTTP/1.1 or a gRPC call."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from parti_gateway.context import Context
+from parti_gateway.http.refusals import RefusalError
+from parti_gateway.links import frames
+from parti_gateway.links.link import Link
+from parti_gateway.owner.gate import HeldEpoch
+
+
+class OwnerEnd:
+    """One stream at its owner. `held` is its epoch; None on a local route."""
+
+    __slots__ = ("held", "is_open", "is_tunnel", "key", "started_ms")
+
+    def __init__(self, key: bytes, held: HeldEpoch[OwnerEnd] | None) -> None:
+        self.key = key
+        self.held = held
+        self.started_ms = 0  # 0 until admission
+        self.is_open = True
+        self.is_tunnel = False
+
+    def proceed(self) -> None:
+        """Deliver the stream as soon as there is a connection to the server."""
+        raise NotImplementedError
+
+    def cut_at_ms(self, finish_ms: int) -> int:
+        """Return when the stream is reset, now that its epoch is revoked."""
+        raise NotImplementedError
+
+    def wind_down(self) -> None:
+        """React to a revocation."""
+        raise NotImplementedError
+
+    def refuse(self, final: RefusalError | None = None) -> None:
+        """Return a request that has not been admitted; its origin repeats it unless `final`."""
+        raise NotImplementedError
+
+    def cut(self, reason: str, for_client: str = "OWNER_LOST") -> None:
+        """Reset the stream and count the reason; refuse it if it has not been admitted."""
+        raise NotImplementedError
+
+
+class EndsOwner(Protocol):
+    """The owner, as all its ends use it."""
+
+    context: Context
+    responding: dict[OwnerEnd, None]  # admitted streams with a key, except tunnels; oldest first
+
+    def finished(self, end: OwnerEnd, now_ms: int) -> None:
+        """Forget a stream that has closed."""
+
+
+def send_refusal(link: Link, stream: int, final: RefusalError | None = None) -> None:
+    """Refuse a stream. Its origin repeats the request, unless there is a `final` answer."""
+    if final is None:
+        link.send(stream, frames.REFUSE)
+    else:
+        link.send(stream, frames.REFUSE, final.status, f"{final.reason} {final.text}".encode())

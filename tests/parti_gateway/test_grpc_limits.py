@@ -1,0 +1,140 @@
+"""Slow, numerous and flooding gRPC clients harm only themselves."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from parti_gateway import limits
+from tests.parti_gateway.grpc_rig import ADD, CANCEL, TENANT, ending, grpc_rig
+from tests.support.raw_http2 import INITIAL_WINDOW, RESPONSE, WINDOW_BYTES
+
+pytestmark = pytest.mark.usefixtures("connections_end")
+
+UNAVAILABLE, ENHANCE_YOUR_CALM = 14, 11
+MUCH = bytes(2 << 20)
+
+
+async def unread_response(rig):
+    """Return both ends of a call whose client reads nothing, once all windows are full."""
+    call, served = await rig.begun()
+    call.reads = False
+    served.headers(*RESPONSE)
+    served.write(MUCH)
+    await rig.until(lambda: len(MUCH) - len(served.unsent) >= limits.WINDOW_BYTES)
+    for _ in range(3):
+        await rig.round_trip()
+    return call, served
+
+
+async def test_a_slow_reader_holds_back_its_server_but_no_other_call(calls):
+    call, served = await unread_response(calls)
+    assert len(MUCH) - len(served.unsent) <= limits.WINDOW_BYTES + WINDOW_BYTES
+    call.reads = True
+    call.grant(len(call.data))
+    await calls.client.until(lambda: len(call.data) == len(MUCH))
+
+
+async def test_a_slow_server_holds_back_its_client_but_no_other_call(calls):
+    call, served = await calls.begun()
+    served.reads = False
+    call.write(MUCH)
+    for _ in range(5):
+        await calls.round_trip()
+    assert len(MUCH) - len(call.unsent) <= limits.WINDOW_BYTES + WINDOW_BYTES
+    served.reads = True
+    served.grant(len(served.data))
+    await calls.server.until(lambda: len(served.data) == len(MUCH))
+
+
+async def test_a_reader_that_stalls_is_reset_and_one_that_trickles_is_not(calls):
+    call, served = await unread_response(calls)
+    for _ in range(4):
+        await calls.advance(limits.STALL_MS // 2)
+        call.grant(1_000)
+        await calls.round_trip()
+    await calls.advance()
+    assert not call.is_over
+    await calls.advance(limits.STALL_MS)
+    assert (await call.over()).reset == (await served.over()).reset == CANCEL
+    assert calls.origin.cuts() == {"stalled": 1}
+    await calls.round_trip()
+    await calls.settled()
+
+
+async def test_a_finished_response_that_is_not_read_still_counts_and_is_dropped(calls):
+    calls.client = await calls.connect(settings={INITIAL_WINDOW: 0})
+    call, served = await calls.begun()
+    served.answer(b"unread")
+    await calls.until(lambda: call.blocks and not calls.owner.gateway.owner.streams)
+    await calls.advance()
+    assert calls.origin.gateway.clients.grpc.calls == 1
+    await calls.advance(limits.STALL_MS)
+    assert (await call.over()).reset == CANCEL
+    await calls.settled()
+
+
+async def test_unread_responses_count_against_the_memory_limit(calls):
+    call, _ = await unread_response(calls)
+    calls.origin.gateway.context.buffers.bytes_max = 100_000
+    await calls.advance()
+    assert (await call.over()).reset == CANCEL
+    assert calls.origin.cuts() == {"memory": 1}
+    await calls.round_trip()
+
+
+async def test_waiting_requests_count_against_the_memory_limit(calls):
+    calls.publish(None)
+    calls.origin.gateway.context.buffers.bytes_max = 100_000
+    first, _ = (calls.client.call(ADD, TENANT, body=bytes(60_000)) for _ in range(2))
+    origin = calls.origin.gateway
+    await calls.until(lambda: origin.context.counts.bytes_in > 120_000)
+    await calls.advance()
+    assert await ending(first) == (UNAVAILABLE, "no")
+    assert len(origin.dispatcher.waiting) == 1
+
+
+async def test_calls_count_as_clients_and_idle_connections_make_room():
+    async with grpc_rig(clients_max=4) as rig:
+        idle = await rig.connect()
+        call, _ = await rig.begun()
+        for _ in range(2):
+            rig.client.open(ADD, TENANT)
+            await rig.arrival(rig.server)
+        await idle.until(lambda: idle.closed)
+        refused = rig.client.call(ADD, TENANT)
+        assert await ending(refused) == (UNAVAILABLE, "no")
+        assert refused.fields["parti-reason"] == "OVERLOADED"
+        assert (await (await rig.origin.connect()).read_response()).status == 503
+        call.cancel()
+        await rig.round_trip()
+
+
+async def test_a_flood_of_resets_closes_only_its_connection(calls):
+    call, served = await calls.begun()
+    flooder = await calls.connect()
+    with flooder.one_write():
+        for _ in range(2 * limits.CALLS_PER_CONNECTION_MAX + 1):
+            flooder.open(ADD, TENANT).cancel()
+    await flooder.until(lambda: flooder.closed)
+    assert [code for _, code in flooder.goaways] == [ENHANCE_YOUR_CALM]
+    assert calls.origin.cuts() == {"flood": 1}
+    served.answer()
+    assert (await call.over()).status == 0
+    await calls.settled()
+
+
+async def test_a_connection_without_calls_is_closed_with_goaway(calls):
+    await calls.advance(limits.IDLE_MS)
+    await calls.client.until(lambda: calls.client.closed)
+    assert calls.client.goaways == [(0, 0)]
+
+
+async def test_a_client_that_answers_no_ping_loses_its_calls(calls):
+    _, served = await calls.begun()
+    calls.client.writer.transport.pause_reading()
+    for _ in range((limits.PING_AFTER_MS + limits.STALL_MS) // 1_000 + 2):
+        await calls.advance(1_000)
+        await asyncio.sleep(0)
+    assert (await served.over()).reset == CANCEL
