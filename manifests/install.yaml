@@ -928,6 +928,10 @@ spec:
                     minimum: 1
                     maximum: 10000000
                     description: Entities in the memory of one host; not set means 100000.
+                  repairs:
+                    type: boolean
+                    description: Accept repairs such as `kubectl parti entities NAME set` from anything
+                      that can send messages; not set means false.
                   resources:
                     type: object
                     description: Processor time and memory of the host, with the defaults of sidecar.resources.

@@ -44,7 +44,7 @@ _FORWARDED = {
 }
 _FORWARDED_TO_APP_API = {
     "items": "Add, remove and find named items.",
-    "entities": "List, show and call entities; `adopt` transfers their database.",
+    "entities": "Inspect, call and repair entities; `adopt` transfers their database.",
     "feeds": "How far the streams of brokers are read; set their positions.",
 }
 _JOINED = re.compile(r"-([no])=?(.+)")

@@ -96,3 +96,7 @@ class RemoteKind:
         """Return a saved state in JSON. The application upgrades it and keeps unknown fields."""
         json = data if is_json_state(data) else state_as_json(data, self.name)
         return state_fields(version, json), b""
+
+    def checked_field(self, name: str, json: bytes) -> bytes:
+        """Return a state with this field. The host knows no types, so it accepts any value."""
+        return to_json({name: Raw(json)})

@@ -1,7 +1,8 @@
-"""`parti entities`: inspect and call entities through their workers, not through the database."""
+"""`parti entities`: inspect, call and repair entities through their workers."""
 
 from __future__ import annotations
 
+import getpass
 import json
 import os
 import time
@@ -18,22 +19,27 @@ from parti_cli.errors import CliError, UsageError
 from parti_cli.params.numbers import Whole
 from parti_cli.params.options import Settings, app_options
 from parti_common.entities.attempts import Attempts, Failure, failure_in
-from parti_common.formats.entity_calls import ROUTE_HEADER
+from parti_common.formats.entity_calls import REPAIR_PREFIX, ROUTE_HEADER
 from parti_proto import app_pb2
 from parti_proto.errors_pb2 import EXECUTED_NO, REASON_INVALID_ARGUMENT
 
 __all__ = ["entities"]
 
 _NO_ENTITIES = "Do the workers of this cluster serve entities?"
+# How workers refuse an inspection or a repair that their release does not have.
+_OLDER_WORKER = ("not 'inspect'", "unknown field `log`", f"has no method '{REPAIR_PREFIX}")
 
 _limit_option = click.option(
     "--limit", type=Whole(min=0), default=1_000, show_default=True, help="The most rows; 0 for all."
+)
+_id_option = click.option(
+    "--id", "call_id", help="Calls with one id have one effect; default: a new one."
 )
 
 
 @click.group()
 def entities() -> None:
-    """Inspect and call entities, in whichever language they are written."""
+    """Inspect, call and repair entities, in whichever language they are written."""
 
 
 @entities.command("list")
@@ -66,13 +72,35 @@ def list_(settings: Settings, kind: str | None, limit: int) -> None:
 def show(settings: Settings, kind: str, key: str) -> None:
     """Show the saved state of an entity; exit with 1 if it has none.
 
-    JSON: {version, state}. Bytes are base64.
+    The revision, which `set` needs, and the bounds of its logs go to standard error.
+    JSON: {version, state, revision, logs}. Bytes are base64.
     """
     with settings.app() as app:
         saved = _inspect(app, settings, kind, "state", key=key)
     if saved is None:
         raise CliError(f"{kind} {key!r} has no saved state")
     output.document(saved if settings.as_json else saved["state"])
+    if not settings.as_json and "revision" in saved:
+        output.note(f"revision {saved['revision']}")
+        for name, bounds in saved.get("logs", {}).items():
+            output.note(f"log {_text(name)}: first {bounds['first']}, end {bounds['end']}")
+
+
+@entities.command()
+@click.argument("kind")
+@click.argument("key")
+@click.argument("name", metavar="LOG")
+@click.option("--start", type=int, default=0, help="The first position; -20 for the last 20.")
+@_limit_option
+@app_options
+def log(settings: Settings, kind: str, key: str, name: str, start: int, limit: int) -> None:
+    """List the saved entries of an entity's LOG, each after its position.
+
+    JSON, one line each: {position, version, value}.
+    """
+    with settings.app() as app:
+        for row in _rows(app, settings, kind, "log", limit, key=key, log=name, start=start):
+            click.echo(_json(row) if settings.as_json else _entry_line(row))
 
 
 @entities.command()
@@ -84,7 +112,7 @@ def reminders(settings: Settings, kind: str, key: str | None, limit: int) -> Non
     """List the reminders and waiting tells of KIND, or of one entity. Tells are named ~...
 
     JSON, one line each: {key, name, method, args, kwargs, at_ms, every_ms, cron, timezone,
-    failures}.
+    failures, error}.
     """
     with settings.app() as app:
         rows = _rows(app, settings, kind, "reminders", limit, key=key)
@@ -92,7 +120,7 @@ def reminders(settings: Settings, kind: str, key: str | None, limit: int) -> Non
             for row in rows:
                 output.line(row)
         else:
-            columns = ("key", "name", "call", "due", "repeats", "failures")
+            columns = ("key", "name", "call", "due", "repeats", "failures", "last error")
             output.table(columns, [*map(_reminder_cells, rows)])
 
 
@@ -101,7 +129,7 @@ def reminders(settings: Settings, kind: str, key: str | None, limit: int) -> Non
 @click.argument("key")
 @click.argument("method")
 @click.argument("arguments", nargs=-1, metavar="[ARGUMENT]...")
-@click.option("--id", "call_id", help="Calls with one id have one effect; default: a new one.")
+@_id_option
 @app_options
 def call(
     settings: Settings,
@@ -115,11 +143,107 @@ def call(
 
     An ARGUMENT is JSON, or else text: 2, '"2"', '[1, 2]', alice. Put -- before a negative number.
     """
+    payload = {"call": f"{kind}.{method}", "args": [*map(_argument, arguments)]}
+    output.document(_once(settings, key, payload, call_id))
+
+
+@entities.command("set")
+@click.argument("kind")
+@click.argument("key")
+@click.argument("field")
+@click.argument("value")
+@click.option("--revision", required=True, help="The revision that `show` printed.")
+@_id_option
+@app_options
+def set_(
+    settings: Settings,
+    kind: str,
+    key: str,
+    field: str,
+    value: str,
+    revision: str,
+    call_id: str | None,
+) -> None:
+    """Repair: replace one FIELD of an entity's saved state, unless that has changed since `show`.
+
+    VALUE is JSON, or else text. Put -- before a negative number. JSON: {revision, problem}.
+    """
+    arguments = {"name": field, "value": _argument(value), "revision": revision.strip().lower()}
+    result = _repair(settings, kind, key, call_id, "set", arguments)
+    _report(settings, result, f"{_text(field)} is set; the revision is now {result['revision']}")
+    if result["problem"]:
+        output.note(f"the entity still cannot be read: {result['problem']}")
+
+
+@entities.command()
+@click.argument("kind")
+@click.argument("key")
+@_id_option
+@app_options
+def delete(settings: Settings, kind: str, key: str, call_id: str | None) -> None:
+    """Repair: delete an entity's state and logs. Its reminders and tells stay."""
+    _repair(settings, kind, key, call_id, "delete", {})
+    _report(settings, {}, f"{_text(kind)} {_text(key)} is deleted")
+
+
+@entities.command()
+@click.argument("kind")
+@click.argument("key")
+@click.argument("name")
+@_id_option
+@app_options
+def cancel_reminder(
+    settings: Settings, kind: str, key: str, name: str, call_id: str | None
+) -> None:
+    """Repair: delete the reminder or tell that `reminders` lists as NAME."""
+    _repair(settings, kind, key, call_id, "cancel-reminder", {"name": name})
+    _report(settings, {}, f"{_text(name)} is cancelled")
+
+
+@entities.command()
+@click.argument("kind")
+@click.argument("key")
+@click.argument("name")
+@_id_option
+@app_options
+def run_reminder(settings: Settings, kind: str, key: str, name: str, call_id: str | None) -> None:
+    """Repair: make the reminder or tell NAME due now. A repeating one keeps its schedule.
+
+    This does not wait for its turn. If that fails, `reminders` shows the error.
+    """
+    _repair(settings, kind, key, call_id, "run-reminder", {"name": name})
+    _report(settings, {}, f"{_text(name)} is due now")
+
+
+def _repair(
+    settings: Settings,
+    kind: str,
+    key: str,
+    call_id: str | None,
+    action: str,
+    arguments: dict[str, Any],
+) -> Any:
+    try:
+        user = getpass.getuser()
+    except (KeyError, OSError):  # a container's user may have no name
+        user = f"uid {os.getuid()}"
+    payload = {"call": f"{kind}.{REPAIR_PREFIX}{action}", "kwargs": {**arguments, "by": user}}
+    return _once(settings, key, payload, call_id)
+
+
+def _report(settings: Settings, result: object, text: str) -> None:
+    if settings.as_json:
+        output.document(result)
+    else:
+        click.echo(text)
+
+
+def _once(settings: Settings, key: str, payload: dict[str, Any], call_id: str | None) -> Any:
+    """Send a call under an id and return its result. If its outcome is unknown, name the id."""
     name = call_id or os.urandom(12).hex()
-    payload = {"call": f"{kind}.{method}", "args": [*map(_argument, arguments)], "id": name}
     with settings.app() as app:
         try:
-            output.document(_ask(app, settings, key, payload))
+            return _ask(app, settings, key, {**payload, "id": name})
         except CliError as error:
             repeat = f"Repeat it with --id {name}, so that it cannot run twice."
             error.hint = error.hint or (repeat if "may have been executed" in error.message else "")
@@ -172,7 +296,7 @@ def _ask(app: AppConnection, settings: Settings, key: str, payload: object) -> A
         raise CliError(f"{outcome.message} (it may have been executed)")
     if failure is not None:
         raise CliError(f"not executed: {failure.message}")
-    hint = "Update the workers to parti 0.3." if "not 'inspect'" in answer["refused"] else ""
+    hint = "Update the workers." if any(x in answer["refused"] for x in _OLDER_WORKER) else ""
     raise CliError(f"refused: {answer['refused']}", hint=hint)
 
 
@@ -220,7 +344,13 @@ def _reminder_cells(row: dict[str, Any]) -> tuple[object, ...]:
         datetime.fromtimestamp(row["at_ms"] / 1000, UTC).isoformat(timespec="seconds"),
         f"{row['cron']} {row['timezone']}" if row["cron"] else repeats,
         row["failures"],
+        _text(row.get("error") or "-"),
     )
+
+
+def _entry_line(row: dict[str, Any]) -> str:
+    value = _json(row["value"])
+    return f"{row['position']} {value if value.isprintable() else json.dumps(row['value'])}"
 
 
 def _signature(name: str, args: Sequence[object], kwargs: dict[str, object]) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import click
 
-from parti_cli.dev.launching import OWN_PROGRAM, import_path_environment
+from parti_cli.dev.launching import OWN_PROGRAM, import_path_environment, repairs_environment
 from parti_cli.dev.processes import Process, spawn
 from parti_cli.dev.state import ClusterFiles, ClusterState, MemberState
 
@@ -62,6 +62,6 @@ def start_host(files: ClusterFiles, state: ClusterState, member: MemberState) ->
     return spawn(
         (*OWN_PROGRAM, "parti_host.main"),
         log=files.log(member.name, "host"),
-        environment=tuning | environment,
+        environment=tuning | repairs_environment() | environment,
         directory=state.worker_directory or None,
     )

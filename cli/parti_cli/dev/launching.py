@@ -16,6 +16,7 @@ from parti_cli.dev.gateway import has_gateway, member_gateway_flags
 from parti_cli.dev.processes import Process, is_running, spawn
 from parti_cli.dev.state import Addresses, ClusterFiles, ClusterState, MemberState
 from parti_cli.errors import DevClusterError
+from parti_common.formats.entity_calls import REPAIRS_VARIABLE
 
 __all__ = [
     "OWN_PROGRAM",
@@ -25,6 +26,7 @@ __all__ = [
     "log_tail",
     "planned_addresses",
     "planned_worker_port",
+    "repairs_environment",
     "start_reloader",
     "start_sidecar",
     "start_worker",
@@ -122,7 +124,10 @@ def start_worker(files: ClusterFiles, state: ClusterState, member: MemberState) 
         return spawn(
             state.worker_command,
             log=files.log(member.name, "worker"),
-            environment=_UNBUFFERED | application_environment(member, state.tls_dir(member)) | own,
+            environment=_UNBUFFERED
+            | repairs_environment()
+            | application_environment(member, state.tls_dir(member))
+            | own,
             directory=state.worker_directory or None,
         )
     except OSError as error:
@@ -162,6 +167,11 @@ def application_environment(member: MemberState, tls_dir: str = "") -> dict[str,
             "PARTI_URL": f"http://{member.addresses.http}",
         }
     )
+
+
+def repairs_environment() -> dict[str, str]:
+    """Return the variable that allows repairs of entities, unless the user has turned it off."""
+    return {REPAIRS_VARIABLE: os.environ.get(REPAIRS_VARIABLE, "true")}
 
 
 def import_path_environment() -> dict[str, str]:

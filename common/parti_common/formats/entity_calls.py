@@ -13,6 +13,9 @@ CONFLICT: Final = "CONFLICT"  # the call's id was used with other arguments
 # Follows the method's name in a call that cancels another. A worker of 0.2 would ignore a new field
 # and run the method; it refuses a name that it does not know.
 CANCEL_SUFFIX: Final = "|cancel"
+# Precedes a repair's name in place of a method's. Workers before 0.4 refuse such a call.
+REPAIR_PREFIX: Final = "|"
+REPAIRS_VARIABLE: Final = "PARTI_ENTITY_REPAIRS"  # "true" lets a worker or host accept repairs
 
 # The fields of the message `EntityCounts` that are current values. The others are increases.
 ENTITY_GAUGES: Final = ("awake", "receipt_bytes", "due_late_seconds")

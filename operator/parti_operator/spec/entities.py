@@ -40,6 +40,8 @@ def read_entities(spec: Section) -> Entities | None:
     ]
     if given.has("awakeMax"):
         settings.append(("PARTI_HOST_AWAKE_MAX", str(given.number("awakeMax", 1, _AWAKE_MAX))))
+    if given.has("repairs") and given.flag("repairs"):
+        settings.append(("PARTI_ENTITY_REPAIRS", "true"))
     secret = given.section("store").section("secretKeyRef")
     return Entities(
         secret=secret.text("name"),

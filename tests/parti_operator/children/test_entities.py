@@ -67,6 +67,12 @@ def test_the_host_understands_every_field() -> None:
     }
 
 
+def test_repairs_are_off_unless_the_spec_allows_them() -> None:
+    for entities in ({}, {"repairs": False}):
+        assert "PARTI_ENTITY_REPAIRS" not in variables(host_of(shop(entities)))
+    assert variables(host_of(shop({"repairs": True})))["PARTI_ENTITY_REPAIRS"] == "true"
+
+
 def test_each_field_changes_the_pod_spec_hash() -> None:
     clusters = [
         cluster_spec(http=HTTP),

@@ -13,6 +13,7 @@ from parti._arguments import bounded
 from parti.entities import _limits as limits
 from parti.entities._model.log_field import LogField, entry_hint
 from parti.entities._model.methods import Declared, Method, is_generator
+from parti.entities._model.saved_fields import json_entry
 from parti.entities._model.state import StateCodec, Values
 
 NAME_ATTRIBUTE: Final = "_parti_kind"
@@ -107,6 +108,18 @@ class Kind:
         if version == self.version:
             return self.state.load(data, None)
         return self.state.load(data, lambda raw: self.cls.upgrade(raw, version))
+
+    def checked_field(self, name: str, json: bytes) -> bytes:
+        """Return a state in which a field has this value; raise TypeError if it does not fit."""
+        if name not in self.fields:
+            raise TypeError(f"its fields are {', '.join(self.fields) or 'none'}")
+        try:
+            state, unknown = self.state.load(json_entry(name, json), None)
+        except TypeError as error:
+            raise TypeError(str(error).partition("; raise `version`")[0]) from None
+        if unknown:
+            raise TypeError("the value has a field that the annotation lacks")
+        return state
 
     def _default(self, name: str) -> Callable[[], Any]:
         default: Any = getattr(self.cls, name, dataclasses.MISSING)

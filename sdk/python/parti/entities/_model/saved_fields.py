@@ -34,11 +34,25 @@ class SavedFields:
         if not self.is_json and EXACT_KEY in self.plain:
             self.exact = _exact_forms(self.plain.pop(EXACT_KEY))
 
-    def encoded(self) -> bytes:
-        """Return the state as it is saved."""
+    def encoded(self, *, exact: bool = True) -> bytes:
+        """Return the state as it is saved, or without its exact forms."""
         if self.is_json:
             return to_json(self.plain)
-        return pack({**self.plain, EXACT_KEY: self.exact} if self.exact else self.plain)
+        return pack({**self.plain, EXACT_KEY: self.exact} if exact and self.exact else self.plain)
+
+    def replace(self, name: str, json: bytes, checked: bytes) -> None:
+        """Replace a field by a value, given as JSON and as a state that has this field."""
+        if name == EXACT_KEY:
+            raise ValueError("the name is reserved")
+        self.exact.pop(name, None)
+        source = SavedFields(checked)
+        if self.is_json:
+            self.plain[name] = Raw(json)
+        elif source.is_json:
+            self.plain[name] = Raw(pack(msgspec.json.decode(json)))
+        else:
+            self.plain[name] = source.plain[name]
+            self.exact |= {x: form for x, form in source.exact.items() if x == name}
 
     def pop_entries(self, name: str) -> list[bytes]:
         """Remove a field that holds a list or nothing, and return its items as entries of a log."""
@@ -70,7 +84,7 @@ def take_lists(
 
 def json_entry(name: str, value: bytes | Raw) -> bytes:
     """Return the data of an entry from its JSON; raise ValueError if it is too large."""
-    return to_json({name: Raw(within_limit(bytes(value), f"entry of the log {name}"))})
+    return to_json({name: Raw(within_limit(bytes(value), f"entry of {name}"))})
 
 
 def entry_as_json(name: str, data: bytes, kind: str = "log") -> bytes:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Final
@@ -26,6 +26,7 @@ from parti.entities._runtime.code import (
     ServedKind,
     Target,
     cancellation_target,
+    kind_named,
     target_of,
 )
 from parti.entities._runtime.common import Common
@@ -35,6 +36,7 @@ from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.inspection import inspect
 from parti.entities._runtime.memory import Memory
 from parti.entities._runtime.records import Cell
+from parti.entities._runtime.repairs import REPAIRS, Repair, Repairs, repair_target
 from parti.entities._runtime.request import Request
 from parti.entities._runtime.shared import SharedCalls
 from parti.entities._runtime.streaming.generators import Generators
@@ -57,6 +59,7 @@ class Calls:
     shared: SharedCalls
     generators: Generators
     due: DueTurns
+    repairs: Repairs
 
     async def handle(self, message: Message) -> bytes | AsyncIterator[bytes]:
         """Return the answer to a message, or the answers if its caller reads a generator."""
@@ -77,18 +80,20 @@ class Calls:
         try:
             if target is None:
                 return await self.due.run(message, cell)
-            request = Request(message, call, target, msgpack, cell)
-            if target.arguments is CANCEL:
-                return await self.turns.cancel(request)
-            if target.method.shared:
-                return await self.shared.call(request)
-            if target.method.streams:
-                return await self.generators.whole(request)
-            return await self.turns.call(request)
+            return await self._runner(target)(Request(message, call, target, msgpack, cell))
         except Exception as error:  # noqa: BLE001 - raised again unless the call did not run
             return self._failed(message, error)
         finally:
             self.memory.leave(cell)
+
+    def _runner(self, target: Target) -> Callable[[Request], Awaitable[bytes]]:
+        if target.arguments is CANCEL:
+            return self.turns.cancel
+        if type(target.arguments) is Repair:
+            return self.repairs.call
+        if target.method.shared:
+            return self.shared.call
+        return self.generators.whole if target.method.streams else self.turns.call
 
     async def _chunks(
         self, message: Message, key: str, call: wire.Call, target: Target
@@ -120,6 +125,12 @@ class Calls:
         if call.call.endswith(entity_calls.CANCEL_SUFFIX):
             return call, key, cancellation_target(self.kinds, call)
         kind, _, name = call.call.rpartition(".")
+        if name in REPAIRS:
+            return (
+                call,
+                key,
+                repair_target(kind_named(self.kinds, kind), name, call, msgpack=msgpack),
+            )
         target = target_of(self.kinds, kind, name, call, msgpack=msgpack)
         if target.method.shared and not 0 <= call.depth <= limits.DEPTH_MAX:
             text = f"{call.call} is called {call.depth} deep, the limit is {limits.DEPTH_MAX}"

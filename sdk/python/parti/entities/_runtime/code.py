@@ -85,6 +85,13 @@ class ServedKind(Protocol):
         """Return `Cell.state` and `Cell.unknown` for a saved state, in MessagePack or JSON."""
         ...
 
+    def checked_field(self, name: str, json: bytes) -> bytes:
+        """Return a state, as it would be saved, in which a field has a value that a repair sets.
+
+        Raises TypeError if the kind can tell that the value does not fit.
+        """
+        ...
+
 
 class Target(NamedTuple):
     """A method with the arguments of one call. `kind` and `method` come from `Code.kinds`."""
@@ -113,10 +120,16 @@ def cancellation_target(kinds: Mapping[str, ServedKind], call: Call) -> Target:
     return Target(kind, method, CANCEL)
 
 
-def _find(kinds: Mapping[str, ServedKind], of: str, name: str) -> tuple[ServedKind, ServedMethod]:
-    kind = kinds.get(of)
+def kind_named(kinds: Mapping[str, ServedKind], name: str) -> ServedKind:
+    """Return a served kind; raise RefusedError if there is none of that name."""
+    kind = kinds.get(name)
     if kind is None:
-        raise RefusedError(f"this worker has no kind {of!r}, only {', '.join(kinds)}", NOT_FOUND)
+        raise RefusedError(f"this worker has no kind {name!r}, only {', '.join(kinds)}", NOT_FOUND)
+    return kind
+
+
+def _find(kinds: Mapping[str, ServedKind], of: str, name: str) -> tuple[ServedKind, ServedMethod]:
+    kind = kind_named(kinds, of)
     method = kind.methods.get(name)
     if method is None:
         text = f"{of} has no method {name!r}, only {', '.join(kind.methods)}"

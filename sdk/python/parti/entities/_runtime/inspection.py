@@ -1,4 +1,4 @@
-"""Answers `Call.inspect`: lists kinds, keys and reminders, and shows a saved state.
+"""Answers `Call.inspect`: lists kinds, keys and reminders, and shows a state or a log.
 
 Everything is read from the database, so any worker can answer, no entity wakes, and only committed
 data is shown. Answers are JSON. Exact forms are left out, because they hold secrets in plain text.
@@ -14,15 +14,17 @@ import msgspec
 from msgspec import Raw
 
 from parti.entities._model.answers import answer
-from parti.entities._model.json_forms import EXACT_KEY, is_json_state
+from parti.entities._model.saved_fields import SavedFields
 from parti.entities._model.wire import ANY, PLANS, Call, Plan, to_json
-from parti.entities._runtime.code import RefusedError, ServedKind
+from parti.entities._runtime.code import RefusedError, ServedKind, kind_named
 from parti.entities._runtime.common import Common, DatabaseUnavailableError
+from parti.entities._runtime.logs import ENTRY_KIND, Row
 from parti.entities.stores import Due, Saved
 
 PAGE_ROWS: Final = 100
 PAGE_BYTES_MAX: Final = 768 << 10  # leaves room below the limit of an answer
 ARGUMENT_BYTES_MAX: Final = 4 << 10  # of a reminder's argument, only the size is shown above this
+ENTRY_BYTES_MAX: Final = 240 << 10  # the same for an entry, so that its page fits into an answer
 
 _Name = Annotated[str, msgspec.Meta(pattern=r"\A[^\x00]*\Z")]
 
@@ -32,6 +34,8 @@ class Query(msgspec.Struct, forbid_unknown_fields=True):
 
     key: _Name | None = None
     after: tuple[_Name, _Name] = ("", "")
+    log: str = ""
+    start: int | None = None  # the first entry to show; a negative one counts from the end
 
 
 async def inspect(common: Common, kinds: Mapping[str, ServedKind], call: Call) -> bytes:
@@ -42,8 +46,7 @@ async def inspect(common: Common, kinds: Mapping[str, ServedKind], call: Call) -
         raise RefusedError(f"the arguments of the inspection are wrong: {error}") from None
     if call.inspect == "kinds":
         return answer(msgpack=False, ok=[_kind(kind) for kind in kinds.values()])
-    if call.call not in kinds:
-        raise RefusedError(f"this worker has no kind {call.call!r}, only {', '.join(kinds)}")
+    kind_named(kinds, call.call)
     try:
         return answer(msgpack=False, ok=await _read(common, call.inspect, call.call, query))
     except DatabaseUnavailableError as error:
@@ -55,11 +58,12 @@ async def _read(common: Common, what: str | None, kind: str, query: Query) -> ob
     if what == "keys":
         keys = await common.ask(database.keys(kind, after=query.after[0], limit=PAGE_ROWS))
         return _page(({"key": key}, (key, "")) for key in keys)
-    if what == "state" and query.key is not None:
+    if what in ("state", "log") and query.key is not None:
         saved = (await common.ask(database.load([(kind, query.key)]))).get((kind, query.key))
-        return saved and {"version": saved.version, "state": _state(saved)}
+        row = Row.of(saved)
+        return await _log(common, row, query) if what == "log" else saved and _entity(row)
     if what != "reminders":
-        raise RefusedError(f"inspect must be kinds, keys, reminders, or state with a key: {what!r}")
+        raise RefusedError(f"inspect must be kinds, keys, reminders, state or log: {what!r}")
     after = max(query.after, (query.key or "", ""))
     rows = await pending(common, kind, after, PAGE_ROWS)
     return _page((_reminder(row), row[1:3]) for row in rows if query.key in (None, row.key))
@@ -90,15 +94,40 @@ def _kind(kind: ServedKind) -> dict[str, object]:
     return {"kind": kind.name, "version": kind.version, "methods": methods}
 
 
-def _state(saved: Saved) -> dict[str, Raw]:
-    msgpack = not is_json_state(saved.data)
-    decode = msgspec.msgpack.decode if msgpack else msgspec.json.decode
-    fields, room_bytes = {}, PAGE_BYTES_MAX
-    for name, data in decode(saved.data, type=dict[str, Raw]).items():
-        if name != EXACT_KEY:
-            fields[name] = _shown(data, room_bytes, msgpack=msgpack)
-            room_bytes -= len(fields[name])
-    return fields
+def _entity(row: Row) -> dict[str, object]:
+    logs = {name: {"first": log.first, "end": log.end} for name, log in row.logs.items()}
+    version = row.state.version if row.state else max(log.version for log in row.logs.values())
+    state = _fields(row.state, PAGE_BYTES_MAX) if row.state else {}
+    shown = {"version": version, "state": state, "revision": row.revision()}
+    return {**shown, "logs": logs} if logs else shown
+
+
+async def _log(common: Common, row: Row, query: Query) -> object:
+    """Return a page of entries. Its `after` is the position of the last one."""
+    log = row.logs.get(query.log)
+    if log is None:
+        others = f", only in {', '.join(row.logs)}" if row.logs else ""
+        raise RefusedError(f"{query.key!r} has no entries in a log {query.log!r}{others}")
+    start = int(query.after[0]) + 1 if query.after[0] else query.start or 0
+    start = max(log.first, start if start >= 0 else log.end + start)
+    ids = {x: (ENTRY_KIND, log.key(x)) for x in range(start, min(log.end, start + PAGE_ROWS))}
+    found = await common.ask(common.database.load([*ids.values()]))
+
+    def item(position: int) -> dict[str, object]:
+        if (entry := found.get(ids[position])) is None:
+            raise RefusedError(f"the entry {position} of {query.log} was deleted meanwhile")
+        value = _fields(entry, ENTRY_BYTES_MAX)[query.log]
+        return {"position": position, "version": entry.version, "value": value}
+
+    return _page((item(position), (str(position), "")) for position in ids)
+
+
+def _fields(saved: Saved, room_bytes: int) -> dict[str, Raw]:
+    fields, shown = SavedFields(saved.data), {}
+    for name, data in fields.plain.items():
+        shown[name] = _shown(data, room_bytes, msgpack=not fields.is_json)
+        room_bytes -= len(shown[name])
+    return shown
 
 
 def _reminder(row: Due) -> dict[str, object]:
@@ -119,6 +148,7 @@ def _reminder(row: Due) -> dict[str, object]:
         "cron": cron,
         "timezone": timezone,
         "failures": plan.failures,
+        "error": plan.error or None,
     }
 
 

@@ -29,7 +29,7 @@ from parti.entities._model.wire import ANY, Plan, pack
 from parti.entities._runtime.code import NewerStateError, ServedKind
 from parti.entities._runtime.common import Common, DatabaseUnavailableError
 from parti.entities._runtime.records import Cell, Effect, due_row, until_saved
-from parti.entities.stores import Due, Saved
+from parti.entities.stores import Due, Saved, revision_of
 
 ENTRY_KIND: Final = "~entry"
 # The method of the reminder that deletes rows. A release without logs finds no method of that name,
@@ -63,6 +63,10 @@ class Row(NamedTuple):
         row = _unwrap(saved.data)
         state = Saved(saved.version - limits.VERSION_MAX, row.state) if row.state else None
         return Row(state, row.logs)
+
+    def revision(self) -> str:
+        """Return a short hash of the state, by which a repair names the state that it changes."""
+        return revision_of(self.state).hex()[:16] or "none"
 
     def encoded(self) -> Saved | None:
         """Return the row to save. Without logs it is the state alone, which every release reads."""
@@ -132,7 +136,7 @@ def record_logs(effect: Effect, logs: Logs, now_ms: int) -> None:
     after = {} if logs.deleted else {**cell.logs}
     if logs.deleted:
         for bounds in cell.logs.values():
-            _delete_later(effect, bounds, bounds.end, now_ms)
+            delete_later(effect, bounds, bounds.end, now_ms)
     for name in logs.appended.keys() | logs.firsts.keys():
         base, (first, end) = logs.base(name), logs.bounds(name)
         if end:
@@ -140,7 +144,7 @@ def record_logs(effect: Effect, logs: Logs, now_ms: int) -> None:
             start = max(first, base.end)
             kept = logs.appended.get(name, [])[start - base.end :]
             _write(effect, after[name], start, kept, logs.version)
-            _delete_later(effect, base, min(first, base.end), now_ms)
+            delete_later(effect, base, min(first, base.end), now_ms)
     if cell.id not in effect.states and after == cell.logs:
         return
     cell.saved = effect.states.get(cell.id, cell.saved)
@@ -168,7 +172,7 @@ def _write(effect: Effect, log: Bounds, start: int, entries: list[bytes], versio
         effect.states[ENTRY_KIND, log.key(position)] = Saved(version, data)
 
 
-def _delete_later(effect: Effect, log: Bounds, stop: int, now_ms: int) -> None:
+def delete_later(effect: Effect, log: Bounds, stop: int, now_ms: int) -> None:
     """Save the reminder that deletes a log's rows from its former `first` up to `stop`.
 
     A reminder of the same name that it replaces has no other rows to delete.

@@ -78,19 +78,23 @@ class Memory:
             return None  # Another call loaded the state first, and turns may have changed it since.
         cell.revision = revision_to_check(saved)
         track_tasks()
-        row = Row.of(saved)
+        return self.install(cell, kind, Row.of(saved))
+
+    def install(self, cell: Cell, kind: ServedKind, row: Row) -> Effect | None:
+        """Replace what an entity has in memory by a row, or raise and change nothing.
+
+        Returns an effect as `load` does.
+        """
         if row.state is not None and row.state.version > kind.version:
             text = f"this {kind.name} was saved as version {row.state.version}"
             raise NewerStateError(f"{text}, and its owner still runs version {kind.version}")
         check_logs(kind, row.logs)
         row, conversion = lists_as_logs(cell, kind, row)
-        if row.state is None:
-            cell.state, cell.is_new = kind.initial(), True
-        else:
-            cell.state, cell.unknown = kind.restored(*row.state)
-            cell.in_database = row.state == (kind.version, cell.state)
-        if kind.logs or row.logs:
-            cell.saved, cell.logs = row
+        state, unknown = (kind.initial(), b"") if row.state is None else kind.restored(*row.state)
+        instances.discard(cell)
+        cell.state, cell.unknown, cell.is_new = state, unknown, row.state is None
+        cell.in_database = row.state == (kind.version, state)
+        cell.saved, cell.logs = row if kind.logs or row.logs else Row(None)
         return conversion
 
     def tidy(self) -> None:

@@ -93,7 +93,7 @@ class Turns:
         if first is not None:
             return await repeats.answer_again(request, first)
         try:
-            return _concluded(await outcome, effect, reply, msgpack=request.msgpack)
+            return concluded(await outcome, effect, reply, msgpack=request.msgpack)
         except asyncio.CancelledError:
             if run is not None or request.message.ending:
                 raise
@@ -188,7 +188,8 @@ async def _interrupt(turn: Turn) -> None:
     await turn.until_ended()
 
 
-def _concluded(outcome: Outcome, effect: Effect, reply: bytes, *, msgpack: bool) -> bytes:
+def concluded(outcome: Outcome, effect: Effect, reply: bytes, *, msgpack: bool) -> bytes:
+    """Return the answer for the outcome of a commit, or raise if the effect was not saved."""
     if outcome is Outcome.SAVED:
         return reply
     if outcome is Outcome.UNKNOWN:

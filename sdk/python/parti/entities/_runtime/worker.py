@@ -34,6 +34,7 @@ from parti.entities._runtime.due.scheduler import Scheduler
 from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.memory import Memory, warn_of_unserved_kinds
 from parti.entities._runtime.python.code import PythonCode
+from parti.entities._runtime.repairs import Repairs
 from parti.entities._runtime.repeats import Repeats
 from parti.entities._runtime.shared import SharedCalls
 from parti.entities._runtime.streaming.generators import Generators
@@ -99,6 +100,7 @@ class EntityWorker(Worker):
             SharedCalls(common, code, admission, repeats),
             Generators(common, turns, admission, repeats),
             DueTurns(common, turns, admission, committer),
+            Repairs(common, admission, repeats),
         )
         # The clients for nested entity calls, one per nesting depth; None once the worker has
         # stopped.

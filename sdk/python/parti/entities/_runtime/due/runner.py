@@ -60,6 +60,8 @@ class DueTurns:
         effect = Effect(cell, size_bytes=len(row.call) + limits.ROW_BYTES)
         try:
             missed, following = plan.tick(self.common.now_ms())
+            if following and row.at_ms < plan.at_ms:  # a repair runs it early, as an extra tick
+                missed, following = 0, replace(following, at_ms=plan.at_ms, nonce=plan.nonce + 1)
             effect.due[row[:3]] = _moved(row, following, following.at_ms) if following else None
             if row[:3] in self._refused:
                 raise StoreRefusedError(self._refused.pop(row[:3]))  # noqa: TRY301 - as if it ran

@@ -1,0 +1,231 @@
+"""Repairs: an operator sets a field, deletes an entity, or cancels or runs a reminder.
+
+A repair is ordered, fenced and remembered like a turn, but runs no code of the entity. It works on
+the saved row, because the state may be unreadable, and then replaces what is in memory.
+
+Whatever can send messages could repair, so repairs are off unless a variable turns them on.
+"""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+import msgspec
+from msgspec import Raw
+from msgspec.structs import replace
+
+from parti._serving.handler import GiveBack
+from parti.entities import _limits as limits
+from parti.entities._model.answers import answer
+from parti.entities._model.saved_fields import SavedFields, json_entry
+from parti.entities._model.wire import PLANS, Call, pack, to_json, within_limit
+from parti.entities._runtime.admission import Admission, acquire_turn
+from parti.entities._runtime.code import NewerStateError, RefusedError, ServedKind, Target
+from parti.entities._runtime.common import Common, DatabaseUnavailableError, logger
+from parti.entities._runtime.inspection import pending
+from parti.entities._runtime.logs import DELETE_ENTRIES, Row, delete_later
+from parti.entities._runtime.records import Cell, Effect, Outcome, until_saved
+from parti.entities._runtime.repeats import Repeats
+from parti.entities._runtime.request import Request
+from parti.entities._runtime.turns import concluded
+from parti.entities.stores import Due, Saved
+from parti_common.formats.entity_calls import CONFLICT, NOT_FOUND, REPAIR_PREFIX, REPAIRS_VARIABLE
+from parti_common.text.user_input import bare
+
+REPAIRS: Final = frozenset(
+    REPAIR_PREFIX + name for name in ("set", "delete", "cancel-reminder", "run-reminder")
+)
+_MASKED_SECRET: Final = b'"**********"'
+_SWITCH: Final = dict.fromkeys(("1", "true", "yes", "on"), True) | dict.fromkeys(
+    ("", "0", "false", "no", "off"), False
+)
+
+
+class Repair(msgspec.Struct, forbid_unknown_fields=True):
+    """The named arguments of a repair."""
+
+    name: str = ""  # of the field, reminder or tell
+    value: Raw = Raw()  # the field's new value as JSON
+    revision: str = ""  # of the state that the operator has seen
+    by: str = ""  # the operator, as the caller claims
+
+
+class _Method(NamedTuple):
+    """Stands for the method in the `Target` of a repair."""
+
+    name: str
+    shared: bool = False
+    streams: bool = False
+
+
+def _enabled() -> bool:
+    text = bare(os.environ.get(REPAIRS_VARIABLE, "")).lower()
+    if text not in _SWITCH:
+        raise ValueError(f"{REPAIRS_VARIABLE} must be true or false, not {text!r}")
+    return _SWITCH[text]
+
+
+def repair_target(kind: ServedKind, name: str, call: Call, *, msgpack: bool) -> Target:
+    """Return the target of a call whose method is one of `REPAIRS`; raise ValueError."""
+    if msgpack or call.id == "":
+        raise RefusedError("a repair must be JSON and have an id")
+    arguments = msgspec.json.decode(to_json(call.kwargs), type=Repair)
+    return Target(kind, _Method(name.removeprefix(REPAIR_PREFIX)), arguments)
+
+
+@dataclass
+class Repairs:
+    """Carries out the repairs of one worker's entities, and logs each for audits."""
+
+    common: Common
+    admission: Admission
+    repeats: Repeats
+    enabled: bool = field(default_factory=_enabled)
+
+    async def call(self, request: Request) -> bytes:
+        """Carry out a repair, unless that was done under its id, and answer once it is saved."""
+        try:
+            if not self.enabled:
+                text = f"start the workers with {REPAIRS_VARIABLE}=true, or set entities.repairs"
+                raise RefusedError(f"repairs are turned off: {text}")  # noqa: TRY301 - is logged
+            request.identify()
+            await acquire_turn(request.cell)
+            return await self._locked(request)
+        except RefusedError:
+            _audit(request, "refused")
+            raise
+        except DatabaseUnavailableError as error:
+            raise GiveBack(str(error), after=limits.GIVE_BACK_S) from None
+
+    async def _locked(self, request: Request) -> bytes:
+        """Hold the entity's lock until the repair is saved, so that no turn loads the old row."""
+        cell, repeats = request.cell, self.repeats
+        assert cell.lock is not None
+        try:
+            if first := repeats.first_answer(request):
+                return await repeats.answer_again(request, first)
+            repeats.check_room()
+            effect = Effect(cell, size_bytes=limits.ROW_BYTES, is_turn=False)
+            is_of_state = request.target.method.name in ("set", "delete")
+            change = self._change_state if is_of_state else self._change_reminder
+            reply = answer(msgpack=False, ok=await change(request, effect))
+            effect.receipts = repeats.receipts(request, reply)
+            _audit(request, "saving")  # before the commit, so that a crash cannot hide it
+            saving = self.admission.committer.add(effect)
+            self.admission.memory.keep_until_saved(effect)
+            outcome = await saving
+        finally:
+            cell.lock.release()
+        _audit(request, "done" if outcome is Outcome.SAVED else "not confirmed")
+        return concluded(outcome, effect, reply, msgpack=False)
+
+    async def _change_state(self, request: Request, effect: Effect) -> dict[str, str]:
+        cell, kind, repair = request.cell, request.target.kind, request.target.arguments
+        is_set = request.target.method.name == "set"
+        # After this, the entity is in memory unless it is unreadable. So no load that is under way
+        # can bring the old state back.
+        try:
+            await self.admission.prepare(request.message, cell, kind)
+        except GiveBack:
+            raise
+        except Exception as error:  # noqa: BLE001 - whatever makes the state unreadable
+            if is_set and isinstance(error, NewerStateError):
+                raise RefusedError(str(error)) from None
+        await until_saved(cell)
+        saved = (await self.common.ask(self.common.database.load([cell.id]))).get(cell.id)
+        await self.admission.prepare(request.message, cell, None)
+        try:
+            row = Row.of(saved)
+        except msgspec.DecodeError:
+            row = Row(saved)  # damaged as a whole, so that it can only be deleted
+        if is_set and repair.revision != row.revision():
+            text = f"{kind.name} {cell.id[1]!r} is no longer at revision {repair.revision!r}"
+            raise RefusedError(f"{text}: show it again", CONFLICT)
+        if is_set:
+            row = row._replace(state=_with_field(kind, row.state, repair))
+        elif saved is None:
+            raise RefusedError(f"{kind.name} {cell.id[1]!r} has no saved state", NOT_FOUND)
+        else:
+            for bounds in row.logs.values():
+                delete_later(effect, bounds, bounds.end, self.common.now_ms())
+            row = Row(None)
+        effect.states[cell.id] = row.encoded()
+        effect.size_bytes += len(row.state.data) if row.state else 0
+        return {"revision": row.revision(), "problem": self._replace(cell, kind, row, effect)}
+
+    def _replace(self, cell: Cell, kind: ServedKind, row: Row, effect: Effect) -> str:
+        """Put a repaired row into memory; return why it is still unreadable, if it was before."""
+        try:
+            conversion = self.admission.memory.install(cell, kind, row)
+        except Exception as error:  # noqa: BLE001 - whatever `upgrade` raises
+            if cell.state:
+                raise RefusedError(f"the entity could no longer be read: {error}") from None
+            return str(error)
+        if conversion is not None:
+            effect.states.update(conversion.states)
+        return ""
+
+    async def _change_reminder(self, request: Request, effect: Effect) -> None:
+        cell, name = request.cell, request.target.arguments.name
+        await until_saved(cell)
+        row = await self._find(cell, name)
+        await self.admission.prepare(request.message, cell, None)
+        if row is None:
+            text = f"{cell.id[0]} {cell.id[1]!r} has no reminder or tell {name!r}"
+            raise RefusedError(text, NOT_FOUND)
+        plan = PLANS.unpack(row.call)
+        if request.target.method.name == "run-reminder":
+            call = pack(replace(plan, attempts=0))
+            effect.due[row[:3]] = row._replace(
+                at_ms=min(row.at_ms, self.common.now_ms()), call=call
+            )
+        elif plan.method == DELETE_ENTRIES:
+            raise RefusedError(f"{name} deletes dropped entries, whose rows would stay forever")
+        else:
+            effect.due[row[:3]] = None
+
+    async def _find(self, cell: Cell, name: str) -> Due | None:
+        """Return a reminder or tell by listing those whose names begin almost like its name."""
+        kind, key = cell.id
+        after = (key, name[:-1].replace("\0", ""))
+        while rows := await pending(self.common, kind, after, limits.BATCH_ITEMS_MAX):
+            for row in rows:
+                if row[1:3] >= (key, name):
+                    return row if row[1:3] == (key, name) else None
+            after = rows[-1][1:3]
+        return None
+
+
+def _with_field(kind: ServedKind, state: Saved | None, repair: Repair) -> Saved:
+    """Return a saved state with one field replaced; raise RefusedError."""
+    name, value = repair.name, bytes(repair.value)
+    version, data = state or (kind.version, b"{}")
+    if not value or _MASKED_SECRET in value:
+        text = "give the real value, without the stars that stand for a secret"
+        raise RefusedError(f"cannot set {kind.name}.{name}: {text}")
+    try:
+        fields = SavedFields(data)
+        # The class describes neither the fields of an older version nor a list that became a log.
+        if version == kind.version and name not in kind.logs:
+            fields.replace(name, value, kind.checked_field(name, value))
+        elif name in fields.plain:
+            fields.replace(name, value, json_entry(name, value))
+        else:
+            why = "it is a log" if name in kind.logs else f"version {version} did not save it"
+            raise ValueError(why)  # noqa: TRY301 - gets the same beginning as the others
+        within_limit(fields.encoded(exact=False), "state")
+    except (TypeError, ValueError, msgspec.DecodeError) as error:
+        raise RefusedError(f"cannot set {kind.name}.{name}: {error}") from None
+    return Saved(version, fields.encoded())
+
+
+def _audit(request: Request, outcome: str) -> None:
+    """Log a repair without its value, which may be a secret."""
+    repair = request.target.arguments
+    logger.warning(
+        "entity repair caller=%r action=%s kind=%r key=%r name=%r id=%r outcome=%s",
+        *(repair.by, request.target.method.name, *request.cell.id, repair.name),
+        *(request.call.id, outcome),
+    )
