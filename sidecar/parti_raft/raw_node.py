@@ -32,8 +32,6 @@ messages may be sent at once, and `advance` is not used. `Replica` drives it so:
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from parti_raft.confchange import ConfChange, as_v2, encode_conf_change
 from parti_raft.config import LOCAL_TARGETS, Config
 from parti_raft.core import Core
@@ -133,12 +131,6 @@ class RawNode:
     def propose(self, data: bytes) -> None:
         """Propose one entry; raises `ProposalDropped`."""
         self._propose((Entry(Term(0), LogIndex(0), EntryType.NORMAL, data),))
-
-    def propose_entries(self, batch: Sequence[bytes]) -> None:
-        """Propose several entries that are appended together; raises `ProposalDropped`."""
-        self._propose(
-            tuple([Entry(Term(0), LogIndex(0), EntryType.NORMAL, data) for data in batch])
-        )
 
     def propose_conf_change(self, change: ConfChange) -> None:
         """Propose a change; raises `ProposalDropped`.

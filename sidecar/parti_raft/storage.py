@@ -152,13 +152,6 @@ class MemoryLog:
         del self._entries[: index - self._base_index]
         self._base_index = index
 
-    def create_snapshot(self, index: int, conf_state: ConfState, data: bytes) -> Snapshot:
-        """Record the state machine's contents at `index`; the log is not compacted by this."""
-        if index <= self._snapshot.index:
-            raise SnapshotOutdatedError(f"the snapshot at {self._snapshot.index} is newer")
-        self._snapshot = Snapshot(LogIndex(index), self.term(index), conf_state, data)
-        return self._snapshot
-
     def apply_snapshot(self, snapshot: Snapshot) -> None:
         """Replace the whole log by a snapshot received or booted from."""
         if self._snapshot.index and self._snapshot.index >= snapshot.index:

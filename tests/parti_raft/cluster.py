@@ -30,6 +30,7 @@ from parti_raft import (
     Term,
 )
 from parti_raft.confchange import decode_conf_change
+from parti_raft.types import ConfState, LogIndex, Snapshot
 
 ELECTION_TICKS = 10
 HEARTBEAT_TICKS = 1
@@ -220,3 +221,9 @@ def take_all(node: RawNode, log: MemoryLog) -> list[Message]:
         node.advance()
     node.check_invariants()
     return messages
+
+
+def create_snapshot(log: MemoryLog, index: int, conf_state: ConfState, data: bytes) -> Snapshot:
+    """Record a state machine's contents at `index`, without compacting the log."""
+    log._snapshot = Snapshot(LogIndex(index), log.term(index), conf_state, data)
+    return log._snapshot

@@ -40,6 +40,7 @@ from parti_raft import (
 )
 from parti_raft.confchange import decode_conf_change
 from parti_raft.config import LOCAL_TARGETS
+from tests.parti_raft.cluster import create_snapshot
 
 BOOT_INDEX = LogIndex(2)
 _ELECTION_TICKS = 5
@@ -230,7 +231,7 @@ class Simulation:
             return
         if member.applied > member.log.last_index():
             return
-        member.log.create_snapshot(member.applied, member.conf_state, b"\n".join(member.state))
+        create_snapshot(member.log, member.applied, member.conf_state, b"\n".join(member.state))
         keep = self.random.choice((0, 3))
         member.log.compact(member.applied - keep)
 

@@ -8,7 +8,7 @@ from parti_raft import MessageType, Role
 from parti_raft.confchange import ChangeType, ConfChangeV2, SingleChange, Transition
 from parti_raft.replica.values import Drop, ReplicaLimits
 from parti_raft.types import MemberId, Message
-from tests.parti_raft.cluster import Cluster, make_node, message, take_all
+from tests.parti_raft.cluster import Cluster, create_snapshot, make_node, message, take_all
 from tests.parti_raft.replica.test_replica import A, B, C, Group, propose, values
 
 VOTE_RESP = MessageType.VOTE_RESP
@@ -60,7 +60,7 @@ def test_a_full_window_that_was_compacted_meanwhile_gets_a_snapshot() -> None:
     for number in range(6):
         cluster.propose(1, b"%d" % number)
     assert leader.status().progress[MemberId(3)].inflight_full
-    log.create_snapshot(leader.applied_index, leader.conf_state, b"state")
+    create_snapshot(log, leader.applied_index, leader.conf_state, b"state")
     log.compact(leader.applied_index)
     cluster.lose = lambda _each: False
     cluster.tick(6)

@@ -22,7 +22,7 @@ from parti_raft.log import RaftLog
 from parti_raft.sizes import encoded_size, entries_encoded_size, fitting_count, payloads_size
 from parti_raft.types import Entry
 from parti_raft.unstable import Unstable
-from tests.parti_raft.cluster import entry
+from tests.parti_raft.cluster import create_snapshot, entry
 
 
 def stored(*terms: int) -> MemoryLog:
@@ -96,10 +96,8 @@ def test_appending_replaces_from_the_first_entry_on() -> None:
 def test_snapshots_of_the_memory_log() -> None:
     log = stored(1, 2, 3)
     state = ConfState(voters=(MemberId(1),))
-    made = log.create_snapshot(2, state, b"s")
+    made = create_snapshot(log, 2, state, b"s")
     assert (made.index, made.term, log.first_index()) == (2, 2, 1)
-    with pytest.raises(SnapshotOutdatedError):
-        log.create_snapshot(2, state, b"")
     with pytest.raises(SnapshotOutdatedError):
         log.apply_snapshot(made)
     log.apply_snapshot(Snapshot(LogIndex(9), Term(4), state))

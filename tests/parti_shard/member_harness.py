@@ -31,7 +31,7 @@ from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Table
 from parti_sidecar.membership.initial_state import resumed
 from parti_sidecar.storage.base import Identity, WriteBatch
-from parti_sidecar.storage.memory import MemoryDisk, MemoryStorage
+from tests.support.memory_storage import MemoryDisk, MemoryStorage
 
 A, B, C, D, E = (MemberId(n) for n in range(1, 6))
 CLUSTER = "test-cluster"

@@ -27,7 +27,7 @@ from parti_sidecar.host.host import Admission, Applicant
 from parti_sidecar.membership import join
 from parti_sidecar.metrics.meters import Meters
 from parti_sidecar.process.supervisor import Supervisor
-from parti_sidecar.storage.memory import MemoryDisk, MemoryStorage
+from tests.support.memory_storage import MemoryDisk, MemoryStorage
 
 DEADLINE_S = 10.0
 FAST = SidecarConfig(

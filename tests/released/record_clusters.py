@@ -21,11 +21,11 @@ from parti_raft.confchange import ConfChange, encode_conf_change
 from parti_raft.types import ConfState, Entry, EntryType, HardState, LogIndex, Snapshot, Term
 from parti_shard.ids import NO_MEMBER, MemberId
 from parti_sidecar.storage.base import Identity, WriteBatch
-from parti_sidecar.storage.memory import MemoryStorage
 from parti_sidecar.storage.sqlite import SqliteStorage
 from tests.released.finding import found
 from tests.sim import run
 from tests.sim.raft_checks import Canon
+from tests.support.memory_storage import MemoryStorage
 
 pack_commands = found("parti_raft", "pack_commands")
 _CLASS_NAME: Final = "Simulation" if hasattr(run, "Simulation") else "World"  # up to 0.2

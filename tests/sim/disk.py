@@ -14,10 +14,10 @@ from parti_raft.replica.values import PersistJob
 from parti_raft.types import LogIndex, Term
 from parti_sidecar.storage.base import Storage, StorageError, StorageQueueFull, WriteBatch
 from parti_sidecar.storage.limits import GROUP_BATCHES_MAX, QUEUE_BATCHES_MAX
-from parti_sidecar.storage.memory import MemoryStorage
 from parti_sidecar.storage.merging import mergeable, merged
 from parti_sidecar.storage.writer import CommitStats
 from tests.sim.timeline import MS, Timeline
+from tests.support.memory_storage import MemoryStorage
 
 if TYPE_CHECKING:
     from tests.sim.process import Process

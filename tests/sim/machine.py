@@ -8,10 +8,10 @@ from parti_raft.types import LogIndex, Term
 from parti_shard.ids import MemberId
 from parti_shard.levels import FIRST_LEVEL, NEWEST_LEVEL
 from parti_sidecar.storage.base import CorruptState, StorageError
-from parti_sidecar.storage.memory import MemoryDisk
 from tests.sim.clocks import Clock
 from tests.sim.process import Process
 from tests.sim.timeline import MS, S
+from tests.support.memory_storage import MemoryDisk
 
 if TYPE_CHECKING:
     from tests.sim.actors import Actor

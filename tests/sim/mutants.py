@@ -35,10 +35,10 @@ from parti_shard.owner.held_partition import HeldPartition, Stage
 from parti_shard.state_machine import table
 from parti_shard.state_machine.commands import Grant, Outcome
 from parti_shard.state_machine.table_state import Phase
-from parti_sidecar.storage.memory import MemoryDisk
 from tests.sim.plan import Plan, make_plan
 from tests.sim.run import run_plan
 from tests.sim.timeline import MS, S
+from tests.support.memory_storage import MemoryDisk
 
 SEEDS_TO_CATCH: Final = 100
 FOR_EVER_MS: Final = 1 << 50

@@ -19,7 +19,6 @@ from parti_shard.state_machine.commands import (
     SetPolicy,
 )
 from parti_sidecar.storage.base import DiskFull, WriteFailed
-from parti_sidecar.storage.memory import DiskPart
 from tests.sim.actors import Actor
 from tests.sim.applications import WorkerBehaviour
 from tests.sim.machine import Machine
@@ -27,6 +26,7 @@ from tests.sim.plan import draw_policy
 from tests.sim.process import Process
 from tests.sim.simulation import Simulation
 from tests.sim.timeline import MS, S
+from tests.support.memory_storage import DiskPart
 
 SHORT_US: Final = (10 * MS, 800 * MS)
 RESTARTS_MS: Final = 10_000  # longer than any restart and cut

@@ -29,7 +29,6 @@ from parti_sidecar.rpc.frame_codec import result_frame, send_batch, sidecar_fram
 from parti_sidecar.rpc.guard import RpcGuard
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.storage.base import FormatTooNew, StorageError
-from parti_sidecar.storage.memory import MemoryStorage
 from tests.sim.actors import Actor, Pump
 from tests.sim.disk import SimWriter
 from tests.sim.loops import ActorLoop
@@ -37,6 +36,7 @@ from tests.sim.network import End
 from tests.sim.rpc import Call, serve_call
 from tests.sim.sim_driver import SimDriver
 from tests.sim.timeline import MS, S
+from tests.support.memory_storage import MemoryStorage
 
 if TYPE_CHECKING:
     from tests.sim.machine import Machine

@@ -25,9 +25,9 @@ from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.outbound_links import MemberLinks
 from parti_sidecar.process.supervisor import Supervisor
 from parti_sidecar.storage.base import StorageError, StoredState
-from parti_sidecar.storage.memory import MemoryStorage
 from tests.sim.disk import open_writer_of
 from tests.sim.links import SimLinks
+from tests.support.memory_storage import MemoryStorage
 
 if TYPE_CHECKING:
     from tests.sim.process import Process

@@ -27,7 +27,6 @@ from parti_shard.state_machine.table import Table
 from parti_sidecar.membership.join import CannotJoinError
 from parti_sidecar.membership.removal import RemovedError
 from parti_sidecar.storage.base import Identity, StorageError, WriteBatch
-from parti_sidecar.storage.memory import MemoryStorage
 from tests.sim.applications import Client, Worker, WorkerBehaviour
 from tests.sim.coverage import of_member
 from tests.sim.fence_checks import FenceChecks
@@ -44,6 +43,7 @@ from tests.sim.store_checks import StoreChecks
 from tests.sim.store_user import StoreUser
 from tests.sim.timeline import MS, Timeline
 from tests.sim.warm_worker import Database, WarmWorker
+from tests.support.memory_storage import MemoryStorage
 
 if TYPE_CHECKING:
     from tests.sim.actors import Actor

@@ -91,10 +91,6 @@ class WorkQueue(Generic[Key]):
             return 0
         return round((_now_s() - min(self._running.values())) * 1000)
 
-    def failures_of(self, key: Key) -> int:
-        """Return the number of consecutive failed runs of the key."""
-        return self._failures.get(key, 0)
-
     def add(self, key: Key, after_ms: int = 0) -> None:
         """Schedule a run of the key after `after_ms`, unless one is already due earlier."""
         assert after_ms >= 0, after_ms

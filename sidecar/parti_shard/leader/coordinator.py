@@ -214,12 +214,6 @@ class Coordinator:
     def leading(self) -> bool:
         return self._leading
 
-    @property
-    def moves_in_flight(self) -> int:
-        targets = self._table.target
-        revoking = sum(1 for p in self._revoking if targets[p])
-        return revoking + len(self.announcements.since_ms) + self._proposals.moving
-
     def _quick_moves(self, now_ms: int) -> int:
         """Count the moves in flight, except those that have taken longer than QUICK_MOVE_MS."""
         targets, begun_ms = self._table.target, now_ms - QUICK_MOVE_MS

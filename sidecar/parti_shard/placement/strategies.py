@@ -47,18 +47,6 @@ def place(strategy: Strategy, problem: Problem) -> list[MemberId]:
     return _STRATEGIES[strategy](problem, chosen)
 
 
-def imbalance_percent(problem: Problem, placed: list[MemberId]) -> int:
-    """Return the heaviest member's share in percent of its fair one; 100 is even."""
-    loads = problem.load or [1] * len(placed)
-    carried = dict.fromkeys(problem.capacity, 0)
-    for member, weight in zip(placed, loads, strict=True):
-        carried[member] += weight
-    total, capacity = sum(loads), sum(problem.capacity.values())
-    if not total:
-        return 100
-    return max(100 * carried[m] * capacity // (total * c) for m, c in problem.capacity.items())
-
-
 def _balanced(problem: Problem, chosen: list[MemberId]) -> list[MemberId]:
     slots = Slots(chosen, problem.current, problem.last, problem.capacity)
     load, weights = problem.load, problem.weights

@@ -1,1 +1,1 @@
-"""Durable storage of one member; `base` has the protocol, `sqlite` and `memory` implement it."""
+"""Durable storage of one member; `base` has the protocol, and `sqlite` implements it."""

@@ -141,7 +141,7 @@ def test_backoff_doubles_up_to_the_limit() -> None:
     async def script() -> None:
         harness.queue.add("a")
         await asyncio.sleep(100)
-        assert harness.queue.failures_of("a") == 0
+        assert "a" not in harness.queue._failures
 
     _play(harness, script)
     times = harness.times()

@@ -24,7 +24,7 @@ from parti_raft import (
 )
 from parti_raft.confchange import encode_conf_change
 from parti_raft.sizes import NO_LIMIT
-from tests.parti_raft.cluster import BOOT, ELECTION_TICKS, Cluster, message
+from tests.parti_raft.cluster import BOOT, ELECTION_TICKS, Cluster, create_snapshot, message
 
 PLAIN: dict[str, Any] = {"pre_vote": False, "check_quorum": False}
 
@@ -101,7 +101,7 @@ def test_a_joint_configuration_needs_both_halves_also_after_a_restart() -> None:
     leader = cluster.nodes[1]
     assert leader.conf_state.voters_outgoing == (1, 2, 3)
     log = cluster.logs[1]
-    log.create_snapshot(leader.applied_index, leader.conf_state, b"")
+    create_snapshot(log, leader.applied_index, leader.conf_state, b"")
     cluster.start(1, log=log)
     assert cluster.nodes[1].conf_state == leader.conf_state
     cluster.lose = lambda each: each.sender in (2, 3)
@@ -296,7 +296,7 @@ def test_a_new_member_gets_its_log_by_snapshot() -> None:
     cluster.propose(1, b"a")
     cluster.change(1, one(ChangeType.ADD_LEARNER, 4))
     leader, log = cluster.nodes[1], cluster.logs[1]
-    log.create_snapshot(leader.applied_index, leader.conf_state, b"a")
+    create_snapshot(log, leader.applied_index, leader.conf_state, b"a")
     cluster.start(4, log=MemoryLog())
     cluster.tick(3)
     leader.report_snapshot(cluster.nodes[4].id, ok=False)

@@ -15,11 +15,12 @@ from parti_raft import (
     SnapshotUnavailableError,
     Term,
 )
-from parti_raft.types import Snapshot
+from parti_raft.types import Entry, EntryType, Snapshot
 from tests.parti_raft.cluster import (
     BOOT,
     Cluster,
     boot_snapshot,
+    create_snapshot,
     entry,
     make_node,
     message,
@@ -63,7 +64,7 @@ def test_a_proposal_is_applied_by_all_members() -> None:
 def test_a_batch_is_appended_together_and_a_follower_forwards() -> None:
     cluster = Cluster()
     cluster.elect(1)
-    cluster.nodes[1].propose_entries([b"a", b"b"])
+    cluster.nodes[1]._propose(tuple(Entry(0, 0, EntryType.NORMAL, x) for x in (b"a", b"b")))
     cluster.pump()
     cluster.propose(2, b"c")
     assert cluster.data(3) == [b"a", b"b", b"c"]
@@ -223,7 +224,7 @@ def compacted_cluster() -> Cluster:
     for number in range(5):
         cluster.propose(1, b"%d" % number)
     leader, log = cluster.nodes[1], cluster.logs[1]
-    log.create_snapshot(leader.applied_index, leader.conf_state, b"state")
+    create_snapshot(log, leader.applied_index, leader.conf_state, b"state")
     log.compact(leader.applied_index)
     return cluster
 

@@ -182,4 +182,4 @@ def test_moves_that_wait_for_long_calls_do_not_delay_further_announcements() -> 
     scene.apply(scene.turn())
     assert scene.turn(QUICK_MOVE_MS - 1) == []
     scene.apply(scene.turn(1))
-    assert len(scene.table.announced) == scene.coordinator.moves_in_flight == 4
+    assert len(scene.table.announced) == scene.coordinator._quick_moves(0) == 4

@@ -148,7 +148,7 @@ def test_a_drain_moves_everything_within_the_limit() -> None:
     assert [type(c) for c in first] == [Revoke] * 2
     assert all(isinstance(c, Revoke) and (c.target, c.cause) == (1, Cause.DRAIN) for c in first)
     scene.apply(first)
-    assert scene.coordinator.moves_in_flight == POLICY.moves_in_flight_max
+    assert scene.coordinator._quick_moves(0) == POLICY.moves_in_flight_max
     scene.renew(2, tuple((c.partition, c.expect_epoch) for c in first if isinstance(c, Revoke)))
     scene.settle()
     assert scene.table.owner == [1, 1, 1, 1]

@@ -10,8 +10,9 @@ from typing import Any
 
 import pytest
 
+from parti_shard.ids import MemberId
 from parti_shard.placement.balanced import quotas
-from parti_shard.placement.strategies import Problem, imbalance_percent, place
+from parti_shard.placement.strategies import Problem, place
 from parti_shard.state_machine.policy import Strategy
 
 
@@ -144,3 +145,15 @@ def test_a_few_messages_are_no_reason_to_move_anything(busy: int) -> None:
     load = [3 * (partition == busy) for partition in range(6)]
     given = problem([1, 2, 1, 2, 1, 2], {1: 1, 2: 1}, load=load)
     assert moves(given, list(place(Strategy.BALANCED, given))) == 0
+
+
+def imbalance_percent(problem: Problem, placed: list[MemberId]) -> int:
+    """Return the heaviest member's share in percent of its fair one; 100 is even."""
+    loads = problem.load or [1] * len(placed)
+    carried = dict.fromkeys(problem.capacity, 0)
+    for member, weight in zip(placed, loads, strict=True):
+        carried[member] += weight
+    total, capacity = sum(loads), sum(problem.capacity.values())
+    if not total:
+        return 100
+    return max(100 * carried[m] * capacity // (total * c) for m, c in problem.capacity.items())

@@ -25,8 +25,8 @@ from parti_shard.errors import MalformedFrameError
 from parti_shard.member.effects import Effects, PeerFrame
 from parti_sidecar.driver.engine import Engine, with_data
 from parti_sidecar.storage.base import Storage, WriteBatch, WriteFailed
-from parti_sidecar.storage.memory import MemoryDisk, MemoryStorage
 from parti_sidecar.storage.writer import CommitStats
+from tests.support.memory_storage import MemoryDisk, MemoryStorage
 
 ME, PEER = MemberId(1), MemberId(2)
 TICK_MS = 50

@@ -16,8 +16,8 @@ from parti_shard.limits import PROTOCOL_VERSION
 from parti_sidecar.admin_api.levels import level_reply, raise_ordered
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.host.host import PeerHandshake
-from parti_sidecar.storage.memory import MemoryStorage
 from tests.parti_sidecar.driver_harness import DriverHarness, Run, applicant, drivers, until
+from tests.support.memory_storage import MemoryStorage
 
 ME, TWO = MemberId(1), MemberId(2)
 WORDS = "this cluster is at level 2: run parti 0.2 or later here"

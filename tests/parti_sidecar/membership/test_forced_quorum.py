@@ -29,8 +29,8 @@ from parti_sidecar.membership.forced_quorum import (
 from parti_sidecar.membership.removal import RemovedError
 from parti_sidecar.peer_api.handshake import LocalPeer, handshake_failure
 from parti_sidecar.storage.base import Identity, WriteFailed
-from parti_sidecar.storage.memory import MemoryDisk, MemoryStorage
 from tests.parti_sidecar.driver_harness import DriverHarness, Run, drivers, until
+from tests.support.memory_storage import MemoryDisk, MemoryStorage
 
 ONE, TWO, THREE = MemberId(1), MemberId(2), MemberId(3)
 FIRST = Order("c", 1)

@@ -16,8 +16,8 @@ from parti_shard.state_machine.table import Table
 from parti_sidecar.config.settings import Mode, Role, SidecarConfig
 from parti_sidecar.membership.initial_state import founded, joined, member_settings, resumed
 from parti_sidecar.storage.base import Identity, Storage, StoredState, WriteBatch
-from parti_sidecar.storage.memory import MemoryDisk, MemoryStorage
 from parti_sidecar.storage.sqlite import SqliteStorage
+from tests.support.memory_storage import MemoryDisk, MemoryStorage
 
 ME = MemberId(7)
 FOUNDER = NewMember(ME, "me", "host")

@@ -15,7 +15,6 @@ from parti_sidecar.host.host import Admission
 from parti_sidecar.membership import join, rejoin
 from parti_sidecar.process.supervisor import TaskFailedError
 from parti_sidecar.storage.base import Identity, WriteFailed
-from parti_sidecar.storage.memory import MemoryStorage
 from tests.parti_sidecar.driver_harness import (
     DriverHarness,
     applicant,
@@ -24,6 +23,7 @@ from tests.parti_sidecar.driver_harness import (
     refusal,
     until,
 )
+from tests.support.memory_storage import MemoryStorage
 
 ME = MemberId(1)
 TTL_MS = LeaseTimes().ttl_ms

@@ -33,8 +33,8 @@ from parti_sidecar.kv_api.calls import KvCalls, Once, Write
 from parti_sidecar.membership.forced_quorum import Order, execute_order
 from parti_sidecar.membership.initial_state import resumed
 from parti_sidecar.membership.restore import RestoreRefusedError
-from parti_sidecar.storage.memory import MemoryStorage
 from tests.parti_sidecar.driver_harness import DriverHarness, Run, drivers, refusal, until
+from tests.support.memory_storage import MemoryStorage
 
 
 @pytest.fixture

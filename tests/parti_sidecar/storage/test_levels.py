@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from parti_sidecar.storage.base import ForeignIdentity, Identity, Storage, WriteBatch, WriteFailed
-from parti_sidecar.storage.memory import MemoryDisk, MemoryStorage
 from parti_sidecar.storage.merging import merged
 from parti_sidecar.storage.records import encode_identity
 from tests.parti_sidecar.storage.helpers import MEMBER, append, opened, reload, snapshot
 from tests.parti_sidecar.storage.test_sqlite import Faults, open_with
+from tests.support.memory_storage import MemoryDisk, MemoryStorage
 
 FORMAT_OF_0_1 = 2
 

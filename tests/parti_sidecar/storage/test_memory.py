@@ -15,7 +15,6 @@ from parti_sidecar.storage.base import (
     WriteFailed,
 )
 from parti_sidecar.storage.limits import WITNESS_LAG_COMMITS_MAX
-from parti_sidecar.storage.memory import DiskPart, MemoryDisk, MemoryStorage
 from tests.parti_sidecar.storage.helpers import (
     MEMBER,
     OTHER_MEMBER,
@@ -25,6 +24,7 @@ from tests.parti_sidecar.storage.helpers import (
     indexes,
     snapshot,
 )
+from tests.support.memory_storage import DiskPart, MemoryDisk, MemoryStorage
 
 SEED = 20261121
 

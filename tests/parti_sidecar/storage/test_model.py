@@ -23,10 +23,10 @@ from parti_sidecar.storage.base import (
     StoredState,
     WriteBatch,
 )
-from parti_sidecar.storage.memory import MemoryDisk, MemoryStorage
 from parti_sidecar.storage.merging import mergeable, merged
 from parti_sidecar.storage.sqlite import SqliteStorage
 from tests.parti_sidecar.storage.helpers import MEMBER, OTHER_MEMBER, entry, snapshot
+from tests.support.memory_storage import MemoryDisk, MemoryStorage
 
 
 @dataclass

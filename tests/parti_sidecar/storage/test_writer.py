@@ -14,7 +14,6 @@ from parti_sidecar.storage.base import (
     WriteBatch,
     WriteFailed,
 )
-from parti_sidecar.storage.memory import MemoryDisk, MemoryStorage
 from parti_sidecar.storage.writer import CommitStats, StorageWriter
 from tests.parti_sidecar.storage.helpers import (
     MEMBER,
@@ -25,6 +24,7 @@ from tests.parti_sidecar.storage.helpers import (
     indexes,
     snapshot,
 )
+from tests.support.memory_storage import MemoryDisk, MemoryStorage
 
 DEADLINE_S = 10.0
 Note = TypeVar("Note")

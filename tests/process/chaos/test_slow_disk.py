@@ -7,10 +7,10 @@ from pathlib import Path
 
 from parti_raft.types import HardState, MemberId, Term
 from parti_sidecar.storage.base import WriteBatch
-from parti_sidecar.storage.memory import MemoryDisk, MemoryStorage
 from tests.process.chaos.network import VIA
 from tests.process.chaos.sidecar import flags_through_network
 from tests.process.chaos.slow_disk import SWITCH, SlowStorage, set_slow
+from tests.support.memory_storage import MemoryDisk, MemoryStorage
 
 
 def test_a_step_takes_longer_while_the_switch_is_there(tmp_path: Path) -> None:
