@@ -16,7 +16,7 @@ from parti._kv.client import Kv
 from parti.feeds import Feed, FeedMessage, Record, SourceError
 from parti.feeds._commits import interval_s
 from parti.testing import FakeSidecar
-from parti.testing._lease import lease_until
+from parti.testing._fake import lease_until
 from parti_common.formats.checkpoints import Checkpoint
 from parti_proto import app_pb2
 from tests.feeds.memory import Memory, Seen, checkpoints, stored

@@ -134,7 +134,7 @@ _BAD = {
         "class A:\n    async def f(self):\n" + "        x = 1\n" * 70,
         "2: f has 71 lines",
     ),
-    "long file": (rules.long_file, "x = 1\n" * 501, "501 lines"),
+    "long file": (rules.long_file, "x = 1\n" * 701, "701 lines"),
     "no docstring": (rules.missing_docstring, "import os\n", "no module docstring"),
     "work put off": (rules.unfinished, "a\n# TO" + "DO: later\n", "2: TO" + "DO"),
     "machine path": (rules.machine_paths, 'open("/ro' + 'ot/x.db")', "1: /ro" + "ot/x.db"),
@@ -158,7 +158,7 @@ def test_rule_notices_a_bad_sample(rule: Rule, text: str, complaint: str) -> Non
 
 _GOOD = {
     "long enough": (rules.long_functions, _function(70)),
-    "file at the limit": (rules.long_file, "x = 1\n" * 500),
+    "file at the limit": (rules.long_file, "x = 1\n" * 700),
     "docstring": (rules.missing_docstring, '"""What for."""\n'),
     "empty module": (rules.missing_docstring, ""),
     "relative path": (rules.machine_paths, "../shared/tmp/x and docs/work/y and a/home/b"),
@@ -173,7 +173,7 @@ def test_rule_lets_a_good_sample_pass(rule: Rule, text: str) -> None:
 
 
 def test_complaints_name_their_file() -> None:
-    assert _broken(rules.long_file, {"a.py": "", "b.py": "x = 1\n" * 501}) == ["b.py: 501 lines"]
+    assert _broken(rules.long_file, {"a.py": "", "b.py": "x = 1\n" * 701}) == ["b.py: 701 lines"]
 
 
 def test_a_broken_link_is_noticed() -> None:

@@ -20,6 +20,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
+from dataclasses import dataclass
 from itertools import chain, takewhile
 
 from parti_kv.store import KvStore
@@ -29,7 +30,6 @@ from parti_shard.leader.debounce import Coalescing
 from parti_shard.leader.load_meter import LoadMeter
 from parti_shard.leader.proposals import GRANTS_AT_ONCE, Proposals, cost, entries, moves_at_once
 from parti_shard.leader.standings import Standings
-from parti_shard.leader.stats import CoordinatorStats
 from parti_shard.leases.lease import LeaseKeeper
 from parti_shard.placement.eligibility import Report, Standing, may_be_urgent
 from parti_shard.placement.item_weights import ItemWeights
@@ -41,6 +41,19 @@ from parti_shard.state_machine.table import Phase, Table
 EVENT_LOG_LINES_MAX = 256
 QUICK_MOVE_MS = 250
 _PAUSED_MS_MAX = (1 << 32) - 1  # the largest value that a grant can hold
+
+
+@dataclass(slots=True)
+class CoordinatorStats:
+    """Counters of the leader's ownership decisions since the process started."""
+
+    expired: int = 0
+    orphans_placed: int = 0
+    releases_answered: int = 0
+    revokes: int = 0  # moves begun, by a revoke or an announcement
+    moves_overdue: int = 0
+    rejected: int = 0
+    plans: int = 0
 
 
 class Coordinator:

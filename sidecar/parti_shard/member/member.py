@@ -27,33 +27,34 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Sequence
 
 from parti_kv.store import KvStore
-from parti_raft.codec import encode_message
+from parti_raft.codec import MalformedMessageError, decode_message, encode_message
 from parti_raft.confchange import ChangeType, ConfChangeV2, SingleChange
 from parti_raft.replica.replica import Replica
 from parti_raft.replica.values import Drop, PersistJob, RestoredState, Turn
 from parti_raft.types import Message, MessageType
-from parti_shard.errors import Executed, Failure, Reason
+from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason
 from parti_shard.ids import NO_MEMBER, MemberId
-from parti_shard.kv.access import KvAccess, KvCommandTag, KvRoundTag
+from parti_shard.kv.access import KvAccess, KvCommandTag, KvRoundTag, check_kv_frame
 from parti_shard.leader.coordinator import Coordinator
-from parti_shard.leader.leadership import Leadership, OwnTag, RoundTag
+from parti_shard.leader.leadership import Leadership, OwnTag, RoundTag, check_received
 from parti_shard.leader.level_upgrade import LevelUpgrade
 from parti_shard.leases.own_session import OwnSession
 from parti_shard.levels import FIRST_LEVEL
 from parti_shard.member.effects import Effects, Event
-from parti_shard.member.received import checked_frame, checked_message
 from parti_shard.member.router import Router
 from parti_shard.member.settings import MemberSettings
 from parti_shard.placement.eligibility import Report
 from parti_shard.protocol.kv_frames import KvKeep, KvKept, KvPropose, KvRefused
 from parti_shard.protocol.member_frames import (
     Frame,
+    KvFrame,
     Propose,
     Proposed,
     Renew,
     RenewAck,
     RenewRefusal,
     RenewRefused,
+    decode_frame,
     encode_frame,
 )
 from parti_shard.state_machine.cluster_machine import ClusterMachine, level_of_snapshot
@@ -202,8 +203,8 @@ class Member:
         self, sender: MemberId, raft: Sequence[bytes], session: Sequence[bytes], now_ms: int
     ) -> None:
         """Process a peer's frame. Raises MalformedFrameError before applying any part of it."""
-        messages = [checked_message(sender, self.me, data) for data in raft]
-        frames = [checked_frame(sender, data) for data in session]
+        messages = [_checked_message(sender, self.me, data) for data in raft]
+        frames = [_checked_frame(sender, data) for data in session]
         self.replica.receive(messages)
         for frame in frames:
             self._receive_frame(sender, frame, now_ms)
@@ -490,6 +491,32 @@ class Member:
 
     def _event(self, sentence: str, /, **details: object) -> None:
         self._effects.events.append(Event(sentence, details))
+
+
+def _checked_message(sender: MemberId, me: MemberId, data: bytes) -> Message:
+    """Decode a Raft message and check its sender and recipient. Raises MalformedFrameError."""
+    try:
+        message = decode_message(data)
+    except MalformedMessageError as error:
+        raise MalformedFrameError(str(error)) from error
+    if message.sender != sender or message.to != me:
+        raise MalformedFrameError(
+            f"a message {message.sender:016x}->{message.to:016x} came from {sender:016x}"
+        )
+    # Refuse Raft proposals from peers: their commands would bypass validation.
+    if message.type is MessageType.PROP:
+        raise MalformedFrameError("members do not forward proposals of Raft")
+    return message
+
+
+def _checked_frame(sender: MemberId, data: bytes) -> Frame:
+    """Decode a frame and check that `sender` may send it. Raises MalformedFrameError."""
+    frame = decode_frame(data)
+    if isinstance(frame, Renew | Propose):
+        check_received(sender, frame)
+    elif isinstance(frame, KvFrame):
+        check_kv_frame(frame)
+    return frame
 
 
 def _hex(member: MemberId) -> str:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from bisect import insort
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from operator import attrgetter
@@ -19,10 +19,8 @@ from typing import Final, Self
 from parti._arguments import bounded, seconds, seconds_or_none, whole
 from parti._errors import Executed, Reason
 from parti._keys import PARTITIONS_MAX, partition_of
-from parti._limits import PROTOCOL_VERSION, WAIT_MS_MAX
+from parti._limits import PROTOCOL_VERSION, TIMEOUT_MS_MAX, WAIT_MS_MAX
 from parti._values import boottime_ms
-from parti.testing._lease import lease_until
-from parti.testing._load import FakeLoad
 from parti.testing._service import Server
 from parti.testing._store import FakeStore
 from parti.testing._streams import (
@@ -41,6 +39,29 @@ from parti_sidecar.embedding import Epoch, PartitionId, Splits, Wire, add_lineag
 MEMBER_ID: Final = 1
 PARKED_PER_PARTITION_MAX: Final = 4_096
 SWEEP_EVERY_S: Final = 0.01
+LEASE_FOR_EVER_MS: Final = TIMEOUT_MS_MAX * 24
+
+
+def lease_until(until_ms: int | None) -> app_pb2.Lease:
+    """Return a lease that ends at this boot time; with None, one that outlasts any test."""
+    now_ms = boottime_ms()
+    if until_ms is None:
+        until_ms = now_ms + LEASE_FOR_EVER_MS
+    return app_pb2.Lease(until_boottime_ms=max(0, until_ms), written_boottime_ms=now_ms)
+
+
+class FakeLoad:
+    """The sums of all reports, by partition. A worker reports once a second."""
+
+    def __init__(self) -> None:
+        self.seconds: defaultdict[int, float] = defaultdict(float)  # time in handlers
+        self.charges: defaultdict[int, float] = defaultdict(float)
+
+    def add(self, report: app_pb2.Load) -> None:
+        """Add a worker's report."""
+        for sums, amounts in ((self.seconds, report.seconds), (self.charges, report.charges)):
+            for partition, amount in zip(report.partition, amounts, strict=False):
+                sums[partition] += amount
 
 
 class FakeSidecar:
