@@ -41,7 +41,7 @@ async def handle(message):
 async def put_aside(message, error):
     print(f"dead:{message.position}:{type(error).__name__}", flush=True)
 
-_limits.CRASH_BACKOFF_S = 0
+_limits.CRASH_BACKOFF = _limits.Schedule(0, 0)
 parti.Worker(handle, sys.argv[1], sources=[Feed(Three(), dead_letters=put_aside)]).run_forever()
 """
 
@@ -91,7 +91,7 @@ async def test_without_dead_letters_the_record_waits_and_counts_as_stalled(
 async def test_suspects_of_two_partitions_run_one_after_the_other(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(limits, "CRASH_BACKOFF_S", 0)
+    monkeypatch.setattr(limits, "CRASH_BACKOFF", limits.Schedule(0, 0))
     source, seen = Memory(2), Seen()
     seen.gates["1"] = asyncio.Event()
     async with FakeSidecar(partitions=2) as sidecar, parti.Client(sidecar.address) as client:

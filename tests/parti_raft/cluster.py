@@ -30,7 +30,6 @@ from parti_raft import (
     Term,
 )
 from parti_raft.confchange import decode_conf_change
-from parti_raft.types import ConfState, LogIndex, Snapshot
 
 ELECTION_TICKS = 10
 HEARTBEAT_TICKS = 1

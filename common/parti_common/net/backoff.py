@@ -1,20 +1,30 @@
-"""Exponential backoff with jitter, for the SDK and for links between members."""
+"""Exponential backoff with jitter, wherever an attempt is repeated."""
 
 from __future__ import annotations
 
 import random
 from typing import Final, NamedTuple
 
-# Caps the doublings of the pause: enough to reach any maximum, without huge numbers.
-_DOUBLINGS_MAX: Final = 16
+_STEPS_MAX: Final = 30  # enough to reach any longest pause, without huge numbers
 
 
 class Schedule(NamedTuple):
-    """The first pause, the longest one, and the range of the random factor applied to each."""
+    """The first pause, the longest one, the range of the random factor applied to each, and the
+    factor between two pauses.
+    """
 
     first_ms: int
     longest_ms: int
     jitter: tuple[float, float] = (0.5, 1.0)
+    growth: int = 2
+
+    def step_ms(self, failures: int) -> int:
+        """Return the pause without jitter, after this many earlier failures."""
+        return min(self.longest_ms, self.first_ms * int(self.growth ** min(failures, _STEPS_MAX)))
+
+    def pause_s(self, failures: int) -> float:
+        """Return the pause with jitter, after this many earlier failures."""
+        return self.step_ms(failures) * random.uniform(*self.jitter) / 1000  # noqa: S311
 
 
 LOCAL_RETRY: Final = Schedule(50, 2_000)  # for an application that calls the sidecar of its pod
@@ -32,6 +42,5 @@ class Backoff:
 
     def next_s(self, schedule: Schedule = LOCAL_RETRY) -> float:
         """Count a failure and return the pause before the next attempt, in seconds."""
-        step_ms = min(schedule.longest_ms, schedule.first_ms << min(self.failures, _DOUBLINGS_MAX))
         self.failures += 1
-        return step_ms * random.uniform(*schedule.jitter) / 1000  # noqa: S311 - not a secret
+        return schedule.pause_s(self.failures - 1)

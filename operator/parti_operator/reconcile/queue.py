@@ -21,6 +21,8 @@ from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
+from parti_common.net.backoff import Schedule
+
 Key = TypeVar("Key", bound=Hashable)
 
 # The result of a run: the delay in milliseconds before it should be repeated, or None.
@@ -180,10 +182,8 @@ class WorkQueue(Generic[Key]):
         self.stats.failures += 1
         failures = self._failures.get(key, 0) + 1
         self._failures[key] = failures
-        limits = self._limits
-        doublings = min(failures - 1, 30)
-        whole_ms = min(limits.backoff_first_ms << doublings, limits.backoff_max_ms)
-        return round(whole_ms * (0.5 + 0.5 * self._jitter()))
+        schedule = Schedule(self._limits.backoff_first_ms, self._limits.backoff_max_ms)
+        return round(schedule.step_ms(failures - 1) * (0.5 + 0.5 * self._jitter()))
 
     async def _wait(self) -> None:
         self._changed.clear()

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from parti_common.net.backoff import Schedule
+
 PROTOCOL_VERSION: Final = 1
 # Stands in for an infinite wait, because infinity overflows in gRPC and threading.
 WAIT_MS_MAX: Final = (1 << 32) - 1
@@ -49,6 +51,7 @@ ANSWER_GRACE_MS: Final = 50
 SWEEP_EVERY_MS_MIN: Final = 10  # shortest interval between checks of the deadlines
 RETRY_DELAY_MS: Final = 20  # first retry delay without a hint from the sidecar; doubled, jittered
 RETRY_DELAY_MS_MAX: Final = 1_000
+RETRIES: Final = Schedule(RETRY_DELAY_MS, RETRY_DELAY_MS_MAX)
 
 # Streams to the sidecar: connecting, pings and closing.
 CONNECT_MS_MAX: Final = 5_000

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final, Protocol
 
+from parti_common.net.backoff import Schedule
 from parti_gateway.context import Context
 from parti_gateway.http.refusals import RefusalError, unavailable
 from parti_gateway.limits import WAITING_MAX
@@ -13,13 +14,12 @@ from parti_gateway.links.network import Network
 from parti_gateway.links.outbound import OutboundLinks
 from parti_gateway.origin.table import Table
 
-BACKOFF_MS_FIRST: Final = 20
-BACKOFF_MS_LAST: Final = 320
+RETRIES: Final = Schedule(20, 320)
 
 
 def backoff_ms(attempts: int) -> int:
     """Return the pause before a request is sent again, after this many earlier repeats."""
-    return min(BACKOFF_MS_FIRST << min(attempts, 8), BACKOFF_MS_LAST)
+    return RETRIES.step_ms(attempts)
 
 
 class Routable(Protocol):

@@ -20,6 +20,7 @@ from itertools import islice
 
 from google.protobuf.message import DecodeError
 
+from parti_common.net import backoff
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.messages.batches import (
     Chunks,
@@ -88,7 +89,7 @@ class Call:
     header_lines: bytes = b""
     streamed: bool = False
     running: bool = False
-    pause_ms: int = 0
+    pauses: int = 0
     sent_ms: int = 0  # when the latest attempt was sent
 
 
@@ -296,8 +297,9 @@ class Schedule:
 
     def _pause(self, call: Call, answer: Answer, now_ms: int) -> bool:
         """Schedule a retry after a backoff. Return False if the deadline leaves no time for one."""
-        call.pause_ms = min(max(2 * call.pause_ms, PAUSE_MS_FIRST), PAUSE_MS_LAST)
-        until_ms = now_ms + (answer.retry_after_ms or call.pause_ms)
+        pause_ms = backoff.Schedule(PAUSE_MS_FIRST, PAUSE_MS_LAST).step_ms(call.pauses)
+        call.pauses += 1
+        until_ms = now_ms + (answer.retry_after_ms or pause_ms)
         if until_ms + REPLY_MARGIN_MS > call.deadline_ms:
             return False
         self._paused[call] = until_ms

@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import random
 from collections.abc import Callable, Sequence
 from typing import NoReturn
 
@@ -25,6 +24,7 @@ import grpc.aio
 
 from parti_common.logs import event
 from parti_common.net.addresses import split_address
+from parti_common.net.backoff import Backoff, Schedule
 from parti_common.net.credentials import Credentials
 from parti_common.net.grpc_transport import Purpose, open_channel
 from parti_proto import peer_pb2
@@ -85,7 +85,11 @@ class Joiner:
 
     async def admission(self) -> Admission | None:
         """Retry until admitted; return None after `stop_for_bootstrap`. Raises CannotJoinError."""
-        wait_ms = ROUND_AGAIN_FIRST_MS
+        # The jitter keeps members from retrying at the same time.
+        backoff, schedule = (
+            Backoff(),
+            Schedule(ROUND_AGAIN_FIRST_MS, ROUND_AGAIN_LAST_MS, (0.8, 1.2)),
+        )
         try:
             while True:
                 async with self._round:
@@ -95,9 +99,7 @@ class Joiner:
                     if isinstance(answer, Admission):
                         return answer
                 _raise_if_permanent(answer)
-                # Randomize the pause, so that members do not retry at the same time.
-                await asyncio.sleep(wait_ms * random.uniform(0.8, 1.2) / 1000)  # noqa: S311
-                wait_ms = min(2 * wait_ms, ROUND_AGAIN_LAST_MS)
+                await asyncio.sleep(backoff.next_s(schedule))
         finally:
             await self.close()
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import random
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
@@ -19,6 +18,7 @@ import grpc.aio
 import msgspec
 
 from parti_common.logs import event
+from parti_common.net.backoff import Schedule
 from parti_common.net.grpc_transport import Purpose, open_channel
 from parti_proto import peer_pb2
 from parti_raft.codec import decode_message
@@ -136,7 +136,8 @@ class SnapshotSender:
                     reason=reason,
                     why=str(error),
                 )
-                await asyncio.sleep(_retry_s(self.attempts))
+                schedule = Schedule(RETRY_FIRST_MS, RETRY_FIRST_MS << ATTEMPTS_MAX, (0.8, 1.2))
+                await asyncio.sleep(schedule.pause_s(self.attempts))
             else:
                 return True
         return False
@@ -228,8 +229,3 @@ class SnapshotSender:
             raise StreamBrokenError(f"no reply to a snapshot within {REPLY_TIMEOUT_MS} ms")
         if replying.result() is not grpc.StatusCode.OK:
             raise PartiError(await failure_of_call(call))
-
-
-def _retry_s(attempt: int) -> float:
-    """Return the delay before the next attempt: exponential backoff with jitter."""
-    return (RETRY_FIRST_MS << attempt) * random.uniform(0.8, 1.2) / 1000  # noqa: S311  # jitter

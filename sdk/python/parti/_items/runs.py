@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import random
 import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from dataclasses import dataclass
@@ -12,6 +11,7 @@ from typing import Any
 
 from parti import _limits as limits
 from parti._values import WorkerCounts, boottime_ms
+from parti_common.net.backoff import Backoff, Schedule
 
 logger = logging.getLogger("parti.items")
 
@@ -52,7 +52,7 @@ class Job:
 class Run:
     """The task that runs one version of one item under one epoch."""
 
-    __slots__ = ("_again", "_item", "_job", "_may_run", "_pause_ms", "task", "version")
+    __slots__ = ("_again", "_backoff", "_item", "_job", "_may_run", "task", "version")
 
     def __init__(self, job: Job, item: Item, version: object, may_run: Callable[[], bool]) -> None:
         self.version = version
@@ -60,7 +60,7 @@ class Run:
         self._item = item
         self._may_run = may_run
         self._again: asyncio.TimerHandle | None = None
-        self._pause_ms = limits.ITEM_PAUSE_MS
+        self._backoff = Backoff()
         self.task = asyncio.create_task(self._run(), name=f"parti-item {job.set_name}/{item.name}")
 
     @property
@@ -109,9 +109,8 @@ class Run:
             await self._pause()
 
     async def _pause(self) -> None:
-        pause_ms = self._pause_ms
-        self._pause_ms = min(2 * pause_ms, limits.ITEM_PAUSE_MS_MAX)
-        await asyncio.sleep(pause_ms * random.uniform(0.5, 1.0) / 1000)  # noqa: S311 - jitter
+        schedule = Schedule(limits.ITEM_PAUSE_MS, limits.ITEM_PAUSE_MS_MAX)
+        await asyncio.sleep(self._backoff.next_s(schedule))
 
     async def _call(self) -> bool:
         """Call the item's function; return False if it raised."""
@@ -120,7 +119,7 @@ class Run:
             await self._job.function(self._item)
         except (Exception, BaseExceptionGroup, asyncio.CancelledError) as error:
             if boottime_ms() - began_ms > limits.ITEM_PAUSE_MS_MAX:
-                self._pause_ms = limits.ITEM_PAUSE_MS
+                self._backoff.reset()
             if isinstance(error, asyncio.CancelledError) and self.task.cancelling():
                 raise
             self._job.failed(self._item, error)

@@ -371,7 +371,7 @@ class Pending:
         return next((each for each in self.all_writes if each.session == session), None)
 
     def _pause(self, now: float) -> None:
-        delay_ms = min(limits.RETRY_DELAY_MS << min(self._refusals, 10), limits.RETRY_DELAY_MS_MAX)
+        delay_ms = limits.RETRIES.step_ms(self._refusals)
         self._refusals += 1
         self.paused_until = max(self.paused_until, now + delay_ms / 1000)
 

@@ -377,8 +377,7 @@ class Pending:
             safe = error.retryable
         if not safe or not self._retry:
             return None
-        step_ms = limits.RETRY_DELAY_MS << min(item.attempts - 1, 16)
-        pause_ms = error.retry_after_ms or min(limits.RETRY_DELAY_MS_MAX, step_ms)
+        pause_ms = error.retry_after_ms or limits.RETRIES.step_ms(item.attempts - 1)
         pause_s = pause_ms * random.uniform(1.0, 1.25) / 1000  # noqa: S311 - jitter
         if now + pause_s >= item.deadline:
             return None

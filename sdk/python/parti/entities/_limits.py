@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from parti_common.net.backoff import Schedule
+
 # Longest name of an entity kind or a reminder. Both names and the entity's key must fit in one
 # database index entry.
 NAME_BYTES_MAX: Final = 512
@@ -78,12 +80,9 @@ DUE_BYTES_MAX: Final = 64 << 20
 # An entity with this many queued reminders and tells is polled with a query of its own.
 BACKLOG_ROWS_MIN: Final = 8
 DUE_MESSAGE_TIMEOUT_S: Final = 600.0
-DUE_RETRY_MS: Final = 1_000
-DUE_RETRY_DOUBLINGS: Final = 9
-# Delay before retrying a reminder or tell whose turn never finished; jitter may double it.
-CRASH_RETRY_MS: Final = 15_000
-# That retry delay is quadrupled at most this many times, which gives 4 to 9 hours.
-CRASH_RETRY_QUADRUPLINGS: Final = 5
+DUE_RETRIES: Final = Schedule(1_000, 512_000)
+# For a reminder or tell whose turn never finished. The longest pause is 4 to 9 hours.
+CRASH_RETRIES: Final = Schedule(15_000, 15_360_000, jitter=(1, 2), growth=4)
 CRON_MISSED_MAX: Final = 1_000  # `missed_ticks` stops counting here
 HINTS_MAX: Final = 4_096  # messages in flight that notify other owners of new rows
 HINT_TIMEOUT_S: Final = 5.0

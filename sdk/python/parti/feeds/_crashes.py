@@ -98,4 +98,4 @@ def inherited(stored: Checkpoint, epoch: int) -> Checkpoint:
 
 def backoff_s(crashes: int) -> float:
     """Return the delay before running a record that has crashed `crashes` workers."""
-    return min(limits.CRASH_BACKOFF_S * 4.0 ** min(crashes - 1, 16), limits.CRASH_BACKOFF_S_MAX)
+    return limits.CRASH_BACKOFF.step_ms(crashes - 1) / 1000

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from parti_common.net.backoff import Schedule
+
 # Records of one partition that are read but not done. A single larger record is still accepted.
 WINDOW_RECORDS_MAX: Final = 1_024
 WINDOW_BYTES_MAX: Final = 1 << 20
@@ -40,7 +42,6 @@ ISOLATED_MAX: Final = 1_024  # records to run one at a time after repeated crash
 ISOLATED_POLLS_MAX: Final = 2
 CRASHES_MAX: Final = 3  # A record that has crashed this many workers becomes a dead letter.
 # Delay before rerunning a record that crashed a worker; it quadruples with every crash.
-CRASH_BACKOFF_S: Final = 1.0
-CRASH_BACKOFF_S_MAX: Final = 900.0
+CRASH_BACKOFF: Final = Schedule(1_000, 900_000, growth=4)
 # Longest wait for another record suspected of crashing workers to finish on this worker.
 SUSPECT_WAIT_S_MAX: Final = 30.0

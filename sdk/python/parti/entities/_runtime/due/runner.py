@@ -9,7 +9,6 @@ delay that takes effect only if the turn does not finish.
 from __future__ import annotations
 
 import asyncio
-import random
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
@@ -86,7 +85,7 @@ class DueTurns:
             self.common.counts.due_failures += 1
             text = f"the reminder or tell {title} of {row.key!r} failed"
             if not isinstance(error, EntityError):
-                pause_ms = limits.DUE_RETRY_MS << min(plan.failures, limits.DUE_RETRY_DOUBLINGS)
+                pause_ms = limits.DUE_RETRIES.step_ms(plan.failures)
                 plan.failures, plan.error = plan.failures + 1, _summary(error)
                 effect.due[row[:3]] = _moved(row, plan, self.common.now_ms() + pause_ms)
                 text += f" and runs again in {pause_ms / 1000:g} s"
@@ -150,8 +149,7 @@ class _QueueRun:
         """Retry a reminder or tell whose earlier attempt never finished. Its next retry time is
         saved first, in case this attempt kills the worker.
         """
-        doublings = 2 * min(plan.attempts - 1, limits.CRASH_RETRY_QUADRUPLINGS)
-        delay_ms = round((limits.CRASH_RETRY_MS << doublings) * random.uniform(1, 2))  # noqa: S311
+        delay_ms = round(limits.CRASH_RETRIES.pause_s(plan.attempts - 1) * 1000)
         if plan.attempts > 1:
             self.due.common.counts.due_failures += 1
             self.due.common.counts.crashes += 1
