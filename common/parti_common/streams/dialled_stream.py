@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 from parti_common.streams.errors import BadFrameError, Side, broken
 from parti_common.streams.frame_stream import FrameStream
@@ -17,11 +17,16 @@ from parti_common.streams.sockets import Make
 Dial = Callable[[Make], Awaitable[None]]  # may raise OSError or an error of the `Side`
 
 
-class StreamOwner(Protocol):
-    """Callbacks for an accepted stream; `closed` always follows `opened`."""
+S_contra = TypeVar("S_contra", contravariant=True)
 
-    def opened(self, stream: FrameStream, greeting: bytes) -> None:
-        """Handle the peer's acceptance; `greeting` is the body of its ACCEPTED frame."""
+
+class StreamOwner(Protocol[S_contra]):
+    """Callbacks for a frame stream or gRPC call that was accepted;
+    `closed` always follows `opened`.
+    """
+
+    def opened(self, stream: S_contra, greeting: bytes) -> None:
+        """Handle the peer's acceptance, which carries its greeting."""
         ...
 
     def received(self, body: bytes) -> None:
@@ -40,7 +45,9 @@ class StreamOwner(Protocol):
 class DialledStream:
     """One connection attempt and the resulting stream."""
 
-    def __init__(self, owner: StreamOwner, side: Side, *, hello: bytes, bytes_max: int) -> None:
+    def __init__(
+        self, owner: StreamOwner[FrameStream], side: Side, *, hello: bytes, bytes_max: int
+    ) -> None:
         loop = asyncio.get_running_loop()
         self._owner = owner
         self._side = side

@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Protocol
 
-from parti_common.streams.dialled_stream import Dial
+from parti_common.streams.dialled_stream import Dial, StreamOwner
 from parti_common.streams.frame_stream import LINGER_MS
 from parti_common.streams.sockets import tune
 from parti_http2.client import ClientConnection
@@ -28,24 +27,7 @@ from parti_sidecar.rpc.status import failure_of_response
 GREETING_KEY = "parti-accepted-bin"  # optional response metadata: the server's greeting
 
 
-class CallOwner(Protocol):
-    """Callbacks for an accepted call; `closed` always follows `opened`."""
-
-    def opened(self, stream: Duplex, greeting: bytes) -> None:
-        """Handle the server's acceptance."""
-        ...
-
-    def received(self, body: bytes) -> None:
-        """Handle a received message."""
-        ...
-
-    def take(self) -> bytes | None:
-        """Return the next message to send, or None if there is none now."""
-        ...
-
-    def closed(self) -> None:
-        """Handle the end of the call."""
-        ...
+CallOwner = StreamOwner[Duplex]
 
 
 async def run_call(

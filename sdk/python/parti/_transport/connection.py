@@ -22,6 +22,7 @@ from parti._transport import calls as transport
 from parti_common.net.addresses import UNIX, host_of
 from parti_common.streams.dialled_stream import DialledStream, StreamOwner
 from parti_common.streams.errors import Side
+from parti_common.streams.frame_stream import FrameStream
 from parti_common.streams.sockets import Make, dial, dial_abstract, dial_unix
 from parti_proto import errors_pb2, stream_pb2
 
@@ -73,7 +74,7 @@ class Sidecar:
             await transport.close_channel(channel)
 
     async def run_stream(
-        self, owner: StreamOwner, kind: stream_pb2.AppStreamKind, first: bytes = b""
+        self, owner: StreamOwner[FrameStream], kind: stream_pb2.AppStreamKind, first: bytes = b""
     ) -> None:
         """Open a stream and run it until it ends; raise the error that ended it."""
         hello = stream_pb2.AppStreamHello(kind=kind, first=first, packed=True).SerializeToString()
