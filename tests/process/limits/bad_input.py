@@ -30,12 +30,18 @@ WRONG_PEERS = [
 
 @contextmanager
 def serving_cluster(folder: Path) -> Iterator[DevCluster]:
-    """Start a cluster of two members and wait until all partitions are owned."""
+    """Start a cluster of two members and wait until all partitions are owned.
+
+    Afterwards, assert that no input made a sidecar log an unexpected exception.
+    """
     harness = Harness(folder)
     with harness.cluster as running:
         running.up(2, partitions=PARTITIONS, worker=harness.worker_command)
         running.wait_settled()
         yield running
+        for name in running.running():
+            log = running.files.log(name, "sidecar").read_text(encoding="utf-8")
+            assert "Traceback" not in log, log
 
 
 async def serves(client: Client) -> None:

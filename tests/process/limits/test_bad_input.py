@@ -7,7 +7,6 @@ import contextlib
 import socket
 import urllib.request
 from collections.abc import AsyncIterator, Iterator
-from pathlib import Path
 from typing import Any
 
 import grpc
@@ -400,10 +399,3 @@ async def test_garbage_on_the_wire(cluster: DevCluster, app: Client, api: str) -
             return status
 
     assert await asyncio.to_thread(probe) == 200
-
-
-def test_no_invalid_input_logged_a_traceback(cluster: DevCluster) -> None:
-    """This runs last: the sidecars log unexpected exceptions."""
-    for name in ("m1", "m2"):
-        log = Path(cluster.files.log(name, "sidecar")).read_text(encoding="utf-8")
-        assert "Traceback" not in log, log

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -173,10 +172,3 @@ async def test_a_forward_to_a_partition_that_no_split_could_make(
     assert kind == DATA
     (error,) = peer_pb2.ForwardResults.FromString(body).errors
     refused(failure_from(error.detail), Reason.BAD_PARTITION)
-
-
-def test_no_invalid_input_logged_a_traceback(cluster: DevCluster) -> None:
-    """This runs last: the sidecars log unexpected exceptions."""
-    for name in ("m1", "m2"):
-        log = Path(cluster.files.log(name, "sidecar")).read_text(encoding="utf-8")
-        assert "Traceback" not in log, log
