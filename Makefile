@@ -41,8 +41,9 @@ docs: $(STAMP) ## Build the manual as a site with search, which needs no network
 test: verify ## All checks, and the tests that need only the virtual environment
 	$(BIN)/python tools/beside.py "$(MAKE) pure" "$(MAKE) quick process"
 
-test-all: ## `make test`, then the tests with external programs and Kubernetes; installs them, as root
+test-all: ## `make test`, then with compiled modules, external programs and Kubernetes, as root
 	$(MAKE) test
+	$(MAKE) test-compiled COMPILED_TESTS="quick process"
 	$(MAKE) external kube
 
 test-deps: $(STAMP) ## Install the brokers, databases, toolchains and released versions that tests use
@@ -150,9 +151,10 @@ compiled: $(STAMP) ## A copy of the packages in build/compiled, with the busiest
 	$(BIN)/python -m compileall -q $(COMPILED)/parti*/
 
 # Mutants change source files, which compiled modules do not read.
-test-compiled: compiled ## `make unit`, with the simulator's seeds, on compiled modules
+COMPILED_TESTS ?= unit
+test-compiled: compiled ## `make unit`, or the targets in COMPILED_TESTS, on compiled modules
 	PYTHONPATH=$(COMPILED) \
-	  PYTEST_ADDOPTS="-p tests.compiled -o pythonpath=. --deselect tests/mutants" $(MAKE) unit
+	  PYTEST_ADDOPTS="-p tests.compiled -o pythonpath=. --deselect tests/mutants" $(MAKE) $(COMPILED_TESTS)
 
 images: ## Build the images; with REGISTRY=HOST/PATH, push them there. Prints the flags for Helm
 	@$(PYTHON) tools/images.py --registry="$(REGISTRY)" --tag="$(TAG)" --platform="$(PLATFORM)" \

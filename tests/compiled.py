@@ -27,6 +27,8 @@ PLAIN_ONLY = (
     "tests/parti_raft/test_exhaustive.py",  # pickles members
     "tests/sim/test_sim.py::test_the_simulator_detects_a_removed_guard",
 )
+# A run fails if it skips more, so that compiled code cannot lose its tests unnoticed.
+SKIPPED_MAX = 60
 
 
 def is_compiled(module: str) -> bool:
@@ -36,6 +38,15 @@ def is_compiled(module: str) -> bool:
 def pytest_sessionstart() -> None:
     if plain := [module for module in MODULES if not is_compiled(module)]:
         raise pytest.UsageError(f"{plain[0]} is not compiled: {sys.modules[plain[0]].__file__}")
+
+
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    reporter = session.config.pluginmanager.get_plugin("terminalreporter")
+    skipped = reporter.stats.get("skipped", ()) if reporter else ()
+    count = sum("compiled" in str(report.longrepr[2]) for report in skipped)
+    if count > SKIPPED_MAX:
+        reporter.write_line(f"{count} tests are skipped on compiled modules; {SKIPPED_MAX} may be")
+        session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

@@ -54,6 +54,31 @@ jobs:
         run: sudo apt-get update && sudo apt-get install --yes postgresql pgbouncer redis-server socat
       - run: make mutants
 
+  long:
+    if: github.event_name == 'workflow_dispatch' || github.event.schedule == '47 4 * * 1'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [long, scenarios, fuzz]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache-dependency-path: tests/**/go.sum
+      - name: Run as root, which network namespaces and the testbed need
+        run: |
+          sudo git config --system --add safe.directory "$PWD"
+          sudo env "PATH=$PATH" PARTI_KUBE_REQUIRED=1 PARTI_RELEASED_REQUIRED=1 make ${{ matrix.target }} FUZZ_SECONDS=1200
+
   dependencies:
     if: github.event_name == 'workflow_dispatch' || github.event.schedule == '47 4 * * 1'
     runs-on: ubuntu-24.04
