@@ -179,7 +179,7 @@ MESSAGES: Final = (
         "a message lost on the way is reported as not executed",
         "parti_shard/origin/origin.py",
         "Origin._give_up",
-        "failure = _GIVEN_UP.get(state, unsent)",
+        "failure = _GIVEN_UP.get(state) or self._with_cause(unsent, message.lane, now_ms)",
         "failure = unsent",
         (_ORIGIN + "a_sent_message_is_unknown_and_stays_in_the_window_until_its_result",),
         bugs=(30,),
