@@ -53,7 +53,9 @@ class RemoteMethod:
             text = f"{self.title} is not written in Python and has no named arguments"
             raise TypeError(f"{text}: pass {min(call.kwargs)} by position")
         if call.exact:
-            text = f"an argument of {self.title} has a type that only Python can restore"
+            text = (
+                f"args[{min(call.exact)}] of {self.title} has a type that only Python can restore"
+            )
             raise TypeError(f"{text}: pass plain values")
         if msgpack:
             title = f"an argument of {self.title}"

@@ -7,6 +7,9 @@ from typing import Any, Final
 import msgspec
 from msgspec import Raw
 
+from parti.entities._model.json_forms import checked_json
+from parti.entities._model.values.codec import VALUE_ERRORS
+from parti.entities._model.values.paths import unsendable_part
 from parti.entities._model.wire import ANY, Reader, is_msgpack, pack, to_json, within_limit
 
 # The application's `EntityError` subclasses, indexed by class name and then by module.
@@ -129,6 +132,17 @@ def error_answer(error: EntityError, *, msgpack: bool) -> bytes:
     if isinstance(error, EncodedError):
         return error.encoded
     more: dict[str, object] = {"module": type(error).__module__} if msgpack else {}
+    name = type(error).__name__
+
+    def encoded(value: object, title: str) -> Raw:
+        if not msgpack:
+            return Raw(checked_json(value, title))
+        try:
+            return Raw(pack(value))
+        except VALUE_ERRORS as failure:
+            raise TypeError(f"{title} cannot be sent: {failure}{unsendable_part(value)}") from None
+
     if vars(error):
-        more["attributes"] = vars(error)
-    return answer(msgpack=msgpack, error=(type(error).__name__, error.args), **more)
+        more["attributes"] = encoded(vars(error), f"an attribute of {name}")
+    arguments = encoded(error.args, f"an argument of {name}")
+    return answer(msgpack=msgpack, error=(name, arguments), **more)

@@ -6,7 +6,6 @@ Either conversion keeps every value or raises TypeError. Bytes are base64 in JSO
 from __future__ import annotations
 
 import contextlib
-import math
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
@@ -16,7 +15,8 @@ from xxhash import xxh3_64_digest
 
 from parti.entities._model.values import unknown
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec
-from parti.entities._model.values.plain import pack, to_json, unpack
+from parti.entities._model.values.paths import check_finite, unsendable_part
+from parti.entities._model.values.plain import pack, to_builtin, to_json, unpack
 
 EXACT_KEY: Final = "_parti"  # the key of a state under which its exact forms are saved
 
@@ -46,10 +46,26 @@ def value_as_json(data: bytes | Raw, title: str) -> bytes:
     """Convert a MessagePack value to JSON. `title` names the value in errors."""
     try:
         value = unpack(data)
-        _check_finite(value)
+        check_finite(value)
         return to_json(value)
     except VALUE_ERRORS as error:
         raise TypeError(f"{title} cannot be written as JSON: {error}") from None
+
+
+def checked_json(value: Any, title: str) -> bytes:
+    """Return the JSON of a Python value. `title` names the value in errors."""
+    try:
+        data = to_json(value)
+        if b"null" in data:  # which NaN and infinity would become
+            check_finite(msgspec.to_builtins(value, enc_hook=_unless_raw))
+    except VALUE_ERRORS as error:
+        part = unsendable_part(value)
+        raise TypeError(f"{title} cannot be written as JSON: {error}{part}") from None
+    return data
+
+
+def _unless_raw(value: Any) -> Any:
+    return None if isinstance(value, Raw) else to_builtin(value)
 
 
 def state_as_json(data: bytes, kind: str) -> bytes:
@@ -89,11 +105,3 @@ def _field_as_msgpack(raw: Raw, codec: Codec | None) -> bytes:
     if lost := unknown.paths(value, _from_json(to_json(typed))):
         raise ValueError(f"its annotation lacks `{lost[0].rpartition('.')[2]}`: declare that field")
     return pack(typed)
-
-
-def _check_finite(value: Any) -> None:
-    if type(value) is float and not math.isfinite(value):
-        raise ValueError(f"JSON has no {value}")
-    if type(value) in (dict, list):
-        for item in value.values() if type(value) is dict else value:
-            _check_finite(item)

@@ -12,9 +12,10 @@ from msgspec import Raw
 from xxhash import xxh3_64_digest
 
 from parti.entities._model.answers import ANSWERS, answer
+from parti.entities._model.json_forms import checked_json
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec
 from parti.entities._model.values.compare import SCALARS
-from parti.entities._model.values.plain import pack, to_builtin, to_json
+from parti.entities._model.values.plain import pack, to_builtin
 from parti.entities._model.wire import Call, ExactForms, Plan, is_msgpack
 
 F = TypeVar("F", bound=Callable[..., Awaitable[object] | AsyncIterator[object]])
@@ -202,7 +203,8 @@ class Method:
         data, exact = self.result.send(result, checked=True)
         if exact and msgpack:
             return answer(msgpack=msgpack, ok=Raw(data), exact=exact)
-        return answer(msgpack=msgpack, ok=Raw(data if msgpack else to_json(result)))
+        ok = data if msgpack else checked_json(result, self.result.title)
+        return answer(msgpack=msgpack, ok=Raw(ok))
 
     def _chunk_value(self, chunk: bytes) -> Any:
         part = ANSWERS.read(chunk, msgpack=is_msgpack(chunk))

@@ -17,6 +17,7 @@ from parti.entities._model.values.conform import Conformer
 from parti.entities._model.values.decoding import Reader
 from parti.entities._model.values.hints import mentioned
 from parti.entities._model.values.ordinary import check_of
+from parti.entities._model.values.paths import unsendable_part
 from parti.entities._model.values.plain import pack, unpack
 
 # What encoding or decoding raises for a value that it cannot handle.
@@ -83,7 +84,8 @@ class Codec(Reader):
         try:
             data = pack(value)
         except VALUE_ERRORS as error:
-            raise TypeError(f"{self.title} cannot be sent: {error}") from None
+            text = f"{self.title} cannot be sent: {error}{unsendable_part(value)}"
+            raise TypeError(text) from None
         if type(value) is self.hint and self.hint in SCALARS:
             return data, b""
         if self._is_ordinary is not None and self._is_ordinary((value,)):
