@@ -77,7 +77,7 @@ RUN: dict[str, dict[str, str]] = {
         "console": "examples/test_tutorial.py",
     },
     "examples/docs/README.md": {"sh": "examples/docs/test_browser.py"},
-    "sdk/go/README.md": {"go": "sdks/test_cluster.py", "sh": "sdks/test_cluster.py"},
+    "sdk/go/README.md": {"go": "sdks/test_go_readme.py", "sh": "sdks/test_go_readme.py"},
     "sdk/typescript/README.md": dict.fromkeys(("ts", "sh", "json"), "sdks/test_npm_package.py"),
 }
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import sys
 import time
 from functools import partial
@@ -11,9 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.manual.pages import blocks
 from tests.sdks.deployment import WAIT_S, Deployment, wait_until
-from tests.sdks.suites import output, run_go, run_typescript
+from tests.sdks.suites import run_go, run_typescript
 from tests.support.layout import ROOT
 from tests.support.sdks import go_app, go_tests, typescript_app, typescript_sdk
 
@@ -50,25 +48,6 @@ def test_a_hosted_shop_passes_the_scenarios(hosted, language, build):
 def test_the_python_shop_passes_the_scenarios(plain):
     plain.deploy([sys.executable, SHOP / "python" / "shop.py"], serves="Article.pieces")
     play(plain, "python")
-
-
-def install(language: str, part: str, fence: str, folder: Path) -> None:
-    """Build a package, write the files of its README into a folder, and install it as described."""
-    output([sys.executable, "-m", "tools.dist", "--only", part, f"--out={folder}/dist"], ROOT)
-    readme = ROOT / "sdk" / language / "README.md"
-    for code in blocks(readme, fence):
-        [name] = re.findall(r"\A// (\S+)\n", code)
-        (folder / name).write_text(code)
-    # An empty module cache: the shared one would keep an earlier package of the same version.
-    go = {"GOMODCACHE": f"{folder}/.go", "GOFLAGS": "-modcacherw -trimpath", "CGO_ENABLED": "0"}
-    [commands] = blocks(readme, "sh")
-    output(["sh", "-ec", commands], folder, DIST=f"{folder}/dist", npm_config_offline="true", **go)
-
-
-def test_the_readme_of_the_go_module_runs(hosted, tmp_path):
-    install("go", "go", "go", tmp_path)
-    hosted.deploy([tmp_path / "app"], serves="Visits.read")
-    assert output([tmp_path / "app", "ask"], tmp_path, PARTI_URL=hosted.url) == "2 <nil>\n"
 
 
 def play(shop: Deployment, language: str) -> None:
