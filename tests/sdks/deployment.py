@@ -60,9 +60,11 @@ class Deployment:
         if serves:
             wait_until(lambda: "ok" in self.call(serves, "ready"))
 
-    def call(self, method: str, key: str, args: Sequence[object] = (), call_id: str = "") -> Any:
+    def call(
+        self, method: str, key: str, args: Sequence[object] = (), call_id: str = "", **more: int
+    ) -> Any:
         """Call an entity through the sidecar; return `{"ok": result}` or the body of a failure."""
-        query = urlencode({"key": key, **({"id": call_id} if call_id else {})})
+        query = urlencode({"key": key, **({"id": call_id} if call_id else {}), **more})
         url = f"{self.url}/v1/entities/{method.replace('.', '/')}?{query}"
         try:
             with urllib.request.urlopen(url, json.dumps(args).encode(), WAIT_S) as response:

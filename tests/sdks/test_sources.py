@@ -35,7 +35,7 @@ def test_typescript_passes_its_tests():
 
 @pytest.mark.external
 def test_go_is_linted():
-    assert output(["gofmt", "-l", "sdk/go", "examples/shop"], ROOT) == ""
+    assert output(["gofmt", "-l", "sdk/go", "examples/shop", "tests"], ROOT) == ""
     output(["go", "vet", "-trimpath", "./..."], GO, CGO_ENABLED="0")
     output([program("staticcheck"), "./..."], GO, CGO_ENABLED="0", GOFLAGS="-trimpath")
 

@@ -20,6 +20,7 @@ from tools.sdk_packages import GO_MODULE
 TYPESCRIPT: Final = ROOT / "sdk" / "typescript"
 GO: Final = ROOT / "sdk" / "go"
 _STRICT: Final = ("--strict", "--skipLibCheck", "--module", "nodenext", "--target", "es2022")
+UNOPTIMIZED: Final = "-gcflags=-N -l"  # for `go_app`: many generic instances compile much faster
 
 
 def _digest(*patterns: tuple[Path, str]) -> str:
@@ -69,7 +70,7 @@ def typescript_app(source: Path) -> list[str]:
     return ["node", str(Built(version, build).get("typescript-app") / "app.mjs")]
 
 
-def go_app(source: Path) -> list[str]:
+def go_app(source: Path, *flags: str) -> list[str]:
     """Return the command that runs a folder's `main` package, built as one static file."""
     require_external("go")
 
@@ -80,7 +81,7 @@ def go_app(source: Path) -> list[str]:
         (home / "go.mod").write_text(f"module app\ngo 1.24\n{needs}")
         command = ["go", "build", "-buildvcs=false", "-trimpath", "-ldflags=-s -w", "-o", "go-app"]
         environment = {**os.environ, "CGO_ENABLED": "0"}
-        run(command, environment=environment, folder=home, deadline_s=BUILD_S)
+        run([*command, *flags], environment=environment, folder=home, deadline_s=BUILD_S)
 
     return [str(Built(_digest((GO, "parti/*.go"), (source, "*.go")), build).get("go-app"))]
 

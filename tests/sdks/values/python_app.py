@@ -1,0 +1,184 @@
+"""The table's program in Python: `old STORE` and `new STORE` serve, and `call` calls.
+
+The programs in `typescript/` and `go/` have the same kinds. Annotations are evaluated here, because
+they depend on the row.
+"""
+
+import asyncio
+import json
+import sys
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+
+import parti
+from tests.sdks.values.table import ABSENT, ROWS, Row
+
+TIMEOUT_S = 60
+
+
+class Carrier(parti.EntityError):
+    pass
+
+
+def verdict(row: Row, value: Any) -> str:
+    """Compare a value with the row's. `repr` finds NaN equal, and `type` tells 0 from False."""
+    equal = value == row.python or repr(value) == repr(row.python)
+    typed = row.hint is Any or type(value) is type(row.python)
+    return "equal" if equal and typed else f"changed to {value!a}"
+
+
+def kind_of(row: Row, name: str) -> tuple[Any, Any]:
+    @dataclass
+    class Box:
+        payload: row.hint
+
+    refuses_null = row.python is ABSENT and row.hint == list[int]
+
+    class Kind(parti.Entity, name=name):
+        turns: int = 0
+        payload: row.hint if refuses_null else row.hint | None = [] if refuses_null else None
+
+        async def put(self) -> None:
+            self.turns, self.payload = 1, row.python
+
+        async def check(self) -> str:
+            self.turns += 1
+            return verdict(row, self.payload) if self.turns > 1 else "missing"
+
+        @parti.shared
+        async def take(self, box: Box) -> str:
+            return verdict(row, box.payload)
+
+        @parti.shared
+        async def give(self) -> Box:
+            return Box(row.python)
+
+        @parti.shared
+        async def throw(self) -> None:
+            raise Carrier({"payload": row.python})
+
+    return Kind, Box
+
+
+def without_payload(name: str) -> Any:
+    """Return the new version of a kind from which the field `payload` was removed."""
+
+    class Kind(parti.Entity, name=name):
+        turns: int = 0
+
+        async def check(self) -> str:
+            self.turns += 1
+            return "equal" if self.turns > 1 else "missing"
+
+    return Kind
+
+
+@dataclass
+class OldTerms:
+    days: int = 1
+
+
+@dataclass
+class OldCard:
+    tier: int = 0
+    rebate: int = 0
+
+
+@dataclass
+class OldItem:
+    id: int
+    note: str
+
+
+class OldProfile(parti.Entity, name="Profile"):
+    credit: int = 0
+    bought: int = 0
+    terms: OldTerms = OldTerms()
+    card: OldCard = OldCard()
+    items: list[OldItem] = []  # noqa: RUF012 - copied for each entity
+
+    async def fill(self) -> None:
+        self.credit, self.bought, self.terms, self.card = 500, 100, OldTerms(2), OldCard(1, 7)
+        self.items = [OldItem(1, "a"), OldItem(2, "b")]
+
+    async def read(self) -> dict[str, Any]:
+        return {x: getattr(self, x) for x in ("credit", "bought", "terms", "card", "items")}
+
+
+@dataclass
+class NewTerms:
+    days: int = 1
+    fee: int = 5
+
+
+@dataclass
+class NewCard:
+    tier: int = 0
+
+
+@dataclass
+class NewItem:
+    id: int
+
+
+class NewProfile(parti.Entity, name="Profile"):
+    level: int = 3
+    points: int = 0
+    terms: NewTerms = NewTerms()
+    card: NewCard = NewCard()
+    items: list[NewItem] = []  # noqa: RUF012 - copied for each entity
+
+    async def edit(self) -> list[int]:
+        self.terms.days += 1
+        self.card.tier += 1
+        del self.items[0]
+        return [self.level, self.points, self.terms.days, self.terms.fee]
+
+
+async def outcomes(client: parti.Client, row: Row) -> dict[str, str]:
+    kind, box = kind_of(row, row.name)
+    entity = client.entity(kind, "python", timeout=TIMEOUT_S)
+
+    async def argument() -> str:
+        return await entity.take(box(row.python))
+
+    async def result() -> str:
+        return verdict(row, (await entity.give()).payload)
+
+    async def error() -> str:
+        try:
+            await entity.throw()
+        except Carrier as raised:
+            if row.python is ABSENT:  # an error's argument has no annotation that could refuse it
+                return "untyped"
+            return verdict(row, msgspec.convert(raised.args[0], box, str_keys=True).payload)
+        return "no error"
+
+    found = {}
+    for place in (argument, result, error)[row.python is ABSENT :]:
+        try:
+            found[place.__name__] = await place()
+        except (parti.PartiError, TypeError, ValueError) as failure:
+            found[place.__name__] = f"failed: {failure!a}"
+    return found
+
+
+async def call() -> None:
+    async with parti.Client() as client:
+        found = await asyncio.gather(*(outcomes(client, row) for row in ROWS))
+    sys.stdout.write(json.dumps({row.name: x for row, x in zip(ROWS, found, strict=True)}))
+
+
+if __name__ == "__main__":
+    if sys.argv[1] == "call":
+        asyncio.run(call())
+    else:
+        is_old = sys.argv[1] == "old"
+        kinds = [kind_of(row, row.name)[0] for row in ROWS]
+        for row in ROWS:
+            name = f"{row.name}Removed"
+            kinds.append(kind_of(row, name)[0] if is_old else without_payload(name))
+        profile = OldProfile if is_old else NewProfile
+        parti.EntityWorker(profile, *kinds, store=sys.argv[2]).run_forever()

@@ -1,0 +1,128 @@
+"""Each value passes between every pair of languages: it arrives equal, or is refused by name.
+
+One cluster runs nine deployments on one database. The old version of each language writes, the
+new version of each reads and saves again, and the old one reads what is left.
+"""
+
+from __future__ import annotations
+
+import itertools
+import re
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.sdks.deployment import deployment
+from tests.sdks.values.programs import Programs
+from tests.sdks.values.table import LANGUAGES, ROWS
+
+pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(1200)]
+
+PAIRS = list(itertools.product(LANGUAGES, repeat=2))
+SHORT_MS, LONG_MS = 1500, 60_000
+# The host cannot look into an argument that only Python can decode, so it names the whole.
+NAMED = re.compile(r"[pP]ayload|args\[0\] of .* only Python can restore")
+# The one documented exception. A refusal would fail nearly every time that Go's clock gives.
+ROUNDED = ("Nanoseconds", "python")
+KINDS = {"state": "{}", "removed field": "{}Removed"}
+
+
+class Run:
+    """The outcomes of all deployments, by place, sender, receiver and row."""
+
+    def __init__(self, programs):
+        self.programs = programs
+        self.outcomes = {}
+        self.profiles = {pair: [] for pair in PAIRS}
+        self.logs = {}
+
+    def write(self, language):
+        self.programs.deploy(language, "old")
+        self._step("put", sender=language)
+        for receiver in LANGUAGES:
+            self._profile("fill", language, receiver)
+            for name, found in self.programs.call_from(receiver).items():
+                if "argument" in found:
+                    self.outcomes["argument", receiver, language, name] = found["argument"]
+                for place in ("result", "error"):
+                    self.outcomes[place, language, receiver, name] = found[place]
+
+    def rewrite(self, language):
+        before = len(self.programs.log())
+        self.programs.deploy(language, "new")
+        self._step("check", receiver=language)
+        for sender in LANGUAGES:
+            self._profile("edit", sender, language)
+        self.logs[language] = self.programs.log()[before:]
+
+    def read_again(self, language):
+        self.programs.deploy(language, "old")
+        self._step("check", sender=language)
+        for receiver in LANGUAGES:
+            self._profile("read", language, receiver)
+
+    def _profile(self, method, *pair):
+        answer = self.programs.deployment.call(f"Profile.{method}", "-".join(pair))
+        self.profiles[pair].append(answer.get("ok", answer))
+
+    def _step(self, method, sender=None, receiver=None):
+        """Call a method of each entity whose value has been equal so far."""
+        cases = [
+            (place, *pair, row.name)
+            for place, pair, row in itertools.product(KINDS, PAIRS, ROWS)
+            if (sender == pair[0] or receiver == pair[1]) and row.exists_in(pair[0])
+        ]
+        cases = [case for case in cases if self.outcomes.get(case, "equal") == "equal"]
+        with ThreadPoolExecutor(32) as pool:
+            found = pool.map(lambda case: self._call(case, method), cases)
+            self.outcomes.update(zip(cases, found, strict=True))
+
+    def _call(self, case, method):
+        """Code that cannot read a state waits for newer code, so the first timeout is short."""
+        key, call = "-".join(case[1:3]), self.programs.deployment.call
+        for timeout_ms in (SHORT_MS, LONG_MS):
+            answer = call(f"{KINDS[case[0]].format(case[3])}.{method}", key, timeout_ms=timeout_ms)
+            if "ok" in answer:
+                return answer["ok"] or "equal"
+            if answer.get("executed") == "YES" or NAMED.search(str(answer)):
+                break
+        return f"failed: {answer}"
+
+
+@pytest.fixture(scope="module")
+def run(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("values")
+    with deployment(folder) as started:
+        run = Run(Programs(started, folder))
+        for step in (run.write, run.rewrite, run.read_again):
+            for language in LANGUAGES:
+                step(language)
+    return run
+
+
+@pytest.mark.parametrize("place", ["state", "removed field", "argument", "result", "error"])
+@pytest.mark.parametrize(("sender", "receiver"), PAIRS)
+def test_each_value_arrives_equal_or_is_refused_by_name(run, place, sender, receiver):
+    wrong = {}
+    for row in (row for row in ROWS if row.exists_in(sender)):
+        outcome = run.outcomes[place, sender, receiver, row.name]
+        if (row.name, receiver) == ROUNDED:
+            continue
+        named = outcome.startswith("failed") and NAMED.search(outcome)
+        allowed = (named or outcome == "untyped") and not row.must_arrive(place, sender, receiver)
+        if outcome != "equal" and not allowed:
+            wrong[row.name] = outcome
+    assert not wrong, "\n".join(f"{name}: {outcome}" for name, outcome in wrong.items())
+
+
+@pytest.mark.parametrize("pair", PAIRS, ids="-".join)
+def test_added_fields_get_their_defaults_and_removed_or_renamed_ones_are_kept(run, pair):
+    _, edited, left = run.profiles[pair]
+    assert edited == [3, 0, 3, 5]  # level, points, terms.days, terms.fee
+    nested = {"card": {"tier": 2, "rebate": 7}, "items": [{"id": 2, "note": "b"}]}
+    assert left == {"credit": 500, "bought": 100, "terms": {"days": 3}, **nested}
+
+
+@pytest.mark.parametrize("language", LANGUAGES)
+def test_a_renamed_field_is_logged(run, language):
+    assert "bought" in run.logs[language]
