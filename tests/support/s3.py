@@ -122,12 +122,8 @@ def running_s3() -> Iterator[S3Server]:
         # The server puts sockets with fixed names into /tmp, so its folder becomes its /tmp.
         script = 'ip link set lo up && mount --bind . /tmp && exec "$@"'
         command = [*_UNSHARE, "sh", "-c", script, "sh", weed, *_arguments(folder)]
-        # Create one volume at a time: a new server waits 15 s before it creates a second one.
-        environment = os.environ | {"WEED_MASTER_VOLUME_GROWTH_COPY_1": "1"}
         with (
-            subprocess.Popen(
-                command, cwd=folder, env=environment, stdout=log, stderr=log
-            ) as process,
+            subprocess.Popen(command, cwd=folder, stdout=log, stderr=log) as process,
             S3Server(folder / "s3.sock") as server,
         ):
             threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
