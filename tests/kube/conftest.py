@@ -34,6 +34,8 @@ _ORDER = (
     "test_applications.py",
     "test_cart.py",
     "test_backup.py",
+    "test_lost_namespace.py",
+    "test_pushed_images.py",
     "test_gateway.py",
     "test_entities.py",
     "test_autoscaling.py",
