@@ -205,6 +205,24 @@ _GATEWAY: Final = (
         ((_rate("parti_gateway_requests_total", "outcome"), "{{outcome}}"),),
     ),
     Panel(
+        "Gateway responses",
+        "By HTTP or gRPC status, from the server or from the gateway itself.",
+        "reqps",
+        ((_rate("parti_gateway_responses_total", "code"), "{{code}}"),),
+    ),
+    Panel(
+        "Gateway requests by route",
+        "All responses; an empty route means that the request matched none.",
+        "reqps",
+        ((_rate("parti_gateway_responses_total", "route"), "{{route}}"),),
+    ),
+    Panel(
+        "Time until a response begins",
+        "The 99th percentile by route, including the wait for an owner.",
+        "s",
+        ((_slowest("parti_gateway_response_seconds", "route"), "{{route}}"),),
+    ),
+    Panel(
         "Gateway connections",
         "Open connections by kind, and requests that wait for an owner.",
         "short",

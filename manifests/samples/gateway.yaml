@@ -9,10 +9,12 @@ spec:
     container: server
     routes:
       - {path: "/docs/{key}", pattern: "[a-z0-9-]+"}
-      - {path: /api, header: X-Tenant}
+      - {path: /api, header: X-Tenant, timeout: 30s}
       - {path: /search, query: tenant}
       - {path: /session, cookie: session, mint: true}
       - {path: /static, local: true}
+    accessLog: true
+    maxRequestsPerKey: 100
     finishTime: 3s
     saveTime: 1s
     waitTime: 15s

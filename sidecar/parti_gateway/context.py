@@ -5,13 +5,16 @@ from __future__ import annotations
 import asyncio
 import socket
 import struct
+from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from parti_gateway.access_log import AccessLog
 from parti_gateway.buffers import Buffers
 from parti_gateway.control import FinishedSpan, Notice, Settings
+from parti_gateway.limits import RESPONSE_BOUNDS_MS
 
 
 @dataclass(slots=True)
@@ -19,11 +22,22 @@ class Counts:
     """The counters since the previous report."""
 
     requests: defaultdict[tuple[str, str], int] = field(default_factory=lambda: defaultdict(int))
+    responses: defaultdict[tuple[str, str], int] = field(default_factory=lambda: defaultdict(int))
+    waits: dict[str, list[int]] = field(default_factory=dict)  # as in `Report`
     cuts: defaultdict[str, int] = field(default_factory=lambda: defaultdict(int))
     bytes_in: int = 0
     bytes_out: int = 0
     spans: list[FinishedSpan] = field(default_factory=list)
     spans_dropped: int = 0
+    log_lines_dropped: int = 0
+
+    def began(self, route: str, waited_ms: int) -> None:
+        """Record the time from a request's head to the beginning of its response."""
+        waits = self.waits.get(route)
+        if waits is None:
+            waits = self.waits[route] = [0] * (len(RESPONSE_BOUNDS_MS) + 2)
+        waits[bisect_left(RESPONSE_BOUNDS_MS, waited_ms)] += 1
+        waits[-1] += waited_ms
 
 
 @dataclass(slots=True)
@@ -33,6 +47,7 @@ class Context:
     settings: Settings
     now_ms: Callable[[], int]
     notify: Callable[[Notice], None]
+    access_log: AccessLog | None = None
     counts: Counts = field(default_factory=Counts)
     buffers: Buffers = field(default_factory=Buffers)
 

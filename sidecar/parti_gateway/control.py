@@ -22,6 +22,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     wait_ms: int = 10_000
     evict_path: str = ""
     partitions_path: str = ""
+    requests_per_key_max: int = 0  # 0 for no limit
     traces: bool = False
     speaks_grpc: bool = False  # clients and the server use gRPC, and `evict_path` names a method
 
@@ -51,6 +52,7 @@ class TableRows(_Message, frozen=True):
     partitions: int
     rows: list[tuple[int, int, int, int]]
     sessions: dict[int, int]  # by member
+    names: dict[int, str] = {}  # by member; only for the access log
 
 
 class Lease(_Message, frozen=True):
@@ -152,6 +154,10 @@ class Report(_Message, frozen=True):
     load: dict[int, tuple[int, int]]
     spans: list[FinishedSpan]
     spans_dropped: int
+    responses: dict[tuple[str, str], int] = {}  # by route and code
+    # By route: the counts of the buckets of `RESPONSE_BOUNDS_MS`, the count above them, the sum.
+    waits: dict[str, list[int]] = {}
+    log_lines_dropped: int = 0
 
 
 Order = Identity | TableRows | Lease | Start | Revoke | Located | Draining | Leave

@@ -67,6 +67,7 @@ class Gateway:
         for end in list(self._local_owner.ends.values()):
             end.on_link_lost()
         self.owner.close()
+        self._flush_access_log()
 
     def apply(self, order: control.Order) -> None:
         """Carry out one order of the sidecar."""
@@ -101,7 +102,9 @@ class Gateway:
         self.dispatcher.retry_waiting()
         for part in (self.dispatcher.links, self.clients, self.context.buffers):
             part.tick(now_ms)
-        if self._leaving.tick(now_ms) and not any(map(SocketLink.unsent_bytes, self._inbound)):
+        has_left = self._leaving.tick(now_ms)
+        self._flush_access_log()
+        if has_left and not any(map(SocketLink.unsent_bytes, self._inbound)):
             self.context.notify(control.Left())
         if now_ms - self._reported_ms >= limits.REPORT_MS:
             self.context.notify(self.take_report())
@@ -126,7 +129,14 @@ class Gateway:
             load=self.owner.take_load(self._reported_ms),
             spans=counts.spans,
             spans_dropped=counts.spans_dropped,
+            responses=dict(counts.responses),
+            waits=counts.waits,
+            log_lines_dropped=counts.log_lines_dropped,
         )
+
+    def _flush_access_log(self) -> None:
+        if self.context.access_log is not None:
+            self.context.counts.log_lines_dropped += self.context.access_log.flush()
 
     def _stop_listening(self) -> None:
         if self._server is not None:

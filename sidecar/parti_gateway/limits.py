@@ -31,5 +31,7 @@ LINGER_MS: Final = 2_000  # for a peer to close its side after the gateway has c
 CLOSE_MS: Final = 1_000  # for a WebSocket client to answer Close 1012
 LEASE_MARGIN_MS: Final = 100  # the gateway treats the lease as ending this much earlier
 LONG_RESPONSE_MS: Final = 100  # an older response makes an announced move wait
+# The buckets of the time until a response begins.
+RESPONSE_BOUNDS_MS: Final = (5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000)
 TICK_MS: Final = 50
 REPORT_MS: Final = 1_000

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from parti_common.logs import event
 from parti_gateway import control, limits
+from parti_gateway.access_log import AccessLog
 from parti_gateway.context import Context
 from parti_gateway.gateway import Gateway
 from parti_gateway.links.network import Network
@@ -74,13 +75,15 @@ async def serve(
     now_ms: Callable[[], int],
     sockets: tuple[socket.socket, socket.socket, socket.socket | None],
     clients_max: int,
+    access_log: AccessLog | None,
 ) -> bool:
     """Serve on the control, client and link sockets; return False if a bug has ended it.
 
     After an unexpected exception the gate's state is unknown, so the process must be replaced.
     """
     loop, channel = asyncio.get_running_loop(), ControlSocket(sockets[0])
-    gateway = Gateway(Context(settings, now_ms, channel.notify), network, channel.read, clients_max)
+    context = Context(settings, now_ms, channel.notify, access_log)
+    gateway = Gateway(context, network, channel.read, clients_max)
     channel.apply = gateway.apply
     failures = []
 

@@ -194,6 +194,7 @@ REFUSED_BY_RULES = (
             ("gateway.evictPath", "/cache", "gateway.evictPath must contain"),
             ("gateway.protocol", "h2", "Unsupported value"),
             *(("gateway.routes", [route], text) for route, text in BAD_ROUTES),
+            ("gateway.routes", [{"path": "/{key}", "timeout": "25h"}], "at most 24h"),
             ("gateway.port", 5106, "with a gateway, ports 5100 to 5106"),
             ("gateway.saveTime", "5s", "gateway.finishTime plus gateway.saveTime"),
             ("gateway.finishTime", "9500ms", "gateway.finishTime plus gateway.saveTime"),

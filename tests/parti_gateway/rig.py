@@ -6,12 +6,14 @@ The test plays the sidecars and the servers. Time passes, and gateways tick, onl
 from __future__ import annotations
 
 import asyncio
+import json
 import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
 from parti_common.formats.gateway_routes import routes_from_flags, routes_to_json
 from parti_gateway import control
+from parti_gateway.access_log import AccessLog
 from parti_gateway.context import Context
 from parti_gateway.gateway import Gateway
 from parti_gateway.limits import CLIENTS_MAX, TICK_MS
@@ -28,6 +30,7 @@ class Node:
 
     def __init__(self, rig: Rig, member: int) -> None:
         self.rig, self.member = rig, member
+        self.log_lines: list[bytes] = []
         self.notices: list[control.Notice] = []
         self.unread: list[control.Order] = []  # sent by the sidecar, but not read yet
         self.accepted: asyncio.Queue[Peer] = asyncio.Queue()
@@ -39,7 +42,8 @@ class Node:
             "server_host": "127.0.0.1",
             "server_port": self.server.sockets[0].getsockname()[1],
         }
-        context = Context(control.Settings(**given | settings), self.rig.now, self._notify)
+        log = AccessLog(self._write_log, f"m{self.member}", as_json=True)
+        context = Context(control.Settings(**given | settings), self.rig.now, self._notify, log)
         self.gateway = Gateway(context, network, self._read_orders, clients_max)
         for_clients, for_links = (socket.create_server(("127.0.0.1", 0)) for _ in range(2))
         self.address = f"127.0.0.1:{for_clients.getsockname()[1]}"
@@ -53,6 +57,15 @@ class Node:
 
     def noticed(self, kind: type) -> list:
         return [notice for notice in self.notices if isinstance(notice, kind)]
+
+    def logged(self) -> list[dict]:
+        """Return the lines of the access log."""
+        self.gateway.context.access_log.flush()
+        return [json.loads(line) for line in self.log_lines]
+
+    def _write_log(self, lines: bytes) -> bool:
+        self.log_lines += lines.splitlines()
+        return True
 
     def cuts(self) -> dict[str, int]:
         return dict(self.gateway.context.counts.cuts) | {
@@ -118,8 +131,9 @@ class Rig:
     def publish(self, owner: Node | None) -> None:
         """Show the partition's owner in every member's table."""
         row = (0, 0, owner.member if owner else 0, self.epoch)
+        names = {member: f"m{member}" for member in self.nodes}
         for node in self.nodes.values():
-            node.apply(control.TableRows(1, [row], dict(self.sessions)))
+            node.apply(control.TableRows(1, [row], dict(self.sessions), names))
 
     def grant(self, owner: Node) -> None:
         self.epoch += 1

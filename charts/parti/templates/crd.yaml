@@ -702,6 +702,30 @@ spec:
                           local:
                             type: boolean
                             description: Serve these requests in the pod that receives them, without a key.
+                          timeout:
+                            type: string
+                            maxLength: 16
+                            pattern: ^([0-9]+(ms|s|m|h))+$
+                            description: >-
+                              How long the whole response may take; then the client gets 504 or a reset.
+                              Open WebSockets are exempt. Not set or 0s: no limit. Needs a sidecar of 0.4
+                              or later.
+                            x-kubernetes-validations:
+                              - rule: duration(self) <= duration('24h')
+                                message: a route's timeout must be at most 24h
+                    accessLog:
+                      type: boolean
+                      description: >-
+                        Log one line for each request, in the sidecar of the pod that receives it; not set
+                        means false.
+                    maxRequestsPerKey:
+                      type: integer
+                      format: int32
+                      minimum: 1
+                      maximum: 1000000
+                      description: >-
+                        How many requests, calls and WebSockets one key may have open, from all pods
+                        together; further ones get 503. Not set: no limit.
                     finishTime:
                       type: string
                       maxLength: 16

@@ -13,19 +13,22 @@ from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import Final, NamedTuple
 
+from parti_common.text.quantities import MILLISECONDS, read_number
 from parti_common.text.user_input import bare
 
 KEY: Final = "{key}"
 ROUTES_MAX: Final = 64
 PATH_CHARACTERS_MAX: Final = 512
 PATTERN_CHARACTERS_MAX: Final = 512
+TIMEOUT_MS_MAX: Final = 24 * 3_600_000
 MINTED_KEY_BYTES: Final = 16  # a minted key is this many random bytes, in lower-case hexadecimal
 
 _SEGMENT: Final = re.compile(r"[A-Za-z0-9._~!$&'()*+=:@-]+")
 _NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,128}")
 _SOURCES: Final = ("header", "query", "cookie")
-_TEXTS: Final = ("path", *_SOURCES, "pattern")
+_TEXTS: Final = ("path", *_SOURCES, "pattern", "timeout")
 _SWITCHES: Final = ("mint", "local")
+_DURATION_STEP: Final = re.compile(r"[0-9]{1,9}(?:\.[0-9]{1,2})? ?[A-Za-z]+")
 _MINTED_SAMPLES: Final = ("0123456789abcdef" * 2, "fedcba9876543210" * 2)
 # The gateway removes or rewrites these headers, so the server could not read the key from them.
 _RESERVED_HEADER: Final = re.compile(
@@ -33,7 +36,9 @@ _RESERVED_HEADER: Final = re.compile(
     r"|traceparent|transfer-encoding|upgrade|x-forwarded-for"
 )
 # A comma ends a pattern only before another option, because `{2,8}` contains one.
-_AFTER_PATTERN: Final = re.compile(r",\s*(?=(?:header|query|cookie)=|(?:mint|local)(?:[,=]|$))")
+_AFTER_PATTERN: Final = re.compile(
+    r",\s*(?=(?:header|query|cookie|timeout)=|(?:mint|local)(?:[,=]|$))"
+)
 GRPC_HEALTH_PATH: Final = "/grpc.health.v1.Health/Check"
 _METHOD: Final = re.compile(r"/[A-Za-z0-9_.]+/[A-Za-z0-9_]+")
 
@@ -55,6 +60,12 @@ class Route(NamedTuple):
     pattern: str = ""  # a regular expression that the whole key must match
     mint: bool = False  # create a random key for a request that has none
     local: bool = False  # serve in the receiving pod, without a key
+    timeout: str = ""  # for the whole response, such as 30s; empty or zero for none
+
+    @property
+    def timeout_ms(self) -> int:
+        """The timeout; 0 if there is none."""
+        return _duration_ms(self.timeout) or 0
 
     @property
     def segments(self) -> tuple[str, ...]:
@@ -81,11 +92,12 @@ def route_from_object(fields: object) -> Route:
     _check_names(route)
     _check_key_source(route)
     _check_pattern(route)
-    return route
+    _check_timeout(route)
+    return route if route.timeout_ms else route._replace(timeout="")
 
 
 def route_from_flag(text: str) -> Route:
-    """Return the route for `PATH[,header=N|,query=N|,cookie=N][,pattern=RE][,mint][,local]`."""
+    """Return the route for `PATH[,NAME=VALUE]...[,mint][,local]`, such as `/api,header=X-Id`."""
     before, *patterns = re.split(r",\s*pattern=", bare(text), maxsplit=1)
     path, *options = before.split(",")
     fields: dict[str, object] = {"path": path.strip()}
@@ -98,12 +110,13 @@ def route_from_flag(text: str) -> Route:
             raise ValueError(f"the route {text!r} names {name} twice")
         if name in _SWITCHES and (not equals or value.lower() in {"true", "false"}):
             fields[name] = value.lower() != "false"
-        elif name in _SOURCES and value:
+        elif name in (*_SOURCES, "timeout") and value:
             fields[name] = value
         else:
             raise ValueError(
                 f"the route {text!r} has the invalid option {option!r}: "
-                "use header=NAME, query=NAME, cookie=NAME, pattern=REGEX, mint or local"
+                "use header=NAME, query=NAME, cookie=NAME, pattern=REGEX, timeout=30s, "
+                "mint or local"
             )
     return route_from_object(fields)
 
@@ -252,6 +265,23 @@ def _check_pattern(route: Route) -> None:
         raise ValueError(f"{subject} is not a regular expression: {error}") from None
     if route.mint and not all(map(compiled.fullmatch, _MINTED_SAMPLES)):
         raise ValueError(f"{subject} must accept minted keys, which match [0-9a-f]{{32}}")
+
+
+def _check_timeout(route: Route) -> None:
+    timeout_ms = _duration_ms(route.timeout)
+    if timeout_ms is None or timeout_ms > TIMEOUT_MS_MAX:
+        raise ValueError(
+            f"the route {route.path} has the invalid timeout {route.timeout[:200]!r}: "
+            "use a duration of at most 24h with a unit, such as 500ms, 30s or 1m30s"
+        )
+
+
+def _duration_ms(text: str) -> int | None:
+    """Return the sum of the steps of a duration such as `1m30s`, or None if it is invalid."""
+    steps = [read_number(step, int, MILLISECONDS) for step in _DURATION_STEP.findall(text)]
+    if None in steps or _DURATION_STEP.sub("", text).strip():
+        return None
+    return sum(filter(None, steps))
 
 
 def key_pattern(route: Route) -> re.Pattern[str]:

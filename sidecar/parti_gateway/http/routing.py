@@ -41,6 +41,7 @@ class BoundRoute:
 
     def __init__(self, route: Route) -> None:
         self.route = route
+        self.timeout_ms = route.timeout_ms
         self.prefix = Prefix(route.path)
         self.pattern = key_pattern(route) if route.pattern else None
         self.name = (route.header or route.query or route.cookie).encode()

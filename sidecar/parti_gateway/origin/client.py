@@ -8,6 +8,7 @@ from typing import cast
 
 from parti_common.formats.gateway_routes import MINTED_KEY_BYTES, routes_from_json
 from parti_gateway import limits
+from parti_gateway.access_log import Entry
 from parti_gateway.context import Context, reset, reset_on_close
 from parti_gateway.deadlines import Deadlines
 from parti_gateway.http.refusals import RefusalError, no_route, unavailable
@@ -24,7 +25,8 @@ class Clients:
     def __init__(self, context: Context, dispatcher: Dispatcher, count_max: int) -> None:
         self.context = context
         self.dispatcher = dispatcher
-        self.routes = Routes(routes_from_json(context.settings.routes))
+        routes = routes_from_json(context.settings.routes)
+        self.routes = Routes(routes)
         self.open: set[Client] = set()
         self.grpc = GrpcClients(context, dispatcher, self.routes, self.make_room)
         self.tunnels = 0
@@ -37,6 +39,8 @@ class Clients:
         self.idle: Deadlines[Client] = Deadlines(limits.IDLE_MS, Client.close)
         self.lingering: Deadlines[Client] = Deadlines(limits.LINGER_MS, Client.close)
         self.going: Deadlines[Client] = Deadlines(limits.CLOSE_MS, lambda c: c.cut("close_timeout"))
+        durations_ms = {route.timeout_ms for route in routes} - {0}
+        self.timeouts = {each: Deadlines(each, Exchange.time_out) for each in durations_ms}
 
     def make_room(self) -> bool:
         """Return whether one more client or call fits, closing the longest silent one if needed.
@@ -62,6 +66,8 @@ class Clients:
         """Apply the timeouts."""
         for timer in (self.heads, self.bodies, self.idle, self.lingering, self.going):
             timer.tick(now_ms)
+        for timeout in self.timeouts.values():
+            timeout.tick(now_ms)
         self.grpc.tick(now_ms)
 
 
@@ -101,8 +107,7 @@ class Client(asyncio.Protocol):
             self._set_timer(self._all.heads)
             return
         refusal = unavailable("OVERLOADED", "the gateway has too many clients")
-        self._all.context.counts.requests["", refusal.outcome] += 1
-        self._transport.write(refusal.response())
+        self._transport.write(self._counted(refusal, "", None))
         self.close()
 
     def data_received(self, data: bytes) -> None:
@@ -166,7 +171,7 @@ class Client(asyncio.Protocol):
             if exchange is not None:
                 exchange.fail(refusal)
             else:
-                self._refuse(refusal, "")
+                self.answer_and_close(self._counted(refusal, "", None))
         if reader.pending or self._is_read_paused:
             self.update_reading()
 
@@ -180,7 +185,7 @@ class Client(asyncio.Protocol):
             key = key_of(bound, request, key)
             body = reader.read_body() if reader.in_body else b""
         except RefusalError as refusal:
-            self._refuse(refusal, path, with_body=request.method != b"HEAD")
+            self.answer_and_close(self._counted(refusal, path, request))
             return
         extra_headers = b""
         if not key and bound.route.mint:
@@ -189,15 +194,32 @@ class Client(asyncio.Protocol):
         shared.requests_begun += 1
         self._keeps_alive = request.keeps_alive
         self._set_timer(None)
-        exchange = self.exchange = Exchange(shared.context, shared.dispatcher, self, request)
+        entry, timeout = self._log_entry(request), shared.timeouts.get(bound.timeout_ms)
+        exchange = Exchange(shared.context, shared.dispatcher, self, request, entry, timeout)
+        self.exchange = exchange
         head = request.forwarded(self._address)
         exchange.begin(path, key, head, body, extra_headers, last=not reader.in_body)
         if request.length:
             self.update_reading()
 
-    def _refuse(self, refusal: RefusalError, route: str, *, with_body: bool = True) -> None:
-        self._all.context.counts.requests[route, refusal.outcome] += 1
-        self.answer_and_close(refusal.response(with_body=with_body))
+    def _log_entry(self, request: Request | None) -> Entry | None:
+        context = self._all.context
+        if context.access_log is None:
+            return None
+        method, target = (b"", b"") if request is None else (request.method, request.target)
+        return context.access_log.begin(self._address, method, target, context.now_ms())
+
+    def _counted(self, refusal: RefusalError, route: str, request: Request | None) -> bytes:
+        """Count and log a request that is refused before it is routed; return the response."""
+        context, entry = self._all.context, self._log_entry(request)
+        response = refusal.response(with_body=request is None or request.method != b"HEAD")
+        context.counts.requests[route, refusal.outcome] += 1
+        context.counts.responses[route, str(refusal.status)] += 1
+        if entry is not None and context.access_log is not None:
+            entry.status, entry.reason = refusal.status, refusal.reason
+            entry.sent_bytes = len(response)
+            context.access_log.end(entry, context.now_ms())
+        return response
 
     def _await_request(self) -> None:
         self._set_timer(None if self.is_write_paused else self._all.idle)
@@ -299,17 +321,17 @@ class Client(asyncio.Protocol):
     def cut(self, reason: str) -> None:
         """Reset the connection, and count the reason."""
         self._all.context.counts.cuts[reason] += 1
-        self._stop_serving()
+        self._stop_serving(reason)
         self._all.open.discard(self)
         reset(self._transport)
 
-    def _stop_serving(self) -> None:
+    def _stop_serving(self, cut_for: str = "") -> None:
         exchange, self.exchange = self.exchange, None
         self._is_closing, self._reader.pending = True, b""
         self._set_timer(None)
         if exchange is not None:
             self._all.tunnels -= exchange.tunnel is not None
-            exchange.abandon()
+            exchange.abandon(cut_for)
 
     def _watch(self) -> None:
         self._all.context.buffers.watch(self, self._all.context.now_ms())

@@ -9,8 +9,10 @@ from __future__ import annotations
 from typing import Final, Protocol
 
 from parti_gateway import spans
+from parti_gateway.access_log import Entry
 from parti_gateway.context import Context
-from parti_gateway.http.refusals import RefusalError, lost
+from parti_gateway.deadlines import Deadlines
+from parti_gateway.http.refusals import RefusalError, lost, timed_out
 from parti_gateway.http.requests import Request
 from parti_gateway.http.responses import FOR_HEAD, FOR_HTTP10, FOR_UPGRADE, SWITCHING_PROTOCOLS
 from parti_gateway.http.routing import encoded_key
@@ -44,10 +46,12 @@ class Exchange:
 
     __slots__ = (
         "_attempts",
+        "_began_ms",
         "_client",
         "_context",
         "_credit",
         "_dispatcher",
+        "_entry",
         "_extra_headers",
         "_head",
         "_link",
@@ -57,6 +61,7 @@ class Exchange:
         "_route",
         "_span",
         "_stream",
+        "_timeout",
         "deadline_ms",
         "epoch",
         "features",
@@ -68,12 +73,20 @@ class Exchange:
     )
 
     def __init__(
-        self, context: Context, dispatcher: Dispatcher, client: ClientSide, request: Request
+        self,
+        context: Context,
+        dispatcher: Dispatcher,
+        client: ClientSide,
+        request: Request,
+        entry: Entry | None,
+        timeout: Deadlines[Exchange] | None,
     ) -> None:
         self._context = context
         self._dispatcher = dispatcher
         self._client = client
         self._request: Request | None = request  # None once the response has begun
+        self._entry = entry  # None without an access log, and once the line is written
+        self._timeout = timeout
         self._link: Link | None = None
         self._span: spans.OpenSpan | None = None
         self.tunnel: ServerFrames | None = None
@@ -95,7 +108,9 @@ class Exchange:
         self.held: bytes | None = body  # None once the request cannot be repeated
         self.is_uploaded = last
         self._credit = HELD_BYTES - len(body)
-        self.deadline_ms = now_ms + settings.wait_ms
+        self._began_ms, self.deadline_ms = now_ms, now_ms + settings.wait_ms
+        if self._timeout is not None:
+            self._timeout.start(self, now_ms)
         self._dispatcher.route(self, now_ms)
 
     @property
@@ -117,6 +132,8 @@ class Exchange:
         request, key, held = self._request, self.key, self.held
         assert request is not None
         assert held is not None
+        if key and (entry := self._entry) is not None:
+            entry.partition, entry.owner = partition, self._dispatcher.table.owner_name(key)
         if key:
             key = encoded_key(key)
             form = b"%bParti-Key: %b\r\nParti-Partition: %d\r\nParti-Epoch: %d\r\n\r\n%b"
@@ -158,11 +175,16 @@ class Exchange:
             self._link.send(self._stream, frames.WINDOW, self._owed)
             self._owed = 0
 
-    def abandon(self) -> None:
-        """End the exchange because the client's connection is gone."""
+    def abandon(self, reason: str) -> None:
+        """End the exchange because its client is gone; `reason` is empty unless it was reset."""
         # A tunnel ends in order, so that the server still gets all that the client has sent.
         self._detach(frames.RESET if self.tunnel is None else frames.END)
         self._count("abandoned", error="CANCELLED")
+        self._end(reason or ("CANCELLED" if self.tunnel is None else ""))
+
+    def time_out(self) -> None:
+        """End the exchange because its route's timeout has passed."""
+        self.fail(timed_out("the response was not complete within the timeout of its route"))
 
     def fail(self, refusal: RefusalError) -> None:
         """Answer with the gateway's own error, or reset the client if the response has begun."""
@@ -170,7 +192,11 @@ class Exchange:
         maybe_executed = self._link is not None or self._repeats > 0
         self._detach(frames.RESET)
         if request is None:
-            self._client.cut("invalid" if refusal.status < 500 else "upstream")
+            self._end(refusal.reason)
+            if refusal.outcome == "timed_out":
+                self._client.cut("timeout")
+            else:
+                self._client.cut("invalid" if refusal.status < 500 else "upstream")
             return
         if self._repeats and refusal.status == 503:
             refusal = lost("OWNER_LOST", f"the first owner was lost, and {refusal.text}")
@@ -180,6 +206,7 @@ class Exchange:
         )
         # EventSource never reconnects after an error status, but does after a closed connection.
         is_silent = refusal.status >= 500 and _is_event_source(request)
+        self._end(refusal.reason, len(response))
         self._client.answer_and_close(b"" if is_silent else response)
 
     def _detach(self, farewell: int | None = None) -> None:
@@ -195,10 +222,31 @@ class Exchange:
         if self._request is not None:
             counts = self._context.counts
             counts.requests[self._route, outcome] += 1
+            if status:
+                counts.responses[self._route, str(status)] += 1
+                counts.began(self._route, self._context.now_ms() - self._began_ms)
+                if self._entry is not None:
+                    self._entry.status = status
             if self._span is not None:
                 self._span.end(counts, status, error)
             self._request = self.held = self._span = None
             self._head = b""
+
+    def _end(self, reason: str, last_bytes: int = 0) -> None:
+        """Stop the timeout, and write the line of the access log unless it has been written."""
+        if self._timeout is not None:
+            self._timeout.stop(self)
+        entry, log = self._entry, self._context.access_log
+        if entry is not None and log is not None:
+            self._entry, entry.reason = None, reason
+            entry.sent_bytes += last_bytes
+            log.end(entry, self._context.now_ms())
+
+    def _complete(self, last_bytes: int) -> None:
+        """End the exchange in order, after the last bytes of its response have been written."""
+        self._detach()
+        self._end("", last_bytes)
+        self._client.exchange_ended()
 
     # -- from the owner
 
@@ -211,8 +259,7 @@ class Exchange:
             self._on_head(number, data, last=kind == frames.RESPONSE)
         elif kind == frames.END:
             self._client.write(data)
-            self._detach()
-            self._client.exchange_ended()
+            self._complete(len(data))
         elif kind == frames.WINDOW:
             if self._request is not None and self._request.length:
                 self.held = None
@@ -237,6 +284,8 @@ class Exchange:
             self._update_reading()
 
     def _consumed(self, size: int) -> None:
+        if self._entry is not None:
+            self._entry.sent_bytes += size
         self._owed += size
         if self._owed >= WINDOW_UPDATE_BYTES and not self._client.is_write_paused:
             self.acknowledge()
@@ -245,12 +294,13 @@ class Exchange:
         self._count("answered", status)
         if status == SWITCHING_PROTOCOLS:
             self.tunnel, self.is_uploaded, self._credit = ServerFrames(), False, WINDOW_BYTES
+            if self._timeout is not None:
+                self._timeout.stop(self)
             self._client.tunnel_opened(data, self._extra_headers)
         else:
             self._client.write_head(data, self._extra_headers)
         if last:
-            self._detach()
-            self._client.exchange_ended()
+            self._complete(len(data))
         else:
             self._consumed(len(data))
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from parti_gateway.context import Context
 from parti_gateway.control import Busy, Revoke
 from parti_gateway.deadlines import Deadlines
-from parti_gateway.http.refusals import RefusalError
+from parti_gateway.http.refusals import RefusalError, unavailable
 from parti_gateway.http.routing import Hooks
 from parti_gateway.limits import LINGER_MS, LONG_RESPONSE_MS
 from parti_gateway.links import frames
@@ -37,6 +37,8 @@ class Owner:
         self._read_orders = read_orders
         self._evicts = bool(context.settings.evict_path)
         self._hooks = Hooks(context.settings.evict_path, context.settings.partitions_path)
+        self._per_key_max = context.settings.requests_per_key_max
+        self._open_by_key: dict[bytes, int] = {}  # only with a limit
         self._load_taken_ms = 0
         self._busy: frozenset[int] = frozenset()
 
@@ -45,10 +47,7 @@ class Owner:
         held, is_local = None, request.partition == frames.LOCAL and isinstance(link, LocalLink)
         if self._hooks.prefixes and (request.key or is_local):  # an eviction has neither
             try:
-                if request.call is None:
-                    self._hooks.check(request.data, request.key)
-                else:
-                    self._hooks.check_target(request.call.path)
+                self._check_hooks(request)
             except RefusalError as refusal:
                 send_refusal(link, request.stream, refusal)
                 return
@@ -58,6 +57,10 @@ class Owner:
             if held is None:
                 send_refusal(link, request.stream)
                 return
+        if self._per_key_max and request.key and not self._count_in(request.key):
+            text = f"the key already has {self._per_key_max} open requests, which is the limit"
+            send_refusal(link, request.stream, unavailable("OVERLOADED", text))
+            return
         delivery: Delivery | GrpcDelivery
         if request.call is None:
             delivery = Delivery(self, link, request, held)
@@ -73,9 +76,26 @@ class Owner:
         else:
             delivery.proceed()
 
+    def _check_hooks(self, request: frames.Open) -> None:
+        if request.call is None:
+            self._hooks.check(request.data, request.key)
+        else:
+            self._hooks.check_target(request.call.path)
+
+    def _count_in(self, key: bytes) -> bool:
+        """Count one more open stream of the key; return False if it has reached its limit."""
+        count = self._open_by_key.get(key, 0)
+        if count < self._per_key_max:
+            self._open_by_key[key] = count + 1
+        return count < self._per_key_max
+
     def finished(self, delivery: OwnerEnd, now_ms: int) -> None:
         """Forget a stream that has closed, and report its epoch if that has closed with it."""
         self.streams -= 1
+        if self._per_key_max and delivery.key:
+            self._open_by_key[delivery.key] -= 1
+            if not self._open_by_key[delivery.key]:
+                del self._open_by_key[delivery.key]
         if delivery.is_tunnel:
             self.lingering.stop(delivery)
         held = delivery.held

@@ -9,7 +9,7 @@ import msgspec
 
 from parti_common.formats import gateway_routes
 from parti_common.formats.gateway_routes import GatewayProtocol
-from parti_sidecar.config.kinds import BadValueError, BindAddress, Choice, Kind, Number
+from parti_sidecar.config.kinds import BadValueError, BindAddress, Choice, Flag, Kind, Number
 from parti_sidecar.config.worker_url import UrlPath, worker_endpoint
 
 _HOUR_MS = 3_600_000
@@ -85,7 +85,7 @@ class GatewaySettings:
         Routes(),
         "",
         "turns the gateway on: a JSON list of routes, each with a path and optionally header, "
-        "query, cookie, pattern, mint or local",
+        "query, cookie, pattern, mint, local or timeout",
     )
     gateway_server_url: str = _row(
         ServerUrl(),
@@ -115,6 +115,13 @@ class GatewaySettings:
     gateway_wait_ms: int = _row(
         Number(1, _HOUR_MS, "MS"), 10_000, "how long a request waits for an owner"
     )
+    gateway_requests_per_key_max: int = _row(
+        Number(0, 1_000_000),
+        0,
+        "open requests, calls and WebSockets of one key at its owner; further ones get 503. 0 "
+        "means no limit",
+    )
+    gateway_access_log: bool = _row(Flag(), False, "log one line for each request of a client")
     gateway_evict_path: str = _row(
         EvictPath(),
         "",

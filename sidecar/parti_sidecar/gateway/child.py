@@ -35,6 +35,7 @@ class Launch(msgspec.Struct, frozen=True):
     log_format: LogFormat
     log_level: LogLevel
     member_name: str
+    has_access_log: bool
     files: tuple[int, ...] = ()
 
 

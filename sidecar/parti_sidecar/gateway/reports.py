@@ -8,10 +8,12 @@ from typing import Final
 from parti_common.formats.gateway_routes import Route
 from parti_common.formats.trace_context import read_parent
 from parti_gateway.control import FinishedSpan, Report
+from parti_gateway.limits import RESPONSE_BOUNDS_MS
 from parti_proto import admin_pb2
-from parti_sidecar.metrics.meters import Meters
+from parti_sidecar.metrics.meters import Meters, SecondsHistogram
 from parti_sidecar.tracing.otlp import KIND_CLIENT, Span
 
+_BOUNDS_S: Final = tuple(bound_ms / 1000 for bound_ms in RESPONSE_BOUNDS_MS)
 _FAILURES: Final = frozenset({"lost", "unavailable"})
 
 
@@ -23,12 +25,19 @@ class Reports:
         self.export_span: Callable[[Span], None] | None = None  # None without tracing
         self._meter = meters.gateway
         self._meter.routes = tuple(route.path for route in routes)
+        self._meter.waits = {path: SecondsHistogram(_BOUNDS_S) for path in self._meter.routes}
         self._span_counts = meters.spans
 
     def add(self, report: Report) -> None:
         """Record one report."""
         meter = self._meter
         meter.requests.update(report.requests)
+        meter.responses.update(report.responses)
+        for route, (*counts, sum_ms) in report.waits.items():
+            if (waits := meter.waits.get(route)) is not None:
+                waits.buckets = [old + new for old, new in zip(waits.buckets, counts, strict=True)]
+                waits.sum_seconds += sum_ms / 1000
+        meter.log_lines_dropped += report.log_lines_dropped
         meter.cuts.update(report.cuts)
         meter.bytes.update(report.bytes)
         meter.connections, meter.waiting = report.connections, report.waiting

@@ -39,7 +39,9 @@ LEAVE_MARGIN_S: Final = 3.0  # beyond `gateway_finish_ms`, for the process to re
 _log = logging.getLogger(__name__)
 
 
-def table_rows(table: TableState, partitions: Iterable[int]) -> control.TableRows:
+def table_rows(
+    table: TableState, partitions: Iterable[int], *, with_names: bool = False
+) -> control.TableRows:
     """Return the order that brings these rows of the gateway's table up to date."""
     unborn, owner, phase = table.splits.unborn, table.owner, table.phase
     rows = [
@@ -52,7 +54,9 @@ def table_rows(table: TableState, partitions: Iterable[int]) -> control.TableRow
         for each in partitions
     ]
     sessions: dict[int, int] = {member: session for session, member in table.sessions.items()}
-    return control.TableRows(table.partitions, list(rows), sessions)
+    members = table.members.items() if with_names else ()
+    names: dict[int, str] = {member: record.name for member, record in members}
+    return control.TableRows(table.partitions, list(rows), sessions, names)
 
 
 class GatewayService:
@@ -130,10 +134,12 @@ class GatewayService:
             wait_ms=config.gateway_wait_ms,
             evict_path=config.gateway_evict_path,
             partitions_path=config.gateway_partitions_path,
+            requests_per_key_max=config.gateway_requests_per_key_max,
             traces=self.reports.export_span is not None,
             speaks_grpc=config.gateway_protocol is GatewayProtocol.GRPC,
         )
-        return Launch(settings, config.tls_dir, config.log_format, config.log_level, config.name)
+        logs = config.log_format, config.log_level, config.name, config.gateway_access_log
+        return Launch(settings, config.tls_dir, *logs)
 
     async def _supply(self, child: Child, advertised: str) -> None:
         """Send the process the table and its changes, and locate members for it."""
@@ -156,7 +162,7 @@ class GatewayService:
         table = member.table
         if table.partitions != self._partitions_sent:
             self._partitions_sent, changed = table.partitions, range(table.partitions)
-        child.send(table_rows(table, changed))
+        child.send(table_rows(table, changed, with_names=self._config.gateway_access_log))
 
     async def _locate(self, child: Child, local: LocalPeer, member: MemberId) -> None:
         address, host, port = self._host.address_of(member), "", 0

@@ -64,6 +64,9 @@ class GatewayMeter:
 
     routes: tuple[str, ...] = ()
     requests: Counter[tuple[str, str]] = field(default_factory=Counter)  # by route and outcome
+    responses: Counter[tuple[str, str]] = field(default_factory=Counter)  # by route and code
+    waits: dict[str, SecondsHistogram] = field(default_factory=dict)  # by route
+    log_lines_dropped: int = 0
     cuts: Counter[str] = field(default_factory=Counter)
     bytes: Counter[str] = field(default_factory=Counter)
     connections: dict[str, int] = field(default_factory=dict)

@@ -45,13 +45,26 @@ class LogOutput(logging.Handler):
             self._dropped += 1
             return
         try:
-            self._unwritten += f"{self.format(record)}\n".encode(self._encoding, "backslashreplace")
-            self._write_what_fits()
-            if self._unwritten and not self._catching_up:
-                threading.Thread(target=self._catch_up, name="log output", daemon=True).start()
-                self._catching_up = True
+            self._add(f"{self.format(record)}\n".encode(self._encoding, "backslashreplace"))
         except Exception:  # noqa: BLE001  # a log handler must not raise
             self.handleError(record)
+
+    def write_lines(self, lines: bytes) -> bool:
+        """Write finished lines, or return False and drop them. They leave room for events."""
+        assert self.lock is not None
+        with self.lock:
+            if len(self._unwritten) >= UNWRITTEN_BYTES_MAX // 2:
+                self._dropped += lines.count(b"\n")
+                return False
+            self._add(lines)
+            return True
+
+    def _add(self, lines: bytes) -> None:
+        self._unwritten += lines
+        self._write_what_fits()
+        if self._unwritten and not self._catching_up:
+            threading.Thread(target=self._catch_up, name="log output", daemon=True).start()
+            self._catching_up = True
 
     def flush(self) -> None:
         """Write the buffered lines for up to LAST_LINES_S; `logging` calls this at exit."""
@@ -82,8 +95,9 @@ class LogOutput(logging.Handler):
     def _write_what_fits(self) -> None:
         try:
             while self._unwritten and self._has_room(0):
-                written = os.write(self._descriptor, self._unwritten[: select.PIPE_BUF])
-                del self._unwritten[:written]
+                # Whole lines, because a sidecar and its gateway process write to the same pipe.
+                end = self._unwritten.rfind(b"\n", 0, select.PIPE_BUF) + 1 or select.PIPE_BUF
+                del self._unwritten[: os.write(self._descriptor, self._unwritten[:end])]
         except BlockingIOError:  # another writer filled the pipe
             return
         except OSError:  # the reader is gone

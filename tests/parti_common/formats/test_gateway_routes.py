@@ -24,6 +24,8 @@ from parti_common.formats.gateway_routes import (
         ("/, header=X-Tenant", Route("/", header="X-Tenant")),
         ("/a,cookie=sid,mint", Route("/a", cookie="sid", mint=True)),
         ("/a,pattern=.{2,40},query=q,mint=True", Route("/a", "", "q", "", ".{2,40}", mint=True)),
+        ("/{key},pattern=a{1,2},timeout=3s", Route("/{key}", pattern="a{1,2}", timeout="3s")),
+        ("/{key},timeout=0s", Route("/{key}")),
         ("/static,local", Route("/static", local=True)),
     ],
 )
@@ -48,6 +50,8 @@ def test_a_flag_and_its_json_give_the_same_route(flag, route):
         (["/a,header=Parti_Key"], "Parti_Key"),
         (["/a,header=a b"], "a b"),
         (["/a,header=a,header=b"], "twice"),
+        *(([f"/{{key}},timeout={each}"], repr(each)) for each in ("30", "25h", "-1s", "1.500s")),
+        (["/{key},timeout=3 weeks"], "3 weeks"),
         (["/a,heder=a"], "heder"),
         (["/{key},pattern=("], "regular expression"),
         (["/a,mint,pattern=[0-9]+"], "minted"),
@@ -67,6 +71,15 @@ def test_an_invalid_route_is_refused_with_its_cause(flags, named):
 def test_objects_of_the_wrong_shape_are_refused(objects, named):
     with pytest.raises(ValueError, match=named):
         routes_from_objects(objects)
+
+
+@pytest.mark.parametrize("text", ["90s", "1m30s", "1.5m", "1 min 30 s", "90000ms", "90S"])
+def test_every_spelling_of_a_timeout_gives_the_same_duration(text):
+    assert route_from_flag(f"/{{key}},timeout={text}").timeout_ms == 90_000
+
+
+def test_a_route_without_a_timeout_has_only_the_fields_that_released_sidecars_know():
+    assert routes_to_json(routes_from_flags(["/{key},timeout=0s"])) == '[{"path":"/{key}"}]'
 
 
 def test_the_evict_path_needs_the_key():

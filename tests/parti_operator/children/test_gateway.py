@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from parti_common.formats.gateway_routes import routes_from_json
 from parti_operator import names
 from parti_operator.children import (
     client_service,
@@ -60,6 +61,20 @@ def test_the_sidecar_understands_every_field() -> None:
     assert {name: own[name] for name in expected} == expected
     assert config_text(cluster) == config_text(cluster_spec()), "released sidecars read this file"
     validate(stateful_set(cluster, 3))
+
+
+def test_the_fields_for_operation_reach_members_and_senders_only_if_they_are_set() -> None:
+    fields = {"accessLog": True, "maxRequestsPerKey": 7, "routes": [DOCS | {"timeout": "1m30s"}]}
+    cluster = cluster_spec(gateway=GATEWAY | fields)
+    given = variables(pod_template(cluster)["spec"]["initContainers"][0])
+    del given["PARTI_CONFIG"]
+    config = load_config(parse_arguments(["--data-dir=d"], ""), given)
+    assert (config.gateway_access_log, config.gateway_requests_per_key_max) == (True, 7)
+    assert routes_from_json(config.gateway_routes)[0].timeout_ms == 90_000
+    assert sender_settings(cluster.gateway)["PARTI_GATEWAY_ACCESS_LOG"] == "true"
+    unset = {"accessLog": False, "routes": [DOCS | {"timeout": "0s"}]}
+    default, explicit = (cluster_spec(gateway=GATEWAY | each) for each in ({}, unset))
+    assert pod_spec_hash(default) == pod_spec_hash(explicit) != pod_spec_hash(cluster)
 
 
 def test_the_protocol_grpc_reaches_members_senders_and_the_service() -> None:

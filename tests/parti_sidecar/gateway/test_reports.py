@@ -9,6 +9,7 @@ from pathlib import Path
 import parti_gateway
 from parti_common.formats.gateway_routes import Route
 from parti_gateway.control import FinishedSpan, Report
+from parti_gateway.limits import RESPONSE_BOUNDS_MS
 from parti_proto import admin_pb2
 from parti_sidecar.gateway.reports import Reports
 from parti_sidecar.http_api.live.cluster_page import ClusterPage
@@ -29,6 +30,9 @@ REPORT = Report(
     load={},
     spans=[SPAN],
     spans_dropped=3,
+    responses={("/a", "200"): 76},
+    waits={"/a": [2, *[0] * (len(RESPONSE_BOUNDS_MS) - 1), 1, 40_004]},
+    log_lines_dropped=9,
 )
 
 
@@ -47,6 +51,10 @@ def test_counters_add_up_and_gauges_end_with_the_process():
     meter = meters.gateway
     assert (meter.requests["/a", "lost"], meter.cuts["move"], meters.spans.dropped) == (16, 2, 6)
     assert (meter.connections, meter.waiting, meter.restarts) == ({}, 0, 1)
+    assert (meter.responses["/a", "200"], meter.log_lines_dropped) == (152, 18)
+    waits = meter.waits["/a"]
+    assert (waits.bounds[0], waits.buckets[0], waits.buckets[-1]) == (0.005, 4, 2)
+    assert waits.sum_seconds == 80.008
 
 
 def test_the_page_has_no_section_without_gateways():

@@ -102,9 +102,8 @@ def sources(member: MemberReading | None) -> Sources:
     http = HttpServer()
     http.answers["/readyz", 200] = 5
     http.connections_refused = 6
-    return Sources(
-        lambda: member, rpc, disk, LoopLagProbe(), http, gateway=GatewayMeter(("/{key}",))
-    )
+    gateway = GatewayMeter(("/{key}",), waits={"/{key}": SecondsHistogram((0.1,))})
+    return Sources(lambda: member, rpc, disk, LoopLagProbe(), http, gateway=gateway)
 
 
 async def scrape(member: MemberReading | None) -> dict[str, Metric]:

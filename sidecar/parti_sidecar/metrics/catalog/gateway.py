@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from parti_sidecar.metrics.catalog.rows import Read, by_pair, counter, from_zero, gauge
-from parti_sidecar.metrics.exposition import Sample
+from parti_sidecar.metrics.catalog.rows import Read, by_pair, counter, from_zero, gauge, histogram
+from parti_sidecar.metrics.exposition import HistogramValue, Sample
 from parti_sidecar.metrics.meters import GatewayMeter
 
 OUTCOMES = ("answered", "abandoned", "invalid", "no_route", "unavailable", "lost", "timed_out")
@@ -16,6 +16,7 @@ CUT_REASONS = (
     "server_lost",
     "bad_response",
     "invalid",
+    "timeout",
     "slow_request",
     "stalled",
     "memory",
@@ -35,6 +36,14 @@ def _requests(meter: GatewayMeter) -> Iterable[Sample]:
     return by_pair(zeros | {("", "invalid"): 0, ("", "no_route"): 0} | meter.requests)
 
 
+def _responses(meter: GatewayMeter) -> Iterable[Sample]:
+    return by_pair({("", "404"): 0} | meter.responses)
+
+
+def _waits(meter: GatewayMeter) -> Iterable[Sample]:
+    return [((route,), HistogramValue(each.bounds, each)) for route, each in meter.waits.items()]
+
+
 GATEWAY = (
     counter(
         "parti_gateway_requests_total",
@@ -44,6 +53,21 @@ GATEWAY = (
         _of(_requests),
         "route",
         "outcome",
+    ),
+    counter(
+        "parti_gateway_responses_total",
+        "Responses to the clients of this gateway, from the server or the gateway itself. The code "
+        "is the HTTP status, or the name of the gRPC status.",
+        _of(_responses),
+        "route",
+        "code",
+    ),
+    histogram(
+        "parti_gateway_response_seconds",
+        "Time from a routed request's head to the beginning of its response, including the wait "
+        "for an owner.",
+        _of(_waits),
+        "route",
     ),
     gauge(
         "parti_gateway_connections",
@@ -69,6 +93,11 @@ GATEWAY = (
         "client's, because the owner has reset the stream or was lost.",
         _of(lambda meter: from_zero(CUT_REASONS, meter.cuts)),
         "reason",
+    ),
+    counter(
+        "parti_gateway_log_lines_dropped_total",
+        "Lines of the access log that were dropped, because standard error was not read in time.",
+        _of(lambda meter: [((), meter.log_lines_dropped)]),
     ),
     counter(
         "parti_gateway_restarts_total",
