@@ -12,6 +12,7 @@ spec:
     turnTimeout: 8s
     sleepAfter: 10m
     rememberCalls: 1h
+    repairs: false
     awakeMax: 50000
     resources:
       requests: {cpu: 250m}

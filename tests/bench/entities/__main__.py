@@ -7,29 +7,31 @@ import logging
 import click
 import uvloop
 
-from tests.bench.entities import faults, hosted, memory, reminders, speed
+from tests.bench.entities import faults, hosted, logs, memory, reminders, speed
 from tests.released.programs import RELEASES
 from tests.support.postgres import running_postgres, running_replicated
 
-PARTS = ("speed", "memory", "reminders", "faults", "host-cost", "host-faults")
+PARTS = ("speed", "memory", "reminders", "logs", "faults", "host-cost", "host-faults")
 
 
 @click.command()
 @click.argument("parts", nargs=-1, type=click.Choice(PARTS))
 @click.option("--calls", default=500_000, help="faults, host-faults: the number of calls.")
 @click.option("--pgbouncer", is_flag=True, help="faults: use pgbouncer in transaction mode.")
-@click.option("--failover", is_flag=True, help="faults: fail over to a synchronous standby.")
+@click.option("--failover", is_flag=True, help="faults, host-faults: fail over to a standby.")
 @click.option(
     "--against", type=click.Choice(list(RELEASES)[1:]), help="speed: compare with this release."
 )
+@click.option("--entries", default=1_000_000, help="logs: the length of the long log.")
 @click.option("--seconds", default=2.0, help="speed: how long to measure each figure.")
-def main(parts, *, calls, pgbouncer, failover, against, seconds) -> None:
+def main(parts, *, calls, pgbouncer, failover, against, entries, seconds) -> None:
     """Measure entities on real clusters and databases; by default, run all parts."""
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
     known = {
         "speed": lambda postgres: speed.compare(postgres, seconds, release=against),
         "memory": lambda postgres: memory.asleep_and_awake(postgres, 100_000),
         "reminders": lambda postgres: reminders.late_and_overdue(postgres, 1_000_000),
+        "logs": lambda postgres: logs.short_and_long(postgres, entries),
         "faults": lambda postgres: faults.exact_under_faults(postgres, calls, pooled=pgbouncer),
         "host-cost": lambda postgres: hosted.cost(postgres, 4_000),
         "host-faults": lambda postgres: hosted.exact_under_faults(postgres, calls),
@@ -37,7 +39,7 @@ def main(parts, *, calls, pgbouncer, failover, against, seconds) -> None:
     for part in parts or known:
         with (
             running_replicated()
-            if failover and part == "faults"
+            if failover and part.endswith("faults")
             else running_postgres() as postgres
         ):
             print(uvloop.run(known[part](postgres)), flush=True)

@@ -28,6 +28,8 @@ def cluster_on(
     hosted: Sequence[str] = (),
 ) -> Iterator[DevCluster]:
     """Start a cluster; `hosted` is a command that replaces the Python application."""
+    module = ("journals",) if application == "journals" else ("workers", application)
+    python = programs.with_sdk(f"tests.bench.entities.{module[0]}", *module[1:], url)
     with (
         tempfile.TemporaryDirectory(prefix="parti-bench-") as scratch,
         claimed_base_port() as base_port,
@@ -37,7 +39,7 @@ def cluster_on(
             members,
             partitions=PARTITIONS,
             entity_store=url if hosted else "",
-            worker=hosted or programs.with_sdk("tests.bench.entities.workers", application, url),
+            worker=hosted or python,
             base_port=base_port,
             sidecar_arguments=["--level-after-ms", "0"],
             timeout_s=WAIT_S,

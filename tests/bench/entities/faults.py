@@ -1,4 +1,4 @@
-"""Checks that calls and tells count exactly once while members, workers and the database fail."""
+"""Checks that calls, tells and log entries count once while members and the database fail."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ import parti
 from parti_cli.dev.cluster import DevCluster, Part
 from parti_proto import admin_pb2
 from tests.bench.entities.cluster import PARTITIONS, WAIT_S, cluster_on
-from tests.bench.entities.workers import Counter, Tally
+from tests.bench.entities.journals import Journal, folded
+from tests.bench.entities.workers import Tally
 from tests.support.postgres import Postgres, Replicated, through_pgbouncer
 
 logger = logging.getLogger(__name__)
@@ -47,11 +48,13 @@ class Faults:
             self.done[fault.__name__] += 1
 
     def plan(self, calls: int) -> list[Callable[[str], None]]:
-        database = self.fail_over if isinstance(self.postgres, Replicated) else self.crash_database
-        each = [self.move, database, self.kill_worker, self.freeze, self.kill]
+        each = [self.move, self.database_fault(), self.kill_worker, self.freeze, self.kill]
         plan = each * max(1, calls // CALLS_PER_ROUND)
         plan.insert(len(plan) // 2, self.split)
         return plan
+
+    def database_fault(self) -> Callable[[str], None]:
+        return self.fail_over if isinstance(self.postgres, Replicated) else self.crash_database
 
     def move(self, name: str) -> None:
         member = self.cluster.status(name, WAIT_S).member_id
@@ -98,11 +101,34 @@ class Faults:
                 return
 
 
+async def until_nothing_is_due(postgres: Postgres | Replicated, schema: str, calls: int) -> None:
+    """Wait for all tells and reminders. Those that delete dropped entries are made due at once."""
+    deletions = "position('~delete-entries' IN encode(call, 'escape')) > 0"
+    postgres.sql(f"UPDATE {schema}.parti_due SET at_ms = 1 WHERE {deletions}")
+    async with asyncio.timeout(WAIT_S + calls / 200):
+        while postgres.sql(f"SELECT 1 FROM {schema}.parti_due LIMIT 1"):  # noqa: ASYNC110
+            await asyncio.sleep(0.3)
+
+
+def check_journals(
+    answers: list[list[tuple[int, int]]], journals: list[Any], postgres: Any, schema: str
+) -> None:
+    """Assert that each key's entries are its calls in the order of their answers, and that the
+    database has no other entry. `answers` has each call's count and serial number.
+    """
+    for key, (calls, (digest, kept)) in enumerate(zip(answers, journals, strict=True)):
+        serials = [serial for _, serial in sorted(calls)]
+        removed = serials[: len(serials) - len(kept)]
+        assert (digest, removed + kept) == (folded(0, removed), serials), f"the log of key {key}"
+    rows = postgres.sql(f"SELECT count(*) FROM {schema}.parti_entity WHERE kind = '~entry'")
+    assert int(rows) == sum(len(kept) for _, kept in journals), "orphaned entries"
+
+
 @dataclass
 class Callers:
     clients: list[parti.Client]
     ended: threading.Event = field(default_factory=threading.Event)
-    answers: list[list[int]] = field(default_factory=lambda: [[] for _ in range(KEYS)])
+    answers: list[list[tuple[int, int]]] = field(default_factory=lambda: [[] for _ in range(KEYS)])
     calls: int = 0
     repeats: int = 0
     slowest_s: float = 0
@@ -111,13 +137,13 @@ class Callers:
         while not end.done():
             serial = self.calls = self.calls + 1
             begun = time.monotonic()
-            self.answers[serial % KEYS].append(await self._until_answered(serial))
+            self.answers[serial % KEYS].append((await self._until_answered(serial), serial))
             self.slowest_s = max(self.slowest_s, time.monotonic() - begun)
 
     async def _until_answered(self, serial: int) -> int:
         for attempt in range(int(WAIT_S)):
             client = self.clients[(serial + attempt) % len(self.clients)]
-            counter = client.entity(Counter, str(serial % KEYS), call_id=str(serial), timeout=2)
+            counter = client.entity(Journal, str(serial % KEYS), call_id=str(serial), timeout=2)
             with contextlib.suppress(parti.NotExecuted, parti.UnknownOutcome):
                 return await counter.add_and_tell(serial)
             self.repeats += 1
@@ -126,13 +152,15 @@ class Callers:
 
     async def check(self, postgres: Postgres | Replicated, schema: str) -> None:
         """Assert that each key answered 1, 2, 3 ... once each, and that every tell ran once."""
-        async with asyncio.timeout(WAIT_S + self.calls / 500):
-            while postgres.sql(f"SELECT 1 FROM {schema}.parti_due LIMIT 1"):  # noqa: ASYNC110
-                await asyncio.sleep(0.3)
+        await until_nothing_is_due(postgres, schema, self.calls)
         client = self.clients[0]
+        journals = [await client.entity(Journal, str(key)).journal() for key in range(KEYS)]
+        check_journals(self.answers, journals, postgres, schema)
         for key, answers in enumerate(self.answers):
-            last = await client.entity(Counter, str(key)).add()
-            assert [*sorted(answers), last] == list(range(1, len(answers) + 2)), f"key {key}"
+            last = await client.entity(Journal, str(key)).add()
+            assert [*sorted(x for x, _ in answers), last] == [*range(1, len(answers) + 2)], (
+                f"key {key}"
+            )
         tally = await client.entity(Tally, "all").read()
         assert tally == (self.calls, sum(range(self.calls + 1))), (tally, self.calls)
 
@@ -144,7 +172,7 @@ async def exact_under_faults(
     async with contextlib.AsyncExitStack() as stack:
         if pooled:
             url = stack.enter_context(through_pgbouncer(url))
-        cluster = stack.enter_context(cluster_on(url))
+        cluster = stack.enter_context(cluster_on(url, "journals"))
         clients = [parti.Client(member.addresses.app) for member in cluster.members()]
         callers = Callers([await stack.enter_async_context(one) for one in clients])
         faults = Faults(cluster, postgres, random.Random(1))
@@ -156,6 +184,6 @@ async def exact_under_faults(
             await breaking
         await callers.check(postgres, url.rpartition("=")[2])
     return (
-        f"{callers.calls:,} calls and as many tells, all exact; {callers.repeats:,} repeats by "
-        f"hand; slowest call {callers.slowest_s:.1f} s; faults: {dict(faults.done)}"
+        f"{callers.calls:,} calls, as many tells and entries, all exact; {callers.repeats:,} "
+        f"repeats by hand; slowest call {callers.slowest_s:.1f} s; faults: {dict(faults.done)}"
     )

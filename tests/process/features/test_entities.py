@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.bench.entities import faults, hosted, memory, reminders, speed
+from tests.bench.entities import faults, hosted, logs, memory, reminders, speed
 from tests.support.postgres import Postgres, running_postgres
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
@@ -18,8 +18,8 @@ def postgres() -> Iterator[Postgres]:
         yield server
 
 
-async def test_counts_and_tells_are_exact_under_every_fault(postgres: Postgres) -> None:
-    await faults.exact_under_faults(postgres, 1_000, in_flight=24)
+async def test_counts_tells_and_logs_are_exact_under_every_fault(postgres: Postgres) -> None:
+    await faults.exact_under_faults(postgres, 2_000, in_flight=24)
 
 
 async def test_reminders_that_fell_due_during_an_outage_run_once(postgres: Postgres) -> None:
@@ -36,6 +36,10 @@ async def test_speed_is_compared_on_both_databases(
     monkeypatch.setattr(speed, "IN_FLIGHT", (8,))
     monkeypatch.setattr(speed, "KEYS", 16)
     assert len((await speed.compare(postgres, 0.1, members=1)).splitlines()) == 2
+
+
+async def test_short_and_long_logs_are_compared_on_both_databases(postgres: Postgres) -> None:
+    assert (await logs.short_and_long(postgres, 500, turns=5)).count("CPU ratio") == 2
 
 
 @pytest.mark.long

@@ -45,7 +45,7 @@ class DatabaseCheck:
             return ""
         return (
             f"this worker's database has the id {own}, but the cluster's entities are in database "
-            f"{entry.value.decode(errors='replace')}: give all workers the same one. To abandon "
+            f"{entry.value.decode(errors='replace')}: give all workers the same store. To abandon "
             f"that database, stop its workers and run: parti kv delete {KEY}"
         )
 
