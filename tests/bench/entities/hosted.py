@@ -34,7 +34,7 @@ HERE: Final = Path(__file__).parent
 TALLIES: Final = 64  # as in the applications
 REMINDS_EVERY: Final = 7  # the same
 ROUNDS: Final = 3  # the languages alternate, so that other load affects them equally
-DETACHED_S: Final = 14.0  # longer than a host waits for an absent or frozen application
+DETACHED_S: Final = 14.0  # half of it is longer than a host waits for an absent application
 
 
 def applications() -> dict[str, list[str]]:
