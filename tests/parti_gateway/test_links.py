@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from parti_gateway.links.frames import LOCAL, REFUSE, VERSION, WITH_TRAILERS, Batch, Hello, Open
+from parti_gateway.links.frames import LOCAL, REFUSE, VERSION, Batch, Hello, Open
 from parti_gateway.packets import PacketReader, packet
 from parti_sidecar.gateway.tls_network import TlsNetwork
 from parti_sidecar.tls.reloading import Tls
@@ -42,7 +42,7 @@ async def test_a_link_for_another_version_cluster_or_member_is_closed(rig, openi
 
 
 async def test_another_member_cannot_use_a_local_route(rig):
-    peer, hello = await dial(rig), encoded(Hello(VERSION, "test", 0, 2, WITH_TRAILERS))
+    peer, hello = await dial(rig), encoded(Hello(VERSION, "test", 0, 2))
     peer.send(hello)
     assert await peer.read(len(hello)) == hello
     peer.send(encoded(Batch([Open(1, LOCAL, 0, b"", 0, request("/docs/a"), True)], [])))

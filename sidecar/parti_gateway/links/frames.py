@@ -15,9 +15,8 @@ VERSION: Final = 1
 LOCAL: Final = -1  # the partition of a request on a local route
 
 # The features of a link.
-WITH_TRAILERS: Final = 1  # the frame TRAILERS
-WITH_GRPC: Final = 2  # streams with a `CallHead`; only gateways with the protocol gRPC have it
-ALL_FEATURES: Final = WITH_TRAILERS | WITH_GRPC
+WITH_GRPC: Final = 1  # `CallHead` and TRAILERS; only gateways with the protocol gRPC have it
+ALL_FEATURES: Final = WITH_GRPC
 
 # The kinds of a frame (stream, kind, number, data). Data is HTTP as its receiver will write it.
 DATA: Final = 0
@@ -30,8 +29,8 @@ RESPONSE: Final = 5  # HEAD and END in one frame
 # for the client, and `data` is "REASON text".
 REFUSE: Final = 6
 GO_AWAY: Final = 7  # asks the origin to close the WebSocket with code 1012
-# Like END, but `data` is the trailers. In a call it is a header block, `number` is the gRPC status,
-# and without a HEAD before it the block is the whole response.
+# Ends the response of a call with the header block `data` and the gRPC status `number`. Without a
+# HEAD before it, the block is the whole response.
 TRAILERS: Final = 8
 
 Frame = tuple[int, int, int, bytes]

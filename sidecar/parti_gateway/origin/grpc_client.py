@@ -114,6 +114,7 @@ class GrpcClient(asyncio.Protocol):
         self._connection = ServerConnection(_LIMITS, {})
         self._connection.refusal_fields = _NOT_EXECUTED
         self._calls: dict[int, GrpcCall] = {}
+        self._goaway_ticks = 0  # counts from 1 once GOAWAY has been sent
         self._call_soon = asyncio.get_running_loop().call_soon
         self._is_flush_due = self._is_paused = self._is_closing = self._has_drained = False
 
@@ -249,7 +250,10 @@ class GrpcClient(asyncio.Protocol):
 
     def tick(self) -> None:
         """Advance the connection's time by a second."""
+        if self._all.is_leaving and not self._calls and self._goaway_ticks > 1:
+            self.close()  # an idle client may not read, and must not hold up the stop
         if not self._is_closing:
+            self._goaway_ticks += self._goaway_ticks > 0
             self._connection.tick(draining=self._has_drained)
             self._has_drained = False
             if self._connection.needs_flush():
@@ -259,6 +263,7 @@ class GrpcClient(asyncio.Protocol):
 
     def go_away(self) -> None:
         """Send GOAWAY in two steps, so that no call that is on its way fails."""
+        self._goaway_ticks = max(self._goaway_ticks, 1)
         self._connection.shut_down()
         self.flush_soon()
 
