@@ -41,6 +41,7 @@ RUN: dict[str, dict[str, str]] = {
     },
     "docs/from-arloliu-parti.md": {"console": "feeds/test_pages.py"},
     "docs/gateway.md": {"yaml": "examples/docs/test_manifests.py"},
+    "docs/gateway-grpc.md": dict.fromkeys(("python", "console"), "examples/test_quota.py"),
     "docs/getting-started.md": {
         "python": _HERE,
         "console": _HERE,
