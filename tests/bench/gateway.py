@@ -1,8 +1,9 @@
-"""Measure the gateway beside nginx: `python -m tests.bench.gateway requests|sockets` (Linux).
+"""Measure the gateway beside nginx: `python -m tests.bench.gateway requests|sockets|grpc` (Linux).
 
 Clients enter at a member that only routes, so all traffic crosses a link with TLS. The gateway's
 figures add up the gateway processes and the sidecars of both members. nginx has one worker, and
-keeps its connections to the same server alive. The exit code is 1 if a target is missed.
+keeps its connections to the same server alive. For gRPC, two nginx processes in a row stand for the
+two gateways, with the same TLS between them. The exit code is 1 if a target is missed.
 """
 
 from __future__ import annotations
@@ -46,6 +47,24 @@ http {{
   }}
 }}
 """
+CALLS_IN_FLIGHT = 32
+GRPC_TIMES_NGINX_MAX = 1.0
+GRPC_CONFIG = """
+daemon off; master_process off; pid nginx.pid; error_log stderr;
+events {{ worker_connections 1024; }}
+http {{
+  access_log off; keepalive_requests 100000000;
+  client_body_temp_path temp; proxy_temp_path temp; fastcgi_temp_path temp;
+  uwsgi_temp_path temp; scgi_temp_path temp;
+  ssl_protocols TLSv1.3; ssl_certificate TLS/tls.crt; ssl_certificate_key TLS/tls.key;
+  grpc_ssl_protocols TLSv1.3;
+  upstream a {{
+    hash $http_x_tenant consistent; server 127.0.0.1:{server};
+    keepalive 128; keepalive_requests 100000000;
+  }}
+  server {{ listen 127.0.0.1:{port} LISTEN; location / {{ grpc_pass SCHEME://a; }} }}
+}}
+"""
 
 
 def cpu_s(pids: Sequence[int]) -> float:
@@ -69,9 +88,12 @@ def processes(cluster: DevCluster, *members: str) -> list[int]:
 
 
 @contextmanager
-def running_nginx(folder: Path, server_port: int) -> Iterator[tuple[str, list[int]]]:
+def running_nginx(
+    folder: Path, server_port: int, config: str = NGINX_CONFIG
+) -> Iterator[tuple[str, list[int]]]:
+    folder.mkdir(exist_ok=True)
     with claimed_base_port() as port:
-        (folder / "nginx.conf").write_text(NGINX_CONFIG.format(port=port, server=server_port))
+        (folder / "nginx.conf").write_text(config.format(port=port, server=server_port))
         command = [program("nginx"), "-e", "stderr", "-p", folder, "-c", "nginx.conf"]
         with subprocess.Popen(command) as nginx:
             try:
@@ -106,6 +128,36 @@ def requests(cluster: DevCluster, folder: Path, rounds: int, seconds: float) -> 
     return times <= TIMES_NGINX_MAX
 
 
+def grpc_calls(cluster: DevCluster, folder: Path, rounds: int, seconds: float) -> bool:
+    """Print the CPU time per unary call over two hops; return whether the target is met."""
+
+    def microseconds(address: str, pids: list[int], in_flight: int) -> float:
+        before = cpu_s(pids)
+        command = [program("interop_go"), address, "load", str(in_flight), str(seconds)]
+        count = int(subprocess.check_output(command, timeout=seconds + 60))
+        return (cpu_s(pids) - before) / count * 1e6
+
+    state = cluster.files.load()
+    config = GRPC_CONFIG.replace("TLS/", f"{state.tls_dir(state.members['m1'])}/")
+    near = config.replace("LISTEN", "http2").replace("SCHEME", "grpcs")
+    far = config.replace("LISTEN", "ssl http2").replace("SCHEME", "grpc")
+    with (
+        running_nginx(folder / "far", cluster.member("m1").worker_port, far) as (behind, far_pids),
+        running_nginx(folder / "near", int(behind.rpartition(":")[2]), near) as (front, near_pids),
+    ):
+        ways = [
+            (front, near_pids + far_pids),
+            (cluster.addresses("m2").gateway, processes(cluster, "m1", "m2")),
+        ]
+        print("| In flight | nginx, CPU µs per call | Gateway | Times nginx |\n|---|---|---|---|")
+        for in_flight in (1, CALLS_IN_FLIGHT):
+            runs = [[microseconds(*way, in_flight) for way in ways] for _ in range(rounds)]
+            nginx, own = map(statistics.median, zip(*runs, strict=True))
+            times = statistics.median(second / first for first, second in runs)
+            print(f"| {in_flight} | {nginx:.0f} | {own:.0f} | {times:.2f} |")
+    return times <= GRPC_TIMES_NGINX_MAX
+
+
 def sockets(cluster: DevCluster, count: int, busy: int, seconds: float) -> bool:
     """Print the cost of WebSockets; return whether they are small and change no epoch."""
     pids, epochs = processes(cluster, "m1", "m2"), [row.epoch for row in cluster.partitions("m1")]
@@ -129,19 +181,24 @@ def sockets(cluster: DevCluster, count: int, busy: int, seconds: float) -> bool:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("part", choices=["requests", "sockets"])
+    parser.add_argument("part", choices=["requests", "sockets", "grpc"])
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, help="default: 2 per round, 20 for sockets")
     parser.add_argument("--open", type=int, default=10_000)
     parser.add_argument("--busy", type=int, default=4_000)
     given = parser.parse_args()
-    server = [str(program("gateway_go")), "serve"]
+    server = [str(program("interop_go" if given.part == "grpc" else "gateway_go")), "serve"]
+    flags = gateway_flags(["/docs/{key}"])
+    if given.part == "grpc":
+        flags = [*gateway_flags(["/,header=x-tenant"]), "--gateway-protocol", "grpc"]
     with TemporaryDirectory(prefix="parti-bench-") as name, DevCluster(Path(name) / "c") as cluster:
-        cluster.up(1, worker=server, sidecar_arguments=gateway_flags(["/docs/{key}"]), tls=True)
+        cluster.up(1, worker=server, sidecar_arguments=flags, tls=True)
         cluster.kill(cluster.add(sidecar_arguments=["--role", "router"]), Part.WORKER)
         cluster.wait_settled()
         if given.part == "requests":
             is_met = requests(cluster, Path(name), given.rounds, given.seconds or 2)
+        elif given.part == "grpc":
+            is_met = grpc_calls(cluster, Path(name), given.rounds, given.seconds or 2)
         else:
             is_met = sockets(cluster, given.open, given.busy, given.seconds or 20)
     print(f"Load average: {os.getloadavg()[0]:.1f}")

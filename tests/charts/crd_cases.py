@@ -192,7 +192,6 @@ REFUSED_BY_RULES = (
             ("http.port", 81, "gateway and http exclude each other"),
             ("gateway.container", "web", "gateway.container must name a container"),
             ("gateway.evictPath", "/cache", "gateway.evictPath must contain"),
-            ("gateway.protocol", "h2", "Unsupported value"),
             *(("gateway.routes", [route], text) for route, text in BAD_ROUTES),
             ("gateway.routes", [{"path": "/{key}", "timeout": "25h"}], "at most 24h"),
             ("gateway.port", 5106, "with a gateway, ports 5100 to 5106"),

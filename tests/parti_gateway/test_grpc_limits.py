@@ -7,10 +7,9 @@ import asyncio
 import pytest
 
 from parti_gateway import limits
+from tests.parti_gateway import fuzz_grpc
 from tests.parti_gateway.grpc_rig import ADD, CANCEL, TENANT, ending, grpc_rig
 from tests.support.raw_http2 import INITIAL_WINDOW, RESPONSE, WINDOW_BYTES
-
-pytestmark = pytest.mark.usefixtures("connections_end")
 
 UNAVAILABLE, ENHANCE_YOUR_CALM = 14, 11
 MUCH = bytes(2 << 20)
@@ -95,6 +94,7 @@ async def test_waiting_requests_count_against_the_memory_limit(calls):
     assert len(origin.dispatcher.waiting) == 1
 
 
+@pytest.mark.usefixtures("connections_end")
 async def test_calls_count_as_clients_and_idle_connections_make_room():
     async with grpc_rig(clients_max=4) as rig:
         idle = await rig.connect()
@@ -123,6 +123,11 @@ async def test_a_flood_of_resets_closes_only_its_connection(calls):
     served.answer()
     assert (await call.over()).status == 0
     await calls.settled()
+
+
+def test_the_seeds_of_the_fuzzer_reach_the_server_and_leave_nothing_behind():
+    with fuzz_grpc.conversations() as converse:
+        assert all(converse(seed) for seed in fuzz_grpc.seeds())
 
 
 async def test_a_connection_without_calls_is_closed_with_goaway(calls):

@@ -25,16 +25,28 @@ ROUTES = ("/docs/{key}", "/static,local")
 PATIENT = ("gateway_wait_ms=60s", "lease_ttl_ms=20s")
 
 
+def server_command(module: str, *arguments: str) -> list[str]:
+    """Return the command that runs a server of this folder."""
+    path = f"PYTHONPATH={':'.join(filter(None, sys.path))}"
+    return [
+        "/usr/bin/env",
+        path,
+        sys.executable,
+        "-m",
+        f"tests.process.gateway.{module}",
+        *arguments,
+    ]
+
+
 class GatewayHarness(PatientHarness):
     """Runs `server.py` with `options` beside each sidecar."""
 
     options: Sequence[str] = ()
+    command: Sequence[str] = ()  # another server
 
     @property
     def worker_command(self) -> list[str]:
-        module = "tests.process.gateway.server"
-        path = f"PYTHONPATH={':'.join(filter(None, sys.path))}"
-        return ["/usr/bin/env", path, sys.executable, "-m", module, str(self.notes), *self.options]
+        return list(self.command) or server_command("server", str(self.notes), *self.options)
 
     async def connect(self, member: str) -> Peer:
         peer = await Peer.connect(self.cluster.addresses(member).gateway)
@@ -108,13 +120,18 @@ class GatewayHarness(PatientHarness):
 
 @asynccontextmanager
 async def gateway_cluster(
-    folder: Path, members: int, *settings: str, options: Sequence[str] = ()
+    folder: Path,
+    members: int,
+    *settings: str,
+    options: Sequence[str] = (),
+    command: Sequence[str] = (),
+    routes: Sequence[str] = ROUTES,
 ) -> AsyncIterator[GatewayHarness]:
     """Start a cluster with these `NAME=VALUE` settings; on failure, add the logs to the error."""
     harness = GatewayHarness(folder)
-    harness.options = options
+    harness.options, harness.command = options, command
     try:
-        await harness.open(members, gateway_flags(ROUTES) + sidecar_flags(settings), PARTITIONS)
+        await harness.open(members, gateway_flags(routes) + sidecar_flags(settings), PARTITIONS)
         yield harness
     except BaseException as error:
         error.add_note(harness.logs())
