@@ -136,6 +136,14 @@ func TestEntitiesDeriveTheIDsOfNestedCalls(t *testing.T) {
 	of(addTwice.Call(ctx, via, key, none{})).is(t, []int{3, 4})
 }
 
+func TestEntitiesRefuseTheIDOfASharedCallWithOtherArguments(t *testing.T) {
+	ctx, via, key := fresh(t)
+	for range 2 {
+		of(bid.Call(ctx, via, key, 1, parti.WithID("bid"))).is(t, 1)
+		of(bid.Call(ctx, via, key, 2, parti.WithID("bid"))).fails(t, "CONFLICT (executed: NO)")
+	}
+}
+
 func TestEntitiesFailWhatCouldDeadlockOrGetLost(t *testing.T) {
 	ctx, via, key := fresh(t)
 	of(wait.Call(ctx, via, key, none{})).fails(t, failed, "cannot wait for Gauge.add")

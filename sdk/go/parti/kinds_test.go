@@ -146,6 +146,7 @@ var (
 		second, other := add.Call(s.Context(), s, s.Key, 1)
 		return []int{first, second}, errors.Join(err, other)
 	})
+	bid     = parti.NewShared(gauge, "bid", func(s shared, n int) (int, error) { return add.Call(s.Context(), s, s.Key, n) })
 	descend = parti.NewShared(gauge, "descend", func(s shared, _ none) (none, error) {
 		return parti.Remote[none, none]("Gauge", "descend").Call(s.Context(), s, s.Key, none{})
 	})

@@ -134,6 +134,16 @@ func (s *Sandbox) call(ctx context.Context, c call) (json.RawMessage, error) {
 		return nil, err
 	}
 	if !mode.writes() {
+		s.locked(func() {
+			// The answer is not remembered, but the method's own calls would get their first answers.
+			r := s.receipt(c)
+			if err = r.checkArguments(c); err == nil && r.done == nil {
+				r.args, r.done = c.args, &answer{}
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
 		l := line{ID: fmt.Sprintf("%x", show([]string{c.kind, c.method, c.key, c.id})), Depth: c.depth}
 		done, _ := s.run(ctx, tell{c.kind, c.method, c.key, c.args}, l, nil)
 		return done.result()
@@ -200,9 +210,16 @@ func (s *Sandbox) receipt(c call) *receipt {
 	return s.receipts[id]
 }
 
-func (r *receipt) repeat(c call, emit func(json.RawMessage) error) (json.RawMessage, error) {
+func (r *receipt) checkArguments(c call) error {
 	if r.args != nil && c.depth == 0 && string(r.args) != string(c.args) {
-		return nil, newError("CONFLICT", ExecutedNo, "the id %s was used with other arguments", c.id)
+		return newError("CONFLICT", ExecutedNo, "the id %s was used with other arguments", c.id)
+	}
+	return nil
+}
+
+func (r *receipt) repeat(c call, emit func(json.RawMessage) error) (json.RawMessage, error) {
+	if err := r.checkArguments(c); err != nil {
+		return nil, err
 	}
 	for _, chunk := range r.chunks {
 		if err := emit(chunk); err != nil {
