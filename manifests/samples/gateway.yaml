@@ -7,6 +7,7 @@ spec:
   gateway:
     port: 8080
     container: server
+    protocol: http
     routes:
       - {path: "/docs/{key}", pattern: "[a-z0-9-]+"}
       - {path: /api, header: X-Tenant, timeout: 30s}

@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Final, Protocol
 
 from parti_gateway import spans
+from parti_gateway.access_log import Entry
 from parti_gateway.context import Context
 from parti_gateway.http import calls
 from parti_gateway.http.refusals import RefusalError, lost, timed_out
@@ -18,7 +19,7 @@ from parti_gateway.limits import SMALL_BYTES, WINDOW_LOW_BYTES, WINDOW_UPDATE_BY
 from parti_gateway.links import frames
 from parti_gateway.links.link import Link
 from parti_gateway.origin.dispatch import Dispatcher, backoff_ms
-from parti_http2 import errors
+from parti_http2 import errors, statuses
 from parti_http2.frames import INITIAL_WINDOW_BYTES
 from parti_http2.hpack import encode_field
 from parti_http2.requests import Request
@@ -48,6 +49,7 @@ class GrpcCall:
         carrier: Carrier,
         connection: ServerConnection,
         stream: Stream,
+        entry: Entry | None,
     ) -> None:
         self.stream = stream
         self.route = ""
@@ -59,6 +61,8 @@ class GrpcCall:
         self._dispatcher = dispatcher
         self._carrier = carrier
         self._connection = connection
+        self._entry = entry  # None without an access log
+        self._began_ms = context.now_ms()
         self._link: Link | None = None
         self._span: spans.OpenSpan | None = None
         self._path = self._block = self._extra_fields = b""
@@ -74,7 +78,7 @@ class GrpcCall:
 
     def begin(self, request: Request, caller: bytes, timeout_ms: int, *, is_minted: bool) -> None:
         """Route the call, whose `route` and `key` are set. A negative timeout means none."""
-        settings, now_ms = self._context.settings, self._context.now_ms()
+        settings, now_ms = self._context.settings, self._began_ms
         parents = calls.values_of(request, b"traceparent") if settings.traces else []
         if len(parents) == 1 and spans.is_sampled(parent := parents[0].decode("latin-1")):
             self._span = spans.OpenSpan(spans.SEND, parent)
@@ -112,9 +116,9 @@ class GrpcCall:
         else:
             self._acknowledge()
 
-    def abandon(self) -> None:
+    def abandon(self, reason: str = "CANCELLED") -> None:
         """End the call because its stream was reset."""
-        self._leave("abandoned", error="CANCELLED")
+        self._leave("abandoned", "CANCELLED", reason)
         self._context.buffers.forget(self)
         self._carrier.forget(self)
 
@@ -129,6 +133,8 @@ class GrpcCall:
     def send_on(self, link: Link, partition: int, epoch: int) -> None:
         block, key, held = self._block, self.key, self._held
         assert held is not None
+        if key and (entry := self._entry) is not None:
+            entry.partition, entry.owner = partition, self._dispatcher.table.owner_name(key)
         if key:
             key = encoded_key(key)
             block += calls.ownership_fields(key, partition, epoch)
@@ -178,7 +184,8 @@ class GrpcCall:
             self._carrier.flush_soon()
         elif kind == frames.TRAILERS:
             self._detach(resets=False)
-            self._finish("answered", data if self._is_answered else data + self._extra_fields)
+            block = data if self._is_answered else data + self._extra_fields
+            self._finish("answered", number, block)
         elif kind == frames.WINDOW:
             self._held, self._block = None, b""
             self._allowed_bytes += number
@@ -200,6 +207,8 @@ class GrpcCall:
         self._connection.send_data(self.stream, data)
         self._carrier.flush_soon()
         self._owed += len(data)
+        if self._entry is not None:
+            self._entry.sent_bytes += len(data)
         if self.stream.unsent:
             self._context.buffers.watch(self, self._context.now_ms())
         elif self._owed >= WINDOW_UPDATE_BYTES:
@@ -228,7 +237,7 @@ class GrpcCall:
     def expire(self) -> None:
         """End the call because its deadline has passed."""
         if self.stream.unsent:
-            self.cut("stalled")
+            self.cut("timeout")
         else:
             self.fail(timed_out("the call's deadline has passed"))
 
@@ -242,7 +251,7 @@ class GrpcCall:
         block = calls.refusal_trailers(refusal, maybe_executed=self._link is not None)
         if not self._is_answered:
             block = calls.RESPONSE_HEAD + block
-        self._finish(refusal.outcome, block, refusal.reason)
+        self._finish(refusal.outcome, calls.status_of(refusal), block, refusal.reason)
 
     def cut(self, reason: str) -> None:
         """End the call at once, drop the data that it holds, and count the reason."""
@@ -250,22 +259,29 @@ class GrpcCall:
         if self.stream.unsent:  # a status could only follow that data
             self._connection.reset(self.stream, errors.CANCEL)
             self._carrier.flush_soon()
-            self.abandon()
+            self.abandon(reason)
         else:
             self.fail(RefusalError(503, "OVERLOADED", f"the gateway has ended the call: {reason}"))
 
-    def _finish(self, outcome: str, block: bytes, error: str = "") -> None:
-        self._leave(outcome, error)
+    def _finish(self, outcome: str, status: int, block: bytes, error: str = "") -> None:
+        name = statuses.NAMES[status]
+        self._context.counts.responses[self.route, name] += 1
+        self._leave(outcome, name, error)
         self._connection.end(self.stream, block)
         self._carrier.flush_soon()
         if self.stream.closed:
             self._carrier.forget(self)
 
-    def _leave(self, outcome: str, error: str) -> None:
-        if not self._is_over:
-            self._is_over = True
-            self._detach(resets=True)
-            self._count(outcome, error)
+    def _leave(self, outcome: str, status: str, error: str) -> None:
+        if self._is_over:
+            return
+        self._is_over = True
+        self._detach(resets=True)
+        self._count(outcome, error)
+        entry, log = self._entry, self._context.access_log
+        if entry is not None and log is not None:
+            entry.status, entry.reason = status, error
+            log.end(entry, self._context.now_ms())
 
     def _count(self, outcome: str, error: str = "") -> None:
         """Count the call, unless it has been counted, and release what a repeat would need."""
@@ -273,6 +289,8 @@ class GrpcCall:
             self._is_answered = True
             counts = self._context.counts
             counts.requests[self.route, outcome] += 1
+            if outcome != "abandoned":
+                counts.began(self.route, self._context.now_ms() - self._began_ms)
             if self._span is not None:
                 self._span.end(counts, error=error)
             self._held, self._block, self._span = None, b"", None

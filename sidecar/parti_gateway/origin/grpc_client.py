@@ -182,9 +182,13 @@ class GrpcClient(asyncio.Protocol):
         shared = self._all
         if not request.is_grpc():
             self._context.counts.requests["", "invalid"] += 1
+            self._context.counts.responses["", "415"] += 1
             self._connection.end(stream, _NOT_GRPC)
             return None
-        call = GrpcCall(self._context, shared.dispatcher, self, self._connection, stream)
+        context, entry = self._context, None
+        if context.access_log is not None:
+            entry = context.access_log.begin(self._caller, b"POST", request.path, context.now_ms())
+        call = GrpcCall(context, shared.dispatcher, self, self._connection, stream, entry)
         if not shared.make_room():
             call.fail(unavailable("OVERLOADED", "the gateway has too many clients and calls"))
             return None
@@ -211,6 +215,8 @@ class GrpcClient(asyncio.Protocol):
             return
         is_minted = not key and bound.route.mint
         call.key = secrets.token_hex(MINTED_KEY_BYTES).encode() if is_minted else key
+        if bound.timeout_ms and not 0 <= timeout_ms <= bound.timeout_ms:
+            timeout_ms = bound.timeout_ms
         if timeout_ms >= 0:
             shared.timed[call] = None
         call.begin(request, self._caller, timeout_ms, is_minted=is_minted)

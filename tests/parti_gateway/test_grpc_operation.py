@@ -1,0 +1,69 @@
+"""gRPC calls in the access log and the metrics, and under a route's timeout and a key's limit."""
+
+from __future__ import annotations
+
+import grpc
+import pytest
+
+from parti_common.formats.gateway_routes import routes_from_flags, routes_to_json
+from parti_http2 import statuses
+from tests.parti_gateway.grpc_rig import ADD, CANCEL, TENANT, ending, grpc_rig
+from tests.support.raw_http2 import RESPONSE, message
+
+pytestmark = pytest.mark.usefixtures("connections_end")
+
+TIMED = routes_to_json(routes_from_flags(["/shop.Carts,header=X-Tenant,timeout=3s"]))
+
+
+def test_the_names_of_the_statuses_are_grpcs():
+    assert dict(enumerate(statuses.NAMES)) == {each.value[0]: each.name for each in grpc.StatusCode}
+
+
+async def test_a_call_is_logged_and_counted_once_with_its_final_status(calls):
+    call, served = await calls.begun()
+    calls.rig.now_ms += 40
+    served.headers(*RESPONSE)
+    served.write(message(b"reply"))
+    await calls.client.until(lambda: call.data)
+    calls.rig.now_ms += 60
+    served.headers(("grpc-status", "9"), end=True)
+    await call.over()
+    cancelled = calls.client.open(ADD, TENANT)
+    await calls.arrival(calls.server)
+    cancelled.cancel()
+    await calls.client.call('/no route" forged=1', TENANT).over()
+    report = calls.origin.gateway.take_report()
+    assert report.responses == {("/shop.Carts", "FAILED_PRECONDITION"): 1, ("", "UNIMPLEMENTED"): 1}
+    *buckets, sum_ms = report.waits["/shop.Carts"]
+    assert (sum(buckets), sum_ms) == (1, 40)
+    lines = calls.origin.logged()
+    names = "path", "status", "bytes", "duration_ms", "partition", "owner", "reason"
+    assert [tuple(line[name] for name in names) for line in lines] == [
+        (ADD, "FAILED_PRECONDITION", 10, 100, 0, "m2", ""),
+        (ADD, "CANCELLED", 0, 0, 0, "m2", "CANCELLED"),
+        ("/no%20route%22%20forged=1", "UNIMPLEMENTED", 0, 0, None, "", "INVALID_ARGUMENT"),
+    ]
+    assert TENANT[1] not in str(lines)
+
+
+@pytest.mark.parametrize(("own", "timeout_ms"), [(None, 3_000), ("9S", 3_000), ("1S", 1_000)])
+async def test_the_shorter_of_the_routes_timeout_and_the_deadline_ends_a_stream(own, timeout_ms):
+    async with grpc_rig(routes=TIMED) as rig:
+        call, served = await rig.begun(*[("grpc-timeout", own)] * bool(own))
+        assert served.fields["grpc-timeout"] == f"{timeout_ms}m"
+        served.headers(*RESPONSE)
+        await rig.advance(timeout_ms)
+        assert await ending(call) == (statuses.DEADLINE_EXCEEDED, "unknown")
+        assert (await served.over()).reset == CANCEL
+
+
+async def test_the_limit_of_a_key_holds_across_origins_and_recovers_after_a_cancellation():
+    async with grpc_rig(requests_per_key_max=1) as rig:
+        call, served = await rig.begun()
+        other = await rig.connect(rig.owner)
+        assert await ending(other.call(ADD, TENANT)) == (statuses.UNAVAILABLE, "no")
+        other.call(ADD, ("x-tenant", "bob"))
+        assert (await rig.arrival(rig.server)).fields["parti-key"] == "bob"
+        call.cancel()
+        await served.over()
+        await rig.round_trip()
