@@ -2,7 +2,7 @@
 FROM python:3.11-slim AS build
 COPY . /src
 RUN python -m venv /opt/agent \
- && /opt/agent/bin/pip install --no-cache-dir "/src[postgres]" "fastapi>=0.135" uvicorn uvloop
+ && /opt/agent/bin/pip install --no-cache-dir "/src[postgres]" "fastapi>=0.135" pydantic-ai-slim uvicorn uvloop
 
 FROM python:3.11-slim
 COPY --from=build /opt/agent /opt/agent

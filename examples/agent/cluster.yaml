@@ -5,8 +5,8 @@ metadata:
   name: agent
 spec:
   replicas: 3
-  partitions: 1024  # about seven for each reply that is running
-  timeouts: {patience: 2m, handover: 1m}  # a deploy waits for running replies
+  partitions: 1024  # about seven for each answer that is running
+  timeouts: {patience: 2m, handover: 1m}  # a deploy waits for running answers
   template:
     spec:
       containers:
@@ -32,5 +32,5 @@ spec:
           readinessProbe:
             tcpSocket: {port: web}
           resources:
-            requests: {cpu: 100m, memory: 128Mi}
+            requests: {cpu: 100m, memory: 256Mi}
           securityContext: *restricted

@@ -1,43 +1,54 @@
-"""The chats over HTTP. All tabs read a reply under the same call id, so they share one turn."""
+"""The chats over HTTP. All tabs read an answer under the same call id, so they share one turn."""
 
 from collections.abc import AsyncIterator
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from typing import Annotated
 
-from fastapi import Body, FastAPI
-from fastapi.sse import EventSourceResponse
+from fastapi import Body, FastAPI, Header
+from fastapi.sse import EventSourceResponse, ServerSentEvent
 from fastapi.staticfiles import StaticFiles
 
 import parti
 from examples.agent.chat import Chat
+
+TIMEOUT_S = 90  # longer than a turn, for which a move may make a call wait
 
 client = parti.Client()
 app = FastAPI(on_startup=[client.__aenter__], on_shutdown=[client.close])
 
 
 @app.get("/chats/{name}", response_class=EventSourceResponse)
-async def follow(name: str) -> AsyncIterator[list[str]]:
-    async for history in client.entity(Chat, name, timeout=90).follow():
-        yield history
+async def follow(name: str) -> AsyncIterator[tuple[int, str]]:
+    async for progress in client.entity(Chat, name, timeout=TIMEOUT_S).follow():
+        yield progress
+
+
+@app.get("/chats/{name}/exchanges")
+async def page(name: str, start: int) -> list[list[str]]:
+    return await client.entity(Chat, name, timeout=TIMEOUT_S).page(start)
 
 
 @app.put("/chats/{name}/{position}")
 async def ask(name: str, position: int, text: Annotated[str, Body(max_length=1_000)]) -> None:
-    await client.entity(Chat, name).add(position, text)
+    await client.entity(Chat, name, timeout=TIMEOUT_S).ask(position, text)
 
 
 @app.get("/chats/{name}/{position}", response_class=EventSourceResponse)
-async def reply(name: str, position: int) -> AsyncIterator[str]:
-    chat = client.entity(Chat, name, call_id=str(position), timeout=90)
-    with suppress(parti.EntityError):  # it was cancelled
-        async for token in chat.reply(position):
-            yield token
+async def answer(
+    name: str, position: int, last_event_id: Annotated[str | None, Header()] = None
+) -> AsyncIterator[ServerSentEvent]:
+    chat = client.entity(Chat, name, call_id=str(position), timeout=TIMEOUT_S)
+    with suppress(parti.EntityError):  # it was stopped, or answered long ago
+        async with aclosing(parti.events(chat.answer(position), after=last_event_id)) as events:
+            async for event in events:
+                yield ServerSentEvent(id=event.id, data={"text": event.value, "first": event.first})
 
 
 @app.delete("/chats/{name}/{position}")
-async def cancel(name: str, position: int) -> None:
-    await client.cancel(Chat.reply, name, str(position), timeout=90)
-    await client.entity(Chat, name).add(position, "(cancelled)")
+async def stop(name: str, position: int) -> None:
+    await client.cancel(Chat.answer, name, str(position), timeout=TIMEOUT_S)
+    # If no answer was running, `on_cancel` has not run, and the question still waits.
+    await client.entity(Chat, name).keep([], position)
 
 
 app.mount("/", StaticFiles(directory="examples/agent/static", html=True))

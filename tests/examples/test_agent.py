@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import ExitStack
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 
 import jsonschema
@@ -17,6 +18,7 @@ import pytest
 import yaml
 from playwright.async_api import Page, async_playwright, expect
 
+import parti
 from parti_cli.dev.cluster import DevCluster
 from parti_operator.children import children
 from parti_operator.spec import parse
@@ -34,7 +36,15 @@ from tests.programs import program
 EXAMPLE = ROOT / "examples" / "agent"
 ONLY_LOOPBACK = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
 WAIT_MS = 120_000
-PREFIX = "I only stand in for a language model. You asked: "
+RECORD_TEXTS = """() => {
+  const answer = document.getElementById("answer");
+  window.texts = [];
+  new MutationObserver(() => texts.push(answer.textContent)).observe(answer, { childList: true });
+}"""
+
+
+def answer_to(question: str, earlier: int) -> str:
+    return f"I am a test model with {earlier} earlier messages. You asked: {question}"
 
 
 @dataclass
@@ -73,6 +83,10 @@ async def running(tmp_path: Path) -> AsyncIterator[Running]:
     with PatientCluster(tmp_path / ".parti" / "dev") as cluster, ExitStack() as stack:
         await asyncio.to_thread(type_in, tmp_path, f"{up} -n 2 --set lease_ttl_ms=20s")
         await eventually(lambda: asyncio.to_thread(is_balanced, cluster), "balance", WAIT_MS / 1000)
+        # A chat of m2, so that the web server's own member stays when the test drains it.
+        table = await asyncio.to_thread(cluster.partitions, "m1")
+        names = (f"zoë{number}" for number in range(1_000))
+        name = next(x for x in names if table[parti.partition_of(x, len(table))].owner == 2)
         listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
         web = [sys.executable, "-m", "uvicorn", "examples.agent.web:app"]
         server = subprocess.Popen(  # noqa: ASYNC220 - returns at once
@@ -88,7 +102,7 @@ async def running(tmp_path: Path) -> AsyncIterator[Running]:
             tabs = [await browser.new_page() for _ in range(2)]
             for tab in tabs:
                 tab.set_default_timeout(WAIT_MS)
-                await tab.goto(f"http://127.0.0.1:{listener.getsockname()[1]}/#zoë")
+                await tab.goto(f"http://127.0.0.1:{listener.getsockname()[1]}/#{name}")
             yield Running(cluster, tabs)
             await browser.close()
 
@@ -96,17 +110,34 @@ async def running(tmp_path: Path) -> AsyncIterator[Running]:
 @pytest.mark.process
 @pytest.mark.external
 @pytest.mark.timeout(400)
-async def test_two_tabs_show_the_same_tokens_and_either_can_cancel(running: Running) -> None:
-    endless = "and " * 240  # its reply would take 50 s
-    await running.ask(endless)
-    await running.shows("#reply", "I only stand in")
-    await running.tabs[1].get_by_role("button", name="Cancel").click()
-    await running.shows("#history p", [endless, "(cancelled)"])
-    await running.ask("<b>why?</b>")
-    history = [endless, "(cancelled)", "<b>why?</b>", f"{PREFIX}<b>why?</b>"]
-    await running.shows("#history p", history)
-    await running.tabs[1].reload()
-    await running.shows("#history p", history)
+async def test_an_answer_survives_a_reload_and_a_drain_and_a_stopped_one_is_kept(
+    running: Running,
+) -> None:
+    first, second = running.tabs
+    await second.goto("about:blank")  # so that the turn has no reader during the reload
+    question = " ".join(map(str, range(240)))  # its answer would take 50 s
+    await running.ask(question)
+    await expect(first.locator("#answer")).to_contain_text("You asked: 0")
+    before = await first.locator("#answer").text_content()
+    await first.reload()
+    await second.goto(first.url)
+    await running.shows("#answer", before)
+    await second.get_by_role("button", name="Stop").click()
+    await running.shows("#history p", [question, "(stopped)"])
+    kept = (await first.locator("#history p").all_text_contents())[1].removesuffix("(stopped)")
+    assert kept.startswith(before)
+    assert answer_to(question, 0).startswith(kept)
+    assert running.model_calls == 1
+
+    question = "<b>why?</b> " + " ".join(map(str, range(40)))  # outlasts the move's patience
+    await running.ask(question)
+    await running.shows("#answer", "I am a test")
+    await first.evaluate(RECORD_TEXTS)
+    await asyncio.to_thread(running.cluster.drain, "m2")
+    await running.shows("#history p", [question, answer_to(question, 2)])
+    texts = await first.evaluate("texts.filter(Boolean)")
+    assert all(later.startswith(earlier) for earlier, later in pairwise(texts))
+    assert answer_to(question, 2).startswith(texts[-1])
     assert running.model_calls == 2
 
 
@@ -114,24 +145,25 @@ async def test_two_tabs_show_the_same_tokens_and_either_can_cancel(running: Runn
 @pytest.mark.external
 @pytest.mark.long
 @pytest.mark.timeout(400)
-async def test_a_reload_during_a_turn_of_20_seconds_calls_the_model_once(
+async def test_a_deployment_waits_for_an_answer_that_has_no_reader(
     running: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=":")  # for new workers
-    question = " ".join(map(str, range(90)))
+    question, url = " ".join(map(str, range(90))), running.tabs[0].url
     await running.ask(question)
-    await running.shows("#reply", "I only")
+    await running.shows("#answer", "I am a test")
+    for tab in running.tabs:
+        await tab.goto("about:blank")
     # `parti dev reload` without the start of an interpreter, which could outlast the turn.
-    reloading = asyncio.create_task(asyncio.to_thread(running.cluster.reload_workers))
-    await running.shows("#history p", [question, PREFIX + question])
-    await reloading
+    await asyncio.to_thread(running.cluster.reload_workers)
+    for tab in running.tabs:
+        await tab.goto(url)
+    await running.shows("#history p", [question, answer_to(question, 0)])
     assert running.model_calls == 1
-    await running.ask("again")
-    await running.shows("#history p", [f"{PREFIX}again"])
 
 
-def test_the_example_has_at_most_80_lines_of_python() -> None:
-    assert sum(len(path.read_text().splitlines()) for path in EXAMPLE.glob("*.py")) <= 80
+def test_the_example_has_at_most_120_lines_of_python() -> None:
+    assert sum(len(path.read_text().splitlines()) for path in EXAMPLE.glob("*.py")) <= 120
 
 
 def test_its_cluster_becomes_valid_objects() -> None:
