@@ -85,8 +85,9 @@ async def running(tmp_path: Path) -> AsyncIterator[Running]:
         await eventually(lambda: asyncio.to_thread(is_balanced, cluster), "balance", WAIT_MS / 1000)
         # A chat of m2, so that the web server's own member stays when the test drains it.
         table = await asyncio.to_thread(cluster.partitions, "m1")
+        own_id = (await asyncio.to_thread(cluster.status, "m1")).member_id
         names = (f"zoë{number}" for number in range(1_000))
-        name = next(x for x in names if table[parti.partition_of(x, len(table))].owner == 2)
+        name = next(x for x in names if table[parti.partition_of(x, len(table))].owner != own_id)
         listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
         web = [sys.executable, "-m", "uvicorn", "examples.agent.web:app"]
         server = subprocess.Popen(  # noqa: ASYNC220 - returns at once
@@ -133,7 +134,8 @@ async def test_an_answer_survives_a_reload_and_a_drain_and_a_stopped_one_is_kept
     await running.ask(question)
     await running.shows("#answer", "I am a test")
     await first.evaluate(RECORD_TEXTS)
-    await asyncio.to_thread(running.cluster.drain, "m2")
+    admin = running.cluster.addresses("m1").admin
+    await asyncio.to_thread(type_in, ROOT, f"parti drain m2 --addr {admin}")
     await running.shows("#history p", [question, answer_to(question, 2)])
     texts = await first.evaluate("texts.filter(Boolean)")
     assert all(later.startswith(earlier) for earlier, later in pairwise(texts))

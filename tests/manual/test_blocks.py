@@ -62,7 +62,7 @@ RUN: dict[str, dict[str, str]] = {
     "docs/protocol.md": {"sh": "manual/test_protocol_page.py"},
     "docs/releasing.md": {"sh": "repo/test_packaging.py"},
     "docs/runbooks.md": {"sh": _HERE},
-    "docs/sdk.md": {"python": _HERE},
+    "docs/sdk.md": {"python": _HERE, "console": _HERE},
     "docs/security.md": {"bash": "parti_cli/test_tls.py"},
     "docs/senders.md": {"yaml": "parti_operator/injection/test_review.py"},
     "docs/split.md": {"python": "parti/test_split.py"},

@@ -25,7 +25,12 @@ from tests.programs import program
 @pytest.mark.process
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(
-    "page", [pytest.param("README.md", marks=pytest.mark.external), "docs/getting-started.md"]
+    "page",
+    [
+        pytest.param("README.md", marks=pytest.mark.external),
+        "docs/getting-started.md",
+        "docs/sdk.md",
+    ],
 )
 def test_a_first_session_prints_what_it_shows(page: str, tmp_path: Path) -> None:
     if page == "README.md":
@@ -97,7 +102,7 @@ async def test_the_fencing_page_reads_after_it_has_raised_the_fence() -> None:
 
 async def test_typed_keys_are_one_key_after_the_page_has_normalized_them() -> None:
     found: dict[str, Any] = {}
-    exec("\n".join(blocks(DOCS / "sdk.md", "python")), found)
+    exec(next(x for x in blocks(DOCS / "sdk.md", "python") if "def key_of" in x), found)
     mac, windows = "cafe\u0301", "caf\u00e9"
     partition_of = FakeSidecar(partitions=65_536).partition_of
     assert partition_of(mac) != partition_of(windows)

@@ -37,6 +37,9 @@ class Log(kinds.Log):
         async for _ in self.changes():
             yield self.lines
 
+    async def echo_headers(self) -> AsyncIterator[dict[str, str]]:
+        yield dict(self.headers)
+
     @parti.shared
     async def same(self) -> AsyncIterator[str]:
         async for _ in self.changes():
@@ -78,7 +81,12 @@ async def route(request: pytest.FixtureRequest, box: Hosted, app: Application) -
 
 
 async def events(
-    url: str, method: str, *args: object, query: str = "", after: str | None = None
+    url: str,
+    method: str,
+    *args: object,
+    query: str = "",
+    after: str | None = None,
+    headers: str = "",
 ) -> AsyncIterator[Any]:
     """Yield the chunks of a streamed call, and last its final event or its failed response.
 
@@ -89,10 +97,11 @@ async def events(
     with closing(writer):
         head = f"POST /v1/entities/Log/{method}?key=k{query} HTTP/1.1\r\nhost: {at.netloc}\r\n"
         head += f"last-event-id: {after}\r\n" if after else ""
+        head += headers
         head += f"accept: text/event-stream\r\ncontent-length: {len(body)}\r\n\r\n"
         writer.write(head.encode() + body)
-        first, headers = await read_head(reader)
-        if headers["content-type"] != "text/event-stream":
+        first, answered = await read_head(reader)
+        if answered["content-type"] != "text/event-stream":
             yield int(first.split()[1])
             return
         name = event_id = ""
@@ -165,6 +174,17 @@ async def test_a_subscription_s_event_id_names_its_state(route: str) -> None:
     async with aclosing(events(route, "same", after=last_id)) as chunks:
         new_id, equal = await anext(chunks)
     assert (new_id != last_id, equal) == (True, data)
+
+
+async def test_a_streamed_call_passes_on_its_headers_and_trace(
+    box: Hosted, app: Application
+) -> None:
+    await box.restart(Log)
+    parent = f"00-{'a' * 32}-{'b' * 16}-01"
+    more = f"parti-h-tenant: k%C3%A4se\r\ntraceparent: {parent}\r\ncookie: secret\r\n"
+    headers, end = await rest(events(app.url, "echo_headers", headers=more))
+    assert (headers["tenant"], headers["traceparent"][:35], end) == ("käse", parent[:35], END)
+    assert "cookie" not in headers
 
 
 async def test_hanging_up_rolls_the_turn_back(route: str) -> None:

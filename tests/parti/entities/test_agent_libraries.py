@@ -51,7 +51,7 @@ async def from_langchain() -> AsyncIterator[str]:
 
     chain = GenericFakeChatModel(messages=iter([TEXT])) | StrOutputParser()
     async for token in chain.astream("why?"):
-        yield "".join(token)
+        yield token
 
 
 MODELS = {"anyio": from_anyio, "pydantic-ai": from_pydantic_ai, "langchain": from_langchain}
