@@ -140,6 +140,12 @@ async def test_an_answer_survives_a_reload_and_a_drain_and_a_stopped_one_is_kept
     texts = await first.evaluate("texts.filter(Boolean)")
     assert all(later.startswith(earlier) for earlier, later in pairwise(texts))
     assert answer_to(question, 2).startswith(texts[-1])
+    # An EventSource that reconnects sends this header.
+    url = first.url.replace("/#", "/chats/") + "/1"
+    events = (await (await first.request.get(url)).text()).strip().split("\n\n")
+    last_id = events[-2].partition("id: ")[2].partition("\n")[0]
+    rest = await first.request.get(url, headers={"Last-Event-ID": last_id})
+    assert (await rest.text()).strip() == events[-1]
     assert running.model_calls == 2
 
 

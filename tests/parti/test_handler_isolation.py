@@ -12,6 +12,7 @@ import pytest
 
 import parti
 from parti._limits import HANDLER_THREADS
+from parti._serving.lanes import Runners
 from tests.parti.entities.tapped import until
 from tests.parti.test_streaming import outcome, serving
 
@@ -61,6 +62,27 @@ async def test_a_runner_that_is_cancelled_at_any_moment_leaves_no_lane_behind() 
         runners.wake = wake_and_cancel_once
         sends = [setup.client.send(key="k", payload=x, timeout=20) for x in "abc"]
         assert [reply.payload for reply in await asyncio.gather(*sends)] == [b"a", b"b", b"c"]
+
+
+async def test_a_stream_may_be_withdrawn_while_its_runner_yields(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    begin_slice, yielding = Runners._begin_slice, asyncio.Event()
+
+    async def yield_until_withdrawn(runners: Runners) -> int:
+        monkeypatch.undo()
+        yielding.set()
+        lane = runners.callers.waiting()
+        await until(lambda: not lane.queue)
+        return await begin_slice(runners)
+
+    async with serving("fake") as setup:
+        monkeypatch.setattr(Runners, "_begin_slice", yield_until_withdrawn)
+        async with setup.client.stream(key="k", payload="withdrawn"):
+            await yielding.wait()
+        await until(lambda: not setup.worker._attachment.assignments.by_partition[0].lanes)
+        assert (await setup.client.send(key="k", payload="a")).payload == b"a"
+        assert setup.script.log == ["begin a", "end a"]
 
 
 @pytest.mark.parametrize("cleanup_fails", [False, True])

@@ -32,6 +32,7 @@ SEEDS = [int(os.environ["PARTI_SEED"])] if "PARTI_SEED" in os.environ else list(
 KEYS, PARTITIONS, READERS, CHUNKS = "abc", 2, 24, 10
 PADDING = " " * 40_000  # two chunks fill a stream's window
 PRODUCED: Counter[str] = Counter()
+MOVES = "moves"  # the key under which `PRODUCED` counts the finished moves
 LOCAL = threading.local()
 
 
@@ -161,7 +162,7 @@ def plans(rng: random.Random, forms: list[str], ends: list[str]) -> list[Plan]:
 
 async def read(plan: Plan, chunks: AsyncIterator, cancel: Callable[[], Awaitable]) -> list[str]:
     """Read a stream as the plan says, and return its chunks."""
-    got = []
+    got, moves = [], PRODUCED[MOVES]
     async with aclosing(chunks):
         async for chunk in chunks:
             got.append((chunk if isinstance(chunk, str) else chunk.decode()).strip())
@@ -170,8 +171,9 @@ async def read(plan: Plan, chunks: AsyncIterator, cancel: Callable[[], Awaitable
             if plan.end == "cancel":
                 await cancel()
                 continue
-            if plan.end == "stall":  # until the generator waits at a `yield` for its window
-                await until(lambda: PRODUCED[plan.name] >= plan.count + 2)
+            # Stall until the generator waits for its window. A move may have stopped it before.
+            if plan.end == "stall":
+                await until(lambda: PRODUCED[plan.name] > plan.count + 1 or PRODUCED[MOVES] > moves)
             break
     return got
 
@@ -191,6 +193,7 @@ async def run_all(rng: random.Random, sidecar: FakeSidecar, callers: list[Awaita
             await asyncio.sleep(0)
         if rng.random() < 0.06:
             await sidecar.move(rng.randrange(PARTITIONS), timeout=20)
+            PRODUCED[MOVES] += 1
     await asyncio.gather(*tasks)
 
 
@@ -250,18 +253,19 @@ async def test_no_caller_notices_how_other_streams_of_an_entity_end(seed: int) -
         kept[name] = True
 
     async def speaker(plan: Plan) -> None:
-        async def cancel() -> None:
-            kept[plan.name] = not await box.client.cancel(Room.speak, plan.key, plan.name)
+        cancelling = []
 
-        room = box.entity(Room, plan.key, call_id=plan.name, timeout=20)
-        try:
+        async def cancel() -> None:
+            # The reader goes on meanwhile: a move holds this call back and waits for the stream.
+            call = box.client.cancel(Room.speak, plan.key, plan.name)
+            cancelling.append(await asyncio.sleep(0, asyncio.create_task(call)))
+
+        room, got = box.entity(Room, plan.key, call_id=plan.name, timeout=20), None
+        with suppress(Cancelled):
             got = await read(plan, room.speak(plan.name, plan.held, plan.form), cancel)
-        except Cancelled:
-            assert not kept[plan.name]
-            return
         if plan.end in ("finish", "cancel"):
-            assert got == plan.whole
-            assert kept.setdefault(plan.name, True)
+            kept[plan.name] = not any(await asyncio.gather(*cancelling))
+            assert got == (plan.whole if kept[plan.name] else None)
 
     async def watcher(plan: Plan) -> None:
         chunks = box.entity(Room, plan.key, timeout=20).watch(plan.name, plan.held, plan.form)
