@@ -54,6 +54,10 @@ class Application:
         self._loop = asyncio.get_running_loop()
         self._head = _request_head(endpoint, manifest)
         self._numbers = itertools.count(1)
+        self._jobs: set[Job] = set()  # all that have not ended
+        # One timer serves all jobs, because a timer for each would be 4 % of the host's time.
+        self._timer: asyncio.TimerHandle | None = None
+        self._expiry_s = math.inf
         self._queue: deque[Job] = deque()
         self._suspects: list[Job] = []  # jobs that wait to run alone
         self._suspect: Job | None = None  # the one that is running
@@ -69,13 +73,15 @@ class Application:
         if self._closed:
             raise AbandonedError(self._closed)
         job.number, job.deadline_s = next(self._numbers), self._loop.time() + job.timeout_s
-        timer = self._loop.call_later(job.timeout_s, self._expire, job)
+        self._jobs.add(job)
+        if job.deadline_s < self._expiry_s:
+            self._expire_at(job.deadline_s)
         (self._suspects if job.losses >= limits.LOSSES_BEFORE_ALONE else self._queue).append(job)
         self._schedule_flush()
         try:
             return await job.answer
         finally:
-            timer.cancel()
+            self._jobs.remove(job)
             self._withdraw(job)
 
     async def watch(self, silence_s: Callable[[], float], turn_timeout_s: float) -> str:
@@ -125,6 +131,7 @@ class Application:
                 job.answer.set_exception(AbandonedError(why))
         self._queue, self._suspects, self._requests = deque(), [], set()
         self._pool.close()
+        self._expire_at(math.inf)
 
     # -- sending
 
@@ -232,11 +239,22 @@ class Application:
         else:
             self._queue.appendleft(job)
 
-    def _expire(self, job: Job) -> None:
-        if not job.answer.done():
-            self._counts.timed_out_turns += 1
-            text = f"the application did not answer within {job.timeout_s:g} s"
-            job.answer.set_result(Line(failed=text))
+    def _expire_at(self, time_s: float) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._expiry_s = time_s
+        self._timer = self._loop.call_at(time_s, self._expire) if time_s < math.inf else None
+
+    def _expire(self) -> None:
+        now_s, next_s = self._loop.time(), math.inf
+        for job in self._jobs:
+            if job.deadline_s > now_s:
+                next_s = min(next_s, job.deadline_s)
+            elif not job.answer.done():
+                self._counts.timed_out_turns += 1
+                text = f"the application did not answer within {job.timeout_s:g} s"
+                job.answer.set_result(Line(failed=text))
+        self._expire_at(max(next_s, now_s + limits.EXPIRY_PAUSE_S))
 
     def _withdraw(self, job: Job) -> None:
         """Forget a job that has ended, and hang up if its request has no other unanswered job."""

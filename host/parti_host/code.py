@@ -40,7 +40,7 @@ from parti.entities._hosting import (
 from parti_host.application import AbandonedError, Application
 from parti_host.kinds import OK, RemoteKind, state_fields
 from parti_host.lines import Job, Line
-from parti_host.logs import Grant, LogReads, change_logs
+from parti_host.logs import LogReads, change_logs
 from parti_host.losses import Losses, until_losses_saved
 from parti_host.plans import read_reminder, read_tell
 
@@ -92,7 +92,8 @@ class RemoteCode:
             for tell in line.tells or ():
                 read_tell(turn, tell, self.kinds, now_ms)
             state = bytes(line.state) or (b"null" if line.deleted else b"")
-            change_logs(turn.logs, line, deleted=line.deleted or state == b"null")
+            if turn.logs is not None or line.append or line.drop_before:
+                change_logs(turn.logs, line, deleted=line.deleted or state == b"null")
             if state:
                 _record_state(effect, target.kind, state)
         except (ValueError, TypeError) as error:
@@ -161,7 +162,15 @@ class RemoteCode:
         if logs is not None and logs.names:
             grant = self._reads.grant(logs)
             job.fields += self._reads.fields(grant)
-        line = await self._answer(job, cell, grant)
+        try:
+            line = await self._application.run(job)
+        except AbandonedError as error:
+            line = await _started_over(job, cell, str(error))
+        finally:
+            if grant is not None:
+                self._reads.revoke(grant)
+        if grant is not None and grant.unavailable and line.failed is not None:
+            line = await _started_over(job, cell, grant.unavailable)
         others = (line.error, line.failed, line.refused, line.busy)
         if others.count(None) + (not line.ok) != len(others):
             text = "its answer must have exactly one of ok, error, failed, refused and busy"
@@ -174,24 +183,6 @@ class RemoteCode:
         if job.was_lost:
             raise InterruptedCallError(f"{title} was interrupted; then: {why}")
         raise (BusyError if line.refused is None else RefusedError)(f"{title}: {why}")
-
-    async def _answer(self, job: Job, cell: Cell, grant: Grant | None) -> Line:
-        """Return the job's line, or raise GiveBack if the call should start over."""
-        try:
-            line = await self._application.run(job)
-        except AbandonedError as error:
-            obstacle = str(error)
-        else:
-            obstacle = grant.unavailable if grant and line.failed is not None else ""
-            if not obstacle:
-                return line
-        finally:
-            if grant is not None:
-                self._reads.revoke(grant)
-        if not job.was_lost:
-            raise GiveBack(obstacle, after=entity_limits.GIVE_BACK_S)
-        await until_losses_saved(cell)
-        return Line(busy=obstacle)
 
 
 class HostWorker(EntityWorker):
@@ -235,6 +226,14 @@ def without_traceback(record: logging.LogRecord) -> bool:
     return True
 
 
+async def _started_over(job: Job, cell: Cell, why: str) -> Line:
+    """Raise GiveBack for a job that should start over; return a line instead if it was lost."""
+    if not job.was_lost:
+        raise GiveBack(why, after=entity_limits.GIVE_BACK_S) from None
+    await until_losses_saved(cell)
+    return Line(busy=why)
+
+
 def _job(
     cell: Cell,
     state: bytes,
@@ -246,7 +245,7 @@ def _job(
 ) -> Job:
     if call.logs is not None and call.logs.saved and state == target.kind.initial():
         state = state_fields(target.kind.version, b"{}")  # answering `null` would delete the logs
-    if headers := call.headers:
+    if call.given_headers and (headers := call.headers):
         more += b',"headers":%b' % to_json(headers)
     if call.call_id:
         more += b',"call_id":%b' % to_json(call.call_id)

@@ -23,6 +23,7 @@ LOSSES_MAX: Final = 3
 LOSSES_KEPT_MS: Final = 3_600_000  # as long as a caller can keep repeating a call
 LOSS_SAVE_S_MAX: Final = 5.0
 
+EXPIRY_PAUSE_S: Final = 0.02  # at least, between two searches for jobs that have timed out
 PROBE_EVERY_S: Final = 2.0
 PROBE_TIMEOUT_S: Final = 3.0
 PROBE_FAILURES_MAX: Final = 3

@@ -10,6 +10,7 @@ import pytest
 import parti
 from parti_host import application, limits
 from parti_host.code import without_traceback
+from parti_host.lines import Job
 from parti_host.manifest import read_manifest
 from parti_host.settings import read_settings
 from parti_http1.dialling import Endpoint
@@ -241,6 +242,19 @@ async def test_a_turn_that_times_out_fails_and_the_host_hangs_up(app):
             await box.entity(Log, "a").add_slowly("g")
         await until(lambda: app.hangups == len(app.seen))
         assert await box._options["store"].keys("Log") == []
+
+
+async def test_each_job_times_out_at_its_own_deadline(box, app):
+    def job(timeout_s):
+        fields = b'"method":"add_slowly","args":["g"],"state":null'
+        future = asyncio.get_running_loop().create_future()
+        return ensure_future(box.host.application.run(Job(fields, timeout_s, future)))
+
+    patient, later, sooner = job(3_600), job(0.2), job(0.05)
+    assert "within 0.05 s" in (await sooner).failed
+    assert "within 0.2 s" in (await later).failed
+    GATES["g"].open.set()
+    assert bytes((await patient).ok) == b"1"
 
 
 async def test_a_late_or_doubled_answer_is_ignored(box, app):

@@ -119,6 +119,8 @@ def entity_key(key: object) -> str:
     """Return the key as text; raise if it cannot be routed or stored in every database."""
     if type(key) is str and key.isascii() and 0 < len(key) <= KEY_BYTES_MAX and "\0" not in key:
         return key  # Fast path for the usual key, since this function runs twice for each call.
+    if type(key) is bytes and key.isascii() and 0 < len(key) <= KEY_BYTES_MAX and 0 not in key:
+        return key.decode()  # the same key, as the worker gets it
     text = as_text(key, "key of an entity")
     if b"\0" in checked_key(text):
         raise ValueError("the key of an entity cannot hold the character NUL")
