@@ -71,6 +71,7 @@ class Ownership:
         self.counts = WorkerCounts()
         # The cluster's id and partition count, as last reported by the sidecar.
         self.cluster_id = ""
+        self.runs_application_code = True  # false in the entity host
         self.partition_count = 0
         self.sidecar_drain_s = 0.0  # the sidecar's `drain_ms`; 0 if it has not reported it
         self.sidecar_silence_s = 0.0  # its `worker_silence_ms`, likewise

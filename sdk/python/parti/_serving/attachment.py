@@ -47,6 +47,7 @@ class Attachment:
         self.welcomed = False
         self.outbox = Outbox(self._wake)
         self.runners = Runners(handler, threads, ownership.counts)
+        self.runners.ends_suspended = ownership.runs_application_code
         self.assignments = Assignments(
             ownership, self.outbox, self.runners, concurrency, hello.credits, self._wake
         )

@@ -8,7 +8,8 @@ blocks only its own lane.
 
 A runner ends after a handler that suspended or was a generator, and a new one continues the lane.
 Such a handler may have left something bound to its task: the cancel scope of an abandoned helper
-generator cancels that task later, and would hit an unrelated message.
+generator cancels that task later, and would hit an unrelated message. The entity host runs no
+application code in its process, so it keeps its runners.
 
 The number of busy runners is bounded by the worker's credits plus the records that feeds have
 offered. Such records have negative ids, and their outcome goes to the feed.
@@ -86,6 +87,7 @@ class Runners:
         self._lease_until_ms = 0
         self.prolonged = asyncio.Event()  # pulsed on every lease renewal
         self.crash = Crash()
+        self.ends_suspended = True  # whether a runner ends after a handler that suspended
         # A default reply size limit, used until the sidecar reports its own.
         self.payload_bytes_max = limits.GRPC_MESSAGE_BYTES_MAX // 2
         # The (partition, epoch) pairs that are ending, for which no new handler may start.
@@ -247,7 +249,7 @@ class Runners:
                 context = self._context.copy()
                 if message.headers:
                     context.run(join_trace, message.headers)
-                result = await _drive(lane, context, handler(message))
+                result = await _drive(lane, context, handler(message), self.ends_suspended)
                 if type(result) is not bytes and is_generator(result):
                     result = await _drive(lane, context, self._generate(lane, message, result))
             except NotStartedError:
@@ -431,8 +433,13 @@ def _is_cancelled(lane: Lane, error: BaseException) -> bool:
 
 
 @types.coroutine
-def _drive(lane: Lane, context: Context, work: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
-    """Await a coroutine inside `context`, and record in the lane whether it suspends.
+def _drive(
+    lane: Lane,
+    context: Context,
+    work: Coroutine[Any, Any, T],
+    records: bool = True,  # noqa: FBT001, FBT002
+) -> Generator[Any, Any, T]:
+    """Await a coroutine inside `context`, and with `records`, note in the lane if it suspends.
 
     A task would keep its context variables from leaking as well, at ten times the cost.
     """
@@ -443,7 +450,8 @@ def _drive(lane: Lane, context: Context, work: Coroutine[Any, Any, T]) -> Genera
             waits_for = context.run(resume, value)
         except StopIteration as end:
             return cast("T", end.value)
-        lane.suspended = True
+        if records:
+            lane.suspended = True
         try:
             resume, value = work.send, (yield waits_for)
         except BaseException as error:  # noqa: BLE001  # forwarded, also a cancellation
