@@ -67,6 +67,14 @@ async def test_state_and_ids_outlive_the_application_and_the_host(cluster):
     assert (await call(url, "Log.nope", "a", **PATIENT)).status == 404
 
 
+async def test_the_host_logs_a_failed_method_without_its_own_traceback(cluster):
+    got = await call(url_of(cluster), "Log.answer", "k7", {"failed": "oops"}, **PATIENT)
+    assert got.status == 502
+    logs = "".join(cluster.files.log(name, Part.HOST).read_text() for name in ("m1", "m2"))
+    assert "key 'k7', Log.answer: oops" in logs
+    assert "ApplicationError" not in logs
+
+
 async def metric(cluster: DevCluster, name: str) -> float:
     """Return the sum of a metric over all members."""
     pages = [await http(url_of(cluster, one), "/metrics", method="GET") for one in ("m1", "m2")]
