@@ -30,8 +30,8 @@ OWNERSHIP: Final = (
         "more members vote than the policy says",
         "parti_shard/leader/voter_rules.py",
         "_target",
-        "number = min(given.policy.voters_max, max(able, 1))",
-        "number = max(able, 1)",
+        "number = max(sum(islice(able, given.policy.voters_max)), 1)",
+        "number = max(sum(able), 1)",
         (
             _MEMBERSHIP + "the_next_action",
             _VOTERS + "the_number_of_voters_follows_the_policy",

@@ -65,6 +65,9 @@ class Coordinator:
         self._leading = False
         self._members = Standings(table, keeper)
         self._roster_revision = -1
+        # When a report changed that the standings do not reflect yet. All members report at once to
+        # a new leader, which judges them once instead of once for each report.
+        self._reported_at_ms: int | None = None
         self._free: set[PartitionId] = set()
         self._planned_owners: dict[PartitionId, MemberId] = {}  # planned owners of queued orphans
         self._revoking: dict[PartitionId, int] = {}  # partition -> when this leader saw the revoke
@@ -106,6 +109,7 @@ class Coordinator:
         self._window.clear()
         self._urgent_stale = False
         self._members.clear()
+        self._reported_at_ms = None
         self.announcements.clear()
         self._items.clear()
         for kept in (
@@ -130,7 +134,7 @@ class Coordinator:
         if refusal is not None:
             return refusal
         if self._members.record(renew, now_ms):
-            self._standings_changed(now_ms)
+            self._reported_at_ms = now_ms
         paused = dict(renew.paused)
         for partition, epoch in renew.released:
             if partition < self._table.partitions:
@@ -143,6 +147,8 @@ class Coordinator:
         """Update the coordinator's state from the table. Call it after entries are applied."""
         if not self._leading:
             return
+        if self._table.roster_revision == self._roster_revision:  # otherwise they are judged below
+            self._judge_reports()
         load_by, self._load_by = self._load_by, self._table.policy.load_by
         if len(self._load.loads) != self._table.partitions or load_by is not self._load_by:
             self._load.begin(self._table.partitions, now_ms)
@@ -170,6 +176,7 @@ class Coordinator:
         """Return the batches to be proposed now, in this order, one entry each."""
         if not self._leading:
             return []
+        self._judge_reports()
         self._proposals.expire(now_ms)
         self._cool_down(now_ms)
         if self._load.turn(now_ms) and self._table.policy.load_aware:
@@ -179,11 +186,13 @@ class Coordinator:
         self._stop_overdue(now_ms)
         batches: list[list[Command]] = []
         for commands in (self._expire(now_ms), self._place(now_ms), self._move(now_ms)):
+            if commands:
+                self._proposals.add(commands, now_ms)
+                batches.extend(entries(commands))
+        if self.announcements.since_ms:
+            commands = self.announcements.due(self._members.of, now_ms)
             self._proposals.add(commands, now_ms)
             batches.extend(entries(commands))
-        commands = self.announcements.due(self._members.of, now_ms)
-        self._proposals.add(commands, now_ms)
-        batches.extend(entries(commands))
         return batches
 
     def plan(self) -> list[PlannedMove]:
@@ -202,6 +211,7 @@ class Coordinator:
 
     def standing(self, member: MemberId) -> tuple[Standing, str] | None:
         """Return a member's placement standing and the reason; None on a follower."""
+        self._judge_reports()
         if member not in self._members.of:
             return None
         return self._members.of[member], self._members.reasons[member]
@@ -247,6 +257,9 @@ class Coordinator:
         revoking = {p for p, phase in enumerate(phases) if phase == Phase.REVOKING}
         assert self._revoking.keys() == revoking, (self._revoking, revoking)
         assert self.announcements.since_ms.keys() == self._table.announced.keys()
+        assert self.announcements.obsolete <= self.announcements.since_ms.keys()
+        if self._reported_at_ms is None and self._roster_revision == self._table.roster_revision:
+            self._members.check_invariants()
 
     # -- following the table
 
@@ -281,8 +294,13 @@ class Coordinator:
         if pinned != owner or owner not in self._members.receivers:
             self._urgent_stale = True
 
+    def _judge_reports(self) -> None:
+        if self._reported_at_ms is not None:
+            self._standings_changed(self._reported_at_ms)
+
     def _standings_changed(self, now_ms: int) -> None:
         """Reevaluate every member and replan: urgent moves at once, rebalancing after a delay."""
+        self._reported_at_ms = None
         self._roster_revision = self._table.roster_revision
         for member, reason in self._members.reevaluate(now_ms).items():
             self._log_event(now_ms, f"member {member:#x} {reason}")
@@ -300,6 +318,7 @@ class Coordinator:
         *,
         respect_cooldown: bool = True,
     ) -> Plan:
+        self._judge_reports()
         self.stats.plans += 1
         given = PlanInputs(
             standings=self._members.of,
@@ -313,6 +332,8 @@ class Coordinator:
         return make_plan(self._table, given)
 
     def _cool_down(self, now_ms: int) -> None:
+        if not self._cooling:
+            return
         cooldown_ms = self._table.policy.partition_cooldown_ms
         over = takewhile(lambda each: now_ms - each[1] >= cooldown_ms, self._cooling.items())
         for partition, _ in list(over):
@@ -359,6 +380,9 @@ class Coordinator:
 
     def _place(self, now_ms: int) -> list[Command]:
         """Return the commands that grant released and unowned partitions."""
+        if not (self._released or self._free):
+            self._planned_owners.clear()
+            return []
         answers = {
             partition: self._answer_release(partition, now_ms)
             for partition in self._proposals.releases(self._table, self._released)
@@ -453,13 +477,13 @@ class Coordinator:
             return None
         if policy.load_aware and not self._load.measured:
             return None
-        if any(self._keeper.is_stopped(session) for session in self._table.sessions):
-            return None
         return self._window.due_ms(policy.coalesce_quiet_ms, policy.coalesce_max_ms)
 
     def _plan_improvements(self, now_ms: int) -> None:
         due_ms = self._improvement_due_ms()
         if due_ms is None or now_ms < due_ms:
+            return
+        if any(self._keeper.is_stopped(session) for session in self._table.sessions):
             return
         self._window.clear()
         self._improving = deque(self._make_plan().improving)

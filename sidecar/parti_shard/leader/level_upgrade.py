@@ -46,6 +46,7 @@ class LevelUpgrade:
         self._counts_for = 0  # the level that `_able_since_ms` refers to
         self._checked_at_ms = 0
         self._proposed_until_ms = 0
+        self._blocked_until_ms = 0  # the members are not checked again before this time
 
     @property
     def next_level(self) -> int:
@@ -86,7 +87,10 @@ class LevelUpgrade:
         self._update_wait(now_ms)
         if self.newest_level < self.next_level or now_ms < self._proposed_until_ms:
             return []
-        if self.remaining_wait_ms(now_ms) or self.blockers():
+        if self.remaining_wait_ms(now_ms) or now_ms < self._blocked_until_ms:
+            return []
+        if self.blockers():
+            self._blocked_until_ms = now_ms + CHECK_EVERY_MS
             return []
         self._proposed_until_ms = now_ms + PROPOSAL_DEADLINE_MS
         return [[Raise(self.next_level)]]

@@ -99,6 +99,8 @@ class Proposals:
 
     def expire(self, now_ms: int) -> None:
         """Drop the pending commands whose deadline has passed."""
+        if not (self._partitions or self._sessions):
+            return
         late = takewhile(lambda each: now_ms >= each[1][1], self._partitions.items())
         for partition, _ in list(late):
             self.settle(partition)

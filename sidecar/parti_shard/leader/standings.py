@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from msgspec.structs import replace
-
-from parti_shard.ids import LogIndex, MemberId
+from parti_shard.ids import MemberId
 from parti_shard.leases.lease import LeaseKeeper
 from parti_shard.placement.eligibility import Report, Standing, judge, receivers
 from parti_shard.placement.failing_workers import (
     FailingEverywhere,
+    Judged,
     cordon_failing,
     failed_everywhere,
 )
@@ -51,12 +50,7 @@ class Standings:
         """Judge every member again, and return the reasons that have changed."""
         members = self._table.members
         self.reports = {m: report for m, report in self.reports.items() if m in members}
-        judged = {
-            member: judge(
-                record, self.reports.get(member), stopped=self._keeper.is_stopped(record.session)
-            )
-            for member, record in members.items()
-        }
+        judged = self._judge_all()
         failed_by_member = {member: report.not_taken for member, report in self.reports.items()}
         self.failing_everywhere.follow(failed_everywhere(judged, failed_by_member), now_ms)
         judged = cordon_failing(judged, failed_by_member, self.failing_everywhere.partitions)
@@ -65,7 +59,25 @@ class Standings:
         before, self.reasons = self.reasons, {m: reason for m, (_, reason) in judged.items()}
         return {m: reason for m, reason in self.reasons.items() if before.get(m) != reason}
 
+    def check_invariants(self) -> None:
+        """Assert that the standings follow from the reports. Valid if none awaits `reevaluate`."""
+        failed_by_member = {member: report.not_taken for member, report in self.reports.items()}
+        everywhere = self.failing_everywhere.partitions
+        judged = cordon_failing(self._judge_all(), failed_by_member, everywhere)
+        for member, (standing, _) in judged.items():
+            # A deaf session is stopped without a new judgement; its expiry brings one.
+            stopped = self._keeper.is_stopped(self._table.members[member].session)
+            assert stopped or self.of[member] is standing, (member, self.of[member], standing)
 
-def _standing_fields(report: Report) -> Report:
-    """Return a member's report without the fields that do not affect placement."""
-    return replace(report, applied_index=LogIndex(0), at_ms=0)
+    def _judge_all(self) -> Judged:
+        return {
+            member: judge(
+                record, self.reports.get(member), stopped=self._keeper.is_stopped(record.session)
+            )
+            for member, record in self._table.members.items()
+        }
+
+
+def _standing_fields(report: Report) -> tuple[object, ...]:
+    """Return the fields of a member's report that affect placement."""
+    return report.session, report.worker_ready, report.draining, report.deaf, report.not_taken

@@ -24,6 +24,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from itertools import islice
 from typing import TypeAlias
 
 import msgspec
@@ -123,10 +124,11 @@ def next_action(membership: Membership) -> Action | None:
 
 def _leaving(given: Membership) -> Action | None:
     """Demote, then remove, departing members; also remove records outside the configuration."""
+    learners = frozenset(given.conf.learners)
     for member, candidate in sorted(given.members.items()):
         is_voter = member in given.conf.voters
         done = not (candidate.session_open or candidate.owns_partitions)
-        if not is_voter and member not in given.conf.learners:
+        if not is_voter and member not in learners:
             if done:
                 return Remove(member)
             continue
@@ -262,14 +264,14 @@ def _fewest(given: Membership) -> int:
 
 
 def _target(given: Membership) -> int:
-    able = sum(
+    able = (
         1
         for member, candidate in given.members.items()
         if candidate.eligible
         and not _is_dead(given, member)
         and (member in given.conf.voters or candidate.live)
     )
-    number = min(given.policy.voters_max, max(able, 1))
+    number = max(sum(islice(able, given.policy.voters_max)), 1)
     return number if number % 2 else number - 1
 
 

@@ -24,7 +24,7 @@ rounded up and begins one ms late, because the true receipt may lie up to 1 ms a
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from struct import Struct
 
@@ -35,6 +35,9 @@ from parti_shard.protocol.member_frames import RenewAck, RenewRefusal
 # The most unanswered lease renewals that a member tracks; older ones are dropped.
 RENEWALS_IN_FLIGHT_MAX = 16
 ROUNDS_IN_FLIGHT_MAX = 4
+# With more sessions than this, at most this many read rounds begin per renewal interval, so that
+# renewals share them. Beginning a round later only delays its answers (1).
+ROUNDS_PER_INTERVAL = 32
 # The most lease renewals that wait for a quorum check, at most one per session.
 WAITING_MAX = 4_096
 DEAF_TTLS = 5  # a session that receives no acknowledgement for this many TTLs is stopped
@@ -188,6 +191,7 @@ class LeaseKeeper:
     def __init__(self, times: LeaseTimes) -> None:
         self._ttl_ms = times.ttl_ms
         self._term_ms = keeper_term_ms(times.ttl_ms)
+        self._round_every_ms = times.renew_every_ms // ROUNDS_PER_INTERVAL
         self._leading = False
         self._kept: dict[SessionId, _Kept] = {}
         self._waiting: dict[SessionId, int] = {}  # session -> seq of its newest renewal
@@ -196,6 +200,8 @@ class LeaseKeeper:
         # confirmed none since.
         self._deaf: set[MemberId] = set()
         self._rounds_begun = 0  # never reset, so that round contexts are unique
+        self._next_round_ms = 0
+        self._next_scan_ms = 0  # no session expires or becomes deaf before this time
         self.stats = KeeperStats()
 
     def use(self, times: LeaseTimes) -> None:
@@ -203,6 +209,7 @@ class LeaseKeeper:
         assert not self._leading or times.ttl_ms == self._ttl_ms, "the TTL never changes"
         self._ttl_ms = times.ttl_ms
         self._term_ms = keeper_term_ms(times.ttl_ms)
+        self._round_every_ms = times.renew_every_ms // ROUNDS_PER_INTERVAL
 
     def became_leader(self, now_ms: int, open_sessions: Mapping[SessionId, MemberId]) -> None:
         """Treat all sessions as renewed now. Call it once an entry of this term is applied."""
@@ -218,6 +225,7 @@ class LeaseKeeper:
         self._waiting.clear()
         self._rounds.clear()
         self._deaf.clear()
+        self._next_round_ms = self._next_scan_ms = 0
 
     def sessions_changed(self, now_ms: int, open_sessions: Mapping[SessionId, MemberId]) -> None:
         """Follow the table: new sessions count as renewed now, ended ones are forgotten."""
@@ -249,11 +257,15 @@ class LeaseKeeper:
     def begin_round(self, now_ms: int) -> bytes | None:
         """Start a read round for the queued renewals and return its context.
 
-        Return None if no renewal is queued or too many rounds are in flight.
+        Return None if no renewal is queued, too many rounds are in flight, or the last one began
+        too recently. The caller asks again at its next renewal or tick.
         """
         self._give_up_old_rounds(now_ms)
         if not self._waiting or len(self._rounds) >= ROUNDS_IN_FLIGHT_MAX:
             return None
+        if len(self._kept) > ROUNDS_PER_INTERVAL and now_ms < self._next_round_ms:
+            return None
+        self._next_round_ms = now_ms + self._round_every_ms
         self._rounds_begun += 1
         context = _CONTEXT.pack(b"L", self._rounds_begun)
         self._rounds[context] = _Round(now_ms, self._waiting)
@@ -299,6 +311,10 @@ class LeaseKeeper:
         Also stop sessions whose renewals arrive but whose holder receives no acknowledgement. Such
         a holder has no lease, and would otherwise keep its partitions forever.
         """
+        if now_ms < self._next_scan_ms:
+            return []
+        # Renewals, answers and new sessions only set deadlines that are at least a term away.
+        self._next_scan_ms = min([now_ms + self._term_ms, *self._deadlines_ms()])
         over = []
         for session, kept in self._kept.items():
             since_ms = kept.unheard_since_ms
@@ -328,6 +344,14 @@ class LeaseKeeper:
         assert len(self._rounds) <= ROUNDS_IN_FLIGHT_MAX, len(self._rounds)
         for renewals in (self._waiting, *(r.renewals for r in self._rounds.values())):
             assert self._answerable(renewals), renewals
+        assert all(self._next_scan_ms <= at_ms for at_ms in self._deadlines_ms()), self._kept
+
+    def _deadlines_ms(self) -> Iterator[int]:
+        """Yield the times at which sessions expire or become deaf unless renewals prevent it."""
+        for kept in self._kept.values():
+            yield kept.received_at_ms + self._term_ms
+            if kept.unheard_since_ms is not None:
+                yield kept.unheard_since_ms + DEAF_TTLS * self._ttl_ms
 
     def _answerable(self, renewals: Iterable[SessionId]) -> bool:
         return all(s in self._kept and not self._kept[s].stopped for s in renewals)

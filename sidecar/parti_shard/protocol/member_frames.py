@@ -182,11 +182,15 @@ def _decode_renew(reader: Reader) -> Renew:
 
 
 def _pack_pairs(pairs: tuple[tuple[PartitionId, int], ...]) -> bytes:
+    if not pairs:
+        return b""
     count = len(pairs)
     return Struct(f"<{count}I{count}Q").pack(*(p for p, _ in pairs), *(v for _, v in pairs))
 
 
 def _read_pairs(reader: Reader, count: int) -> tuple[list[PartitionId], list[int]]:
+    if not count:
+        return [], []
     if count > PARTITIONS_MAX:
         raise MalformedFrameError(f"a report on {count} partitions exceeds the limit")
     partitions = reader.column("I", count)

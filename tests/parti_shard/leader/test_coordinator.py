@@ -331,3 +331,15 @@ def test_a_shorter_cooldown_counts_at_once() -> None:
         scene.renew(2)
         scene.settle(after_ms=200)
     assert scene.table.owner.count(MemberId(1)) == 5
+
+
+def test_reports_that_arrive_together_are_judged_once(monkeypatch) -> None:
+    scene, judged = Scene(members=5, partitions=5), []
+    standings = scene.coordinator._members
+    reevaluate = standings.reevaluate
+    monkeypatch.setattr(standings, "reevaluate", lambda at: judged.append(at) or reevaluate(at))
+    for member in range(1, 6):
+        scene.renew(member)
+    scene.apply(scene.turn())
+    assert len(judged) == 1
+    assert sorted(scene.table.owner) == [1, 2, 3, 4, 5]

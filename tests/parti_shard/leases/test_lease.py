@@ -11,6 +11,7 @@ from parti_shard.leases.lease import (
     DEAF_TTLS,
     RENEWALS_IN_FLIGHT_MAX,
     ROUNDS_IN_FLIGHT_MAX,
+    ROUNDS_PER_INTERVAL,
     LeaseHolder,
     LeaseKeeper,
     holder_term_ms,
@@ -204,3 +205,29 @@ def test_a_holder_that_receives_no_answers_is_stopped(*, hears: bool) -> None:
         assert mine.expirable(now_ms) == []
     assert mine.is_stopped(S1) is not hears
     assert mine.stats.deaf == (not hears)
+
+
+@pytest.mark.parametrize(("sessions", "rounds"), [(ROUNDS_PER_INTERVAL, 30), (100, 5)])
+def test_the_renewals_of_many_sessions_share_rounds(sessions: int, rounds: int) -> None:
+    many = LeaseKeeper(TIMES)
+    ids: list[Any] = list(range(1, sessions + 1))
+    many.became_leader(0, {each: each for each in ids})
+    answered = []
+    for now_ms, each in enumerate(ids[:30]):
+        assert many.received(each, each, 1, 0, now_ms) is None
+        if (context := many.begin_round(now_ms)) is not None:
+            answered += many.confirmed(context, INDEX, now_ms)
+    assert many.stats.rounds == rounds
+    if (context := many.begin_round(50)) is not None:
+        answered += many.confirmed(context, INDEX, 50)
+    assert [member for member, _ in answered] == ids[:30]
+
+
+def test_a_session_that_opens_after_a_scan_expires_on_time() -> None:
+    empty = LeaseKeeper(TIMES)
+    empty.became_leader(0, {})
+    assert empty.expirable(5) == []
+    empty.sessions_changed(5, {S1: M1})
+    empty.check_invariants()
+    assert empty.expirable(4 + keeper_term_ms(1_000)) == []
+    assert empty.expirable(5 + keeper_term_ms(1_000)) == [S1]
