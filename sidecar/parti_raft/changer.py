@@ -174,7 +174,7 @@ def restore(tracker: Tracker, last_index: int, state: ConfState) -> None:
     outgoing = [SingleChange(ChangeType.ADD_VOTER, each) for each in state.voters_outgoing]
     incoming = [SingleChange(ChangeType.REMOVE, each) for each in state.voters_outgoing]
     incoming += [SingleChange(ChangeType.ADD_VOTER, each) for each in state.voters]
-    incoming += [
+    learners = [
         SingleChange(ChangeType.ADD_LEARNER, each)
         for each in (*state.learners, *state.learners_next)
     ]
@@ -182,7 +182,9 @@ def restore(tracker: Tracker, last_index: int, state: ConfState) -> None:
         tracker.use(*Changer(tracker, last_index).simple([single]))
     if outgoing:
         changer = Changer(tracker, last_index)
-        tracker.use(*changer.enter_joint(incoming, auto_leave=state.auto_leave))
+        tracker.use(*changer.enter_joint(incoming + learners, auto_leave=state.auto_leave))
+    elif learners:  # in one change, because each change copies the progress of all members
+        tracker.use(*Changer(tracker, last_index).simple(learners))
     assert set(state.voters) == tracker.configuration.voters
     assert set(state.learners) == tracker.configuration.learners
     assert set(state.learners_next) == tracker.configuration.learners_next
