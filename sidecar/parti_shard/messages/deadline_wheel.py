@@ -37,6 +37,9 @@ class DeadlineWheel(Generic[Item]):
         last = now_ms >> BUCKET_SHIFT
         buckets = self._buckets
         due: list[Item] = []
+        if not buckets:
+            self._swept = max(self._swept, last)
+            return due
         if last - self._swept > len(buckets):
             over = sorted(index for index in buckets if index < last)
         else:

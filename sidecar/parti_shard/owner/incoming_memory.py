@@ -50,6 +50,11 @@ class IncomingMemory:
         self._lost: dict[PartitionId, tuple[Epoch, str]] = {}
         self.deliveries: deque[_Delivery] = deque()
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether no memory is kept or being delivered."""
+        return not (self._kept or self.deliveries)
+
     def memories(self) -> Iterator[Memory]:
         """Yield the memory that is held, possibly more than once."""
         yield from (kept.memory for kept in self._kept.values())

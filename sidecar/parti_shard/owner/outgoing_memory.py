@@ -42,6 +42,11 @@ class OutgoingMemory:
         self._collecting: dict[HeldPartition, Memory] = {}
         self.transfers: dict[PartitionId, Transfer] = {}
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether no memory is being collected or sent."""
+        return not (self._collecting or self.transfers)
+
     def memories(self) -> Iterator[Memory]:
         """Yield the memory that is held."""
         yield from self._collecting.values()

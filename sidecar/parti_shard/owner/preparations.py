@@ -51,6 +51,11 @@ class PrepareCalls:
         if self.running.get(call.partition) is call:
             self._answered[call.partition] = self.running.pop(call.partition)
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether no call runs and no answer is remembered."""
+        return not (self.running or self._answered)
+
     def review(self) -> None:
         """Forget the calls for moves that are over or have another target."""
         for calls in (self.running, self._answered):
@@ -111,6 +116,11 @@ class Preparations:
         known = self._asked.pop(partition, None)
         if known is not None:
             known.finish()
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether nothing is prepared or ordered."""
+        return not (self._asked or self.orders)
 
     def review(self) -> None:
         """Order the worker to drop what it prepared for moves that no longer lead here."""

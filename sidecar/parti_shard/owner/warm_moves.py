@@ -162,6 +162,11 @@ class WarmMoves:
 
     def review(self, now_ms: int) -> None:
         """Apply the deadlines and the table's changes."""
+        no_memory = self._outgoing.is_empty and self._incoming.is_empty
+        no_calls = self._prepare_calls.is_empty and self._preparations.is_empty
+        if no_memory and no_calls and not self._calls:
+            self._core.stats.memory_bytes = 0
+            return
         self._outgoing.review(now_ms)
         self._incoming.expire(now_ms)
         self._prepare_calls.review()
