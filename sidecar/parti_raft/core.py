@@ -65,6 +65,7 @@ class Core:
         "messages_after_append",
         "pending_conf_index",
         "pending_reads",
+        "quiet_learners",
         "read_only",
         "read_states",
         "role",
@@ -95,6 +96,7 @@ class Core:
         self.election_elapsed = 0
         self.heartbeat_elapsed = 0
         self.election_timeout = 0
+        self.quiet_learners = False  # see `RawNode.use_quiet_learners`
         self.messages: list[Message] = []
         self.messages_after_append: list[Message] = []
         self.read_only = ReadOnly()

@@ -15,6 +15,8 @@ def check_invariants(core: Core) -> None:
     _check_role(core)
     check_configuration(core.tracker.configuration, core.tracker.progress)
     assert list(core.tracker.progress) == sorted(core.tracker.progress)
+    voting = {member for member, each in core.tracker.progress.items() if not each.is_learner}
+    assert voting == core.tracker.configuration.all_voters, "read rounds would miss a voter"
     last_index = core.log.last_index()
     for progress in core.tracker.progress.values():
         _check_progress(progress, last_index, leading=core.role is Role.LEADER)

@@ -166,6 +166,20 @@ class RawNode:
         """Forget the known leader, so that this follower grants votes without waiting."""
         step(self._core, Message(MessageType.FORGET_LEADER))
 
+    def use_quiet_learners(self) -> None:
+        """Send an up-to-date learner only one heartbeat per election timeout, and expect no more.
+
+        Call it on every member, and only once all of them can: a learner that expects every
+        heartbeat would keep forgetting its leader.
+        """
+        self._core.quiet_learners = True
+
+    @property
+    def quiet_ticks(self) -> int:
+        """The number of ticks for which a live leader may leave out this member's heartbeats."""
+        core = self._core
+        return core.config.election_tick if core.quiet_learners and not core.promotable else 0
+
     @property
     def silent_ticks(self) -> int:
         """The number of ticks since this follower last heard from its leader."""
@@ -179,7 +193,7 @@ class RawNode:
         Campaigning makes a voter forget its leader; a learner or a removed member never does.
         """
         core = self._core
-        silent = core.election_elapsed >= core.election_timeout
+        silent = core.election_elapsed >= core.election_timeout + self.quiet_ticks
         return silent and not core.promotable and core.leader not in (NO_MEMBER, core.id)
 
     def report_unreachable(self, member: MemberId) -> None:

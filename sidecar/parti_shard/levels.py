@@ -48,10 +48,17 @@ LEVELS: Final = {
             "members exchange their frames over gRPC streams",
         ),
     ),
-    4: Level("0.4", ("packed frames between members may carry further fields",)),
+    4: Level(
+        "0.4",
+        (
+            "packed frames between members may carry further fields",
+            "members that do not vote get fewer heartbeats",
+        ),
+    ),
 }
 NEWEST_LEVEL: Final = max(LEVELS)
 ANNOUNCED_MOVES_LEVEL: Final = 3  # also of the policy's `move_patience_ms` and `load_by`
+QUIET_LEARNERS_LEVEL: Final = 4
 
 
 def program_for(level: int) -> str:

@@ -17,10 +17,14 @@ class LeaderWatch:
 
     def __init__(self, raw: RawNode, heartbeat_ticks: int) -> None:
         self._raw = raw
-        # The leader counts as silent after this many ticks, when at least one heartbeat was missed.
-        self._silent_ticks = heartbeat_ticks + 1
+        self._heartbeat_ticks = heartbeat_ticks
         self._ticks = 0
         self._unreached_at = -1  # the tick when a message to the leader was last known to be lost
+
+    @property
+    def _silent_ticks(self) -> int:
+        """The ticks after which the leader counts as silent: at least one heartbeat was missed."""
+        return self._raw.quiet_ticks + self._heartbeat_ticks + 1
 
     def unreachable(self, member: MemberId) -> None:
         """Record that messages to this member may have been lost."""

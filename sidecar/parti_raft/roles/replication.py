@@ -76,8 +76,11 @@ def broadcast_append(core: Core) -> None:
 def broadcast_heartbeat(core: Core, *, voters_only: bool = False) -> None:
     """Send a heartbeat, which also confirms waiting reads, to the other members or voters."""
     context = core.read_only.heartbeat_context()
-    for member, progress in core.tracker.progress.items():
-        if member == core.id or (voters_only and progress.is_learner):
+    tracker = core.tracker
+    members = sorted(tracker.configuration.all_voters) if voters_only else list(tracker.progress)
+    for member in members:
+        progress = tracker.progress[member]
+        if member == core.id or _is_quiet_learner(core, progress):
             continue
         # Never a commit beyond what the member is known to hold: its log may differ there.
         commit = min(progress.match_index, core.log.committed)
@@ -85,6 +88,22 @@ def broadcast_heartbeat(core: Core, *, voters_only: bool = False) -> None:
             Message(MessageType.HEARTBEAT, to=member, commit=LogIndex(commit), context=context)
         )
         progress.sent_commit = commit
+
+
+def _is_quiet_learner(core: Core, progress: Progress) -> bool:
+    """Return whether the member is a learner that needs no heartbeat now.
+
+    It has the whole log, was sent the commit index, and has answered since the last quorum check.
+    Each check clears `recent_active`, so the learner gets a heartbeat once per election timeout.
+    """
+    return (
+        core.quiet_learners
+        and progress.is_learner
+        and progress.recent_active
+        and progress.state is _REPLICATE
+        and progress.match_index == core.log.last_index()
+        and progress.sent_commit == core.log.committed
+    )
 
 
 def maybe_commit(core: Core) -> bool:

@@ -25,6 +25,12 @@ class PeerFrame:
 
     raft: list[bytes] = field(default_factory=list)
     session: list[bytes] = field(default_factory=list)
+    notices: int = 0  # how many of `raft` only tell a commit index that no request waits for
+
+    @property
+    def may_wait(self) -> bool:
+        """Whether the driver may hold this frame briefly, to send it with the peer's next one."""
+        return self.notices == len(self.raft) and not self.session
 
 
 class Event(msgspec.Struct, frozen=True):

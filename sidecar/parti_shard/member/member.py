@@ -34,12 +34,12 @@ from parti_raft.replica.values import Drop, PersistJob, RestoredState, Turn
 from parti_raft.types import Message, MessageType
 from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason
 from parti_shard.ids import NO_MEMBER, MemberId
-from parti_shard.kv.access import KvAccess, KvCommandTag, KvRoundTag, check_kv_frame
+from parti_shard.kv.access import KvAccess, KvCommandTag, KvRoundTag, KvTag, check_kv_frame
 from parti_shard.leader.coordinator import Coordinator
 from parti_shard.leader.leadership import Leadership, OwnTag, RoundTag, check_received
 from parti_shard.leader.level_upgrade import LevelUpgrade
 from parti_shard.leases.own_session import OwnSession
-from parti_shard.levels import FIRST_LEVEL
+from parti_shard.levels import FIRST_LEVEL, QUIET_LEARNERS_LEVEL
 from parti_shard.member.effects import Effects, Event
 from parti_shard.member.router import Router
 from parti_shard.member.settings import MemberSettings
@@ -368,6 +368,8 @@ class Member:
         for job in turn.jobs:
             if job.installed and job.snapshot is not None:
                 effects.level = max(effects.level, level_of_snapshot(job.snapshot.data))
+        # No other member waits for the commit of this member's own writes to the store.
+        own_writes = bool(turn.applied) and all(isinstance(tag, KvTag) for tag, _ in turn.applied)
         for message in turn.messages:
             if message.sender != self.me:
                 # Do not relay another member's read request; it retries at the new leader.
@@ -375,7 +377,10 @@ class Member:
             if message.type is MessageType.SNAP:
                 effects.snapshots.append(message)
             else:
-                effects.frame(message.to).raft.append(encode_message(message))
+                frame = effects.frame(message.to)
+                frame.raft.append(encode_message(message))
+                if own_writes and message.type is MessageType.APP and not message.entries:
+                    frame.notices += 1
         moved = self._follow(now_ms)
         for tag, index in turn.reads:
             moved = True
@@ -488,6 +493,8 @@ class Member:
             self._event("cluster is at another level", level=self.table.level)
             # Persist the commit index, so that a restart knows the new format level.
             self.replica.write_commit_index(always=True)
+            if self.table.level >= QUIET_LEARNERS_LEVEL:
+                self.replica.raw.use_quiet_learners()
 
     def _event(self, sentence: str, /, **details: object) -> None:
         self._effects.events.append(Event(sentence, details))

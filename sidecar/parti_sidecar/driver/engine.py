@@ -6,6 +6,9 @@ thread, outcomes to callers, frames to the peer links. Frames wait until the cal
 that their next proposals share a frame with the commit notification; this halves the frames of a
 busy cluster. No frame depends on a disk job of its own turn.
 
+A frame with nothing but commit notices waits for the peer's next frame, or for NOTICE_WAIT_MS. A
+client that writes one value after the other thus causes one frame per write and peer, not two.
+
 Missed ticks are not replayed after a pause, which would fire several election timeouts at once.
 """
 
@@ -25,6 +28,7 @@ from parti_sidecar.host.links import Links
 from parti_sidecar.storage.base import Storage, WriteBatch
 from parti_sidecar.storage.writer import CommitStats, StorageWriter
 
+NOTICE_WAIT_MS = 2
 _NO_DATA = Snapshot()
 
 
@@ -138,6 +142,7 @@ class Engine:
         self._sending = False
         self._ended = False
         self._timer: Timer | None = None
+        self._notice_timer: Timer | None = None  # set while frames with only notices wait
         self._writer = open_writer(
             storage,
             on_durable=lambda jobs: self._from_thread(self._durable, jobs),
@@ -235,7 +240,7 @@ class Engine:
             self._send_snapshot(message)
         for member, frame in effects.frames.items():
             self._add_frame(member, frame)
-        if self._frames and not self._sending:
+        if effects.frames and not self._sending:
             self._sending = True
             self._loop.call_soon(self._send_frames)
 
@@ -244,6 +249,7 @@ class Engine:
         if waiting is not frame:
             waiting.raft += frame.raft
             waiting.session += frame.session
+            waiting.notices += frame.notices
 
     def _send_frames(self) -> None:
         """Send the queued frames, after one more turn if callers have made new requests."""
@@ -254,7 +260,21 @@ class Engine:
         if self._ended:
             return
         for member, frame in frames.items():
-            self._links.send(member, frame.raft, frame.session)
+            if frame.may_wait:
+                self._frames[member] = frame
+            else:
+                self._links.send(member, frame.raft, frame.session)
+        if self._frames and self._notice_timer is None:
+            self._notice_timer = self._loop.call_later(NOTICE_WAIT_MS / 1000, self._send_notices)
+        elif not self._frames and self._notice_timer is not None:
+            self._notice_timer.cancel()
+            self._notice_timer = None
+
+    def _send_notices(self) -> None:
+        self._notice_timer = None
+        for frame in self._frames.values():
+            frame.notices = 0
+        self._send_frames()
 
     def _send_snapshot(self, message: Message) -> None:
         snapshot = message.snapshot

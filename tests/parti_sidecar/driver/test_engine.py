@@ -335,3 +335,29 @@ async def test_with_a_real_writer_what_was_submitted_is_written_and_errors_arriv
     assert len(commits) == 1
     disk.crash()
     assert MemoryStorage(disk, ME).load().hard_state.term == 1
+
+
+def send_notice(bench: Bench) -> None:
+    bench.effects = [Effects(frames={PEER: PeerFrame([b"notice"], notices=1)})]
+    bench.engine.touch()
+    bench.loop.run()
+    assert "send" not in bench.names()
+
+
+@pytest.mark.parametrize("following", [frame(b"append"), frame(session=b"lease")])
+def test_a_commit_notice_goes_with_the_peers_next_frame(bench: Bench, following: PeerFrame) -> None:
+    send_notice(bench)
+    bench.effects = [Effects(frames={PEER: following})]
+    bench.engine.touch()
+    bench.loop.run()
+    assert bench.taken()[-1] == ("send", (PEER, [b"notice", *following.raft], following.session))
+    assert all(timer.cancelled for timer in bench.loop.timers)
+
+
+def test_commit_notices_without_a_next_frame_are_sent_by_one_timer(bench: Bench) -> None:
+    for _ in range(2):
+        send_notice(bench)
+        send_notice(bench)
+        assert [timer.delay_s for timer in bench.loop.timers] == [0.002]
+        bench.loop.fire()
+        assert bench.taken() == [("send", (PEER, [b"notice", b"notice"], []))]

@@ -1,0 +1,87 @@
+"""What keeps a leader's work small: fewer heartbeats for learners, and notices that wait."""
+
+from __future__ import annotations
+
+import pytest
+
+from parti_raft.types import MessageType
+from parti_shard.ids import NO_MEMBER
+from parti_shard.state_machine.commands import Intent, Raise, SetIntent
+from tests.parti_kv.kv_commands import put, writes
+from tests.parti_shard.member_harness import TICK_MS, A, B, C, D, Harness
+
+
+def with_learner(level: int) -> Harness:
+    harness = Harness(A, B, C)
+    harness.wait(harness.settled)
+    harness.join(D, via=A)
+    for following in range(2, level + 1):
+        harness.propose(A, "raise", Raise(following))
+        harness.run(50)
+    harness.wait(lambda: D in harness.served_by())
+    harness.run(1_000)
+    assert harness.up(D).table.level == level
+    assert D not in harness.up(A).voters
+    harness.raft_seen.clear()
+    return harness
+
+
+def heartbeats_to(harness: Harness, member) -> int:
+    return sum(m.type is MessageType.HEARTBEAT and m.to == member for m in harness.raft_seen)
+
+
+@pytest.mark.parametrize(("level", "per_second"), [(3, 10), (4, 2)])
+def test_a_learner_gets_fewer_heartbeats_only_at_level_4(level: int, per_second: int) -> None:
+    harness = with_learner(level)
+    harness.run(3_000)
+    assert heartbeats_to(harness, D) == 3 * per_second
+    assert heartbeats_to(harness, B) >= 30
+
+
+def test_a_quiet_learner_keeps_its_leader_even_if_a_message_was_lost() -> None:
+    harness = with_learner(4)
+    learner = harness.up(D)
+    learner.replica.raw._core.election_timeout = 10  # the shortest that it can draw
+    changes = learner.leader_changes
+    for _ in range(40):
+        learner.replica.report_unreachable(A)
+        harness.run(TICK_MS)
+    assert learner.leader_changes == changes
+    assert harness.live(D)
+
+
+def test_a_learner_that_does_not_answer_gets_every_heartbeat_and_forgets_its_leader() -> None:
+    harness = with_learner(4)
+    harness.cut.add(D)
+    harness.run(600)
+    harness.raft_seen.clear()
+    harness.run(500)
+    assert heartbeats_to(harness, D) == 5
+    assert harness.up(D).replica.leader == NO_MEMBER
+
+
+def test_a_quiet_learner_replaces_a_voter_that_leaves() -> None:
+    harness = with_learner(4)
+    harness.run(3_000)
+    harness.propose(A, "remove", SetIntent(C, Intent.REMOVE))
+    harness.wait(lambda: harness.up(A).voters == (A, B, D), 1_000)
+
+
+@pytest.mark.parametrize(("at", "waits"), [(A, True), (B, False)])
+def test_a_commit_notice_may_wait_only_for_the_leaders_own_write(at, waits, monkeypatch) -> None:
+    harness = Harness(A, B, C)
+    harness.wait(harness.settled)
+    harness.run(3_000)
+    leader, frames = harness.up(A), []
+    turn = leader.turn
+
+    def recorded(now_ms):
+        effects = turn(now_ms)
+        frames.extend(effects.frames.values())
+        return effects
+
+    monkeypatch.setattr(leader, "turn", recorded)
+    harness.up(at).kv.write("tag", writes(put(b"k", b"v")), harness.clock(at), 1_000)
+    harness.turn(harness.nodes[at])
+    harness.wait(lambda: "tag" in harness.outcomes(at))
+    assert sum(frame.notices for frame in frames) == (2 if waits else 0)
