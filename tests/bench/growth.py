@@ -11,7 +11,7 @@ from types import FunctionType, ModuleType
 from parti_shard.ids import NO_MEMBER, MemberId
 from tests.bench.growth_harness import Cluster
 
-SIZES = ((10, 64), (10, 4_096), (10, 65_536), (50, 4_096), (200, 4_096))
+SIZES = ((10, 64), (10, 4_096), (10, 65_536), (100, 16_384), (400, 16_384), (1_000, 16_384))
 IDLE_MS = 2_000
 
 
@@ -50,8 +50,8 @@ def _life(cluster: Cluster, last: MemberId) -> dict[str, float]:
 
 def _attach_all_but(cluster: Cluster, last: MemberId) -> None:
     """Attach all workers but the last at once; otherwise the first would get every partition."""
-    members = [node.member for node in cluster.nodes.values()]
-    cluster.wait(lambda: all(member.lease_remaining_ms(cluster.now_ms) for member in members))
+    leases = [node.member.session.holder for node in cluster.nodes.values()]
+    cluster.wait(lambda: all(lease.is_live(cluster.now_ms) for lease in leases))
     for number in range(2, last):
         cluster.attach_worker(number)
 
