@@ -97,6 +97,8 @@ class Draining(_Message, frozen=True):
 class Leave(_Message, frozen=True):
     """The order to finish the clients' requests, because this member stops; `Left` confirms it."""
 
+    until_ms: int  # when the remaining requests are ended
+
 
 # -- from the gateway
 

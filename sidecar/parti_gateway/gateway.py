@@ -18,6 +18,7 @@ from parti_gateway.origin.dispatch import Dispatcher
 from parti_gateway.origin.exchange import Exchange
 from parti_gateway.origin.leaving import Leaving
 from parti_gateway.owner.owner import Owner
+from parti_gateway.sockets import tune_for_clients
 
 ACCEPT_BACKLOG: Final = 4_096
 
@@ -47,6 +48,7 @@ class Gateway:
 
     async def listen(self, for_clients: socket.socket, for_links: socket.socket | None) -> None:
         """Start to accept clients, and links if this member has a server."""
+        tune_for_clients(for_clients)
         self._server = await asyncio.get_running_loop().create_server(
             lambda: Client(self.clients), sock=for_clients, backlog=ACCEPT_BACKLOG
         )
@@ -93,7 +95,7 @@ class Gateway:
                 if order.is_draining:
                     self.clients.grpc.go_away()
             case control.Leave():
-                self._leaving.begin(self.context.now_ms())
+                self._leaving.begin(self.context.now_ms(), order.until_ms)
 
     def tick(self) -> None:
         """Apply all deadlines; call it every `TICK_MS`."""

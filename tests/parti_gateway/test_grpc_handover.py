@@ -144,7 +144,7 @@ async def test_an_owner_cancels_the_calls_of_a_lost_origin(calls):
     assert (await served.over()).reset == CANCEL
 
 
-@pytest.mark.parametrize("order", [control.Draining(), control.Leave()])
+@pytest.mark.parametrize("order", [control.Draining(), control.Leave(1 << 40)])
 async def test_a_stopping_origin_sends_goaway_in_two_steps_and_finishes_calls(calls, order):
     call, served = await calls.begun()
     calls.origin.apply(order)
@@ -160,7 +160,7 @@ async def test_a_stopping_origin_sends_goaway_in_two_steps_and_finishes_calls(ca
 async def test_a_stopping_origin_ends_the_remaining_streams_at_its_deadline(calls):
     call, served = await calls.begun()
     served.headers(*RESPONSE)
-    calls.origin.apply(control.Leave())
+    calls.origin.apply(control.Leave(calls.now_ms + 6_000))
     late = await calls.connect()
     other = late.open(ADD, TENANT)
     await late.until(lambda: late.goaways)

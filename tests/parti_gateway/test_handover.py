@@ -181,7 +181,7 @@ async def test_streams_outlive_the_epoch_in_the_table_but_not_the_owners_session
 
 async def test_a_stopping_origin_answers_until_requests_stop_arriving(rig):
     socket, _ = await rig.websocket()
-    rig.origin.apply(control.Leave())
+    rig.origin.apply(control.Leave(FOREVER_MS))
     assert await socket.read(4) == RESTART
     socket.close()
     await rig.advance()
@@ -205,12 +205,33 @@ async def test_a_stopping_origin_waits_for_a_request_head_that_is_under_way(rig)
     client, data = await rig.origin.connect(), request("/docs/a")
     client.send(data[:10])
     await rig.until(lambda: rig.origin.gateway.clients.heads.due)
-    rig.origin.apply(control.Leave())
+    rig.origin.apply(control.Leave(FOREVER_MS))
     for _ in range(3):
         await rig.advance(QUIET_MS)
     client.send(data[10:])
     (await rig.owner.receive())[0].send(response())
     assert (await client.read_response()).status == 200
+
+
+async def test_requests_pass_through_a_stopping_origin_until_its_deadline(rig, caplog):
+    stream, _ = await open_stream(rig)
+    slow = await rig.origin.send("/docs/a", "POST")
+    slow_server, _ = await rig.owner.receive()
+    endless = await rig.origin.send("/docs/a", "POST")
+    await rig.owner.receive()
+    rig.origin.apply(control.Leave(rig.now_ms + 20_000))
+    for _ in range(19):
+        await rig.advance(1_000)
+    slow_server.send(response())
+    assert (await slow.read_response()).status == 200
+
+    await rig.advance(1_000)
+    assert (await endless.read_response()).failure == (502, "DRAINING", "unknown")
+    assert await stream.ending() == (b"", "reset")
+    assert [record.parti_values for record in caplog.records] == [{"requests": 2}]
+    for _ in range(2):
+        await rig.advance()
+    assert rig.origin.noticed(control.Left)
 
 
 async def test_a_draining_origin_keeps_no_connection_alive(rig):

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import socket
+import sys
 
 import pytest
 
@@ -56,6 +58,32 @@ async def test_a_reader_whose_buffer_has_drained_between_two_ticks_is_not_stalle
     slow.pause_writing()
     await rig.advance(2_000)
     assert "stalled" not in rig.origin.cuts()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="it depends on the sizes of kernel buffers")
+@pytest.mark.parametrize("reader", ["client", "server"])
+async def test_a_slow_but_steady_reader_is_not_stalled(rig, reader):
+    body = bytes(LARGE if reader == "server" else 0)
+    rig.owner.server.sockets[0].setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 32 << 10)
+    client = await rig.origin.send("/docs/a", "PUT", body=body)
+    client.writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 32 << 10)
+    server = await rig.owner.accept()
+    if reader == "client":
+        server.send(response(bytes(LARGE)))
+    for _ in range(4):  # about 8 kB a second
+        await round_trips(rig, 50)
+        await rig.advance(limits.STALL_MS * 2 // 3)
+        await (client if reader == "client" else server).read(320 << 10)
+    assert rig.origin.cuts() == rig.owner.cuts() == {}
+
+
+async def test_the_kernel_probes_an_idle_client(rig):
+    await rig.websocket()
+    (client,) = rig.origin.gateway.clients.open
+    held = client._transport.get_extra_info("socket")
+    assert held.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+    if sys.platform == "linux":
+        assert held.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == 60
 
 
 async def test_a_slow_server_holds_up_no_other_stream_and_loses_nothing(either_rig):

@@ -21,7 +21,7 @@ async def test_the_server_gets_the_request_with_its_key_and_epoch(either_rig):
     forged = (
         "Parti-Epoch: 99\r\nParti_Key: x\r\nX-Forwarded-For: 10.0.0.1\r\nX_Forwarded_For: y\r\n"
     )
-    hops = "Connection: x-secret\r\nX-Secret: 1\r\nTE: trailers\r\nKeep-Alive: 5\r\n"
+    hops = "Connection: x-secret\r\nX-Secret: 1\r\nTE: gzip\r\nKeep-Alive: 5\r\n"
     client = await either_rig.origin.send("/docs/%C3%A4/x?q=%41", "POST", forged + hops, b"body")
     server, received = await either_rig.owner.receive()
     assert (received.line, received.body) == ("POST /docs/%C3%A4/x?q=%41", b"body")
@@ -105,7 +105,7 @@ async def test_the_server_decides_about_expect(rig):
     assert (await client.read_response()).body == b"ok"
 
 
-async def test_a_response_before_the_end_of_the_body_closes_both_connections(rig):
+async def test_an_error_before_the_end_of_the_body_closes_both_connections(rig):
     client = await rig.origin.send("/docs/a", "PUT", "Content-Length: 100\r\n")
     server = await rig.owner.accept()
     await server.read_until(b"\r\n\r\n")
@@ -132,7 +132,7 @@ async def test_an_upgrade_to_another_protocol_is_an_ordinary_request(rig):
     assert received.body == b"body"
     assert not {"upgrade", "connection", "http2-settings"} & set(received.headers)
     server.send(SWITCHING)
-    assert (await client.read_response()).failure == (502, "WORKER_LOST", "unknown")
+    assert (await client.read_response()).failure == (502, "HANDLER_FAILED", "unknown")
 
 
 async def test_a_websocket_carries_early_bytes_and_ends_in_order(either_rig):
@@ -168,6 +168,56 @@ async def test_a_minted_key_goes_to_the_server_and_into_a_cookie(rig):
     assert (await server.read_request()).headers["parti-key"] == key
     server.send(response())
     assert "set-cookie" not in (await client.read_response()).headers
+
+
+@pytest.mark.parametrize(
+    ("headers", "status", "cookie"),
+    [
+        ("Cookie: sid=", 200, r"sid=\w{32}; Path=/; HttpOnly; SameSite=Lax"),
+        ('Cookie: a=b; sid=""', 200, r"sid=\w{32}; .*Lax"),
+        ("X-Forwarded-Proto: HTTPS, http", 200, r"sid=\w{32}; .*; Secure"),
+        ("X-Forwarded-Proto: http", 200, r"sid=\w{32}; .*Lax"),
+        ('Cookie: sid="a"', 400, "sid=; Path=/; .*; Max-Age=0"),
+        ("Cookie: sid=%ff", 400, "sid=; Path=/; .*; Max-Age=0"),
+        ("Cookie: sid=a; sid=b", 400, "sid=; Path=/; .*; Max-Age=0"),
+        ("Cookie: sid=a; SID=b", 400, ""),
+    ],
+)
+async def test_a_cookie_without_a_valid_key_is_replaced_or_deleted(rig, headers, status, cookie):
+    client = await rig.origin.send("/new", headers=f"{headers}\r\n")
+    if status == 200:
+        (await rig.owner.receive())[0].send(response())
+    answer = await client.read_response()
+    assert answer.status == status
+    assert re.fullmatch(cookie, answer.headers.get("set-cookie", ""))
+
+
+async def test_a_preflight_without_a_key_reaches_an_owner_but_no_hook():
+    preflight = "Origin: http://a\r\nAccess-Control-Request-Method: PUT\r\n"
+    async with running_rig(evict_path="/api/cache/{key}") as rig:
+        sender = await rig.add(server_host="", server_port=0)
+        rig.publish(rig.owner)
+        client = await sender.send("/api/cart", "OPTIONS", preflight)
+        server, received = await rig.owner.receive()
+        assert received.line == "OPTIONS /api/cart"
+        assert not [name for name in received.headers if name.startswith("parti-")]
+        server.send(response(status=204))
+        assert (await client.read_response()).status == 204
+        for path, method, headers, status in (
+            ("/api/cache/a", "OPTIONS", preflight, 404),
+            ("/api/cart", "OPTIONS", "", 400),
+            ("/api/cart", "DELETE", preflight, 400),
+        ):
+            assert (await (await sender.connect()).ask(path, method, headers)).status == status
+
+
+async def test_an_invalid_response_is_not_repeated_and_its_cause_is_logged_once(rig, caplog):
+    for _ in range(2):
+        client = await rig.origin.send("/docs/a")
+        (await rig.owner.receive())[0].send(response(headers="Content-Length: 7\r\n"))
+        assert (await client.read_response()).failure == (502, "HANDLER_FAILED", "unknown")
+    (warning,) = caplog.records
+    assert "Content-Length" in warning.parti_values["why"]
 
 
 async def test_a_local_route_stays_in_the_pod_and_needs_no_lease(rig):
@@ -216,7 +266,7 @@ async def test_a_response_that_breaks_off_is_reset(rig, start):
     assert (await client.ending())[1] == "reset"
 
 
-async def test_a_request_without_an_owner_gets_503_but_an_event_source_no_answer(rig):
+async def test_a_request_without_an_owner_gets_503_but_an_event_source_an_empty_stream(rig):
     rig.publish(None)
     client = await rig.origin.send("/docs/a", "POST")
     events = await rig.origin.send("/docs/a", headers="Accept: text/event-stream\r\n")
@@ -225,7 +275,10 @@ async def test_a_request_without_an_owner_gets_503_but_an_event_source_no_answer
     await rig.until_waiting(2)
     await rig.advance(1)
     assert (await client.read_response()).failure == (503, "DEADLINE_EXCEEDED", "no")
-    assert await events.ending() == (b"", "closed")
+    stream = await events.read_response()
+    assert stream.failure == (200, "DEADLINE_EXCEEDED", "no")
+    assert stream.headers["content-type"].startswith("text/event-stream")
+    assert re.fullmatch(rb": 503 .*\nretry: 1000\n\n", stream.body)
 
 
 async def test_a_server_that_refuses_connections_is_reported_and_its_requests_wait(rig):

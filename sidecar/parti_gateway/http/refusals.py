@@ -24,6 +24,7 @@ class RefusalError(Exception):
         self.status = status
         self.reason = reason
         self.text = text
+        self.headers = ""  # further lines for the response's head
 
     @property
     def outcome(self) -> str:
@@ -33,15 +34,27 @@ class RefusalError(Exception):
     def response(self, *, maybe_executed: bool = False, with_body: bool = True) -> bytes:
         """Return the encoded response."""
         body = f"{self.text}\n".encode()
-        retry = "Retry-After: 1\r\n" if self.status == HTTPStatus.SERVICE_UNAVAILABLE else ""
-        head = (
-            f"HTTP/1.1 {self.status} {HTTPStatus(self.status).phrase}\r\n"
+        head = self._head(self.status, "text/plain", len(body), maybe_executed=maybe_executed)
+        return head + (body if with_body else b"")
+
+    def event_stream(self, *, maybe_executed: bool) -> bytes:
+        """Return the response for an `EventSource`: a stream without events, with status 200.
+
+        A browser connects again when a stream ends, but never after an error status. A connection
+        that closes without a response would become such a status in a proxy.
+        """
+        body = f": {self.status} {self.text}\nretry: 1000\n\n".encode()
+        return self._head(200, "text/event-stream", len(body), maybe_executed=maybe_executed) + body
+
+    def _head(self, status: int, media_type: str, length: int, *, maybe_executed: bool) -> bytes:
+        retry = "Retry-After: 1\r\n" if status == HTTPStatus.SERVICE_UNAVAILABLE else ""
+        return (
+            f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\n"
             f"Parti-Reason: {self.reason}\r\n"
-            f"Parti-Executed: {'unknown' if maybe_executed else 'no'}\r\n{retry}"
-            "Content-Type: text/plain; charset=utf-8\r\nCache-Control: no-store\r\n"
-            f"Content-Length: {len(body)}\r\nConnection: close\r\n\r\n"
-        )
-        return head.encode() + (body if with_body else b"")
+            f"Parti-Executed: {'unknown' if maybe_executed else 'no'}\r\n{retry}{self.headers}"
+            f"Content-Type: {media_type}; charset=utf-8\r\nCache-Control: no-store\r\n"
+            f"Content-Length: {length}\r\nConnection: close\r\n\r\n"
+        ).encode()
 
 
 def invalid(text: str) -> RefusalError:

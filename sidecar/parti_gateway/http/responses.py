@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
-import httptools
-
-from parti_gateway.http.requests import HOP_BY_HOP, LAST_CHUNK, chunk
+from parti_gateway.http.chunks import ChunkedBody, chunk, last_chunk
+from parti_gateway.http.fields import HOP_BY_HOP, MalformedError, list_items, read_repaired_fields
 from parti_gateway.limits import RESPONSE_HEAD_BYTES_MAX
 
 # Properties of the request that affect its response.
@@ -15,118 +15,161 @@ FOR_HTTP10: Final = 2
 FOR_UPGRADE: Final = 4
 
 SWITCHING_PROTOCOLS: Final = 101
-_SPECIAL: Final = HOP_BY_HOP | {b"content-length", b"transfer-encoding"}
-
-
-class BadResponseError(Exception):
-    """The server has violated HTTP/1.1."""
+ERROR_STATUS_MIN: Final = 400  # a server that answers so does not get the rest of the request
+_UNKNOWN: Final = -1  # the length of a body that is chunked, or lasts until the connection closes
+_SPECIAL: Final = HOP_BY_HOP | frozenset((b"content-length", b"transfer-encoding"))
+_HEAD_END: Final = re.compile(rb"\n\r?\n")
+_STATUS_LINE: Final = re.compile(
+    rb"HTTP/1\.([0-9]) ++([1-9][0-9][0-9])(?: ([\t\x20-\x7e\x80-\xff]*+))?\r?\n"
+)
+_NO_STATUS_LINE: Final = "it does not begin with a line such as HTTP/1.1 200 OK"
 
 
 class ResponseReader:
-    """Parses the responses of one server connection; httptools calls the `on_...` methods.
+    """Parses the response to one request, which has these `FOR_...` flags.
 
     After `feed`, `interim` and `head` hold the 1xx responses and the final head that it completed.
     The caller clears them. For status 101, `feed` returns the first bytes of the tunnel.
     """
 
-    def __init__(self) -> None:
-        self._body: list[bytes] = []
-        self.on_body = self._body.append
-        self._parser = httptools.HttpResponseParser(self)
-        self._parser.set_dangerous_leniencies(lenient_optional_cr_before_lf=True)  # for scripts
-        self.begin(0)
+    __slots__ = (
+        "_chunked",
+        "_flags",
+        "_partial",
+        "_remaining",
+        "_sends_chunks",
+        "head",
+        "interim",
+        "is_complete",
+        "is_reusable",
+        "status",
+    )
 
-    def begin(self, flags: int) -> None:
-        """Expect the response to a request with these `FOR_...` flags."""
+    def __init__(self, flags: int) -> None:
+        self.status = 0
+        self.interim = self.head = b""
+        self.is_complete = False
+        self.is_reusable = False  # the connection can carry another request after this response
         self._flags = flags
-        self.status = self._head_bytes = 0
-        self.interim = self.head = self._phrase = b""
-        self.is_complete = self.is_reusable = False
-        self._has_length = self._is_chunked = self._chunks = self._is_bodyless = False
-        self._lines: list[bytes] = []
-        self._options = b""
-
-    def close(self) -> None:
-        """Release the parser, which forms a reference cycle with this object."""
-        del self._parser
+        self._partial = b""  # the start of a head
+        self._remaining = _UNKNOWN
+        self._chunked: ChunkedBody | None = None
+        self._sends_chunks = False
 
     def feed(self, data: bytes) -> bytes:
-        """Return the body bytes in `data` as the client gets them. Raises BadResponseError."""
-        try:
-            self._parser.feed_data(data)
-        except httptools.HttpParserUpgrade as upgrade:
-            if self.status != SWITCHING_PROTOCOLS:
-                raise BadResponseError("an upgrade without status 101") from None
-            return data[upgrade.args[0] :]
-        except httptools.HttpParserError as error:
-            if not self.is_complete:
-                raise BadResponseError(str(error.__context__ or error)) from None
-            self.is_reusable = False
+        """Return the body bytes in `data` as the client gets them. Raises MalformedError."""
         if not self.status:
-            self._head_bytes += len(data)
-            if self._head_bytes > RESPONSE_HEAD_BYTES_MAX:
-                raise BadResponseError(f"its head exceeds {RESPONSE_HEAD_BYTES_MAX} bytes")
-        body = b"" if self._is_bodyless else b"".join(self._body)
-        self._body.clear()
-        if self._chunks:
-            return chunk(body) + LAST_CHUNK if self.is_complete else chunk(body)
-        return body
+            data = self._read_heads(self._partial + data)
+            if self.status in (0, SWITCHING_PROTOCOLS):
+                return data
+        if self._chunked is not None:
+            return self._read_chunks(self._chunked, data)
+        if self._remaining == _UNKNOWN:
+            return chunk(data) if self._sends_chunks else data
+        if len(data) > self._remaining:
+            data, self.is_reusable = data[: self._remaining], False
+        self._remaining -= len(data)
+        self.is_complete = not self._remaining
+        return data
 
-    def feed_eof(self) -> bytes:
-        """Return the end of a response that lasts until EOF. Raises BadResponseError for others."""
-        if not self.status or self._has_length or self._is_chunked:
-            raise BadResponseError("it closed the connection before the response was complete")
+    def feed_eof(self) -> bytes | None:
+        """Return the end of a response that lasts until EOF; None if the response is cut off."""
+        if not self.status or self._remaining != _UNKNOWN or self._chunked is not None:
+            return None
         self.is_complete = True
-        return LAST_CHUNK if self._chunks else b""
+        return last_chunk([]) if self._sends_chunks else b""
 
-    def on_message_begin(self) -> None:
-        if self.is_complete:
-            raise ValueError("a second response to one request")
+    def _read_chunks(self, chunked: ChunkedBody, data: bytes) -> bytes:
+        body = chunked.feed(data)
+        if chunked.is_complete:
+            self.is_complete = True
+            self.is_reusable = self.is_reusable and not chunked.rest
+        if not self._sends_chunks:
+            return body
+        if not chunked.is_complete:
+            return chunk(body)
+        trailers = [field for field in chunked.trailers if field[0].lower() not in _SPECIAL]
+        return chunk(body) + last_chunk(trailers)
 
-    def on_status(self, phrase: bytes) -> None:
-        self._phrase += phrase
+    def _read_heads(self, data: bytes) -> bytes:
+        """Read the heads that `data` completes; return what follows the final one."""
+        while not self.status:
+            data = data.lstrip(b"\r\n")
+            end = _HEAD_END.search(data, 0, RESPONSE_HEAD_BYTES_MAX)
+            if end is None:
+                if not b"HTTP/1.".startswith(data[:7]):
+                    raise MalformedError(_NO_STATUS_LINE)
+                if len(data) >= RESPONSE_HEAD_BYTES_MAX:
+                    raise MalformedError(f"its head exceeds {RESPONSE_HEAD_BYTES_MAX} bytes")
+                self._partial = data
+                return b""
+            line = _STATUS_LINE.match(data)
+            if line is None:
+                raise MalformedError(_NO_STATUS_LINE)
+            self._read_head(line, data[line.end() : end.start() + 1])
+            data = data[end.end() :]
+        return data
 
-    def on_header(self, name: bytes, value: bytes) -> None:
-        lowered = name.lower()
-        if self.status:  # a trailer
-            return
-        if lowered not in _SPECIAL:
-            self._lines.append(b"%b: %b\r\n" % (name, value))
-        elif lowered == b"content-length":
-            self._has_length = True
-            self._lines.append(b"Content-Length: %b\r\n" % value)
-        elif lowered == b"connection":
-            self._options += b"," + value.lower()
-        elif lowered == b"transfer-encoding":
-            if value.strip().lower() != b"chunked":
-                raise ValueError("a Transfer-Encoding other than chunked")
-            self._is_chunked = True
-
-    def on_headers_complete(self) -> None:
-        status, flags, lines = self._parser.get_status_code(), self._flags, self._lines
-        if self._options not in (b"", b",keep-alive"):
-            named = {option.strip() for option in self._options.split(b",")} - _SPECIAL
-            lines = [line for line in lines if line.partition(b":")[0].lower() not in named]
+    def _read_head(self, line: re.Match[bytes], field_lines: bytes) -> None:
+        status = int(line[2])
+        kept: list[tuple[bytes, bytes]] = []
+        special: dict[bytes, list[bytes]] = {}
+        for field in read_repaired_fields(field_lines):
+            name = field[0].lower()
+            if name in _SPECIAL:
+                special.setdefault(name, []).append(field[1])
+            else:
+                kept.append(field)
+        options: list[bytes] = []
+        if b"connection" in special:
+            options = list_items(special[b"connection"])
+            if options != [b"keep-alive"]:
+                kept = [field for field in kept if field[0].lower() not in options]
         if status == SWITCHING_PROTOCOLS:
-            if not flags & FOR_UPGRADE or not self._parser.should_upgrade():
-                raise ValueError("status 101 that does not answer a WebSocket upgrade")
-            lines.append(b"Connection: Upgrade\r\nUpgrade: websocket\r\n")
-        elif status < 100:
-            raise ValueError(f"status {status}")
-        elif status >= 200 and (flags & FOR_HEAD or status in (204, 304)):
-            self._is_bodyless = self.is_complete = True
-        elif status >= 200 and not self._has_length and not flags & FOR_HTTP10:
-            self._chunks = True
-            lines.append(b"Transfer-Encoding: chunked\r\n")
-        head = b"HTTP/1.1 %d %b\r\n%b\r\n" % (status, self._phrase, b"".join(lines))
+            if not self._flags & FOR_UPGRADE or b"upgrade" not in special:
+                raise MalformedError("its status 101 does not answer a WebSocket upgrade")
+            kept += ((b"Connection", b"Upgrade"), (b"Upgrade", b"websocket"))
+        elif status >= 200:
+            stays_open = b"keep-alive" in options if line[1] == b"0" else b"close" not in options
+            self.is_reusable = stays_open and not self._flags & FOR_UPGRADE
+            self._read_framing(status, special, kept)
+        lines = b"".join([b"%b: %b\r\n" % field for field in kept])
+        head = b"HTTP/1.1 %d %b\r\n%b\r\n" % (status, line[3] or b"", lines)
         if status >= 200 or status == SWITCHING_PROTOCOLS:
             self.status, self.head = status, head
-            return
-        self.interim += b"" if flags & FOR_HTTP10 else head
-        self._phrase, self._options, self._lines = b"", b"", []
-        self._has_length = self._is_chunked = False
+        elif not self._flags & FOR_HTTP10:
+            self.interim += head
 
-    def on_message_complete(self) -> None:
-        if self.status >= 200:
-            self.is_complete = True
-            self.is_reusable = self._parser.should_keep_alive() and not self._flags & FOR_UPGRADE
+    def _read_framing(
+        self, status: int, special: dict[bytes, list[bytes]], kept: list[tuple[bytes, bytes]]
+    ) -> None:
+        """Find where the body ends (RFC 9112, section 6.3), and add the client's framing."""
+        lengths, codings = special.get(b"content-length"), special.get(b"transfer-encoding")
+        if codings is not None and set(list_items(codings)) != {b"chunked"}:
+            raise MalformedError("its Transfer-Encoding is not chunked")
+        length = _UNKNOWN if lengths is None or codings is not None else _length_of(lengths)
+        if length != _UNKNOWN and (status != 204 or not length):
+            kept.append((b"Content-Length", b"%d" % length))
+        if self._flags & FOR_HEAD or status in (204, 304):
+            self._remaining = 0
+            # Some servers send a body nevertheless, which would look like the next response.
+            may_have_body = length != 0 if self._flags & FOR_HEAD else status == 204 and length > 0
+            self.is_reusable = self.is_reusable and not may_have_body and codings is None
+        elif length != _UNKNOWN:
+            self._remaining = length
+        else:
+            self._chunked = None if codings is None else ChunkedBody(is_lenient=True)
+            self.is_reusable = self.is_reusable and codings is not None and lengths is None
+            if not self._flags & FOR_HTTP10:
+                self._sends_chunks = True
+                kept += [(b"Trailer", value) for value in special.get(b"trailer", [])]
+                kept.append((b"Transfer-Encoding", b"chunked"))
+
+
+def _length_of(values: list[bytes]) -> int:
+    """Return the value of Content-Length, which may be repeated. Raises MalformedError."""
+    if len(values) > 1 or not values[0].isdigit():
+        values = list(set(list_items(values)))
+    if len(values) != 1 or not values[0].isdigit() or len(values[0]) > 18:
+        raise MalformedError("its Content-Length is not one decimal number")
+    return int(values[0])

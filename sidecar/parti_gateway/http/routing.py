@@ -1,23 +1,33 @@
 """Finds a request's route and key.
 
 Two spellings that a server treats as one key must never reach two owners. So percent escapes are
-decoded before matching, and every spelling that common servers read differently is refused.
+decoded before matching, and a spelling is refused if common servers would find different routes or
+keys in it.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Final
 from urllib.parse import quote_from_bytes, unquote_to_bytes
 
 from parti_common.formats.gateway_routes import KEY, Route, key_pattern
-from parti_gateway.http.refusals import invalid, no_route
+from parti_gateway.http.refusals import RefusalError, invalid, no_route
 from parti_gateway.http.requests import FOLD_NAME, Request
 from parti_gateway.limits import KEY_BYTES_MAX, PARAMETERS_MAX
 
 _NEEDS_CHECKS: Final = re.compile(rb"[%\\;]|/[/.]")
-_AMBIGUOUS_PATH: Final = re.compile(rb"[\\;]|//|%(?:2f|5c|[01][0-9a-f]|7f)", re.IGNORECASE)
+_NEVER_IN_A_PATH: Final = re.compile(rb"\\|%(?:5c|[01][0-9a-f]|7f)", re.IGNORECASE)
+_AMBIGUOUS_PATH: Final = re.compile(rb";|//|%2[fF]")
+_ENCODED_SLASH: Final = re.compile(rb"%2[fF]")
+# In a decoded path, which has no control characters, these stand for `%2F` and for a literal `;`.
+_SLASH: Final = b"\x00"
+_SEMICOLON: Final = b"\x01"
+# What servers remove as parameters: the rest of the segment, after or before decoding, or all.
+_PARAMETERS: Final = [re.compile(rb"\x01" + rest) for rest in (rb"[^/\x00]*", rb"[^/]*", rb".*")]
+_AUTHORITY: Final = re.compile(rb"^//++[^/]*")  # a URL parser reads `//a/b` as the host a and /b
+_SLASHES: Final = re.compile(rb"//+")
 _BAD_ESCAPE: Final = re.compile(rb"%(?![0-9a-fA-F]{2})")
 _CONTROL: Final = re.compile("[\x00-\x1f\x7f-\x9f]")
 _COOKIE_NAME: Final = re.compile(rb"(?:^|[;,\s])([^;,\s=]+)\s*(?==)")
@@ -46,13 +56,17 @@ class BoundRoute:
         self.pattern = key_pattern(route) if route.pattern else None
         self.name = (route.header or route.query or route.cookie).encode()
         self.folded_name = self.name.translate(FOLD_NAME)
+        self.key_header = self.folded_name if route.header else b""
 
-    def minted_headers(self, key: bytes) -> bytes:
+    def minted_headers(self, key: bytes, request: Request) -> bytes:
         """Return the response headers that give a minted key to the client."""
         lines = b"Parti-Key: %b\r\n" % key
-        if self.route.cookie:
-            lines += b"Set-Cookie: %b=%b; Path=/; HttpOnly; SameSite=Lax\r\n" % (self.name, key)
-        return lines
+        return lines + self.set_cookie(key, request) if self.route.cookie else lines
+
+    def set_cookie(self, key: bytes, request: Request) -> bytes:
+        """Return the header that sets the route's cookie, or deletes it if `key` is empty."""
+        more = (b"" if key else b"; Max-Age=0") + (b"; Secure" if request.came_by_https else b"")
+        return b"Set-Cookie: %b=%b; Path=/; HttpOnly; SameSite=Lax%b\r\n" % (self.name, key, more)
 
 
 class Hooks:
@@ -72,9 +86,10 @@ class Hooks:
 
     def check_target(self, target: bytes) -> None:
         """Raise RefusalError if the target is that of a hook."""
-        _, folded = _paths(target)
-        if any(prefix.match_any_case(folded) for prefix in self.prefixes):
-            raise no_route()
+        for path in _readings(target.partition(b"?")[0]):
+            folded = _folded(path)
+            if any(prefix.match_any_case(folded) for prefix in self.prefixes):
+                raise no_route()
 
 
 class Routes:
@@ -85,27 +100,48 @@ class Routes:
 
     def find(self, target: bytes) -> tuple[BoundRoute, bytes]:
         """Return the route, and the decoded key if it is in the path. Raises RefusalError."""
-        path, folded = _paths(target)
+        path = target.partition(b"?")[0]
+        if not _NEEDS_CHECKS.search(path):
+            found = self._match(path, path)
+        else:
+            found, *others = {self._match(each, _folded(each)) for each in _readings(path)}
+            if others:
+                raise invalid("the route or the key depends on how a server reads //, ; or %2F")
+        if found is None:
+            raise no_route()
+        return found
+
+    def _match(self, path: bytes, folded: bytes) -> tuple[BoundRoute, bytes] | None:
         for bound in self._routes:
             if found := bound.prefix.match(path):
                 return bound, found[1] if found.lastindex else b""
             # A server that ignores case would serve this path, so a later route must not get it.
             if bound.prefix.match_any_case(folded):
                 break
-        raise no_route()
+        return None
 
 
-def _paths(target: bytes) -> tuple[bytes, bytes]:
-    """Return the decoded path, and the same with its case folded if it may be beyond ASCII."""
-    path = target.partition(b"?")[0]
+def _readings(path: bytes) -> set[bytes]:
+    """Return the decoded path in each form that common servers route by. Raises RefusalError."""
     if not _NEEDS_CHECKS.search(path):
-        return path, path
+        return {path}
+    if _NEVER_IN_A_PATH.search(path):
+        raise invalid("the path contains a backslash or a control character")
+    marked = decoded_text(_ENCODED_SLASH.sub(_SLASH, path).replace(b";", _SEMICOLON))
+    readings = {marked.replace(_SEMICOLON, b";")}
     if _AMBIGUOUS_PATH.search(path):
-        raise invalid(r"the path contains //, \, ;, an encoded slash or a control character")
-    decoded = decoded_text(path)
-    if not {b".", b".."}.isdisjoint(decoded.split(b"/")):
+        readings |= {pattern.sub(b"", marked) for pattern in _PARAMETERS}
+        readings |= {each.replace(_SLASH, b"/") for each in readings}
+        readings |= {_AUTHORITY.sub(b"", each) for each in readings}
+        readings |= {_SLASHES.sub(b"/", each) for each in readings}
+    if any(not {b".", b".."}.isdisjoint(each.split(b"/")) for each in readings):
         raise invalid("the path contains a dot segment")
-    return decoded, decoded.decode(errors="replace").upper().casefold().encode()
+    return readings
+
+
+def _folded(path: bytes) -> bytes:
+    """Return the path with its case folded, if it has letters beyond ASCII."""
+    return path if path.isascii() else path.decode(errors="replace").upper().casefold().encode()
 
 
 def decoded_text(text: bytes) -> bytes:
@@ -118,20 +154,30 @@ def decoded_text(text: bytes) -> bytes:
 
 
 def key_of(bound: BoundRoute, request: Request, from_path: bytes) -> bytes:
-    """Return the request's key; empty if the route is local or mints one. Raises RefusalError."""
-    key = from_path
-    if bound.name:
-        read: Callable[[BoundRoute, Request], list[bytes]]
-        read = _in_header if bound.route.header else _in_query if bound.route.query else _in_cookie
-        values = read(bound, request)
-        if len(values) > 1:
-            raise invalid(f"{_source(bound)} is repeated")
-        key = values[0] if values else b""
-        if not key and (values or not bound.route.mint):
-            raise invalid(f"{_source(bound)} is missing or empty")
-    if key:
+    """Return the request's key. Raises RefusalError.
+
+    It is empty if the route is local, if it must mint one, or if a preflight has none.
+    """
+    key, route = from_path, bound.route
+    if route.cookie:
+        key = _key_in_cookie(bound, request)
+    elif bound.name:
+        values = _in_header(bound, request) if route.header else _in_query(bound, request)
+        key = _only_key(bound, values)
+    elif key:
         check_key(bound, key)
+    if not key and bound.name and not route.mint and not request.is_preflight:
+        raise invalid(f"{_source(bound)} is missing or empty")
     return key
+
+
+def _only_key(bound: BoundRoute, values: list[bytes]) -> bytes:
+    if len(values) > 1:
+        raise invalid(f"{_source(bound)} is repeated")
+    if not values or not values[0]:
+        return b""
+    check_key(bound, values[0])
+    return values[0]
 
 
 def encoded_key(key: bytes) -> bytes:
@@ -173,10 +219,15 @@ def _in_header(bound: BoundRoute, request: Request) -> list[bytes]:
 
 def _in_query(bound: BoundRoute, request: Request) -> list[bytes]:
     query = request.target.partition(b"?")[2]
-    if b";" in query:
-        raise invalid("the query contains ;, at which some servers split it")
-    if query.count(b"&") >= PARAMETERS_MAX:
+    if query.count(b"&") + query.count(b";") >= PARAMETERS_MAX:
         raise invalid(f"the query has more than {PARAMETERS_MAX} parameters")
+    values = _in_parameters(bound, query)
+    if b";" in query and values != _in_parameters(bound, query.replace(b";", b"&")):
+        raise invalid("the key depends on whether a server splits the query at ;")
+    return values
+
+
+def _in_parameters(bound: BoundRoute, query: bytes) -> list[bytes]:
     values = []
     for pair in query.replace(b"+", b" ").split(b"&"):
         name, _, value = pair.partition(b"=")
@@ -185,19 +236,37 @@ def _in_query(bound: BoundRoute, request: Request) -> list[bytes]:
     return values
 
 
+def _key_in_cookie(bound: BoundRoute, request: Request) -> bytes:
+    # A logout may leave an empty cookie, also beside a new one that has another path.
+    raw_values = set(_in_cookie(bound, request)) - {b"", b'""'}
+    try:
+        return _only_key(bound, [_decoded_cookie(bound, each) for each in raw_values])
+    except RefusalError as refusal:
+        if bound.route.mint:  # the browser would send the same cookie with every later request
+            refusal.headers = bound.set_cookie(b"", request).decode()
+        raise
+
+
+def _decoded_cookie(bound: BoundRoute, raw: bytes) -> bytes:
+    value = decoded_text(raw)
+    if _AMBIGUOUS_COOKIE.search(value):
+        raise invalid(f"{_source(bound)} must have no quotes, commas or spaces")
+    return value
+
+
 def _in_cookie(bound: BoundRoute, request: Request) -> list[bytes]:
-    lines = [value for folded, _, value in request.fields if folded == b"cookie"]
+    lines = request.values_of(b"cookie")
     if len(lines) > 1 or b"cookie" in request.options:
         raise invalid("the Cookie header is repeated, or named in the Connection header")
     line = lines[0] if lines else b""
     if line.count(b"=") + line.count(b";") > 2 * PARAMETERS_MAX:
         raise invalid(f"the request has more than {PARAMETERS_MAX} cookies")
     pairs = (pair.strip(b" \t").partition(b"=") for pair in line.split(b";"))
-    values = [decoded_text(value) for name, _, value in pairs if name == bound.name]
+    values = [value for name, _, value in pairs if name == bound.name]
     # Some servers also split cookies at commas and spaces, or decode their names.
     readings = sum(_is_named(bound, name, name) for name in _COOKIE_NAME.findall(line))
-    if readings != len(values) or any(map(_AMBIGUOUS_COOKIE.search, values)):
-        raise invalid(f"{_source(bound)} must be separated by ; and have no quotes or spaces")
+    if readings != len(values):
+        raise invalid(f"{_source(bound)} must be separated from other cookies by ;")
     return values
 
 

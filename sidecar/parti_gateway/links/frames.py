@@ -19,7 +19,7 @@ WITH_GRPC: Final = 1  # `CallHead` and TRAILERS; only gateways with the protocol
 ALL_FEATURES: Final = WITH_GRPC
 
 # The kinds of a frame (stream, kind, number, data). Data is HTTP as its receiver will write it.
-DATA: Final = 0
+DATA: Final = 0  # `number` is 0, or `RESPONSE_ENDS`
 END: Final = 1  # the last data in this direction
 WINDOW: Final = 2  # allows `number` more bytes; the owner's first one also confirms admission
 RESET: Final = 3  # aborts the stream; the owner's `data` is a reason, the request may have run
@@ -32,6 +32,11 @@ GO_AWAY: Final = 7  # asks the origin to close the WebSocket with code 1012
 # Ends the response of a call with the header block `data` and the gRPC status `number`. Without a
 # HEAD before it, the block is the whole response.
 TRAILERS: Final = 8
+
+# The response is complete, but the server still takes the request's body. The origin may end the
+# stream with its END. An origin of 0.3 ignores the number, and waits for the owner's END.
+RESPONSE_ENDS: Final = 1
+BAD_RESPONSE: Final = "HANDLER_FAILED"  # the reason in a RESET after which a repeat would not help
 
 Frame = tuple[int, int, int, bytes]
 

@@ -16,6 +16,7 @@ from parti_gateway.context import Context
 from parti_gateway.links.frames import Batch, Frame, Hello, Open
 from parti_gateway.links.link import Link
 from parti_gateway.packets import PACKET_BYTES_MAX, PacketReader, packet
+from parti_gateway.sockets import set_tcp_options
 
 HANDSHAKE_S: Final = 5.0
 _HELLO_BYTES_MAX: Final = 4 << 10
@@ -57,9 +58,7 @@ class SocketLink(Link, asyncio.Protocol):
         held = transport.get_extra_info("socket")
         with suppress(OSError):  # the peer may have closed the connection already
             held.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            for name, value in _TCP_OPTIONS.items():
-                if hasattr(socket, name):
-                    held.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+        set_tcp_options(held, _TCP_OPTIONS)
         if self.accept is None:
             transport.write(packet(_encode(self._hello)))
 

@@ -13,6 +13,7 @@ from parti_gateway.context import Context, reset, reset_on_close
 from parti_gateway.deadlines import Deadlines
 from parti_gateway.http.refusals import RefusalError, no_route, unavailable
 from parti_gateway.http.requests import Request, RequestReader
+from parti_gateway.http.responses import ERROR_STATUS_MIN
 from parti_gateway.http.routing import Routes, key_of
 from parti_gateway.origin.dispatch import Dispatcher
 from parti_gateway.origin.exchange import Exchange
@@ -77,6 +78,7 @@ class Client(asyncio.Protocol):
     __slots__ = (
         "_address",
         "_all",
+        "_discards_until_ms",
         "_is_closing",
         "_is_read_paused",
         "_keeps_alive",
@@ -94,6 +96,7 @@ class Client(asyncio.Protocol):
         self.exchange: Exchange | None = None
         self.is_write_paused = self._is_read_paused = self._is_closing = False
         self._keeps_alive = True
+        self._discards_until_ms = 0
 
     # -- called by the transport
 
@@ -120,6 +123,8 @@ class Client(asyncio.Protocol):
             if exchange is None and self._all.context.settings.speaks_grpc and self._hand_over():
                 return
             self._advance()
+        elif self._timer is self._all.lingering and self._now_ms() < self._discards_until_ms:
+            self._set_timer(self._timer)
 
     def eof_received(self) -> None:
         """Treat the end of the client's input as its departure, as other proxies do."""
@@ -183,20 +188,22 @@ class Client(asyncio.Protocol):
             if bound.route.local and not shared.context.settings.server_host:
                 raise no_route()
             key = key_of(bound, request, key)
+            reader.key_header = bound.key_header
             body = reader.read_body() if reader.in_body else b""
         except RefusalError as refusal:
             self.answer_and_close(self._counted(refusal, path, request))
             return
-        extra_headers = b""
-        if not key and bound.route.mint:
-            key = secrets.token_hex(MINTED_KEY_BYTES).encode()
-            extra_headers = bound.minted_headers(key)
+        extra_headers, is_keyless = b"", False
+        if not key and not bound.route.local:
+            # A random key also takes a preflight to a healthy server, which this pod may lack.
+            key, is_keyless = secrets.token_hex(MINTED_KEY_BYTES).encode(), request.is_preflight
+            extra_headers = b"" if is_keyless else bound.minted_headers(key, request)
         shared.requests_begun += 1
         self._keeps_alive = request.keeps_alive
         self._set_timer(None)
         entry, timeout = self._log_entry(request), shared.timeouts.get(bound.timeout_ms)
         exchange = Exchange(shared.context, shared.dispatcher, self, request, entry, timeout)
-        self.exchange = exchange
+        self.exchange, exchange.is_keyless = exchange, is_keyless
         head = request.forwarded(self._address)
         exchange.begin(path, key, head, body, extra_headers, last=not reader.in_body)
         if request.length:
@@ -236,7 +243,7 @@ class Client(asyncio.Protocol):
         if must_pause != self._is_read_paused:
             self._is_read_paused = must_pause
             (self._transport.pause_reading if must_pause else self._transport.resume_reading)()
-        if exchange is not None and not exchange.is_answered:
+        if exchange is not None and (exchange.only_uploads or not exchange.is_answered):
             self._set_timer(self._all.bodies if reader.in_body and not must_pause else None)
         if self.held_bytes() > limits.SMALL_BYTES:
             self._watch()
@@ -255,14 +262,16 @@ class Client(asyncio.Protocol):
             self._all.context.counts.bytes_out += len(data)
             self._transport.write(data)
 
-    def write_head(self, data: bytes, extra_headers: bytes) -> None:
+    def write_head(self, status: int, data: bytes, extra_headers: bytes) -> None:
         """Write the start of a response, adding headers after its status line."""
-        reader = self._reader
-        keeps_alive = self._keeps_alive and self._all.keeps_alive
-        if not keeps_alive or reader.in_body or reader.has_overrun:
-            self._keeps_alive = False
+        in_body = self._reader.in_body
+        if in_body:
             self._set_timer(None)
-            extra_headers += b"Connection: close\r\n"
+        ends_upload = in_body and status >= ERROR_STATUS_MIN
+        if ends_upload or not (self._keeps_alive and self._all.keeps_alive):
+            self._keeps_alive = False
+            if ends_upload or not in_body:  # a client stops its upload at this header
+                extra_headers += b"Connection: close\r\n"
             # For an HTTP/1.0 client, an orderly close would mark the response as complete.
             reset_on_close(self._transport, enabled=True)
         self.write(data.replace(b"\r\n", b"\r\n" + extra_headers, 1) if extra_headers else data)
@@ -287,7 +296,7 @@ class Client(asyncio.Protocol):
 
     def exchange_ended(self) -> None:
         """Continue with the next request, or close the connection."""
-        if self._keeps_alive:
+        if self._keeps_alive and not self._reader.in_body:
             self.exchange = None
             self._await_request()
         else:
@@ -298,14 +307,15 @@ class Client(asyncio.Protocol):
     def answer_and_close(self, response: bytes) -> None:
         """Write a last response and end the output.
 
-        Input is discarded for a while, because closing with unread input would reset the
-        connection, and the client might lose the response.
+        Input is discarded while it keeps coming, because closing with unread input would reset
+        the connection, and many clients read the response only after their upload.
         """
         self._stop_serving()
         self.write(response)
         if not self._transport.is_closing():
             reset_on_close(self._transport, enabled=False)
             self._transport.write_eof()
+            self._discards_until_ms = self._now_ms() + limits.DISCARD_MS
             self._set_timer(self._all.lingering)
             self.update_reading()
 
@@ -333,8 +343,11 @@ class Client(asyncio.Protocol):
             self._all.tunnels -= exchange.tunnel is not None
             exchange.abandon(cut_for)
 
+    def _now_ms(self) -> int:
+        return self._all.context.now_ms()
+
     def _watch(self) -> None:
-        self._all.context.buffers.watch(self, self._all.context.now_ms())
+        self._all.context.buffers.watch(self, self._now_ms())
 
     def unsent_bytes(self) -> int:
         return self._transport.get_write_buffer_size() if self in self._all.open else 0

@@ -12,7 +12,7 @@ from parti_gateway import spans
 from parti_gateway.access_log import Entry
 from parti_gateway.context import Context
 from parti_gateway.deadlines import Deadlines
-from parti_gateway.http.refusals import RefusalError, lost, timed_out
+from parti_gateway.http.refusals import RefusalError, lost, timed_out, unavailable
 from parti_gateway.http.requests import Request
 from parti_gateway.http.responses import FOR_HEAD, FOR_HTTP10, FOR_UPGRADE, SWITCHING_PROTOCOLS
 from parti_gateway.http.routing import encoded_key
@@ -32,7 +32,7 @@ class ClientSide(Protocol):
     is_write_paused: bool
 
     def write(self, data: bytes) -> None: ...
-    def write_head(self, data: bytes, extra_headers: bytes) -> None: ...
+    def write_head(self, status: int, data: bytes, extra_headers: bytes) -> None: ...
     def update_reading(self) -> None: ...
     def tunnel_opened(self, head: bytes, extra_headers: bytes) -> None: ...
     def go_away(self) -> None: ...
@@ -66,8 +66,10 @@ class Exchange:
         "epoch",
         "features",
         "held",
+        "is_keyless",
         "is_uploaded",
         "key",
+        "only_uploads",
         "retry_ms",
         "tunnel",
     )
@@ -90,6 +92,8 @@ class Exchange:
         self._link: Link | None = None
         self._span: spans.OpenSpan | None = None
         self.tunnel: ServerFrames | None = None
+        self.is_keyless = False  # the key only chooses an owner, and the server does not get it
+        self.only_uploads = False  # the response is complete, but the request's body is not
         self.features = 0
         self._stream = self._owed = self._attempts = self._repeats = self.epoch = self.retry_ms = 0
 
@@ -134,6 +138,8 @@ class Exchange:
         assert held is not None
         if key and (entry := self._entry) is not None:
             entry.partition, entry.owner = partition, self._dispatcher.table.owner_name(key)
+        if self.is_keyless:
+            key = b""
         if key:
             key = encoded_key(key)
             form = b"%bParti-Key: %b\r\nParti-Partition: %d\r\nParti-Epoch: %d\r\n\r\n%b"
@@ -161,7 +167,9 @@ class Exchange:
         self._credit -= len(data)
         if link is not None and (data or last):
             link.send(self._stream, frames.END if last else frames.DATA, 0, data)
-        if self._credit <= 0 or (link is not None and link.is_congested):
+        if last and self.only_uploads:
+            self._complete(0)
+        elif self._credit <= 0 or (link is not None and link.is_congested):
             self._update_reading()
 
     def _update_reading(self) -> None:
@@ -186,6 +194,14 @@ class Exchange:
         """End the exchange because its route's timeout has passed."""
         self.fail(timed_out("the response was not complete within the timeout of its route"))
 
+    def stop(self) -> None:
+        """End the exchange because this member cannot wait for it any longer."""
+        if self.is_answered:
+            self._client.cut("stopping")
+        else:
+            refusal = unavailable if self._link is None else lost
+            self.fail(refusal("DRAINING", "the gateway that received the request has stopped"))
+
     def fail(self, refusal: RefusalError) -> None:
         """Answer with the gateway's own error, or reset the client if the response has begun."""
         request = self._request
@@ -201,13 +217,13 @@ class Exchange:
         if self._repeats and refusal.status == 503:
             refusal = lost("OWNER_LOST", f"the first owner was lost, and {refusal.text}")
         self._count(refusal.outcome, refusal.status, refusal.reason)
-        response = refusal.response(
-            maybe_executed=maybe_executed, with_body=request.method != b"HEAD"
-        )
-        # EventSource never reconnects after an error status, but does after a closed connection.
-        is_silent = refusal.status >= 500 and _is_event_source(request)
+        if refusal.status >= 500 and request.is_event_source:
+            response = refusal.event_stream(maybe_executed=maybe_executed)
+        else:
+            with_body = request.method != b"HEAD"
+            response = refusal.response(maybe_executed=maybe_executed, with_body=with_body)
         self._end(refusal.reason, len(response))
-        self._client.answer_and_close(b"" if is_silent else response)
+        self._client.answer_and_close(response)
 
     def _detach(self, farewell: int | None = None) -> None:
         """Leave the link, sending a last frame of kind `farewell`, or leave the waiting queue."""
@@ -234,13 +250,16 @@ class Exchange:
 
     def _end(self, reason: str, last_bytes: int = 0) -> None:
         """Stop the timeout, and write the line of the access log unless it has been written."""
-        if self._timeout is not None:
-            self._timeout.stop(self)
+        self._stop_timeout()
         entry, log = self._entry, self._context.access_log
         if entry is not None and log is not None:
             self._entry, entry.reason = None, reason
             entry.sent_bytes += last_bytes
             log.end(entry, self._context.now_ms())
+
+    def _stop_timeout(self) -> None:
+        if self._timeout is not None:
+            self._timeout.stop(self)
 
     def _complete(self, last_bytes: int) -> None:
         """End the exchange in order, after the last bytes of its response have been written."""
@@ -255,6 +274,8 @@ class Exchange:
             self._repeats = REPEATS_MAX if self._request is not None else 0  # it is a 1xx response
             self._client.write(data if self.tunnel is None else self.tunnel.feed(data))
             self._consumed(len(data))
+            if number == frames.RESPONSE_ENDS:
+                self._on_early_end()
         elif kind in (frames.RESPONSE, frames.HEAD):
             self._on_head(number, data, last=kind == frames.RESPONSE)
         elif kind == frames.END:
@@ -294,15 +315,22 @@ class Exchange:
         self._count("answered", status)
         if status == SWITCHING_PROTOCOLS:
             self.tunnel, self.is_uploaded, self._credit = ServerFrames(), False, WINDOW_BYTES
-            if self._timeout is not None:
-                self._timeout.stop(self)
+            self._stop_timeout()
             self._client.tunnel_opened(data, self._extra_headers)
         else:
-            self._client.write_head(data, self._extra_headers)
+            self._client.write_head(status, data, self._extra_headers)
         if last:
             self._complete(len(data))
         else:
             self._consumed(len(data))
+
+    def _on_early_end(self) -> None:
+        if self.is_uploaded:
+            self._complete(0)
+            return
+        self.only_uploads = True
+        self._stop_timeout()
+        self._client.update_reading()
 
     def _on_refusal(self, status: int, why: str) -> None:
         self._detach()
@@ -314,7 +342,10 @@ class Exchange:
     def _on_loss(self, reason: str) -> None:
         request = self._request
         is_safe = request is not None and request.method in _SAFE_METHODS and not request.length
-        if is_safe and self._repeats < REPEATS_MAX:
+        if reason == frames.BAD_RESPONSE:
+            text = "the server's response is invalid HTTP/1.1; the log of its sidecar says why"
+            self.fail(lost(reason, text))
+        elif is_safe and self._repeats < REPEATS_MAX:
             self._detach()
             self._repeats += 1
             self.deadline_ms = self._context.now_ms() + self._context.settings.wait_ms
@@ -328,8 +359,3 @@ class Exchange:
         self._attempts += 1
         self._dispatcher.route(self, now_ms)
         self._client.update_reading()
-
-
-def _is_event_source(request: Request) -> bool:
-    accepted = [value.lower() for folded, _, value in request.fields if folded == b"accept"]
-    return request.method == b"GET" and accepted == [b"text/event-stream"]

@@ -2,20 +2,20 @@
 
 A request counts as admitted when its first byte is written. Until then it can be refused, and the
 origin repeats it. The lease is checked again for every piece, in both directions.
+
+A server may answer before it has read the body. Unless that answer is an error, the stream stays
+open, and in its epoch, until the whole body is written or the server closes.
 """
 
 from __future__ import annotations
 
-import logging
-from contextlib import suppress
 from typing import Protocol
 
-from parti_common.logs import event
 from parti_gateway import spans
-from parti_gateway.context import reset
 from parti_gateway.deadlines import Deadlines
+from parti_gateway.http.fields import MalformedError
 from parti_gateway.http.refusals import RefusalError
-from parti_gateway.http.responses import SWITCHING_PROTOCOLS, BadResponseError, ResponseReader
+from parti_gateway.http.responses import ERROR_STATUS_MIN, SWITCHING_PROTOCOLS, ResponseReader
 from parti_gateway.limits import HELD_BYTES, SMALL_BYTES, WINDOW_BYTES, WINDOW_UPDATE_BYTES
 from parti_gateway.links import frames
 from parti_gateway.links.link import Link
@@ -23,8 +23,6 @@ from parti_gateway.owner.ends import EndsOwner, OwnerEnd, send_refusal
 from parti_gateway.owner.gate import Gate, HeldEpoch
 from parti_gateway.owner.pool import Pool, ServerConnection
 from parti_http1.dialling import acknowledge_at_once
-
-_log = logging.getLogger(__name__)
 
 
 class OwnerSide(EndsOwner, Protocol):
@@ -37,13 +35,16 @@ class OwnerSide(EndsOwner, Protocol):
     def confirm_lease(self) -> None:
         """Reset all streams with a key, unless a renewal has arrived."""
 
+    def log_bad_response(self, why: str) -> None:
+        """Log that the server has violated HTTP/1.1."""
+
 
 class Delivery(OwnerEnd):
     """One HTTP/1.1 request at its owner."""
 
     __slots__ = (
         "_credit",
-        "_flags",
+        "_is_answered",
         "_is_read_paused",
         "_is_uploaded",
         "_is_writable",
@@ -51,6 +52,7 @@ class Delivery(OwnerEnd):
         "_owed",
         "_owner",
         "_queued",
+        "_reader",
         "_server",
         "_span",
         "_stream",
@@ -63,7 +65,8 @@ class Delivery(OwnerEnd):
         self._owner = owner
         self._link = link
         self._stream = request.stream
-        self._flags = request.flags
+        self._reader = ResponseReader(request.flags)
+        self._is_answered = False  # the response is complete, but the body is still being written
         self._queued = request.data  # what has arrived before admission
         self._is_uploaded = request.is_complete
         self._server: ServerConnection | None = None
@@ -92,14 +95,14 @@ class Delivery(OwnerEnd):
         if not self._may_pass(now_ms):
             connection.transport.close()
             return
-        assert connection.reader is not None
         self._server, connection.user, self.started_ms = connection, self, now_ms
-        connection.reader.begin(self._flags)
         if self.held is not None:
             owner.responding[self] = None
         data, self._queued = self._queued, b""
         if not self._is_uploaded or len(data) > SMALL_BYTES:  # the origin can drop its copy
             self._link.send(self._stream, frames.WINDOW, WINDOW_BYTES - HELD_BYTES)
+        if not self._is_uploaded or len(data) > HELD_BYTES:
+            connection.keep_readable()
         self._write(connection, data)
 
     def on_frame(self, kind: int, number: int, data: bytes) -> None:
@@ -113,6 +116,11 @@ class Delivery(OwnerEnd):
             self._credit += number
             self._update_reading()
         elif kind == frames.RESET:
+            self._cancel()
+
+    def _cancel(self) -> None:
+        """Close because the client is gone, unless it has sent all and got its answer."""
+        if not (self._is_answered and self._is_uploaded):
             self._close(error="CANCELLED")
 
     def _write(self, server: ServerConnection, data: bytes) -> None:
@@ -123,11 +131,18 @@ class Delivery(OwnerEnd):
             self._owed += len(data)
             if self._owed >= WINDOW_UPDATE_BYTES and self._is_writable:
                 self._acknowledge()
+        elif self._is_answered:
+            self._flush(server)
         elif self.is_tunnel:
             # The client is gone. The stream stays in its epoch until the server has closed too.
             server.transport.write_eof()
             self._owner.lingering.start(self, self._owner.context.now_ms())
             self._update_reading()
+
+    def _flush(self, server: ServerConnection) -> None:
+        """Write the rest of the body and close; `on_server_closed` follows."""
+        server.close()
+        self._owner.context.buffers.watch(self, self._owner.context.now_ms())
 
     def _acknowledge(self) -> None:
         if self._owed:
@@ -142,7 +157,7 @@ class Delivery(OwnerEnd):
             self._owner.context.buffers.watch(self, self._owner.context.now_ms())
 
     def on_link_lost(self) -> None:
-        self._close(error="CANCELLED")
+        self._cancel()
 
     def on_link_drained(self) -> None:
         self._update_reading()
@@ -153,19 +168,20 @@ class Delivery(OwnerEnd):
         server = self._server
         if server is None or not self._may_pass(self._owner.context.now_ms()):
             return
-        if server.reader is None:
+        if self.is_tunnel:
             if not self._is_uploaded:
                 self._send(frames.DATA, 0, data)
-            return
-        try:
-            body = server.reader.feed(data)
-        except BadResponseError as error:
-            event(_log, "the server's response is invalid", level=logging.DEBUG, why=str(error))
-            self.cut("bad_response", "WORKER_LOST")
-        else:
-            self._relay(server, server.reader, body)
+        elif not self._is_answered:
+            try:
+                body = self._reader.feed(data)
+            except MalformedError as error:
+                self._owner.log_bad_response(str(error))
+                self.cut("bad_response", frames.BAD_RESPONSE)
+            else:
+                self._relay(server, body)
 
-    def _relay(self, server: ServerConnection, reader: ResponseReader, body: bytes) -> None:
+    def _relay(self, server: ServerConnection, body: bytes) -> None:
+        reader = self._reader
         if reader.interim:
             self._send(frames.DATA, 0, reader.interim)
         head, reader.head, reader.interim = reader.head, b"", b""
@@ -173,21 +189,38 @@ class Delivery(OwnerEnd):
             self._span.end(self._owner.context.counts, reader.status)
             self._span = None
         if reader.status == SWITCHING_PROTOCOLS:
-            self._open_tunnel(server, head, body)
+            self._open_tunnel(head, body)
+        elif reader.is_complete and self._owes_body(server):
+            self._continue_upload(server, head, body)
         elif reader.is_complete:
             kind = frames.RESPONSE if head else frames.END
             self._link.send(self._stream, kind, reader.status, head + body)
             self._close(is_clean=True, is_reusable=reader.is_reusable)
         elif head:
-            acknowledge_at_once(server.transport)
+            if server.is_open:
+                acknowledge_at_once(server.transport)
             self._send(frames.HEAD, reader.status, head + body)
         elif body:
             self._send(frames.DATA, 0, body)
 
-    def _open_tunnel(self, server: ServerConnection, head: bytes, first: bytes) -> None:
+    def _owes_body(self, server: ServerConnection) -> bool:
+        """Return whether the server has accepted a request of which it has not got all bytes."""
+        if self._is_uploaded and not server.transport.get_write_buffer_size():
+            return False
+        return self._reader.status < ERROR_STATUS_MIN and server.is_open
+
+    def _continue_upload(self, server: ServerConnection, head: bytes, body: bytes) -> None:
+        self._is_answered = True
+        if head:
+            self._send(frames.HEAD, self._reader.status, head)
+        self._send(frames.DATA, frames.RESPONSE_ENDS, body)
+        self._update_reading()
+        if self._is_uploaded:
+            self._flush(server)
+
+    def _open_tunnel(self, head: bytes, first: bytes) -> None:
         self.is_tunnel, self._is_uploaded = True, False
         self._owner.responding.pop(self, None)
-        server.drop_reader()
         self._send(frames.HEAD, SWITCHING_PROTOCOLS, head)
         if first:
             self._send(frames.DATA, 0, first)
@@ -204,7 +237,7 @@ class Delivery(OwnerEnd):
         server, link = self._server, self._link
         if server is None or server.transport.is_closing():
             return
-        is_discarding = self.is_tunnel and self._is_uploaded
+        is_discarding = self._is_answered or (self.is_tunnel and self._is_uploaded)
         must_pause = not is_discarding and (self._credit <= 0 or link.is_congested)
         if link.is_congested:
             link.blocked.append(self)
@@ -213,15 +246,13 @@ class Delivery(OwnerEnd):
             (server.transport.pause_reading if must_pause else server.transport.resume_reading)()
 
     def on_server_closed(self, *, is_clean: bool) -> None:
-        server = self._server
-        if server is None or not self._may_pass(self._owner.context.now_ms()):
+        if self._server is None or not self._may_pass(self._owner.context.now_ms()):
             return
         ending = None
-        if server.reader is None:
+        if self.is_tunnel or self._is_answered:
             ending = b""  # a WebSocket has its own closing handshake
-        elif is_clean:
-            with suppress(BadResponseError):
-                ending = server.reader.feed_eof()
+        elif is_clean or self._reader.status >= ERROR_STATUS_MIN:
+            ending = self._reader.feed_eof()  # a server that refuses an upload ends with a reset
         if ending is None:
             self.cut("server_lost", "WORKER_LOST")
         else:
@@ -267,11 +298,11 @@ class Delivery(OwnerEnd):
             owner.pool.waiting.pop(self, None)
             owner.finished(self, now_ms)
             return
-        server.user, transport = None, server.transport
-        is_settled = (self._is_uploaded or self.is_tunnel) and not transport.get_write_buffer_size()
+        unsent_bytes = server.transport.get_write_buffer_size()
+        is_settled = (self._is_uploaded or self.is_tunnel) and not unsent_bytes
         is_reusable = is_reusable and is_settled and not self._is_read_paused
         if not is_reusable:
-            transport.abort() if is_clean and is_settled else reset(transport)
+            server.abort(resets=not (is_clean and is_settled))
         owner.finished(self, now_ms)
         if is_reusable:
             owner.pool.release(server, now_ms)

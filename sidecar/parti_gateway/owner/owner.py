@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
+from typing import Final
 
+from parti_common.logs import event
 from parti_gateway.context import Context
 from parti_gateway.control import Busy, Revoke
 from parti_gateway.deadlines import Deadlines
@@ -19,6 +22,10 @@ from parti_gateway.owner.gate import Gate, HeldEpoch
 from parti_gateway.owner.grpc_delivery import GrpcDelivery
 from parti_gateway.owner.grpc_pool import GrpcPool
 from parti_gateway.owner.pool import Pool
+
+WARN_AGAIN_MS: Final = 10_000  # the least time between two warnings of invalid responses
+
+_log = logging.getLogger(__name__)
 
 
 class Owner:
@@ -39,13 +46,13 @@ class Owner:
         self._hooks = Hooks(context.settings.evict_path, context.settings.partitions_path)
         self._per_key_max = context.settings.requests_per_key_max
         self._open_by_key: dict[bytes, int] = {}  # only with a limit
-        self._load_taken_ms = 0
+        self._load_taken_ms = self._warns_at_ms = 0
         self._busy: frozenset[int] = frozenset()
 
     def accept(self, link: Link, request: frames.Open) -> None:
         """Deliver a new stream, or refuse it. An owner never forwards."""
         held, is_local = None, request.partition == frames.LOCAL and isinstance(link, LocalLink)
-        if self._hooks.prefixes and (request.key or is_local):  # an eviction has neither
+        if self._hooks.prefixes and (is_local or _is_from_client(request)):
             try:
                 self._check_hooks(request)
             except RefusalError as refusal:
@@ -111,6 +118,12 @@ class Owner:
             self.evictions.finished(delivery)
         if held.revoke is not None:
             self._report_if_closed(held)
+
+    def log_bad_response(self, why: str) -> None:
+        """Log that the server has violated HTTP/1.1, unless that was logged a moment ago."""
+        if (now_ms := self.context.now_ms()) >= self._warns_at_ms:
+            self._warns_at_ms = now_ms + WARN_AGAIN_MS
+            event(_log, "the server's response is invalid", level=logging.WARNING, why=why)
 
     def revoke(self, order: Revoke) -> None:
         """Stop admitting under an epoch, and begin to close its streams."""
@@ -186,3 +199,8 @@ class Owner:
     def _report_if_closed(self, held: HeldEpoch[OwnerEnd]) -> None:
         if (closed := self.gate.confirm_closed(held)) is not None:
             self.context.notify(closed)
+
+
+def _is_from_client(request: frames.Open) -> bool:
+    """Return False for an eviction. The only other request without a key is a CORS preflight."""
+    return bool(request.key) or (request.call is None and request.data.startswith(b"OPTIONS "))

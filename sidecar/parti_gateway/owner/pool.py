@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import socket
+from contextlib import suppress
 from typing import Final, Protocol, cast
 
-from parti_gateway.context import Context
+from parti_gateway.context import Context, reset
 from parti_gateway.control import ServerGone
-from parti_gateway.http.responses import ResponseReader
+from parti_gateway.sockets import tune_for_server
 from parti_http1.dialling import NOT_LISTENING, Endpoint
 from parti_http1.pool import IdlePool
 
@@ -15,6 +17,7 @@ from parti_http1.pool import IdlePool
 # not meet a connection that the server is closing.
 IDLE_MS: Final = 1_000
 DIALS_MAX: Final = 32  # at once, so that a burst does not overflow the server's accept queue
+_READ_BYTES: Final = 256 << 10
 
 
 class User(Protocol):
@@ -30,11 +33,12 @@ class User(Protocol):
 class ServerConnection(asyncio.Protocol):
     """One connection to the server; it passes its events to the current `user`."""
 
-    __slots__ = ("reader", "transport", "user")
+    __slots__ = ("_copy", "_is_lost", "transport", "user")
 
     def __init__(self) -> None:
         self.user: User | None = None
-        self.reader: ResponseReader | None = ResponseReader()  # None in a tunnel
+        self._copy: socket.socket | None = None
+        self._is_lost = False
 
     @property
     def is_open(self) -> bool:
@@ -45,6 +49,7 @@ class ServerConnection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast("asyncio.Transport", transport)
+        tune_for_server(transport.get_extra_info("socket"))
 
     def data_received(self, data: bytes) -> None:
         if self.user is not None:
@@ -57,9 +62,11 @@ class ServerConnection(asyncio.Protocol):
             self.user.on_server_closed(is_clean=True)
 
     def connection_lost(self, _error: Exception | None) -> None:
+        self._is_lost = True
+        while self.user is not None and (data := self._read_copy()):
+            self.user.on_server_data(data)
         if self.user is not None:
             self.user.on_server_closed(is_clean=False)
-        self.drop_reader()
 
     def pause_writing(self) -> None:
         if self.user is not None:
@@ -69,11 +76,33 @@ class ServerConnection(asyncio.Protocol):
         if self.user is not None:
             self.user.on_server_writable(is_writable=True)
 
-    def drop_reader(self) -> None:
-        """Free the response parser."""
-        if self.reader is not None:
-            self.reader.close()
-            self.reader = None
+    def keep_readable(self) -> None:
+        """Keep a copy of the socket while the user uploads.
+
+        A server may answer and close without reading. The next write then fails, and the transport
+        closes its socket without reading the answer.
+        """
+        with suppress(OSError):  # the process has no descriptor left
+            self._copy = self.transport.get_extra_info("socket").dup()
+
+    def _read_copy(self) -> bytes:
+        if self._copy is not None:
+            with suppress(OSError):
+                return self._copy.recv(_READ_BYTES, socket.MSG_DONTWAIT)
+        return b""
+
+    def detach(self) -> None:
+        """Stop passing events to the user."""
+        self.user = None
+        if self._copy is not None:
+            self._copy.close()
+            self._copy = None
+
+    def abort(self, *, resets: bool) -> None:
+        """Close the socket now. Unless it `resets`, the kernel still sends what it has accepted."""
+        self.detach()
+        if not self._is_lost:
+            reset(self.transport) if resets else self.transport.abort()
 
 
 class Pool:
@@ -102,7 +131,7 @@ class Pool:
 
     def release(self, connection: ServerConnection, now_ms: int) -> None:
         """Accept a connection that is ready for another request."""
-        connection.user = None
+        connection.detach()
         self._connections.put(connection, now_ms)
         if self.waiting:
             self._serve_waiting(now_ms)

@@ -13,6 +13,8 @@ from parti_sidecar.config.kinds import BadValueError, BindAddress, Choice, Flag,
 from parti_sidecar.config.worker_url import UrlPath, worker_endpoint
 
 _HOUR_MS = 3_600_000
+_WAIT_MS = 10_000
+_WAIT_MARGIN_MS = 4_500  # what the default wait leaves for a release and the next grant
 
 
 class Routes(msgspec.Struct, frozen=True):
@@ -113,7 +115,10 @@ class GatewaySettings:
         "how long the server needs to save and forget a key after its last connection has closed",
     )
     gateway_wait_ms: int = _row(
-        Number(1, _HOUR_MS, "MS"), 10_000, "how long a request waits for an owner"
+        Number(1, _HOUR_MS, "MS"),
+        _WAIT_MS,
+        "how long a request waits for an owner; the default grows with gateway_finish_ms and "
+        "gateway_save_ms",
     )
     gateway_requests_per_key_max: int = _row(
         Number(0, 1_000_000),
@@ -139,3 +144,15 @@ class GatewaySettings:
         "the server must answer a GET with 2xx, or it gets no partitions; with grpc, this method "
         "must answer SERVING",
     )
+
+    @property
+    def gateway_closing_ms(self) -> int:
+        """How long a partition may admit no request in a graceful move, before its release."""
+        return self.gateway_finish_ms + self.gateway_save_ms
+
+    @property
+    def gateway_longest_wait_ms(self) -> int:
+        """How long a request waits for an owner. The default outlasts a graceful move."""
+        if self.gateway_wait_ms != _WAIT_MS:
+            return self.gateway_wait_ms
+        return max(_WAIT_MS, self.gateway_closing_ms + _WAIT_MARGIN_MS)

@@ -34,7 +34,7 @@ from parti_sidecar.peer_api.handshake import LocalPeer
 
 POLL_S: Final = 0.05
 RESTART_S: Final = 1.0  # the least time between two starts of the process
-LEAVE_MARGIN_S: Final = 3.0  # beyond `gateway_finish_ms`, for the process to report `Left`
+LEAVE_MARGIN_MS: Final = 500  # before the end of the drain, for the process to end its requests
 
 _log = logging.getLogger(__name__)
 
@@ -72,6 +72,14 @@ class GatewayService:
         self._wanted: asyncio.Queue[MemberId] = asyncio.Queue()  # at most one entry per member
         self._left: asyncio.Event | None = None
         self._partitions_sent = 0
+        if config.gateway_longest_wait_ms <= config.gateway_closing_ms:
+            event(
+                _log,
+                "requests may get 503 during a graceful move: raise gateway_wait_ms (waitTime)",
+                level=logging.WARNING,
+                wait_ms=config.gateway_wait_ms,
+                finish_and_save_ms=config.gateway_closing_ms,
+            )
         for_clients, self.address = bind_socket(config.gateway_address)
         self._listeners = [for_clients]
         self.link_port = 0
@@ -107,16 +115,17 @@ class GatewayService:
                 return
             await asyncio.sleep(earliest - asyncio.get_running_loop().time())
 
-    async def leave(self) -> None:
-        """Wait until the clients that pass through this member are served, or time is up."""
+    async def leave(self, until_ms: int) -> None:
+        """Wait until the clients that pass through this member are served.
+
+        Requests that still run shortly before `until_ms` are ended. The caller sets the timeout.
+        """
         if self._child is None or not self._child.is_serving:
             return
         self._left = asyncio.Event()
         self.close()  # so that the port closes when the process stops listening
-        self._child.send(control.Leave())
-        with suppress(TimeoutError):
-            async with asyncio.timeout(self._config.gateway_finish_ms / 1000 + LEAVE_MARGIN_S):
-                await self._left.wait()
+        self._child.send(control.Leave(until_ms - LEAVE_MARGIN_MS))
+        await self._left.wait()
 
     def close(self) -> None:
         """Close the sidecar's copies of the listening sockets."""
@@ -131,7 +140,7 @@ class GatewayService:
             server_port=endpoint.port if endpoint else 0,
             server_socket=endpoint.socket if endpoint else "",
             finish_ms=config.gateway_finish_ms,
-            wait_ms=config.gateway_wait_ms,
+            wait_ms=config.gateway_longest_wait_ms,
             evict_path=config.gateway_evict_path,
             partitions_path=config.gateway_partitions_path,
             requests_per_key_max=config.gateway_requests_per_key_max,

@@ -150,13 +150,14 @@ class Sidecar:
     async def drain(self) -> str:
         apis, membership = self._apis, self._driver.membership
         assert apis is not None, "it was started"
+        until_ms = self._driver.now_ms() + self._config.drain_ms
         await apis.drain()
         await membership.hand_over_partitions()
         await apis.answers_read()  # origins stop waiting for answers when the session ends
         left = await membership.leave()
         self._watches.prepare_to_stop()
         leaving = [apis.leave_clients(), self._data_paths.leave(membership.stranded)]
-        await asyncio.gather(*leaving, *([self._gateway.leave()] if self._gateway else []))
+        await asyncio.gather(*leaving, *([self._gateway.leave(until_ms)] if self._gateway else []))
         return left
 
     async def stop(self) -> None:

@@ -42,7 +42,7 @@ def forwarded(pieces: list[bytes]) -> tuple[list[bytes], RequestReader]:
     reader, done, current = RequestReader(), [], None
     for piece in pieces:
         reader.pending += piece
-        while not reader.has_overrun:
+        while True:
             if current is None:
                 if (request := reader.read_head()) is None:
                     break
@@ -101,8 +101,8 @@ def test_valid_requests_keep_their_meaning_however_they_are_cut():
     for seed in SEEDS[::6]:
         draw = random.Random(seed)
         sent = [valid_request(draw) for _ in range(3)]
-        results, reader = forwarded(cut(b"".join(sent), draw))
-        assert len(results) == len(sent) or (results and reader.has_overrun), f"seed {seed}"
+        results, _ = forwarded(cut(b"".join(sent), draw))
+        assert len(results) == len(sent), f"seed {seed}"
         for original, result in zip(sent, results, strict=False):
             head, body, rest = by_h11(result)
             assert (essence(head, body), rest) == (essence(*by_h11(original)[:2]), b""), seed
@@ -156,12 +156,16 @@ def test_h11_finds_exactly_one_request_in_whatever_is_forwarded():
         b"GET  /a HTTP/1.1\r\nHost: a\r\n\r\n",
         b"GET /a#b HTTP/1.1\r\nHost: a\r\n\r\n",
         b"GET /\xc3\xa4 HTTP/1.1\r\nHost: a\r\n\r\n",
-        b"GET http://a/a HTTP/1.1\r\nHost: a\r\n\r\n",
+        b"GET ftp://a/a HTTP/1.1\r\nHost: a\r\n\r\n",
+        b"GET HTTP://a#/a HTTP/1.1\r\nHost: a\r\n\r\n",
         b"CONNECT /a HTTP/1.1\r\nHost: a\r\n\r\n",
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
         b"\x16\x03\x01",
         CHUNKED + b"1\na\r\n",
         CHUNKED + b"1\r\nab\r\n",
+        CHUNKED + b"1;a\nb\r\na\r\n",
+        CHUNKED + b"0\r\nX: a\n\r\n",
+        CHUNKED + b"0\r\nX : a\r\n\r\n",
         CHUNKED + b"0x1\r\na\r\n",
     ],
 )
@@ -177,8 +181,9 @@ def test_an_ambiguous_request_gets_400(data):
         POST + b"X: " + b"x" * HEAD_BYTES_MAX + b"\r\n\r\n",
         POST + b"X: 1\r\n" * HEADERS_MAX + b"\r\n",
         CHUNKED + b"0\r\nX: " + b"x" * HEAD_BYTES_MAX,
+        CHUNKED + b"0\r\n" + b"X: 1\r\n" * (HEAD_BYTES_MAX // 4) + b"\r\n",
     ],
-    ids=["head", "headers", "trailer"],
+    ids=["head", "headers", "trailer", "trailers"],
 )
 def test_an_oversized_request_gets_431(data):
     with pytest.raises(RefusalError) as refused:

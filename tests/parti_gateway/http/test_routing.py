@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import itertools
 import posixpath
 import random
+import re
 from contextlib import suppress
 from http.cookies import CookieError, SimpleCookie
 from urllib.parse import parse_qs, unquote
@@ -14,7 +16,7 @@ import pytest
 from parti_common.formats.gateway_routes import routes_from_flags
 from parti_gateway.http.refusals import RefusalError
 from parti_gateway.http.requests import Request
-from parti_gateway.http.routing import Routes, key_of
+from parti_gateway.http.routing import Hooks, Routes, key_of
 
 ROUTES = Routes(
     routes_from_flags(
@@ -59,6 +61,12 @@ def routed(target: str, *headers: str) -> tuple[str, str] | int:
         (["/q?x=1&d%6Fc_id=a+b%2B"], "/q", "a b+"),
         (["/c", "Cookie: xsid=1; sid=a=b;other=2"], "/c", "a=b"),
         (["/m"], "/m", ""),
+        (["/m?id="], "/m", ""),
+        (["/docs/a%3Bb/c%2Fd//e;f=g"], "/docs/{key}", "a;b"),
+        (["/h//x;y", "X-Tenant: a"], "/h", "a"),
+        (["//x/y"], "/", ""),
+        (["/q?doc_id=a&x=1;2"], "/q", "a"),
+        (["/c", "Cookie: sid=; sid=a; sid=a"], "/c", "a"),
         (["/docs"], "/", ""),
         (["/docsx/a"], "/", ""),
         (["/.well-known/x"], "/", ""),
@@ -96,7 +104,12 @@ def test_a_request_gets_its_route_and_decoded_key(sent, path, key):
             for name in ("Doc_Id", "doc.id", "doc+id", "doc_id[]", "doc[id")
         ),
         ["/q?" + "&" * 1000 + "doc_id=a"],
-        ["/m?id="],
+        ["/docs/a;v=1/b"],
+        ["/docs;v=1/a"],
+        ["/docs%2Fa"],
+        ["/docs/a/..;v=1/b"],
+        ["/docs/a/..%2Fb"],
+        ["//host/docs/a"],
         ["/c", "Cookie: sid=a; sid=b"],
         ["/c", "Cookie: sid=a", "Cookie: x=1"],
         ["/c", 'Cookie: sid="a"'],
@@ -158,6 +171,44 @@ def test_no_path_reaches_a_document_under_another_key():
     assert keyed > len(SEEDS) // 50
 
 
+def segments_by_every_server(path: str):
+    """Yield the path's segments for each order and choice of what servers do before they route."""
+    steps = (
+        lambda each: each.replace("%2F", "/"),
+        lambda each: re.sub(";[^/]*", "", each),
+        lambda each: each.partition(";")[0],
+        lambda each: re.sub("/+", "/", each),
+    )
+    for start in (path, re.sub("^//+[^/]*", "", path)):
+        for count in range(len(steps) + 1):
+            for chosen in itertools.permutations(steps, count):
+                read = start
+                for step in chosen:
+                    read = step(read)
+                yield [*map(unquote, read.split("/")[1:]), "", "", ""]
+
+
+def test_a_relaxed_path_reaches_no_other_route_key_or_hook():
+    words = ["/docs", "/docs/a", "/cache", "/a", "/", "/", "%2F", ";", ";v", "/..", "b"]
+    hooks, relaxed = Hooks("/cache/{key}", "/docs/a/cache"), 0
+    for seed in SEEDS:
+        path = "/" + spelled(random.Random(seed), words).removeprefix("/")
+        try:
+            bound, key = ROUTES.find(path.encode())
+            hooks.check_target(path.encode())
+        except RefusalError:
+            continue
+        for segments in segments_by_every_server(path):
+            first, second, third = segments[:3]
+            read = ("/docs/{key}", second) if first == "docs" and second else ("/", "")
+            assert (bound.route.path, key.decode()) == read, f"seed {seed}: {path}"
+            assert ".." not in segments, f"seed {seed}: {path}"
+            assert not (first == "cache" and second), f"seed {seed}: {path}"
+            assert (first, second, third) != ("docs", "a", "cache"), f"seed {seed}: {path}"
+        relaxed += bool(key and re.search("//|;|%2F", path))
+    assert relaxed > len(SEEDS) // 100
+
+
 def test_every_reading_of_a_query_or_cookie_gives_the_routed_key():
     words = ["NAME=a", "NAME=%62", "NAME", "x=", "a", "SEP", "SEP", ";", ",", "+", "=", '"']
     keyed = 0
@@ -173,5 +224,6 @@ def test_every_reading_of_a_query_or_cookie_gives_the_routed_key():
             jar = SimpleCookie()
             with suppress(CookieError):
                 jar.load(dict(as_the_server_reads("/c", header).headers)[b"cookie"].decode())
-            assert "sid" not in jar or unquote(jar["sid"].value) == found[1], f"seed {seed}"
+            read = unquote(jar["sid"].value) if "sid" in jar else ""
+            assert read in ("", found[1]), f"seed {seed}"
     assert keyed > len(SEEDS) // 50

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from parti_cli.dev.launching import import_path_environment
-from parti_sidecar.config.gateway_settings import EvictPath, Routes, ServerUrl
+from parti_sidecar.config.gateway_settings import EvictPath, GatewaySettings, Routes, ServerUrl
 from parti_sidecar.config.kinds import BadValueError
 from parti_sidecar.config.sources import ConfigError, load_config, parse_arguments
 
@@ -66,6 +66,19 @@ def test_paths_and_routes_must_fit_the_protocol(flags, named):
     assert loaded(GRPC, "--gateway-evict-path=/shop.Carts/Forget").gateway_protocol == "grpc"
     with pytest.raises(ConfigError, match=named):
         loaded(*flags)
+
+
+@pytest.mark.parametrize(
+    ("given", "wait_ms"),
+    [
+        ({}, 10_000),
+        ({"gateway_finish_ms": 0}, 10_000),
+        ({"gateway_finish_ms": 14_000, "gateway_save_ms": 2_000}, 20_500),
+        ({"gateway_finish_ms": 14_000, "gateway_wait_ms": 3_000}, 3_000),
+    ],
+)
+def test_the_default_wait_for_an_owner_outlasts_a_graceful_move(given, wait_ms):
+    assert GatewaySettings(**given).gateway_longest_wait_ms == wait_ms
 
 
 def test_the_gateway_process_does_not_import_grpc():
