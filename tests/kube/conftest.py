@@ -29,6 +29,7 @@ _ORDER = (
     "test_operator_process.py",
     # These start without an operator, so no installation has to be restored after them.
     "test_upgrade.py",
+    "test_upgrade_servers.py",
     "test_manual.py",
     "test_graceful.py",
     "test_applications.py",
@@ -37,7 +38,9 @@ _ORDER = (
     "test_lost_namespace.py",
     "test_pushed_images.py",
     "test_gateway.py",
+    "test_stops.py",
     "test_entities.py",
+    "test_database.py",
     "test_autoscaling.py",
     "test_operating.py",
     "test_encryption.py",

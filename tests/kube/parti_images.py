@@ -9,7 +9,7 @@ from parti_common.version import VERSION
 from tests.kube.testbed import buildah, layout
 from tests.kube.testbed.commands import TestbedError, say
 from tests.kube.testbed.testbed import Testbed
-from tests.released.programs import released
+from tests.released.programs import BASELINE, released
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,12 +46,12 @@ def build_and_load(testbed: Testbed) -> Images:
     return BUILT
 
 
-def load_released(testbed: Testbed, source: Path) -> str:
+def load_released(testbed: Testbed, source: Path, commit: str = BASELINE) -> str:
     """Build and load a release's sidecar and operator images; return the sidecar's name.
 
     They get the names that the release's chart uses.
     """
-    version = released().version
+    version = released(commit).version
     names = {target: f"ghcr.io/parti-dev/parti-{target}:{version}" for target in _TARGETS[:2]}
     for target, name in names.items():
         say(f"building {name} (1 min)")

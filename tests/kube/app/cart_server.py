@@ -1,7 +1,8 @@
 """A plain HTTP server that exits at SIGTERM, for the gateway's scenario.
 
 `python -m tests.kube.app.cart_server` answers `POST /carts/KEY`. It fails a request unless the
-gateway has added the key and an epoch.
+gateway has added the key and an epoch. `GET /NAME` is a probe, which fails while the file
+`/tmp/not-NAME` exists.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import os
 import signal
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 
 
 class Carts(BaseHTTPRequestHandler):
@@ -17,7 +19,13 @@ class Carts(BaseHTTPRequestHandler):
     def do_POST(self):
         self.rfile.read(int(self.headers["Content-Length"]))
         routed = self.path == f"/carts/{self.headers['Parti-Key']}" and self.headers["Parti-Epoch"]
-        self.send_response(200 if routed else 421)
+        self.answer(200 if routed else 421)
+
+    def do_GET(self):
+        self.answer(503 if Path(f"/tmp/not-{self.path[1:]}").exists() else 200)
+
+    def answer(self, status):
+        self.send_response(status)
         self.send_header("Content-Length", "0")
         self.end_headers()
 

@@ -9,10 +9,12 @@ import pytest
 from tests.kube.clusters import Cluster
 from tests.kube.parti_images import Images
 from tests.kube.proxy import Reader, reader
+from tests.kube.scenarios.counters import load_counter_image, running_database
 from tests.kube.scenarios.harness import Harness
 from tests.kube.scenarios.installation import Installation, installed
 from tests.kube.scenarios.table import Table, as_text
 from tests.kube.scratch import contents, scratch_namespace
+from tests.support.postgres import Postgres
 
 _table = pytest.StashKey[Table]()
 
@@ -70,3 +72,18 @@ def harness(
         yield found
         if request.session.testsfailed > failed:
             print(found.said(), contents(kubectl), installation.said(), sep="\n")  # noqa: T201
+
+
+@pytest.fixture(scope="session")
+def counter_image(
+    cluster: Cluster, images: Images, tmp_path_factory: pytest.TempPathFactory
+) -> str:
+    """The image of the entity Counter, on every node."""
+    return load_counter_image(cluster.nodes(), tmp_path_factory.mktemp("counter"))
+
+
+@pytest.fixture(scope="module")
+def database(cluster: Cluster) -> Iterator[Postgres]:
+    """An empty PostgreSQL that pods reach."""
+    with running_database(cluster.nodes()) as server:
+        yield server

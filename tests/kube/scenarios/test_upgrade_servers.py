@@ -1,0 +1,85 @@
+"""Clusters of 0.3 with a gateway and with entities are upgraded by Helm, under load."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+
+import pytest
+
+from parti_operator import names
+from tests.kube import parti_images
+from tests.kube.scenarios.clients import (
+    DEADLINE_S,
+    PATIENT,
+    assert_all_succeed,
+    plain_pod,
+    start_client,
+)
+from tests.kube.scenarios.counters import start_counters
+from tests.kube.scenarios.harness import Harness
+from tests.kube.scenarios.installation import Installation
+from tests.kube.scenarios.objects import NAME, container
+from tests.kube.scenarios.test_upgrade import CHART, Fleet, images_of
+from tests.kube.scratch import contents, scratch_namespace
+from tests.released.programs import RELEASES, released_tree
+
+pytestmark = [pytest.mark.slow_on_kube, pytest.mark.timeout(1_800)]
+RELEASE = RELEASES["0.3.0"]
+VALUES = ("--set=watch.all=true", "--set=injection.enabled=true")
+
+
+@pytest.fixture(scope="module")
+def fleet(cluster, api, images, table, tmp_path_factory):
+    """The operator of 0.3 and two empty namespaces; any previous installation is removed."""
+    testbed = cluster.nodes()  # skips unless on a testbed: never empty a user's cluster
+    operator = Installation(cluster.kubectl, api, images)
+    was_there = operator.is_there()
+    operator.uninstall()
+    with ExitStack() as stack:
+        source = stack.enter_context(released_tree(RELEASE))
+        former = parti_images.load_released(testbed, source, RELEASE)
+        worlds = []
+        for name in ("gateway", "entities"):
+            kubectl = stack.enter_context(scratch_namespace(cluster.kubectl))
+            notes = tmp_path_factory.mktemp(name)
+            worlds.append(Harness(cluster, kubectl, api, images, table, notes))
+        found = Fleet(cluster.kubeconfig, operator, former, *worlds)
+        found.helm("install", "parti", source / "charts" / "parti", "--create-namespace", *VALUES)
+        try:
+            yield found, *worlds
+        finally:
+            for harness in worlds:
+                print(harness.said(), contents(harness.kubectl), sep="\n")  # noqa: T201
+            operator.uninstall()
+    if was_there:
+        operator.install()
+
+
+def start_gateway(harness):
+    server = container("server", harness.images.app, "tests.kube.app.cart_server")
+    server["readinessProbe"] = {"httpGet": {"path": "/ready", "port": 8080}, "timeoutSeconds": 10}
+    harness.apply(
+        template={"spec": {"containers": [server]}},
+        gateway={"port": 8080, "routes": [{"path": "/carts/{key}"}]},
+        **PATIENT,
+    )
+    harness.wait_whole(DEADLINE_S)
+    url = f"http://{harness.kubectl.json('service', NAME)['spec']['clusterIP']}"
+    shopper = plain_pod("shopper", harness.images.app, "tests.kube.app.shopper", url)
+    start_client(harness.kubectl, shopper)
+
+
+@pytest.mark.usefixtures("database")
+def test_no_request_fails_in_an_upgrade_from_0_3(fleet, images, counter_image, record_property):
+    installed, gateway, entities = fleet
+    start_gateway(gateway)
+    start_counters(entities, counter_image)
+    assert images_of(gateway) == images_of(entities) == {installed.former}
+
+    installed.helm("upgrade", "parti", CHART, "--reuse-values")
+    for harness in (gateway, entities):
+        harness.wait("new sidecars", lambda h=harness: images_of(h) == {images.sidecar}, 900)
+        harness.wait_whole(DEADLINE_S)
+        assert all(names.DRAIN_TOKEN_VARIABLE in str(pod["spec"]) for pod in harness.pods())
+    record_property("requests", assert_all_succeed(gateway.kubectl, "shopper"))
+    record_property("calls", assert_all_succeed(entities.kubectl, "caller"))
