@@ -80,8 +80,11 @@ parti-clusters:
       summary: "A call keeps killing the application of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }}"
       description: The application died more than once during the same call, reminder or tell. Each death interrupts all calls of its pod.
   - alert: PartiRequestsFailing
+    # The second ratio serves sidecars of 0.3, which do not count status codes.
     expr: >-
-      sum by (namespace, parti_dev_cluster) (rate(parti_gateway_requests_total{outcome=~"lost|unavailable"}[5m]))
+      sum by (namespace, parti_dev_cluster) (rate(parti_gateway_responses_total{code=~"5..|UNKNOWN|INTERNAL|UNAVAILABLE|DATA_LOSS"}[5m]))
+      / sum by (namespace, parti_dev_cluster) (rate(parti_gateway_responses_total[5m])) > 0.01
+      or sum by (namespace, parti_dev_cluster) (rate(parti_gateway_requests_total{outcome=~"lost|unavailable"}[5m]))
       / sum by (namespace, parti_dev_cluster) (rate(parti_gateway_requests_total[5m])) > 0.01
     for: 5m
     labels: {severity: critical}
