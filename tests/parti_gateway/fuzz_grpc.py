@@ -144,7 +144,7 @@ class Conversation:
         elif mark == LEASE:
             gateway.apply(control.Lease(0))
         elif mark == LEAVE:
-            gateway.apply(control.Leave())
+            gateway.apply(control.Leave(self.now_ms + 6_000))
         elif mark == BULK:  # a full DATA frame on stream 1, which keeps the inputs small
             data = b"\0\x40\0\0\0\0\0\0\1" + bytes(16_384) + data
         elif mark == FULL:

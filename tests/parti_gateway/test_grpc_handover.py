@@ -176,7 +176,7 @@ async def test_a_stopping_origin_ends_the_remaining_streams_at_its_deadline(call
 
 async def test_an_idle_client_that_does_not_read_does_not_hold_up_a_stop(calls):
     calls.client.writer.transport.pause_reading()
-    calls.origin.apply(control.Leave())
+    calls.origin.apply(control.Leave(calls.now_ms + 20_000))
     for _ in range(5):
         await calls.advance(1_000)
     assert calls.origin.noticed(control.Left)
