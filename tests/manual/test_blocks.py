@@ -32,7 +32,9 @@ RUN: dict[str, dict[str, str]] = {
     "README.md": {"python": _HERE, "console": _HERE},
     "docs/any-language.md": dict.fromkeys(("js", "console"), "parti_host/test_pages.py"),
     "docs/configuration.md": {"console": _HERE},
-    "docs/entities.md": {"python": "examples/test_tutorial.py"},
+    "docs/entities.md": dict.fromkeys(("python", "console"), "manual/test_entity_pages.py"),
+    "docs/entity-operation.md": dict.fromkeys(("python", "console"), "manual/test_entity_pages.py"),
+    "docs/entity-state.md": {"python": "manual/test_entity_pages.py"},
     "docs/entity-host.md": dict.fromkeys(("python", "console", "json"), "parti_host/test_pages.py"),
     "docs/fencing.md": {
         "sql": _HERE,

@@ -132,6 +132,7 @@ def test_every_metric_that_asks_for_an_alert_is_explained() -> None:
 def test_settings_and_fields_named_on_pages_exist() -> None:
     known = {row.name for row in SETTINGS} | METRICS
     known |= {"now_ms"}  # of the entity host's request lines, which are written as bytes
+    known |= {"autovacuum_vacuum_scale_factor"}  # of PostgreSQL
     for values in (Policy, RouterLimits, CoordinatorTimes, Line, Resumable):
         known |= {field.name for field in fields(values)}
     for module in (app_pb2, admin_pb2, errors_pb2):

@@ -13,6 +13,8 @@ _DATABASE: Final = "tests/parti/entities/test_database.py::test_"
 _INSTANCES: Final = "tests/parti/entities/test_instances.py::test_"
 _VALUES: Final = "tests/parti/entities/test_values.py::test_"
 _HOST: Final = "tests/parti_host/test_failures.py::test_"
+_LOGS: Final = "tests/parti/entities/test_logs.py::test_"
+_REPAIRS: Final = "tests/parti_host/test_repairs.py::test_"
 
 ENTITIES: Final = (
     Mutant(
@@ -158,6 +160,33 @@ ENTITIES: Final = (
         "track_tasks()",
         "pass",
         (_INSTANCES + "a_write_or_failure_of_a_task_is_logged[_fail-made-up]",),
+    ),
+    Mutant(
+        "unsaved-entries-read",
+        "a turn looks for the entries of the turn before it, which are not saved yet",
+        "parti/entities/_runtime/logs.py",
+        "_fetch",
+        "await until_saved(cell)",
+        "pass",
+        (_LOGS + "concurrent_turns_read_the_unsaved_entries_of_their_predecessors[False]",),
+    ),
+    Mutant(
+        "deleted-entries-orphaned",
+        "the rows of a deleted log stay forever",
+        "parti/entities/_runtime/logs.py",
+        "record_logs",
+        "delete_later(effect, bounds, bounds.end, now_ms)",
+        "pass",
+        (_LOGS + "deleting_and_appending_starts_a_new_log_and_old_rows_disappear[sqlite]",),
+    ),
+    Mutant(
+        "stale-repair-applied",
+        "a repair overwrites a turn that its operator has not seen",
+        "parti/entities/_runtime/repairs.py",
+        "Repairs._change_state",
+        "if is_set and repair.revision != row.revision():",
+        "if False:",
+        (_REPAIRS + "a_repair_waits_for_the_running_turn_and_sees_its_change[python]",),
     ),
     Mutant(
         "poison-not-isolated",

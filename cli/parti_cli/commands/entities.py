@@ -207,7 +207,7 @@ def cancel_reminder(
 @_id_option
 @app_options
 def run_reminder(settings: Settings, kind: str, key: str, name: str, call_id: str | None) -> None:
-    """Repair: make the reminder or tell NAME due now. A repeating one keeps its schedule.
+    """Repair: let the reminder or tell NAME run now. A repeating one keeps its schedule.
 
     This does not wait for its turn. If that fails, `reminders` shows the error.
     """

@@ -80,28 +80,9 @@ class EntityWorker(Worker):
         common = self._common = Common(_store(store), clock, self._crashed)
         awake_max = bounded(awake_max, "awake_max", 0, 1 << 40)
         memory = Memory(common, _span(sleep_after, "sleep_after", 0) * 1000, awake_max)
-        database = DatabaseCheck(common, lambda: self.address, lambda: self.cluster_id)
-        holdings = Holdings(common, memory, lambda: self.cluster_id, database)
-        scheduler = Scheduler(common, holdings, self._send)
         code = self._code(kinds, _span(turn_timeout, "turn_timeout", 0.001))
-        committer = self._committer = Committer(common, holdings, scheduler.saved)
-        self._health = DatabaseHealth(common, lambda: committer.failure)
-        admission = self._admission = Admission(memory, committer, self._has_lease)
         remember_s = _span(remember_calls, "remember_calls", limits.RECEIPT_MS_MIN / 1000)
-        repeats = Repeats(common, int(remember_s * 1000))
-        turns = Turns(common, code, admission, repeats, committer)
-        self._calls = Calls(
-            code.kinds,
-            common,
-            holdings,
-            memory,
-            scheduler,
-            turns,
-            SharedCalls(common, code, admission, repeats),
-            Generators(common, turns, admission, repeats),
-            DueTurns(common, turns, admission, committer),
-            Repairs(common, admission, repeats),
-        )
+        self._assemble(memory, code, remember_s)
         # The clients for nested entity calls, one per nesting depth; None once the worker has
         # stopped.
         self._clients: dict[int, Client] | None = {}
@@ -145,6 +126,30 @@ class EntityWorker(Worker):
             while not await self._calls.scheduler.is_idle():
                 self._calls.scheduler.rescan()
                 await asyncio.sleep(limits.POLL_PAUSE_S)
+
+    def _assemble(self, memory: Memory, code: Code, remember_s: float) -> None:
+        """Create the parts of the runtime and connect them."""
+        common = self._common
+        database = DatabaseCheck(common, lambda: self.address, lambda: self.cluster_id)
+        holdings = Holdings(common, memory, lambda: self.cluster_id, database)
+        scheduler = Scheduler(common, holdings, self._send)
+        committer = self._committer = Committer(common, holdings, scheduler.saved)
+        self._health = DatabaseHealth(common, lambda: committer.failure)
+        admission = self._admission = Admission(memory, committer, self._has_lease)
+        repeats = Repeats(common, int(remember_s * 1000))
+        turns = Turns(common, code, admission, repeats, committer)
+        self._calls = Calls(
+            code.kinds,
+            common,
+            holdings,
+            memory,
+            scheduler,
+            turns,
+            SharedCalls(common, code, admission, repeats),
+            Generators(common, turns, admission, repeats),
+            DueTurns(common, turns, admission, committer),
+            Repairs(common, admission, repeats),
+        )
 
     def _code(self, kinds: tuple[type[Entity], ...], turn_timeout_s: float) -> Code:
         """Return the code that this worker runs. The entity host overrides this."""

@@ -1,0 +1,79 @@
+"""The three pages on entities, followed as a reader would."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+from types import ModuleType, SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from parti.entities.testing import Sandbox
+from parti_cli.dev.cluster import DevCluster
+from tests.kube.scenarios.console import commands, difference
+from tests.manual.pages import DOCS, blocks, written
+from tests.manual.terminal import follow, type_in
+
+
+def module(monkeypatch: pytest.MonkeyPatch, name: str, code: str) -> ModuleType:
+    made = ModuleType(name)
+    monkeypatch.setitem(sys.modules, name, made)
+    exec(compile(code, name, "exec", dont_inherit=True), vars(made))
+    return made
+
+
+def from_guide(monkeypatch: pytest.MonkeyPatch, name: str) -> ModuleType:
+    (code,) = (x for x in blocks(DOCS / "entities.md", "python") if x.startswith(f"# {name}.py"))
+    return module(monkeypatch, name, code)
+
+
+@pytest.mark.process
+@pytest.mark.timeout(300)
+def test_the_shop_and_its_repair_print_what_is_shown(tmp_path: Path) -> None:
+    with DevCluster(tmp_path / ".parti" / "dev"):  # stops the cluster if a step fails
+        follow(DOCS / "entities.md", tmp_path)
+        for pasted in commands(written(DOCS / "entity-operation.md")):
+            assert not difference(pasted, type_in(tmp_path, pasted.command))
+
+
+async def test_the_test_of_the_guide_passes(monkeypatch: pytest.MonkeyPatch) -> None:
+    from_guide(monkeypatch, "shop")
+    await from_guide(monkeypatch, "test_shop").test_an_article_is_restocked_after_a_day()
+
+
+async def test_an_order_repeats_only_its_failed_step_under_one_key(monkeypatch) -> None:
+    bank = SimpleNamespace(charge=AsyncMock(return_value="paid"))
+    warehouse = SimpleNamespace(send=AsyncMock(side_effect=[ConnectionError, "parcel"]))
+    monkeypatch.setitem(sys.modules, "services", SimpleNamespace(bank=bank, warehouse=warehouse))
+    order = from_guide(monkeypatch, "orders").Order
+    async with Sandbox(order) as sandbox:
+        await sandbox.entity(order, "7").place(500, "home")
+        await sandbox.advance()
+        await sandbox.advance(1)
+    (charge,), (first, second) = bank.charge.await_args_list, warehouse.send.await_args_list
+    assert first == second
+    assert charge.kwargs != first.kwargs
+
+
+async def test_the_room_returns_its_latest_posts_and_pages(monkeypatch) -> None:
+    chat = from_guide(monkeypatch, "chat")
+    async with Sandbox(chat.Room) as sandbox:
+        room = sandbox.entity(chat.Room, "lobby")
+        assert [await room.say("ann", str(number)) for number in range(21)] == [*range(21)]
+        assert await room.latest() == await room.page(1)
+        assert await room.page(20) == [chat.Post("ann", "20")]
+
+
+async def test_the_tests_of_versions_pass(monkeypatch: pytest.MonkeyPatch) -> None:
+    page = module(monkeypatch, "versions", "".join(blocks(DOCS / "entity-state.md", "python")))
+    tests = [test for name, test in vars(page).items() if name.startswith("test_")]
+    assert len(tests) == 3
+    for test in tests:
+        await test()
+
+
+@pytest.mark.process
+def test_the_contract_of_a_store_runs_as_shown(tmp_path: Path) -> None:
+    (tmp_path / "test_store.py").write_text(*blocks(DOCS / "entity-operation.md", "python"))
+    assert " passed" in type_in(tmp_path, "python -m pytest -q -o asyncio_mode=auto test_store.py")
