@@ -35,8 +35,8 @@ from parti_shard.protocol.member_frames import RenewAck, RenewRefusal
 # The most unanswered lease renewals that a member tracks; older ones are dropped.
 RENEWALS_IN_FLIGHT_MAX = 16
 ROUNDS_IN_FLIGHT_MAX = 4
-# With more sessions than this, at most this many read rounds begin per renewal interval, so that
-# renewals share them. Beginning a round later only delays its answers (1).
+# With more sessions than this, renewals share read rounds: a round waits for this fraction of the
+# sessions or of the renewal interval. Beginning a round later only delays its answers (1).
 ROUNDS_PER_INTERVAL = 32
 # The most lease renewals that wait for a quorum check, at most one per session.
 WAITING_MAX = 4_096
@@ -257,13 +257,14 @@ class LeaseKeeper:
     def begin_round(self, now_ms: int) -> bytes | None:
         """Start a read round for the queued renewals and return its context.
 
-        Return None if no renewal is queued, too many rounds are in flight, or the last one began
-        too recently. The caller asks again at its next renewal or tick.
+        Return None if no renewal is queued, too many rounds are in flight, or few are queued so soon
+        after the last round. The caller asks again at its next renewal or tick.
         """
         self._give_up_old_rounds(now_ms)
         if not self._waiting or len(self._rounds) >= ROUNDS_IN_FLIGHT_MAX:
             return None
-        if len(self._kept) > ROUNDS_PER_INTERVAL and now_ms < self._next_round_ms:
+        few = len(self._waiting) * ROUNDS_PER_INTERVAL < len(self._kept)
+        if few and now_ms < self._next_round_ms:
             return None
         self._next_round_ms = now_ms + self._round_every_ms
         self._rounds_begun += 1

@@ -207,7 +207,7 @@ def test_a_holder_that_receives_no_answers_is_stopped(*, hears: bool) -> None:
     assert mine.stats.deaf == (not hears)
 
 
-@pytest.mark.parametrize(("sessions", "rounds"), [(ROUNDS_PER_INTERVAL, 30), (100, 5)])
+@pytest.mark.parametrize(("sessions", "rounds"), [(ROUNDS_PER_INTERVAL, 30), (100, 8), (1_000, 5)])
 def test_the_renewals_of_many_sessions_share_rounds(sessions: int, rounds: int) -> None:
     many = LeaseKeeper(TIMES)
     ids: list[Any] = list(range(1, sessions + 1))
