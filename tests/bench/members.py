@@ -68,7 +68,7 @@ async def _call(client: parti.Client, caller: int, tally: Tally, over: asyncio.E
         except parti.PartiError as error:
             tally.failures[f"{type(error).__name__}: {error}"] += 1
         else:
-            assert reply == key, (reply, key)
+            assert reply.payload == key, (reply, key)
             tally.latencies_s.append(time.perf_counter() - begun)
         await asyncio.sleep(PAUSE_S)
 
