@@ -348,6 +348,39 @@ LEASES: Final = (
         ),
     ),
     Mutant(
+        "scan-too-late",
+        "the leader skips the scan in which a session would expire",
+        "parti_shard/leases/lease.py",
+        "LeaseKeeper.expirable",
+        "self._next_scan_ms = min([now_ms + self._term_ms, *self._deadlines_ms()])",
+        "self._next_scan_ms = min([now_ms + 2 * self._term_ms, *self._deadlines_ms()])",
+        (
+            "tests/parti_shard/leases/test_lease.py::test_a_session_that_opens_after_a_scan_expires_on_time",
+        ),
+    ),
+    Mutant(
+        "quiet-beside-old-learners",
+        "learners of older versions get fewer heartbeats than they expect",
+        "parti_shard/member/member.py",
+        "Member._follow_roster",
+        "if self.table.level >= QUIET_LEARNERS_LEVEL:",
+        "if self.table.level >= QUIET_LEARNERS_LEVEL - 1:",
+        (
+            "tests/parti_shard/member/test_large_clusters.py::test_a_learner_gets_fewer_heartbeats_only_at_level_4",
+        ),
+    ),
+    Mutant(
+        "quiet-learner-impatient",
+        "a learner that gets fewer heartbeats forgets a live leader",
+        "parti_raft/raw_node.py",
+        "RawNode.quiet_ticks",
+        "return core.config.election_tick if core.quiet_learners and not core.promotable else 0",
+        "return 0",
+        (
+            "tests/parti_shard/member/test_large_clusters.py::test_a_quiet_learner_keeps_its_leader_even_if_a_message_was_lost",
+        ),
+    ),
+    Mutant(
         "asks-only-a-leader",
         "a member whose lease is over waits for a leader, which does not know it any more",
         "parti_shard/member/member.py",

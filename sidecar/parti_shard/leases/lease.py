@@ -257,8 +257,8 @@ class LeaseKeeper:
     def begin_round(self, now_ms: int) -> bytes | None:
         """Start a read round for the queued renewals and return its context.
 
-        Return None if no renewal is queued, too many rounds are in flight, or few are queued so soon
-        after the last round. The caller asks again at its next renewal or tick.
+        Return None if no renewal is queued, too many rounds are in flight, or few are queued so
+        soon after the last round. The caller asks again at its next renewal or tick.
         """
         self._give_up_old_rounds(now_ms)
         if not self._waiting or len(self._rounds) >= ROUNDS_IN_FLIGHT_MAX:
