@@ -32,18 +32,18 @@ def measure(members: int, partitions: int) -> dict[str, float]:
 def _life(cluster: Cluster, last: MemberId) -> dict[str, float]:
     table = cluster.leader.table
     _attach_all_but(cluster, last)
-    _, start_turn_s = _phase(cluster, lambda: NO_MEMBER not in table.owner)
+    _, start_step_s = _phase(cluster, lambda: NO_MEMBER not in table.owner)
     cluster.run(IDLE_MS)
     cluster.attach_worker(last)
     share = table.partitions // (len(cluster.nodes) - 1)
-    join_ms, join_turn_s = _phase(cluster, lambda: table.owner.count(last) >= share)
+    join_ms, join_step_s = _phase(cluster, lambda: table.owner.count(last) >= share)
     idle = _idle(cluster)
     del cluster.nodes[last]
-    failover_ms, turn_s = _phase(cluster, lambda: {last, NO_MEMBER}.isdisjoint(table.owner))
+    failover_ms, step_s = _phase(cluster, lambda: {last, NO_MEMBER}.isdisjoint(table.owner))
     return {
         "Join, s": join_ms / 1000,
         "Failover, s": failover_ms / 1000,
-        "Longest turn, CPU ms": max(start_turn_s, join_turn_s, turn_s) * 1000,
+        "Longest step, CPU ms": max(start_step_s, join_step_s, step_s) * 1000,
         **idle,
     }
 
