@@ -93,6 +93,10 @@ TAKEN = (
     Creation("a derived drain", {"timeouts": {"patience": "5m", "handover": "2m"}}),
     Creation("load by time", {"placement.loadBy": "time"}),
     Creation("a gateway", _GATEWAY),
+    Creation(
+        "a gRPC gateway",
+        {**_GATEWAY, "gateway.protocol": "grpc", "gateway.evictPath": "/shop.Carts/Forget"},
+    ),
     Creation("a gateway that just fits", {**_GATEWAY, "gateway.finishTime": "9499ms"}),
     Creation("routes of every form", {**_GATEWAY, "gateway.routes": _GOOD_ROUTES}),
     Creation("entities", {**_ENTITIES, "http.port": 8080}),
@@ -186,6 +190,12 @@ REFUSED_BY_SCHEMA = (
 )
 
 REFUSED_BY_RULES = (
+    Creation(
+        "a gRPC gateway with hooks for partitions",
+        {**_GATEWAY, "gateway.protocol": "grpc", "gateway.partitionsPath": "/partitions"},
+        "gateway.partitionsPath is not available",
+        by_rule=True,
+    ),
     *(
         Creation(f"a gateway with {field} {value}", {**_GATEWAY, field: value}, text, by_rule=True)
         for field, value, text in (

@@ -187,8 +187,9 @@ async def test_the_time_of_waiting_is_subtracted_and_the_rest_rounded_up(calls):
 async def test_a_call_that_ends_while_it_waits_never_reaches_the_server(calls, waits_at, how):
     calls.publish(None if waits_at == "origin" else calls.owner)
     call = calls.client.call(ADD, TENANT, ("grpc-timeout", "1S"), body=b"late")
+    origin, owner = calls.origin.gateway, calls.owner.gateway
     await calls.until(
-        lambda: calls.origin.gateway.dispatcher.waiting or calls.owner.gateway.owner.streams
+        lambda: origin.dispatcher.waiting if waits_at == "origin" else owner.owner.streams
     )
     if how == "expires":
         await calls.advance(1_000)

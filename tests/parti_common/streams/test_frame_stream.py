@@ -104,6 +104,22 @@ async def test_a_peer_that_stops_reading_fails_the_stream(monkeypatch: pytest.Mo
 
 
 @on_uvloop
+async def test_a_peer_may_stop_reading_for_as_long_as_it_may_be_silent(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(frame_stream, "CHECK_EVERY_MS", 10)
+    monkeypatch.setattr(frame_stream, "WRITE_STALL_MS", 20)
+    async with pair() as (one, two):
+        one.stream.set_silence_timeout(60_000)
+        two.stream._transport.pause_reading()
+        while one.error is None and one.stream._stalled_ms < 60:
+            one.send(bytes(1 << 20))
+            await asyncio.sleep(0.01)
+        assert one.error is None
+        two.stream._transport.resume_reading()
+
+
+@on_uvloop
 async def test_silence_triggers_a_ping_and_a_pong_keeps_the_stream_open(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

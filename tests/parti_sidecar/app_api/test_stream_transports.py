@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from google.protobuf.message import Message
@@ -17,6 +18,7 @@ from parti_shard.ids import MemberId
 from parti_shard.limits import RouterLimits
 from parti_shard.messages import outboxes
 from parti_sidecar.app_api import send_stream, stream_transports
+from parti_sidecar.app_api.stream_transports import Applications
 from parti_sidecar.config.connections import Connections
 from parti_sidecar.kv_api import stream as kv_stream
 from parti_sidecar.process.grpc_servers import ApiServers, ApiSettings
@@ -156,6 +158,14 @@ async def test_a_malformed_frame_ends_its_stream_and_serving_continues(
     assert not node.meter.bugs
     reply = await client.open("Router.Send", app_pb2.SendRequest(partition=1, payload=b"still"))
     assert reply.payload == b"still"
+
+
+@pytest.mark.parametrize("kind", [stream_pb2.APP_STREAM_KIND_SEND, stream_pb2.APP_STREAM_KIND_KV])
+@pytest.mark.parametrize(("worker_ms", "client_ms"), [(5_000, 0), (3_600_000, 3_600_000)])
+def test_a_long_silence_of_workers_is_also_allowed_to_clients(kind, worker_ms, client_ms) -> None:
+    applications = Applications(Mock(), Mock(), Mock(), worker_ms)
+    hello = stream_pb2.AppStreamHello(kind=kind).SerializeToString()
+    assert applications.parse_hello(hello).kind.silence_ms_max == client_ms
 
 
 async def test_a_frozen_worker_is_dropped_after_worker_silence_ms(

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from parti_common.logs import HumanFormatter
 from parti_common.net.backoff import Backoff
-from parti_common.net.credentials import Credentials
+from parti_common.net.credentials import Credentials, load_credentials
 from parti_common.net.listening_sockets import stop_listening
 from parti_proto import app_pb2, peer_pb2
 from parti_shard.errors import Failure, Reason
@@ -25,6 +25,7 @@ from parti_sidecar.rpc.grpc_streams import StreamBrokenError
 from tests.parti_sidecar.api_clients import Client, EchoWorker, until
 from tests.parti_sidecar.fake_host import ANY_PORTS, CLUSTER, FakeCluster, FakeHost, Node
 from tests.parti_sidecar.raw_streams import RawStream, hello
+from tests.support.certificates import authority, folder
 
 TWO = MemberId(2)
 PARTITIONS = 4
@@ -245,6 +246,19 @@ async def test_a_stream_with_old_credentials_is_redialled_after_its_answers_arri
         assert await _send(client, b"new") == b"new"
     assert links.outdated() == 0
     assert (links.stats.opened, links.stats.failed) == (2, 0)
+
+
+async def test_a_renewed_certificate_leaves_the_stream_and_so_all_its_traffic_alone(
+    cluster: FakeCluster, one: FakeHost, worker: EchoWorker, tmp_path
+) -> None:
+    links, ca = _links(one), authority()
+    async with Client(cluster.nodes[0].bound.app) as client:
+        await _send(client, b"before")
+        old, one.credentials = (load_credentials(folder(tmp_path, ca)) for _ in range(2))
+        links._forwards[TWO]._dialled_with = old
+        links.renew()
+        assert (links.outdated(), await _send(client, b"after")) == (0, b"after")
+    assert links.stats.opened == 1
 
 
 async def test_a_link_that_was_up_for_long_does_not_warn_at_its_first_failure(
