@@ -34,7 +34,7 @@ _COMMANDS = {
     "items": ("items", "items", "Add, remove and find named items."),
     "entities": ("entities", "entities", "List, show and call entities; list their reminders."),
     "lock": ("lock", "lock", "Run a command while holding a lock of the cluster."),
-    "feeds": ("feeds", "feeds", "How far workers have read their streams; set positions."),
+    "feeds": ("feeds", "feeds", "How far workers have read their feeds; set positions."),
     "nats": ("nats", "nats", "Prepare a NATS JetStream stream for workers to read."),
     "drain": ("change", "drain", "Hand over all partitions of a member."),
     "cordon": ("change", "cordon", "Give a member no more partitions."),

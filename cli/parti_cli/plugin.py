@@ -45,7 +45,7 @@ _FORWARDED = {
 _FORWARDED_TO_APP_API = {
     "items": "Add, remove and find named items.",
     "entities": "Inspect, call and repair entities; `adopt` transfers their database.",
-    "feeds": "How far the streams of brokers are read; set their positions.",
+    "feeds": "How far the feeds have been read; set their positions.",
 }
 _JOINED = re.compile(r"-([no])=?(.+)")
 _LONG = {"n": "--namespace", "o": "--output"}

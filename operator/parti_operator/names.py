@@ -41,7 +41,7 @@ TEMPLATE_HASH_ANNOTATION: Final = f"{GROUP}/template-hash"
 # The annotation with the sidecar image that the operator requested, before webhooks changed it.
 SIDECAR_IMAGE_ANNOTATION: Final = f"{GROUP}/sidecar-image"
 # The annotation that marks a StatefulSet while an operator upgrade may replace its pods.
-TURN_ANNOTATION: Final = f"{GROUP}/turn"
+ROLLOUT_SLOT_ANNOTATION: Final = f"{GROUP}/turn"
 # On the TLS mode ConfigMap: a copy of the mode that the operator wrote.
 TLS_MODE_ANNOTATION: Final = f"{GROUP}/tls-mode"
 # Set by users on the operator's CA Secret to request a new CA.

@@ -291,7 +291,8 @@ class ClusterView:
 class RolloutSlot:
     """Whether an operator upgrade may replace this cluster's pods now.
 
-    The manual, the `UpToDate` condition and the annotation call a slot the cluster's "turn".
+    The annotation and the reasons of the condition `UpToDate` keep their released name for a slot,
+    which is "turn".
     """
 
     granted: bool

@@ -182,7 +182,7 @@ def test_a_stalled_cluster_blocks_the_others_and_all_report_it() -> None:
         await asyncio.sleep(120)
         assert upgrade.order == upgrade.expected_order[:2]
         stalled, *others = upgrade.expected_order[1:]
-        assert "2 clusters wait for their turn behind" in upgrade.condition(stalled, "Degraded")[2]
+        assert "2 clusters wait for a rollout slot" in upgrade.condition(stalled, "Degraded")[2]
         events = [e for e in kube.all(EVENT) if e["reason"] == "RollWaiting"]
         assert {event["involvedObject"]["name"] for event in events} == {stalled}
         for name in others:

@@ -901,8 +901,8 @@ spec:
                       default: balanced
                       description: >-
                         How owners are chosen. balanced: as even as weights allow, with the fewest
-                        moves. consistent-hash, weighted-consistent-hash: by a ring. round-robin: by
-                        turns.
+                        moves. consistent-hash, weighted-consistent-hash: by a ring. round-robin: in
+                        rotation.
                     loadAware:
                       type: boolean
                       default: false
@@ -1783,7 +1783,7 @@ spec:
                   type: object
                   description: >-
                     The pod template that the StatefulSet had last. If the StatefulSet is deleted, it
-                    comes back with the same sidecar, and an upgrade still waits for its turn.
+                    comes back with the same sidecar, and an upgrade still waits for a rollout slot.
                   properties:
                     sidecarImage:
                       type: string
@@ -1837,10 +1837,10 @@ spec:
                       description: Revision of the StatefulSet that pods are brought to.
                     pod:
                       type: string
-                      description: The pod whose turn it is.
+                      description: The pod that is being replaced.
                     pods:
                       type: array
-                      description: All pods whose turn it is, when several are replaced together.
+                      description: All pods that are being replaced, if there are several.
                       items:
                         type: string
                     updated:
@@ -1854,7 +1854,7 @@ spec:
                     remaining:
                       type: integer
                       format: int32
-                      description: Partitions that the pods whose turn it is still own.
+                      description: Partitions that the pods being replaced still own.
                     since:
                       type: string
                       format: date-time

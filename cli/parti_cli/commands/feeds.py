@@ -31,7 +31,7 @@ _TRIES_MAX = 100  # compare-and-set attempts, which race with the owner's commit
 
 @click.group()
 def feeds() -> None:
-    """Show how far workers have read their streams, and set positions.
+    """Show how far workers have read their feeds, and set positions.
 
     Owners store their lag every 5 seconds. These commands do not connect to a broker.
     """

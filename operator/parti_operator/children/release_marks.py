@@ -84,7 +84,7 @@ def with_pods(
         names.ASKED_HASH_ANNOTATION: pod_spec_hash(cluster),
         names.TEMPLATE_HASH_ANNOTATION: template_hash(template),
         names.SIDECAR_IMAGE_ANNOTATION: sidecar_image(template),
-        **({names.TURN_ANNOTATION: slot} if slot else {}),
+        **({names.ROLLOUT_SLOT_ANNOTATION: slot} if slot else {}),
         **(marks or {}),
     }
     made: dict[str, Any] = {

@@ -101,7 +101,7 @@ class Harness(Kubernetes):
         """Fail if the sidecar image changes although the cluster has no rollout slot."""
         if self.slot or live is None or not self.status.get("clusterID"):
             return
-        if names.TURN_ANNOTATION in live["metadata"]["annotations"]:
+        if names.ROLLOUT_SLOT_ANNOTATION in live["metadata"]["annotations"]:
             return
         images = {sidecar_image(one["spec"]["template"]) for one in (wanted, live)}
         if len(images) > 1:

@@ -155,7 +155,7 @@ def _tag_version(image: str) -> tuple[int, ...]:
 def slot_marker(state: ClusterState) -> str:
     """Return the StatefulSet's annotation that marks an operator upgrade in progress, or ""."""
     live = _stateful_set(state)
-    return "" if live is None else _annotations(live).get(names.TURN_ANNOTATION, "")
+    return "" if live is None else _annotations(live).get(names.ROLLOUT_SLOT_ANNOTATION, "")
 
 
 def _new_slot_marker(state: ClusterState) -> str:

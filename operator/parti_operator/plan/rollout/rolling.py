@@ -487,7 +487,7 @@ def _stalled(state: ClusterState, status: Mapping[str, Any]) -> str:
         return ""
     text = f"no progress since {status['lastProgress']}: {status['reason']}"
     behind = state.observed.slot.behind if slot_marker(state) else 0
-    return f"{text}; {behind} clusters wait for their turn behind this one" if behind else text
+    return f"{text}; {behind} clusters wait for a rollout slot behind this one" if behind else text
 
 
 def _events(

@@ -288,15 +288,15 @@ def _up_to_date(state: ClusterState, found: Findings) -> Condition:
     """Compute UpToDate: the pods match what this operator version generates."""
     kind = ConditionType.UP_TO_DATE
     if found.release.waits:
-        text = "the pods wait for their turn in the operator upgrade"
-        held_up = _turn_waits_for(state, found)
+        text = "the pods wait for a rollout slot of the operator upgrade"
+        held_up = _slot_waits_for(state, found)
         return Condition(kind, _FALSE, "WaitsForTurn", f"{text}: {held_up}" if held_up else text)
     if found.release.begun:
         return Condition(kind, _FALSE, "TurnBegun", "the operator upgrade is updating the pods")
     return Condition(kind, _TRUE, "AsReleased")
 
 
-def _turn_waits_for(state: ClusterState, found: Findings) -> str:
+def _slot_waits_for(state: ClusterState, found: Findings) -> str:
     """Return what delays this cluster's operator upgrade, which may be a pause or a conflict."""
     if state.spec.paused:
         return "held up by spec.paused"

@@ -1,4 +1,4 @@
-"""Feeds: the owner of a partition reads its share of a broker's stream and runs the handler.
+"""Feeds: the owner of a partition reads its share of a broker's records and runs the handler.
 
     parti.Worker(handle, sources=[NatsStream("ORDERS")]).run_forever()
 

@@ -18,7 +18,7 @@ NAME_CHARS_MAX: Final = 250
 
 @dataclass(slots=True)
 class FeedMessage(Message):
-    """A record as passed to the handler. It has no deadline, because no sender waits for a
+    """A record as passed to the handler. It has no deadline, because no caller waits for a
     reply.
     """
 
@@ -36,7 +36,7 @@ class Feed:
     """A source with settings: `Worker(handle, sources=[Feed(source, start="new")])`.
 
     Attributes:
-        source: the broker's stream.
+        source: where the records come from.
         name: the name under which positions are stored; the default is the source's.
         start: where a partition without a position begins: "first", "new", or at a time.
         dead_letters: where a record goes after `attempts` failures: a subject, stream or topic

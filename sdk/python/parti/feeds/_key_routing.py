@@ -45,7 +45,7 @@ def refusal(message: Message, count: int, feed: str, hash_of: Hash) -> NotExecut
     except ConnectionError as error:
         text = f"feed {feed} cannot tell yet where this key runs: {error}"
         return NotExecuted(text, Reason.OVERLOADED)
-    except Exception as error:  # noqa: BLE001 - the application's hash may reject any sender's key
+    except Exception as error:  # noqa: BLE001 - the application's hash may reject any caller's key
         return NotExecuted(f"feed {feed} cannot hash this key: {error!r}", Reason.INVALID_ARGUMENT)
     if partition == message.partition:
         return None

@@ -63,7 +63,7 @@ class Gap(msgspec.Struct, frozen=True):
 
 
 class Source(abc.ABC):
-    """A broker's stream. A subclass sets `name` and `partitions` and implements `read`.
+    """The source of a feed. A subclass sets `name` and `partitions` and implements `read`.
 
     The worker does the rest: ownership, order, positions, pauses, and reading again after errors.
     It opens and closes its sources; for publishing alone there is `async with source`.
