@@ -16,15 +16,46 @@ def test_the_figures_of_the_readme_are_the_measured_ones() -> None:
     assert quoted <= set(figure.findall(written(DOCS / "performance.md")))
 
 
-def repeated_defaults(text: str) -> list[str]:
-    """Settings with a number in parentheses or in the next cell of a table."""
-    names = "|".join(row.name for row in SETTINGS)
-    return re.findall(rf"`({names})`,?\s(?:\(|\| |by default )?\d[\d,]*(?: \w+)?(?:\)| \|)", text)
+_UNITS = {
+    **{"ms": 1, "s": 1_000, "second": 1_000, "minute": 60_000, "hour": 3_600_000},
+    **{"KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30},
+}
+_DEFAULTS = {row.name: row.default for row in SETTINGS if type(row.default) is int}
+_AMOUNT = rf"(\d[\d,]*)(?:\s({'|'.join(_UNITS)})s?)?"
+_STATEMENTS = (
+    rf"\s\((?:by\sdefault\s)?{_AMOUNT}(?:\sby\sdefault)?\)",
+    rf" \| {_AMOUNT} \|",
+    rf",\s(?:which\sis\s)?by\sdefault\s{_AMOUNT}\b",
+    rf",?\s(?:which\sis\s|is\s)?{_AMOUNT}\sby\sdefault",
+)
 
 
-def test_defaults_appear_in_the_reference_only() -> None:
-    assert len(repeated_defaults("after `drain_ms`\n(20 s) | `capacity` | 100 |")) == 2
-    assert [(page.name, one) for page in PAGES for one in repeated_defaults(written(page))] == []
+def stated_defaults(text: str) -> list[tuple[str, int]]:
+    """Return each setting that the text gives a default, with that value in the setting's unit."""
+    return [
+        (name, int(number.replace(",", "")) * _UNITS.get(unit, 1))
+        for statement in _STATEMENTS
+        for name, number, unit in re.findall(rf"`({'|'.join(_DEFAULTS)})`{statement}", text)
+    ]
+
+
+def test_a_default_is_read_in_each_wording() -> None:
+    text = (
+        "after `drain_ms`\n(21 s) | `capacity` | 1,000 | `kv_bytes_max`, by default 2 MiB, and "
+        "`handover_ms`, which is 3 seconds by default"
+    )
+    assert stated_defaults(text) == [
+        ("drain_ms", 21_000),
+        ("capacity", 1_000),
+        ("kv_bytes_max", 2 << 20),
+        ("handover_ms", 3_000),
+    ]
+
+
+def test_the_defaults_in_guides_are_those_of_the_settings() -> None:
+    stated = [(page.name, *one) for page in PAGES for one in stated_defaults(written(page))]
+    assert stated
+    assert [(page, name, value) for page, name, value in stated if value != _DEFAULTS[name]] == []
 
 
 def test_table_rows_are_whole() -> None:
