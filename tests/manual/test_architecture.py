@@ -1,0 +1,103 @@
+"""Every file and name that ARCHITECTURE.md mentions exists."""
+
+from __future__ import annotations
+
+import ast
+import re
+import subprocess
+from collections.abc import Iterator
+from functools import cache
+
+import pytest
+
+from tests.manual.pages import ROOT, words
+from tests.support.layout import SOURCE_FOLDERS
+
+PAGE = ROOT / "ARCHITECTURE.md"
+_PATH = re.compile(r"([\w.-]*/[\w./-]*|\w+\.(?:py|toml))(?::([\w.]+))?")
+_MODULE = re.compile(r"parti\w*(\.\w+)*")
+_NAME = re.compile(r"[A-Za-z_][\w.]*")
+_NOT_DEFINITIONS = {"sidecar.env", "on_assigned", "on_revoked"}  # a CRD field, and arguments
+
+
+@cache
+def _files() -> list[str]:
+    listed = subprocess.check_output(["git", "ls-files"], cwd=ROOT, text=True, timeout=60)
+    return [f"/{name}" for name in listed.splitlines()]
+
+
+def _definitions(body: list[ast.stmt]) -> Iterator[str]:
+    """Yield the names that these statements define; a member also with its class."""
+    for node in body:
+        if isinstance(node, ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef):
+            yield node.name
+        if isinstance(node, ast.ClassDef):
+            for member in _definitions(node.body):
+                yield from (member, f"{node.name}.{member}")
+        if isinstance(node, ast.Assign | ast.AnnAssign):
+            yield ast.unparse(node.targets[0] if isinstance(node, ast.Assign) else node.target)
+
+
+@cache
+def _defined_in(file: str) -> set[str]:
+    return set(_definitions(ast.parse((ROOT / file[1:]).read_bytes()).body))
+
+
+def _is_defined(name: str) -> bool:
+    sources = tuple(f"/{folder}/" for folder in SOURCE_FOLDERS)
+    files = (file for file in _files() if file.startswith(sources) and file.endswith(".py"))
+    return any(name in _defined_in(file) for file in files)
+
+
+def _wrong_path(path: str, name: str | None) -> str:
+    if any(f"/{path.rstrip('/')}/" in file for file in _files()):
+        return ""
+    found = [file for file in _files() if file.endswith(f"/{path}")]
+    if not path.startswith("tests/"):  # the tests mirror the source's folders
+        found = [file for file in found if not file.startswith("/tests/")]
+    if f"/{path}" in found:
+        found = [f"/{path}"]
+    if len(found) != 1 and (not found or "/" in path):
+        return f"{len(found)} files match {path}"
+    return "" if name is None or name in _defined_in(found[0]) else f"{path} has no {name}"
+
+
+def complaint(word: str) -> str:
+    """Return what is missing for a text between backticks, or "" if nothing is."""
+    if match := _PATH.fullmatch(word):
+        return _wrong_path(match[1], match[2])
+    if _MODULE.fullmatch(word):
+        path = word.replace(".", "/")
+        return _wrong_path(path, None) and _wrong_path(f"{path}.py", None)
+    if _NAME.fullmatch(word) and word not in _NOT_DEFINITIONS and not _is_defined(word):
+        return f"nothing defines {word}"
+    return ""
+
+
+def test_every_file_and_name_of_the_page_exists() -> None:
+    mentioned = words(PAGE)
+    assert any(".py:" in word for word in mentioned)
+    assert sorted(filter(None, map(complaint, mentioned))) == []
+
+
+def test_every_class_in_the_drawings_exists() -> None:
+    drawings = "".join(re.findall(r"```text\n(.*?)```", PAGE.read_text(), re.DOTALL))
+    names = set(re.findall(r"\b[A-Z][a-z]+(?:[A-Z][a-z]+)*(?:\.\w*[a-z]\b)?\b", drawings))
+    assert "Driver.settle" in names
+    assert sorted(filter(None, map(complaint, names - {"Raft", "None"}))) == []
+
+
+@pytest.mark.parametrize(
+    ("word", "expected"),
+    [
+        ("parti_shard/owner/door.py", "0 files"),
+        ("owner/gate.py:Gate", "2 files"),
+        ("parti_shard/owner/gate.py:Gate.open", "has no Gate.open"),
+        ("parti_shard/owner/gate.py:Router", "has no Router"),
+        ("parti_shard/cellar/", "0 files"),
+        ("parti.entities._cellar", "0 files"),
+        ("Router.take_all", "nothing defines"),
+    ],
+)
+def test_a_stale_or_ambiguous_mention_is_noticed(word: str, expected: str) -> None:
+    assert expected in complaint(word)
