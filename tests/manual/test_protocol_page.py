@@ -12,6 +12,7 @@ import parti
 from parti._errors import error_from_detail
 from parti._transport.calls import CHANNEL_OPTIONS
 from parti_common.net import grpc_transport
+from parti_http2.limits import Limits
 from parti_proto import errors_pb2
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.limits import RouterLimits
@@ -29,15 +30,16 @@ def test_the_limits_are_those_of_the_code() -> None:
     section = PAGE.partition("## Limits")[2].partition("\n## ")[0]
     cells = "|".join(row.split("|")[2] for row in section.splitlines() if row.startswith("|"))
     found = re.findall(r"(\d+) (KiB|MiB|s|)", cells.replace(",", ""))
-    limits = RouterLimits()
+    limits, http2 = RouterLimits(), Limits()
     assert [int(number) * UNITS[unit] for number, unit in found] == [
         *(limits.key_bytes_max, limits.headers_bytes_max),
         grpc_transport.FROM_APPLICATIONS_BYTES_MAX,
         *(limits.default_timeout_ms, limits.timeout_ms_max),
         *(limits.client_in_flight_max, limits.client_in_flight_bytes_max),
         *(limits.answers_unread_max, limits.answers_unread_bytes_max),
-        *(CREDITS_MAX, NAME_CHARACTERS_MAX, grpc_transport.CONCURRENT_STREAMS_MAX),
-        grpc_transport.KEEPALIVE_ACCEPTED_MS,
+        *(CREDITS_MAX, NAME_CHARACTERS_MAX, http2.streams_max),
+        *(http2.header_list_bytes_max, http2.stall_ms),
+        *(http2.pings_per_tick_max, http2.resets_per_tick_max),  # a tick is a second
     ]
 
 

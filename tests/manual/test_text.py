@@ -16,10 +16,8 @@ def test_the_figures_of_the_readme_are_the_measured_ones() -> None:
     assert quoted <= set(figure.findall(written(DOCS / "performance.md")))
 
 
-_UNITS = {
-    **{"ms": 1, "s": 1_000, "second": 1_000, "minute": 60_000, "hour": 3_600_000},
-    **{"KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30},
-}
+_TIMES = {"ms": 1, "s": 1_000, "second": 1_000, "minute": 60_000, "hour": 3_600_000}
+_UNITS = _TIMES | {"KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30}
 _DEFAULTS = {row.name: row.default for row in SETTINGS if type(row.default) is int}
 _AMOUNT = rf"(\d[\d,]*)(?:\s({'|'.join(_UNITS)})s?)?"
 _STATEMENTS = (
