@@ -118,6 +118,12 @@ class Peer:
         data, self._unread = self._unread[:size], self._unread[size:]
         return data + await self.reader.readexactly(size - len(data))
 
+    async def peek_head(self) -> bytes:
+        """Return the next head without consuming it; less if the connection closes before."""
+        while b"\r\n\r\n" not in self._unread and (data := await self.reader.read(1 << 18)):
+            self._unread += data
+        return b"".join(self._unread.partition(b"\r\n\r\n")[:2])
+
     async def read_until(self, ending: bytes) -> bytes:
         assert not self._unread
         return await self.reader.readuntil(ending)

@@ -11,6 +11,7 @@ import argparse
 import asyncio
 import json
 import os
+import re
 from collections import Counter
 from contextlib import suppress
 from pathlib import Path
@@ -36,12 +37,21 @@ class Server:
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         peer = Peer(reader, writer)
         with suppress(OSError, h11.ProtocolError):
-            while request := await peer.read_request():
+            while await self.answer_early(peer) and (request := await peer.read_request()):
                 if "upgrade" in request.headers:
                     await self.edit(peer, request)
                     break
                 peer.send(await self.answer(peer, request))
         writer.close()
+
+    async def answer_early(self, peer: Peer) -> bool:
+        """Answer a `POST /docs/KEY/early` before its body; return True for any other request."""
+        head = await peer.peek_head()
+        if not (found := re.match(rb"POST /docs/(\w+)/early ", head)):
+            return True
+        peer.send(response(status=202))
+        self.note(f"read {len((await peer.ending())[0]) - len(head)}", found[1].decode())
+        return False
 
     async def answer(self, peer: Peer, request: Message) -> bytes:
         method, path = request.line.split()
@@ -56,6 +66,8 @@ class Server:
             while not (self.options.store / "finish").exists():  # noqa: ASYNC110
                 await asyncio.sleep(0.02)
             return b"."
+        elif kind == "docs" and rest[:1] == ["trailer"]:
+            return b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nSum: 1\r\n\r\n"
         elif kind == "docs":
             value = self.count(key, request.headers, step=int(method == "POST"))
             body = {"member": self.member, "value": value, **request.headers}

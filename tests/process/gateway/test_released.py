@@ -1,0 +1,59 @@
+"""Trailers, early answers and the access log between a gateway of 0.3 and a new one."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from parti_cli.dev.gateway import gateway_flags
+from parti_cli.dev.settings import sidecar_flags
+from tests.parti_gateway.wire import request
+from tests.process.gateway.harness import PARTITIONS, PATIENT, GatewayHarness
+from tests.released.programs import RELEASE_0_3, TODAY, released
+
+pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(600)]
+
+SIZE = 2_000_000
+
+
+async def test_an_owner_of_today_fixes_uploads_and_trailers_for_an_origin_of_0_3(tmp_path):
+    harness = GatewayHarness(tmp_path)
+    cluster = harness.cluster
+    cluster._sidecar_command = released(RELEASE_0_3).sidecar
+    flags = gateway_flags(["/docs/{key}", "/api,header=X-Tenant"]) + sidecar_flags(PATIENT)
+    try:
+        await harness.open(1, flags, PARTITIONS)
+        cluster._sidecar_command = TODAY.sidecar
+        own = sidecar_flags(["gateway_access_log=true", "gateway_requests_per_key_max=1"])
+        await asyncio.to_thread(cluster.add, sidecar_arguments=own)
+        await harness.wait_spread(2, PARTITIONS)
+        (old_key, _), (key, partition) = await harness.key_at("m1"), await harness.key_at("m2")
+
+        client = await harness.connect("m1")
+        client.send(request(f"/docs/{key}/trailer", headers="Connection: close\r\n"))
+        assert (await client.ending())[0].endswith(b"\r\n0\r\nSum: 1\r\n\r\n")
+
+        client = await harness.connect("m1")
+        client.send(request(f"/docs/{key}/early", "POST", f"Content-Length: {SIZE}\r\n"))
+        assert (await client.read_response()).status == 202
+        assert (await harness.ask("m1", f"/docs/{key}")).failure == (503, "OVERLOADED", "no")
+        client.send(bytes(SIZE))
+        client.writer.close()
+        await harness.wait_history(key, f"m2 read {SIZE}")
+
+        preflight = "Origin: http://a\r\nAccess-Control-Request-Method: PUT\r\n"
+        answers = [await harness.ask("m2", "/api/a", "OPTIONS", preflight) for _ in range(40)]
+        assert {answer.body for answer in answers} == {b"m1", b"m2"}
+        assert (await harness.ask("m2", f"/docs/{old_key}/a%2Fb;c//d")).json()["member"] == "m1"
+        await harness.ask("m2", f"/docs/{key}?secret")
+        words = f"path=/docs/{key} status=200", f"partition={partition} owner=m2"
+        await harness.wait_log("m2", "request member=m2 client=127.0.0.1 method=GET", *words)
+        await harness.wait_metric("m2", "parti_gateway_responses_total", 42)
+        await harness.wait_metric("m2", "parti_gateway_response_seconds_count", 42)
+    except BaseException as error:
+        error.add_note(harness.logs())
+        raise
+    finally:
+        await harness.close()
+        await asyncio.sleep(0)  # lets the closed connections release their sockets
