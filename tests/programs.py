@@ -97,6 +97,17 @@ def npm_package(name: str, version: str) -> Built:
     return Built(version, build)
 
 
+def npm_libraries(*packages: str) -> Built:
+    """A `node_modules` with these packages, each as NAME@VERSION."""
+
+    def build(home: Path) -> None:
+        command = [Packaged("npm").get("npm"), "install", "--ignore-scripts", "--no-audit"]
+        run([*command, "--prefix", home, *packages], folder=home, deadline_s=BUILD_S)
+        (home / home.name.rpartition("-")[0]).symlink_to("node_modules")
+
+    return Built(hashlib.sha256(" ".join(packages).encode()).hexdigest()[:12], build)
+
+
 def python_package(name: str, version: str) -> Built:
     """A Python program with many dependencies, in a virtual environment of its own."""
 
@@ -203,6 +214,10 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "lua5.1": Packaged("lua5.1"),  # the version of Lua in Argo CD
     "socat": Packaged("socat"),
     "weed": conda_package("seaweedfs", "4.18", "weed"),
+    "traefik": conda_package("traefik", "3.7.1", "traefik"),
+    "created-id-servers": npm_libraries(
+        "@modelcontextprotocol/sdk@1.32.3", "@tus/file-store@2.1.1", "@tus/server@2.4.5"
+    ),
     "docker-registry": Packaged("docker-registry"),
     "nats_go": go_folder(BENCH / "nats_go"),
     **{name: Built(version, build) for name, version, build in http_programs.recipes()},

@@ -42,7 +42,10 @@ RUN: dict[str, dict[str, str]] = {
         "postgresql": "parti/entities/test_frozen.py",
     },
     "docs/from-arloliu-parti.md": {"console": "feeds/test_pages.py"},
-    "docs/gateway.md": {"yaml": "examples/docs/test_manifests.py"},
+    "docs/gateway.md": {
+        "yaml": "examples/docs/test_manifests.py",
+        **dict.fromkeys(("python", "console"), "process/gateway/test_manual.py"),
+    },
     "docs/gateway-grpc.md": dict.fromkeys(("python", "console"), "examples/test_quota.py"),
     "docs/getting-started.md": {
         "python": _HERE,

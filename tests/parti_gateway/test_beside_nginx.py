@@ -16,6 +16,8 @@ import pytest
 import uvloop
 
 from parti_common.formats.gateway_routes import routes_from_flags, routes_to_json
+from tests.kube.scenarios.console import section
+from tests.manual.pages import DOCS, written
 from tests.parti_gateway.exchanges import EXCHANGES, ROUTES, Exchange
 from tests.parti_gateway.rig import WAIT_S, running_rig
 from tests.parti_gateway.wire import Peer
@@ -204,3 +206,9 @@ def test_the_outcome_is_that_of_nginx_unless_the_difference_is_documented(nginx,
     assert_expected(ours, exchange)
     if not exchange.differs:  # versions of nginx treat the other exchanges in different ways
         assert asdict(ours) == asdict(run(outcome_of(exchange, *nginx)))
+
+
+def test_the_manual_lists_exactly_the_deliberate_differences():
+    table = section(written(DOCS / "gateway.md"), "Differences from nginx")
+    _, *listed = re.findall(r"^\| (.*?) \|", table, re.MULTILINE)
+    assert set(listed) == {each.differs for each in EXCHANGES.values()} - {""}

@@ -13,13 +13,13 @@ from tests.manual.pages import DOCS, ROOT, blocks
 from tests.parti_operator import kubernetes_schemas
 from tests.parti_operator.defaults import SIDECAR_IMAGE, with_defaults
 
-ROUTES, OUTSIDE = blocks(DOCS / "gateway.md", "yaml")
+ROUTES, OUTSIDE, *EXCERPTS = blocks(DOCS / "gateway.md", "yaml")
 
 
-@pytest.mark.parametrize("spec", [{}, yaml.safe_load(ROUTES)["spec"]], ids=["example", "page"])
-def test_the_ingress_and_the_route_lead_to_a_port_of_the_service(spec):
+@pytest.mark.parametrize("excerpt", ["spec: {gateway: {}}", ROUTES, *EXCERPTS])
+def test_the_ingress_and_the_route_lead_to_a_port_of_the_service(excerpt):
     resource = yaml.safe_load((ROOT / "examples/docs/cluster.yaml").read_text())
-    resource["spec"] |= spec
+    resource["spec"]["gateway"] |= yaml.safe_load(excerpt)["spec"]["gateway"]
     jsonschema.Draft202012Validator(crd.schema()).validate(resource)
     resource["metadata"] |= {"uid": "a-uid", "generation": 1, "namespace": "default"}
     ports = {

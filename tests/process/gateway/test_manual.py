@@ -1,0 +1,103 @@
+"""What docs/gateway.md shows: its first server, and stock servers that create ids."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+import yaml
+
+from parti_cli.dev.cluster import DevCluster
+from parti_shard.keys import partition_of
+from tests.manual.pages import DOCS, blocks
+from tests.manual.terminal import follow
+from tests.process.gateway.harness import PARTITIONS, PATIENT, gateway_cluster
+from tests.programs import program
+
+pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(600)]
+
+PAGE = DOCS / "gateway.md"
+TUS = "Tus-Resumable: 1.0.0\r\n"
+MCP = "Content-Type: application/json\r\nAccept: application/json, text/event-stream\r\n"
+CLIENT = {"name": "test", "version": "1"}
+INITIALIZE = (
+    "initialize",
+    {"protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": CLIENT},
+)
+CALL = "tools/call", {"name": "member"}
+
+
+def test_the_first_server_prints_what_the_page_shows(tmp_path):
+    program("curl")
+    with DevCluster(tmp_path / ".parti" / "dev"):
+        follow(PAGE, tmp_path)
+
+
+def routes_for_created_ids() -> list[str]:
+    """Return the routes of the page's three configurations as options of `parti dev up`."""
+    excerpts = map(yaml.safe_load, blocks(PAGE, "yaml")[2:5])
+    routes = [route for each in excerpts for route in each["spec"]["gateway"]["routes"]]
+    return [",".join([each.pop("path"), *(f"{n}={v}" for n, v in each.items())]) for each in routes]
+
+
+async def move_away(harness, key: str, owner: str) -> str:
+    partition, other = partition_of(key.encode(), PARTITIONS), "m2" if owner == "m1" else "m1"
+    await harness.move(partition, other, "m1")
+    await harness.wait_owner(partition, other, "m1")
+    return other
+
+
+async def mcp(harness, member: str, path: str, headers: str, method: str, params: dict):
+    body = json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": params})
+    return await harness.ask(member, path, "POST", MCP + headers, body.encode())
+
+
+def called_at(answer) -> str:
+    return answer.json()["result"]["content"][0]["text"]
+
+
+async def an_upload_survives_a_move(harness, uploads: Path) -> None:
+    async def append(offset: int, data: bytes) -> str:
+        headers = (
+            f"{TUS}Upload-Offset: {offset}\r\nContent-Type: application/offset+octet-stream\r\n"
+        )
+        answer = await harness.ask("m1", location, "PATCH", headers, data)
+        assert answer.status == 204
+        return answer.headers["member"]
+
+    created = await harness.ask("m2", "/files", "POST", TUS + "Upload-Length: 6\r\n")
+    location = created.headers["location"]
+    key = location.rpartition("/")[2]
+    successor = await move_away(harness, key, await append(0, b"abc"))
+    assert await append(3, b"def") == successor
+    assert (uploads / key).read_bytes() == b"abcdef"
+
+
+async def calls_without_a_session_reach_all_servers(harness) -> None:
+    servers = {called_at(await mcp(harness, "m1", "/mcp", "", *CALL)) for _ in range(60)}
+    assert servers == {"m1", "m2"}
+
+
+async def a_session_stays_with_its_user_until_a_move(harness) -> None:
+    async def new_session() -> str:
+        opened = await mcp(harness, "m1", "/sessions", "X-User: ada\r\n", *INITIALIZE)
+        return f"X-User: ada\r\nMcp-Session-Id: {opened.headers['mcp-session-id']}\r\n"
+
+    session = await new_session()
+    answers = [await mcp(harness, each, "/sessions", session, *CALL) for each in ("m1", "m2")]
+    (owner,) = set(map(called_at, answers))
+    successor = await move_away(harness, "ada", owner)
+    assert (await mcp(harness, "m1", "/sessions", session, *CALL)).status == 404
+    assert called_at(await mcp(harness, "m2", "/sessions", await new_session(), *CALL)) == successor
+
+
+async def test_the_three_configurations_for_created_ids_work(tmp_path):
+    (tmp_path / "node_modules").symlink_to(program("created-id-servers"))
+    script = shutil.copy(Path(__file__).with_name("created_ids.mjs"), tmp_path)
+    command, routes = ["node", str(script), str(tmp_path / "uploads")], routes_for_created_ids()
+    async with gateway_cluster(tmp_path, 2, *PATIENT, command=command, routes=routes) as harness:
+        await calls_without_a_session_reach_all_servers(harness)
+        await an_upload_survives_a_move(harness, tmp_path / "uploads")
+        await a_session_stays_with_its_user_until_a_move(harness)
