@@ -2,7 +2,7 @@
 
 `python -m tests.kube.app.cart_server` answers `POST /carts/KEY`. It fails a request unless the
 gateway has added the key and an epoch. `GET /NAME` is a probe, which fails while the file
-`/tmp/not-NAME` exists.
+`not-NAME` exists in `MARKERS`.
 """
 
 from __future__ import annotations
@@ -11,6 +11,8 @@ import os
 import signal
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+
+MARKERS = "/tmp"  # a folder of the container
 
 
 class Carts(BaseHTTPRequestHandler):
@@ -22,7 +24,7 @@ class Carts(BaseHTTPRequestHandler):
         self.answer(200 if routed else 421)
 
     def do_GET(self):
-        self.answer(503 if Path(f"/tmp/not-{self.path[1:]}").exists() else 200)
+        self.answer(503 if Path(MARKERS, f"not-{self.path[1:]}").exists() else 200)
 
     def answer(self, status):
         self.send_response(status)

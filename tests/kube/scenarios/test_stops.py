@@ -7,6 +7,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from tests.kube.app.cart_server import MARKERS
 from tests.kube.scenarios.clients import (
     DEADLINE_S,
     PATIENT,
@@ -73,7 +74,7 @@ def owned(harness, pod):
 
 def test_a_restarted_server_hands_over_first_and_gets_its_share_again(harness):
     uid = harness.uid(PODS[0])
-    harness.kubectl.exec(PODS[0], "touch", "/tmp/not-alive")
+    harness.kubectl.exec(PODS[0], "touch", f"{MARKERS}/not-alive")
     harness.wait("the restart", lambda: harness.restarts(PODS[0], "server"), DEADLINE_S)
     harness.wait_whole(DEADLINE_S)
     assert (harness.uid(PODS[0]), harness.restarts(PODS[0], "parti-sidecar")) == (uid, 0)
@@ -81,9 +82,9 @@ def test_a_restarted_server_hands_over_first_and_gets_its_share_again(harness):
 
 
 def test_a_pod_whose_readiness_probe_fails_gives_up_its_keys(harness):
-    harness.kubectl.exec(PODS[1], "touch", "/tmp/not-ready")
+    harness.kubectl.exec(PODS[1], "touch", f"{MARKERS}/not-ready")
     harness.wait("the handover", lambda: not owned(harness, PODS[1]), DEADLINE_S)
-    harness.kubectl.exec(PODS[1], "rm", "/tmp/not-ready")
+    harness.kubectl.exec(PODS[1], "rm", f"{MARKERS}/not-ready")
     harness.wait_whole(DEADLINE_S)
     assert_all_succeed(harness.kubectl, "shopper")
 
@@ -104,7 +105,7 @@ def test_evictions_fail_no_request_although_processes_start_late(harness, delaye
 
 def test_evictions_cannot_remove_the_quorum_while_the_application_is_unready(harness):
     for pod in PODS:
-        harness.kubectl.exec(pod, "touch", "/tmp/not-ready")
+        harness.kubectl.exec(pod, "touch", f"{MARKERS}/not-ready")
     harness.wait("no ready pod", lambda: not budget(harness)["currentHealthy"], DEADLINE_S)
     for pod in PODS:
         assert "disruption budget" in harness.eviction_refused(pod)
