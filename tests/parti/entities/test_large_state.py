@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections import Counter
+from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from types import SimpleNamespace
 from typing import Any, ClassVar
 from zoneinfo import ZoneInfo
 
@@ -133,3 +136,89 @@ def test_kept_copies_are_bounded_by_the_size_of_their_states():
     kept.get(states[0])
     kept.keep(states[2], {})
     assert [kept.get(state) is not None for state in states] == [True, False, True]
+
+
+@dataclass
+class Owner:
+    names: list[str] = field(default_factory=list)
+
+
+class Stock(parti.Entity):
+    """Its annotations are ordinary: built-in containers, scalars and a dataclass without hooks."""
+
+    count: int = 0
+    items: dict[str, int] = {}
+    owner: Owner = Owner()
+    shelves: dict[str, list[set[int]] | None] = {}
+    times: list[datetime] = []
+    extra: dict[str, Any] = {}
+
+    async def fill(self) -> None:
+        self.items = {f"{at:50}": 1 for at in range(copies.ORDINARY_BYTES_MIN // 50)}
+        self.shelves, self.times, self.extra = {"a": [{1}], "b": None}, [NOON], {"a": 1}
+
+    async def run(self, change: str, *, fail: bool = False) -> str:
+        STOCK_CHANGES[change](self)
+        if fail:
+            raise parti.EntityError
+        KEPT_OUTSIDE[:] = [self]
+        return self._described()
+
+    @parti.shared
+    async def described(self, change: str = "nothing") -> str:
+        STOCK_CHANGES[change](self)
+        return self._described()
+
+    @parti.shared
+    async def follow(self) -> AsyncIterator[int]:
+        async for _ in self.changes():
+            yield self.count
+
+    def _described(self) -> str:
+        return repr(vars(self))
+
+
+STOCK_CHANGES = {
+    "nothing": lambda _: None,
+    "count": lambda stock: setattr(stock, "count", stock.count + 1),
+    "put": lambda stock: stock.items.update({str(len(stock.items)): 2}),
+    "nested": lambda stock: stock.shelves["a"][0].add(len(stock.shelves["a"][0]) + 1),
+    "dataclass": lambda stock: stock.owner.names.append("new"),
+    # The next two leave values that are not ordinary. The zone does not change the plain encoding.
+    "any": lambda stock: stock.extra.setdefault("deep", []).append(1),
+    "zone": lambda stock: stock.times.__setitem__(0, NOON.astimezone(ZoneInfo("Asia/Tokyo"))),
+}
+
+
+@pytest.mark.parametrize("change", STOCK_CHANGES)
+async def test_ordinary_state_has_a_change_only_if_its_turn_succeeded(change):
+    async with Sandbox(Stock) as box:
+        stock = box.entity(Stock, change)
+        await stock.fill()
+        for _ in range(2):
+            expected = await stock.run(change)
+            STOCK_CHANGES[change](SimpleNamespace(**vars(KEPT_OUTSIDE.pop())))
+            with pytest.raises(parti.EntityError):
+                await stock.run(change, fail=True)
+            with contextlib.suppress(parti.HandlerFailed):
+                await stock.described(change)
+            assert await stock.described() == expected
+        kind_for(Stock).state._ordinary._kept = copies.KeptCopies()
+        await box.move(change)
+        assert await stock.described() == expected
+
+
+async def test_ordinary_state_is_decoded_once_for_all_turns_reads_and_followers(monkeypatch):
+    async with Sandbox(Stock) as box:
+        stock, codec, decoded = box.entity(Stock, "k"), kind_for(Stock).state, []
+        await stock.fill()
+        codec._ordinary._kept = copies.KeptCopies()
+        await box.move("k")
+        decode = codec._decoded
+        monkeypatch.setattr(codec, "_decoded", lambda state: decoded.append(1) or decode(state))
+        async with contextlib.aclosing(aiter(stock.follow())) as counts:
+            for count in range(3):
+                assert await anext(counts) == count
+                await stock.described()
+                await stock.run("count")
+        assert len(decoded) == 1

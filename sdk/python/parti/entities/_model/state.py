@@ -8,7 +8,7 @@ form has a digest of its plain form, and is ignored once a worker of 0.2 has cha
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -59,10 +59,9 @@ class StateCodec:
         # Find out whether decoding the state can run application code, such as a validator or
         # `__post_init__`. Only annotated classes such as dataclasses or pydantic models can have
         # it.
-        classes = (cls for hint in hints.values() for cls in mentioned(hint))
-        has_records = any(records.fields(cls) is not None for cls in classes)
-        self._has_hooks = has_records and self._is_ordinary is None
+        self._has_hooks = self._is_ordinary is None and any(map(copies.has_records, hints.values()))
         self._kept = copies.KeptCopies()
+        self._ordinary = copies.OrdinaryCopies(name, {} if self._is_ordinary is None else hints)
 
     def defaults(self) -> Values:
         """Return a dict with a freshly created default value for each field."""
@@ -78,7 +77,10 @@ class StateCodec:
         try:
             state = pack(values)
             if self._is_ordinary is not None and self._is_ordinary(values.values()):
-                return within_limit(state, "state")
+                within_limit(state, "state")
+                if len(state) >= copies.ORDINARY_BYTES_MIN and before and state != before:
+                    self._ordinary.keep(state, values, instead_of=before)
+                return state
             decoded = msgspec.structs.astuple(self._struct.unpack(state))
             comparison = Comparison()
             if comparison.same([*values.values()], [*decoded]):
@@ -92,8 +94,10 @@ class StateCodec:
 
     def decode(self, state: bytes) -> Values:
         """Return new values from bytes that `encode` has returned."""
-        if len(state) < copies.STATE_BYTES_MIN or self._is_ordinary is not None:
+        if len(state) < copies.STATE_BYTES_MIN:
             return self._decoded(state)
+        if self._is_ordinary is not None:
+            return self._decoded_if_not_kept(state, self._is_ordinary)
         kept = self._kept.get(state)
         if kept is None:
             self._kept.keep(state, kept := self._decoded(state))
@@ -103,6 +107,18 @@ class StateCodec:
                 values[name] = copies.copied(kept[name])
             except copies.CannotCopyError:
                 values[name] = self._field(name, self._split(state).get(name))
+        return values
+
+    def _decoded_if_not_kept(
+        self, state: bytes, is_ordinary: Callable[[Collection[Any]], bool]
+    ) -> Values:
+        if len(state) < copies.ORDINARY_BYTES_MIN or not self._ordinary.has_containers:
+            return self._decoded(state)
+        values = self._ordinary.get(state)
+        if values is None:
+            values = self._decoded(state)
+            if is_ordinary(values.values()):
+                self._ordinary.keep(state, values)
         return values
 
     def _decoded(self, state: bytes) -> Values:

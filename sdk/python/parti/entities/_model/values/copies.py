@@ -19,10 +19,11 @@ from msgspec import Raw
 from parti.entities._model.values import records
 from parti.entities._model.values.compare import SCALARS
 from parti.entities._model.values.decoding import Reader
-from parti.entities._model.values.hints import per_class
+from parti.entities._model.values.hints import Option, mentioned, options, per_class
 from parti.entities._model.values.plain import pack
 
 STATE_BYTES_MIN = 4 << 10  # a smaller state is decoded about as fast as it is copied
+ORDINARY_BYTES_MIN = 32 << 10  # the same for ordinary values, which are decoded faster
 KEPT_BYTES_MAX: Final = 16 << 20  # of the encoded states of one kind
 
 _IMMUTABLE: Final = frozenset({*SCALARS, Decimal, UUID, date, datetime, time, timedelta})
@@ -63,6 +64,66 @@ class KeptCopies:
     def _drop(self, state: bytes) -> None:
         if self._by_state.pop(state, None) is not None:
             self._size_bytes -= len(state)
+
+
+class OrdinaryCopies:
+    """The kept copies of a kind whose states are ordinary, as `ordinary.py` defines it.
+
+    The annotation tells how deep an ordinary value is, so a flat dict or list is copied without a
+    look at its items. A field with dataclasses is decoded instead, because that is just as fast.
+    """
+
+    def __init__(self, name: str, hints: dict[str, Any]) -> None:
+        decoded = {field: hint for field, hint in hints.items() if has_records(hint)}
+        self._names = list(hints)
+        self._copiers = {x: _by_annotation(hints[x]) for x in hints if x not in decoded}
+        self._rest = Reader(msgspec.defstruct(name, list(decoded.items()))) if decoded else None
+        self._kept = KeptCopies()
+        self.has_containers = any(self._copiers.values())  # without any, nothing is kept
+
+    def get(self, state: bytes) -> Values | None:
+        """Return new values for a state, or None if it has no kept copy."""
+        kept = self._kept.get(state)
+        if kept is None:
+            return None
+        values = self._copied(kept)
+        if self._rest is not None:
+            values |= msgspec.structs.asdict(self._rest.unpack(state))
+        return {name: values[name] for name in self._names}
+
+    def keep(self, state: bytes, values: Values, *, instead_of: bytes = b"") -> None:
+        """Keep a copy of the values of a state. The caller has checked that they are ordinary."""
+        if self.has_containers:
+            self._kept.keep(state, self._copied(values), instead_of=instead_of)
+
+    def _copied(self, values: Values) -> Values:
+        return {x: copy(values[x]) if copy else values[x] for x, copy in self._copiers.items()}
+
+
+def has_records(hint: Any) -> bool:
+    """Return whether an annotation mentions a class with fields, such as a dataclass."""
+    return any(records.fields(cls) is not None for cls in mentioned(hint))
+
+
+def _by_annotation(hint: Any) -> Callable[[Any], Any] | None:
+    """Return a function that copies an ordinary value without records; None if it is immutable."""
+    accepted = options(hint)
+    rules = {x.cls: _container_by_annotation(x) for x in accepted if x.cls in (list, set, dict)}
+    if not rules:
+        return None
+    if len(accepted) == 1:
+        return rules[accepted[0].cls]
+    return lambda value: rules[type(value)](value) if type(value) in rules else value
+
+
+def _container_by_annotation(option: Option) -> Callable[[Any], Any]:
+    copy = _by_annotation(option.args[-1]) if option.args else None
+    if copy is None or option.cls is set:
+        shallow: Callable[[Any], Any] = option.cls.copy
+        return shallow
+    if option.cls is list:
+        return lambda items: [*map(copy, items)]
+    return lambda entries: dict(zip(entries, map(copy, entries.values()), strict=True))
 
 
 def copied(value: Any) -> Any:
