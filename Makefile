@@ -165,7 +165,7 @@ dist: $(STAMP) ## Wheels, source distribution, SDKs, chart, images and SBOMs in 
 	rm -rf dist
 	$(BIN)/python -m tools.dist
 
-bench: compiled ## Measure beside NATS, etcd and hashicorp/raft; BENCH=--help lists the options
+bench: compiled ## Measure beside NATS, Restate, etcd and hashicorp/raft; BENCH=--help lists the options
 	PYTHONPATH=$(COMPILED) $(BIN)/python -m tests.bench $(BENCH)
 
 format: $(STAMP) ## Format and fix what can be fixed

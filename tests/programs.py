@@ -17,6 +17,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
+from platform import machine
 from typing import Final
 
 import pytest
@@ -108,13 +109,28 @@ def npm_libraries(*packages: str) -> Built:
     return Built(hashlib.sha256(" ".join(packages).encode()).hexdigest()[:12], build)
 
 
-def python_package(name: str, version: str) -> Built:
+def python_package(name: str, version: str, *more: str) -> Built:
     """A Python program with many dependencies, in a virtual environment of its own."""
 
     def build(home: Path) -> None:
         run([sys.executable, "-m", "venv", home / "venv"], deadline_s=BUILD_S)
-        run([home / "venv/bin/pip", "install", f"{name}=={version}"], deadline_s=BUILD_S)
+        run([home / "venv/bin/pip", "install", f"{name}=={version}", *more], deadline_s=BUILD_S)
         (home / name).symlink_to(f"venv/bin/{name}")
+
+    return Built(version, build)
+
+
+def restate_server(version: str) -> Built:
+    """Restate's program, without the launcher and the usage reporter of its main npm package.
+
+    It dials outside at every start, so only `tests.bench.entities.beside_restate` may run it.
+    """
+    package = f"@restatedev/restate-server-linux-{'arm64' if machine() == 'aarch64' else 'x64'}"
+
+    def build(home: Path) -> None:
+        command = [Packaged("npm").get("npm"), "install", "--ignore-scripts", "--no-audit"]
+        run([*command, "--prefix", home, f"{package}@{version}"], folder=home, deadline_s=BUILD_S)
+        (home / "restate-server").symlink_to(f"node_modules/{package}/bin/restate-server")
 
     return Built(version, build)
 
@@ -250,6 +266,9 @@ BENCH_ONLY: Final = {
     ),
     "raft_go": go_folder(BENCH / "raft_go"),
     "gateway_go": go_folder(BENCH / "gateway_go"),
+    "calls_go": go_folder(BENCH / "calls_go"),
+    "restate-server": restate_server("1.7.12"),
+    "granian": python_package("granian", "2.8.10", "restate-sdk==1.5.5", "uvloop"),
 }
 
 

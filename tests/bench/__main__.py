@@ -14,8 +14,10 @@ import traceback
 from pathlib import Path
 
 from tests.bench import growth
-from tests.bench.parts import PARTS, Plan, unless_missing
-from tests.bench.report import Report, machine, say
+from tests.bench.parts import PARTS, unless_missing
+from tests.bench.report import Report, machine, say, warnings
+from tests.bench.rounds import IN_FLIGHT, Plan
+from tests.bench.stats import ROUNDS_MIN
 
 
 def parts(text: str) -> list[str]:
@@ -27,14 +29,24 @@ def parts(text: str) -> list[str]:
     return named
 
 
+def counts(text: str) -> list[int]:
+    """Parse the value of `--in-flight`."""
+    numbers = [int(number) for number in text.split(",")]
+    if min(numbers) < 1:
+        raise argparse.ArgumentTypeError(f"at least 1 call must be in flight, not {min(numbers)}")
+    return numbers
+
+
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.bench", description=__doc__)
     every = ",".join(PARTS)
     parser.add_argument("--only", type=parts, default=every, metavar="PART,...", help=f"of {every}")
     parser.add_argument("--quick", action="store_true", help="only show that everything runs")
-    parser.add_argument("--alone", action="store_true", help="without etcd and hashicorp/raft")
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=1.5, help="duration of each run")
+    parser.add_argument("--alone", action="store_true", help="only with NATS as a peer")
+    parser.add_argument("--in-flight", type=counts, default=IN_FLIGHT, metavar="COUNT,...")
+    parser.add_argument("--rounds", type=int, default=ROUNDS_MIN, help="the fewest for each row")
+    parser.add_argument("--limit", type=float, default=20, help="the most seconds for each row")
+    parser.add_argument("--seconds", type=float, default=0.5, help="duration of each run")
     parser.add_argument("--out", type=Path, default=Path("bench-results"))
     arguments = parser.parse_args()
     if arguments.rounds < 1 or not arguments.seconds > 0:
@@ -61,10 +73,20 @@ def main() -> int:
     """Run the parts that were asked for."""
     arguments = parse()
     if arguments.quick:
-        plan = Plan(1, 0.3, arguments.alone, least_pauses=1, sizes=growth.SIZES[:1])
+        plan = Plan(
+            1, 0.3, 0, arguments.alone, arguments.in_flight, least_pauses=1, sizes=growth.SIZES[:1]
+        )
     else:
-        plan = Plan(arguments.rounds, arguments.seconds, arguments.alone)
-    report = Report({"machine": machine(), "rounds": plan.rounds, "seconds_per_run": plan.seconds})
+        plan = Plan(
+            arguments.rounds,
+            arguments.seconds,
+            arguments.limit,
+            arguments.alone,
+            arguments.in_flight,
+        )
+    report = Report({"machine": machine(), "seconds_per_run": plan.seconds}, warnings=warnings())
+    for text in report.warnings:
+        say(f"WARNING: {text}")
     arguments.out.mkdir(parents=True, exist_ok=True)
     path = arguments.out / f"{time.strftime('%Y%m%d-%H%M%S')}.json"
     try:

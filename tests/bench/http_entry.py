@@ -29,7 +29,9 @@ RELEASED = "unary Router.Send of 0.1, SDK worker"
 
 
 @contextmanager
-def _cluster(folder: Path, programs: Programs, server: Sequence[str] = ()) -> Iterator[Addresses]:
+def entry_cluster(
+    folder: Path, programs: Programs, server: Sequence[str] = ()
+) -> Iterator[Addresses]:
     with DevCluster(folder, sidecar_command=programs.sidecar) as cluster:
         cluster.up(
             1,
@@ -60,9 +62,9 @@ def measure(folder: Path, rounds: int, seconds: float) -> dict[tuple[str, int], 
     """Return messages a second by API and number in flight. One failed message fails the run."""
     load, baseline = str(program("http-load")), released()
     with ExitStack() as stack:
-        old = stack.enter_context(_cluster(folder / "old", baseline))
-        sdk = stack.enter_context(_cluster(folder / "sdk", TODAY))
-        plain = stack.enter_context(_cluster(folder / "go", TODAY, [load, "serve-http"]))
+        old = stack.enter_context(entry_cluster(folder / "old", baseline))
+        sdk = stack.enter_context(entry_cluster(folder / "sdk", TODAY))
+        plain = stack.enter_context(entry_cluster(folder / "go", TODAY, [load, "serve-http"]))
         ways = {
             (ECHO, 64): ("grpc", stack.enter_context(go_echo(load))),
             (RELEASED, 64): ("grpc", old.app),

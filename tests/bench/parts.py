@@ -4,30 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
 from itertools import product
 
 import pytest
 import uvloop
 
 from tests.bench import etcd, group, growth, idle, kv, message_path, moves, nats_peer, yardstick
+from tests.bench.entities import beside_restate
 from tests.bench.report import Report
+from tests.bench.rounds import Plan, Run, alternate
+from tests.bench.sides import Side
 from tests.bench.stats import Spread
 from tests.programs import program
 from tests.released.programs import released
-
-IN_FLIGHT = (1, 64, 512)
-
-
-@dataclass(frozen=True, slots=True)
-class Plan:
-    """How much is measured."""
-
-    rounds: int
-    seconds: float
-    alone: bool  # skip the peers that only the benchmark installs
-    least_pauses: int = 50
-    sizes: tuple[tuple[int, int], ...] = growth.SIZES
 
 
 @contextmanager
@@ -41,33 +30,35 @@ def unless_missing(report: Report) -> Iterator[None]:
 
 def measure_path(plan: Plan, report: Report) -> None:
     """(a), (b), (c): messages through the SDK and unary gRPC, compared with a plain gRPC echo."""
-    with message_path.one_worker_cluster() as address, yardstick.echo_server() as echo:
-        for count in IN_FLIGHT * plan.rounds:
-            unit = uvloop.run(yardstick.measure(echo, count, plan.seconds))
-            report.load(f"(a) unary echo, {count} in flight", unit)
-            sdk = uvloop.run(message_path.through_sdk(address, count, plan.seconds))
-            report.load(f"(b) SDK A to B, {count} in flight", sdk)
-            unary = uvloop.run(message_path.through_unary(address, count, plan.seconds))
-            report.load(f"(c) unary Send A to B, {count} in flight", unary)
-            report.compare("messages", count, sdk, "gRPC echo", unit)
-            report.compare("unary messages", count, unary, "gRPC echo", unit)
+    with ExitStack() as stack:
+        cluster = Side.start(stack, message_path.one_worker_cluster())
+        echo = Side.start(stack, yardstick.echo_server())
+        for count in plan.in_flight:
+            sdk = cluster.runner(message_path.through_sdk, count, plan.seconds)
+            unary = cluster.runner(message_path.through_unary, count, plan.seconds)
+            ours = [
+                Run("(b) SDK A to B", sdk, "messages"),
+                Run("(c) unary Send A to B", unary, "unary messages"),
+            ]
+            unit = echo.runner(yardstick.measure, count, plan.seconds)
+            alternate(plan, report, count, ours, [Run("(a) unary echo", unit, "gRPC echo")])
 
 
 def measure_group(plan: Plan, report: Report) -> None:
     """(d): the durable Raft log, compared with hashicorp/raft."""
     with ExitStack() as stack:
-        peer = None
+        peers = []
         if not plan.alone:
             with unless_missing(report):
-                peer = stack.enter_context(group.durable_group([str(program("raft_go"))]))
-        leader = stack.enter_context(group.durable_group())
-        for writers, batch in ((1, 1), (64, 1), (512, 1), (64, 32)) * plan.rounds:
-            ours = group.measure(leader, writers, batch, plan.seconds)
-            report.load(f"(d) durable group, {writers} writers x {batch}", ours)
-            if peer and batch == 1:
-                theirs = group.measure(peer, writers, batch, plan.seconds)
-                report.load(f"(d) hashicorp/raft, {writers} writers", theirs)
-                report.compare("log", writers, ours, "hashicorp/raft", theirs)
+                peers.append(Side.start(stack, group.durable_group([str(program("raft_go"))])))
+        leader = Side.start(stack, group.durable_group())
+        for count in plan.in_flight:
+            load = group.measure, count, 1, plan.seconds
+            theirs = [Run("(d) hashicorp/raft", x.runner(*load), "hashicorp/raft") for x in peers]
+            ours = Run("(d) durable group", leader.runner(*load), "log")
+            alternate(plan, report, count, [ours], theirs)
+        batches = leader.runner(group.measure, 64, 32, plan.seconds)
+        alternate(plan, report, 64, [Run("(d) durable group, batches of 32", batches)], [])
 
 
 def measure_moves(plan: Plan, report: Report) -> None:
@@ -104,48 +95,52 @@ def measure_memory(_plan: Plan, report: Report) -> None:
 def measure_kv(plan: Plan, report: Report) -> None:
     """(h): the key-value store, compared with etcd, whose clients call its leader."""
     with ExitStack() as stack:
-        peer = None
+        peers = []
         if not plan.alone:
             with unless_missing(report):
-                peer = stack.enter_context(etcd.etcd_cluster())
-        addresses = stack.enter_context(kv.store_cluster())
-        for _, call, count in product(range(plan.rounds), (kv.put, kv.get), IN_FLIGHT):
-            kind = call.__name__
-            relayed = uvloop.run(kv.measure(addresses.follower, call, count, plan.seconds))
-            report.load(f"(h) {kind} through the follower, {count} clients", relayed)
-            ours = uvloop.run(kv.measure(addresses.leader, call, count, plan.seconds))
-            report.load(f"(h) {kind} through the leader, {count} clients", ours)
-            if peer:
-                theirs = etcd.measure(peer, kind, count, plan.seconds)
-                report.load(f"(h) etcd {kind}, {count} clients", theirs)
-                report.compare(f"{kind} at the leader", count, ours, "etcd", theirs)
+                peers.append(Side.start(stack, etcd.etcd_cluster()))
+        cluster = Side.start(stack, kv.store_cluster())
+        leader = Side(cluster.handle.leader, cluster.pids)
+        follower = Side(cluster.handle.follower, cluster.pids)
+        for call, count in product((kv.put, kv.get), plan.in_flight):
+            kind, load = call.__name__, (kv.measure, call, count, plan.seconds)
+            title = f"{kind} at the leader"
+            theirs = [
+                Run(f"(h) etcd {kind}", x.runner(etcd.measure, kind, count, plan.seconds), "etcd")
+                for x in peers
+            ]
+            alternate(
+                plan, report, count, [Run(f"(h) {title}", leader.runner(*load), title)], theirs
+            )
+            relayed = Run(f"(h) {kind} through a follower", follower.runner(*load))
+            alternate(plan, report, count, [relayed], [])
 
 
 def measure_tls(plan: Plan, report: Report) -> None:
     """(i): messages with and without TLS."""
-    with (
-        message_path.one_worker_cluster() as plain,
-        message_path.one_worker_cluster(tls=True) as encrypted,
-    ):
-        variants = [("plain", plain), ("TLS", encrypted)]
-        for number, count in product(range(plan.rounds), IN_FLIGHT):
-            loads = {}
-            for kind, address in variants if number % 2 else reversed(variants):
-                load = uvloop.run(message_path.through_sdk(address, count, plan.seconds))
-                loads[kind] = report.load(f"(i) SDK A to B, {kind}, {count} in flight", load)
-            report.compare("messages with TLS", count, loads["TLS"], "without TLS", loads["plain"])
+    with ExitStack() as stack:
+        plain = Side.start(stack, message_path.one_worker_cluster())
+        encrypted = Side.start(stack, message_path.one_worker_cluster(tls=True))
+        for count in plan.in_flight:
+            load = message_path.through_sdk, count, plan.seconds
+            ours = Run("(i) SDK A to B, TLS", encrypted.runner(*load), "messages with TLS")
+            theirs = Run("(i) SDK A to B, plain", plain.runner(*load), "without TLS")
+            alternate(plan, report, count, [ours], [theirs])
 
 
 def measure_nats(plan: Plan, report: Report) -> None:
     """(j): messages, compared with NATS request and reply."""
-    with nats_peer.nats_clients() as peers, message_path.one_worker_cluster() as address:
-        for count in IN_FLIGHT * plan.rounds:
-            ours = uvloop.run(message_path.through_sdk(address, count, plan.seconds))
-            report.load(f"(j) parti, {count} in flight", ours)
-            for peer, command in peers.items():
-                theirs = nats_peer.measure(command, count, plan.seconds)
-                report.load(f"(j) {peer}, {count} in flight", theirs)
-                report.compare("messages", count, ours, peer, theirs)
+    with ExitStack() as stack:
+        nats = Side.start(stack, nats_peer.nats_clients())
+        peers = {name: Side(command, nats.pids) for name, command in nats.handle.items()}
+        cluster = Side.start(stack, message_path.one_worker_cluster())
+        for count in plan.in_flight:
+            ours = cluster.runner(message_path.through_sdk, count, plan.seconds)
+            theirs = [
+                Run(f"(j) {name}", peer.runner(nats_peer.measure, count, plan.seconds), name)
+                for name, peer in peers.items()
+            ]
+            alternate(plan, report, count, [Run("(j) parti", ours, "messages")], theirs)
 
 
 def measure_growth(plan: Plan, report: Report) -> None:
@@ -157,6 +152,7 @@ def measure_growth(plan: Plan, report: Report) -> None:
 # The parts that need a quiet machine come first.
 PARTS: dict[str, Callable[[Plan, Report], None]] = {
     "nats": measure_nats,
+    "entities": beside_restate.measure,
     "tls": measure_tls,
     "group": measure_group,
     "kv": measure_kv,

@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
+from itertools import accumulate
+from math import comb
 from statistics import median
+
+CONFIDENCE = 0.95
+WIDTH_MAX = 0.10  # of a ratio's interval, relative to the ratio
+ROUNDS_MIN = 6  # with fewer, even the extremes do not hold the median with that confidence
 
 
 def quantile(ordered: Sequence[float], fraction: float) -> float:
@@ -21,6 +27,7 @@ class Load:
     per_second: float
     p50_ms: float
     p99_ms: float
+    cpu_us: float = 0.0  # per call, of the client and all its servers
 
     @classmethod
     def of(cls, seconds: float, latencies_s: list[float], per_item: int = 1) -> Load:
@@ -45,6 +52,36 @@ class Spread:
     def of(cls, values: Sequence[float]) -> Spread:
         """Median and extremes."""
         return cls(median(values), min(values), max(values))
+
+    def as_dict(self) -> dict[str, float]:
+        """For the JSON report."""
+        return asdict(self)
+
+    def __str__(self) -> str:
+        return f"{self.median:,.2f} ({self.low:,.2f}..{self.high:,.2f})"
+
+
+@dataclass(frozen=True, slots=True)
+class Ratio:
+    """The median of the ratios within each round, with its confidence interval."""
+
+    median: float
+    low: float
+    high: float
+    rounds: int
+
+    @classmethod
+    def of(cls, pairs: Sequence[tuple[float, float]]) -> Ratio:
+        """Take the interval from the ranks of the ratios (sign test), which ignore outliers."""
+        ratios, count = sorted(ours / theirs for ours, theirs in pairs), len(pairs)
+        tails = accumulate(comb(count, below) / 2**count for below in range(count))
+        outside = max(0, sum(2 * tail <= 1 - CONFIDENCE for tail in tails) - 1)
+        return cls(median(ratios), ratios[outside], ratios[-1 - outside], count)
+
+    @property
+    def is_narrow(self) -> bool:
+        """Whether further rounds are needless."""
+        return self.rounds >= ROUNDS_MIN and self.high - self.low <= WIDTH_MAX * self.median
 
     def as_dict(self) -> dict[str, float]:
         """For the JSON report."""
@@ -87,6 +124,7 @@ class Loads:
     per_second: Spread
     p50_ms: Spread
     p99_ms: Spread
+    cpu_us: Spread
 
     @classmethod
     def of(cls, runs: Sequence[Load]) -> Loads:
@@ -95,4 +133,5 @@ class Loads:
             Spread.of([run.per_second for run in runs]),
             Spread.of([run.p50_ms for run in runs]),
             Spread.of([run.p99_ms for run in runs]),
+            Spread.of([run.cpu_us for run in runs]),
         )

@@ -43,6 +43,18 @@ class Counter(parti.Entity):
         return await self.add()
 
 
+class Stock(parti.Entity):
+    count: int = 0
+    items: dict[str, int] = {}
+
+    async def fill(self, articles: int) -> None:
+        self.items = {f"article-{number:06}": 1 for number in range(articles)}
+
+    async def add(self) -> int:
+        self.count += 1
+        return self.count
+
+
 class Alarm(parti.Entity):
     late_s: list[float] = []
 
@@ -137,4 +149,4 @@ if __name__ == "__main__":
     if sys.argv[1] == "by-hand":
         uvloop.run(by_hand(sys.argv[2]))
     else:
-        parti.EntityWorker(Counter, Tally, Alarm, Basket, store=sys.argv[2]).run_forever()
+        parti.EntityWorker(Counter, Tally, Alarm, Basket, Stock, store=sys.argv[2]).run_forever()

@@ -47,7 +47,23 @@ def test_a_short_round_has_all_its_figures(tmp_path: Path) -> None:
     for name, load in written["loads"].items():
         assert load["per_second"]["median"] > 0, name
         assert 0 < load["p50_ms"]["median"] <= load["p99_ms"]["median"], name
+        assert load["cpu_us"]["median"] > 0, name
         assert name in printed, "the table lacks it"
+
+
+@pytest.mark.external
+@pytest.mark.long  # installs Restate, which only the benchmark needs
+def test_entities_are_measured_beside_restate(tmp_path: Path) -> None:
+    for name in ("restate-server", "granian", "calls_go"):
+        program(name)
+    command = [sys.executable, "-m", "tests.bench", "--quick", "--only", "entities"]
+    run([*command, "--out", str(tmp_path)])
+    [path] = tmp_path.glob("*.json")
+    written: dict[str, Any] = json.loads(path.read_text(encoding="utf-8"))
+    if written["left_out"]:
+        pytest.skip(written["left_out"][0])
+    assert len(written["ratios"]) == 3
+    assert all(ratio["median"] > 0 for ratio in written["ratios"].values())
 
 
 @pytest.mark.external

@@ -1,0 +1,3 @@
+module calls_go
+
+go 1.26.0
