@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
+import functools
 import inspect
 from collections.abc import Callable
-from concurrent.futures import Executor
-from typing import TypeVar
+from concurrent.futures import Executor, Future
+from typing import Any, TypeVar
 
 from parti._context.call_chain import CALLER, ThreadCaller, current_chain
 
@@ -29,19 +31,35 @@ async def in_thread(
     """
     context = contextvars.copy_context() if context is None else context
     job = threads.submit(context.run, _call, function, current_chain())
-    running = asyncio.wrap_future(job)
+    # One future of its own costs a third of `shield(wrap_future(job))`, which makes two.
+    ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+    job.add_done_callback(functools.partial(_report_end, ended))
     try:
-        return await asyncio.shield(running)
+        await ended
     except asyncio.CancelledError:
         if job.cancel():
             raise
+        running = asyncio.wrap_future(job)
         await asyncio.wait({running})
         if not running.exception() and inspect.iscoroutine(unbegun := running.result()):
             unbegun.close()
             raise
         if cancellable:
             raise
-        return running.result()
+    return job.result()
+
+
+def _report_end(ended: asyncio.Future[None], job: Future[Any]) -> None:
+    """Complete `ended` from any thread, or cancel it if the executor has dropped the job."""
+
+    def complete() -> None:
+        if job.cancelled():
+            ended.cancel()
+        elif not ended.done():
+            ended.set_result(None)
+
+    with contextlib.suppress(RuntimeError):  # the loop is closed, so nothing waits
+        ended.get_loop().call_soon_threadsafe(complete)
 
 
 def _call(function: Callable[[], T], chain: str) -> T:

@@ -186,7 +186,14 @@ class Runners:
         if first is not None:
             self._tasks[runner], self._slice_until_ms = None, 0
             await self._occupy(runner, first)
-            return
+        else:
+            await self._run_ready(runner)
+        # Ending here spares each handler that suspends a callback in the next loop iteration.
+        runner.remove_done_callback(self._ended)
+        del self._tasks[runner]
+        self.callers.running.pop(runner, None)
+
+    async def _run_ready(self, runner: asyncio.Task[None]) -> None:
         while True:
             self._waking = False
             self._slice_until_ms = 0
