@@ -72,6 +72,7 @@ class HttpServer:
         self.local = Callers(local_connections_max, LOCAL_IDLE_S)
         self._remote = Callers(CONNECTIONS_MAX, REQUEST_TIMEOUT_S)
         self._routes: dict[str, Mapping[str, Opener | Direct | Streaming | ByAccept]] = {}
+        self._folders: list[str] = []  # the routes that match every path below them
         self._server: asyncio.Server | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._next_sweep: asyncio.TimerHandle | None = None
@@ -82,6 +83,7 @@ class HttpServer:
 
     def add_routes(self, routes: MixedRoutes) -> None:
         self._routes.update(routes)
+        self._folders = [route for route in self._routes if route.endswith("/") and route != "/"]
 
     async def start(self, address: str) -> str:
         """Start listening and return the bound address, with the actual port if 0 was given."""
@@ -168,8 +170,10 @@ class HttpServer:
         return task
 
     def _prefix_route(self, path: str) -> str:
-        folders = (route for route in self._routes if route.endswith("/") and route != "/")
-        return next((route for route in folders if path.startswith(route)), OTHER_ROUTE)
+        for route in self._folders:
+            if path.startswith(route):
+                return route
+        return OTHER_ROUTE
 
     def _sweep(self) -> None:
         loop, connections = asyncio.get_running_loop(), self.connections

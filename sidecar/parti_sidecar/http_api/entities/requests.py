@@ -64,11 +64,11 @@ def read_call(request: HttpRequest, *, stream: bool = False) -> EntityCall | Non
     query = queries.parse_query(request.query)
     key = queries.as_bytes(queries.required(query, "key"))
     # A misspelt `id` would silently let a repeated call run twice.
-    if unknown := query.keys() - _PARAMETERS - {""}:
+    if not _PARAMETERS.issuperset(query) and (unknown := query.keys() - _PARAMETERS - {""}):
         known = ", ".join(sorted(_PARAMETERS))
         refuse(Reason.INVALID_ARGUMENT, f"the query has {min(unknown)!r}, which is none of {known}")
     timeout_ms = queries.timeout_ms(query, TIMEOUT_MS_MAX) if "timeout_ms" in query else TIMEOUT_MS
-    depth = queries.number(query.get("depth", "0"), "depth")
+    depth = queries.number(query["depth"], "depth") if "depth" in query else 0
     if depth > DEPTH_MAX:
         refuse(Reason.INVALID_ARGUMENT, f"depth must be at most {DEPTH_MAX}, not {depth}")
     arguments = _read_arguments(request.body)
@@ -119,6 +119,8 @@ def _given_id(request: HttpRequest, query: queries.Query) -> str:
 
 
 def _read_arguments(body: bytes) -> list[Raw] | dict[str, Raw]:
+    if not body:
+        return []
     try:
         text = body.decode(json.detect_encoding(body)).strip()
         arguments: list[Raw] | dict[str, Raw] = _arguments(text.encode() or b"[]")

@@ -42,5 +42,8 @@ class SentCall:
 
     def with_id(self, response: HttpResponse) -> HttpResponse:
         """Return the response with the header that names the call's id."""
-        headers = (*response.headers, (ID_HEADER, quote(self._call.envelope.id, safe="")))
+        name = self._call.envelope.id
+        if not (name.isascii() and name.isalnum()):  # `quote` is slow even if it changes nothing
+            name = quote(name, safe="")
+        headers = (*response.headers, (ID_HEADER, name))
         return msgspec.structs.replace(response, headers=headers)

@@ -23,6 +23,7 @@ EXACT_KEY: Final = "_parti"  # the key of a state under which its exact forms ar
 _from_json: Final = msgspec.json.Decoder().decode
 _json_fields: Final = msgspec.json.Decoder(dict[str, Raw]).decode
 _sorted_json: Final = msgspec.json.Encoder(order="sorted").encode
+_NO_ARGUMENTS: Final = b"j" + xxh3_64_digest(_sorted_json(([], {})))
 
 
 def is_json_state(data: bytes) -> bool:
@@ -35,6 +36,8 @@ def json_digest(args: Sequence[Raw], kwargs: Mapping[str, Raw]) -> bytes:
 
     It is one byte longer than the hash of MessagePack arguments, so the two are never compared.
     """
+    if not (args or kwargs):
+        return _NO_ARGUMENTS
     try:
         values = [*map(_from_json, args)], {name: _from_json(x) for name, x in kwargs.items()}
         return b"j" + xxh3_64_digest(_sorted_json(values))

@@ -96,6 +96,8 @@ class Plan(msgspec.Struct, omit_defaults=True):
 ANY: Final = Reader(Any)
 PLANS: Final = Reader(Plan)
 _CALLS: Final = Reader(Call)
+_CALL_FIELDS: Final = frozenset(Call.__struct_fields__)
+_json_object: Final = msgspec.json.Decoder(dict[str, Any]).decode
 
 
 def is_msgpack(data: bytes) -> bool:
@@ -107,9 +109,11 @@ def read_call(payload: bytes) -> Call:
     """Decode a call; raise ValueError or `msgspec.DecodeError` if it is invalid."""
     msgpack = is_msgpack(payload)
     if not msgpack:
-        payload = payload.decode(json.detect_encoding(payload)).encode()
+        if not (payload.startswith(b'{"') and payload.isascii()):
+            payload = payload.decode(json.detect_encoding(payload)).encode()
         # A misspelt "id" would silently let a repeated call run twice.
-        if unknown := msgspec.json.decode(payload, type=dict).keys() - Call.__struct_fields__:
+        if not _CALL_FIELDS.issuperset(given := _json_object(payload)):
+            unknown = given.keys() - _CALL_FIELDS
             raise ValueError(f"a call has call, args, kwargs and id, not {min(unknown)!r}")
     call: Call = _CALLS.read(payload, msgpack=msgpack)
     return call

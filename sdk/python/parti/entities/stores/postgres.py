@@ -70,8 +70,11 @@ class PostgresStore:
             fences.append((modulus, partition, token, write.receipts_until_ms, write.receipts))
             states += [(token, *name, *(row or (None,) * 2)) for name, row in write.states.items()]
             due += [(token, *(row or name + (None,) * 5)) for name, row in write.due.items()]
-        arrays = (*_columns(fences, 5), *_columns(states, 5), *_columns(due, 9))
-        ((tokens,),) = await self._fetch(_COMMIT, *_columns(reads, 4), *arrays)
+        # The routine takes NULL for no reads or due rows. asyncpg is slow to encode an empty array.
+        read_columns = _columns(reads, 4) if reads else [None] * 4
+        due_columns = _columns(due, 9) if due else [None] * 9
+        arrays = (*read_columns, *_columns(fences, 5), *_columns(states, 5), *due_columns)
+        ((tokens,),) = await self._fetch(_COMMIT, *arrays)
         return frozenset(tokens)
 
     async def load(self, ids: Sequence[EntityId]) -> dict[EntityId, Saved]:

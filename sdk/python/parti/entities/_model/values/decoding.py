@@ -7,6 +7,7 @@ such as `Counter` and unions of dataclasses, and saved records that their valida
 from __future__ import annotations
 
 import contextlib
+import functools
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final, get_args
@@ -49,8 +50,13 @@ class Reader:
         if msgpack:
             return self.unpack(data)
         if self.is_native:
-            return msgspec.json.decode(data, type=self.hint, dec_hook=_custom)
+            return self._from_json(data)
         return build(msgspec.json.decode(data), self.hint)
+
+    @functools.cached_property
+    def _from_json(self) -> Callable[[bytes | Raw], Any]:
+        """The decoder of JSON. It is built on first use, because many readers never need it."""
+        return msgspec.json.Decoder(self.hint, dec_hook=_custom).decode
 
 
 def build(raw: Any, hint: Any, *, saved: bool = False) -> Any:

@@ -76,7 +76,7 @@ def _check(hint: Any, depth: int) -> Check:
     leaves = _leaves(hint)
     rules = {x.cls: _rule(x, depth + 1) for x in options(hint) if x.cls not in {*leaves, object}}
     if not rules:
-        return lambda column, _: leaves.issuperset(map(type, column))
+        return lambda column, _: {*map(type, column)} <= leaves
 
     def check(values: Iterable[Any], mutable: list[Any]) -> bool:
         column = [*values]
