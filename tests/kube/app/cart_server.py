@@ -1,8 +1,8 @@
 """A plain HTTP server that exits at SIGTERM, for the gateway's scenario.
 
 `python -m tests.kube.app.cart_server` answers `POST /carts/KEY`. It fails a request unless the
-gateway has added the key and an epoch. `GET /NAME` is a probe, which fails while the file
-`not-NAME` exists in `MARKERS`.
+gateway has added the key and an epoch. SIGUSR1 switches the probe `GET /ready` between passing and
+failing, and SIGUSR2 the probe `GET /alive`.
 """
 
 from __future__ import annotations
@@ -10,9 +10,8 @@ from __future__ import annotations
 import os
 import signal
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 
-MARKERS = "/tmp"  # a folder of the container
+failing: set[str] = set()  # paths of probes
 
 
 class Carts(BaseHTTPRequestHandler):
@@ -24,7 +23,7 @@ class Carts(BaseHTTPRequestHandler):
         self.answer(200 if routed else 421)
 
     def do_GET(self):
-        self.answer(503 if Path(MARKERS, f"not-{self.path[1:]}").exists() else 200)
+        self.answer(503 if self.path in failing else 200)
 
     def answer(self, status):
         self.send_response(status)
@@ -37,4 +36,6 @@ class Carts(BaseHTTPRequestHandler):
 
 if __name__ == "__main__":
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))  # process 1 has no default action
+    signal.signal(signal.SIGUSR1, lambda *_: failing.symmetric_difference_update(["/ready"]))
+    signal.signal(signal.SIGUSR2, lambda *_: failing.symmetric_difference_update(["/alive"]))
     ThreadingHTTPServer(("", int(os.environ["PORT"])), Carts).serve_forever()

@@ -7,7 +7,6 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.kube.app.cart_server import MARKERS
 from tests.kube.scenarios.clients import (
     DEADLINE_S,
     PATIENT,
@@ -64,6 +63,11 @@ def delayed(cluster, tmp_path):
         yield tmp_path / "delayed"
 
 
+def switch_probe(harness, pod, path):
+    signal = {"/ready": "SIGUSR1", "/alive": "SIGUSR2"}[path]
+    harness.kill_container(harness.pod(pod), "server", signal)
+
+
 def budget(harness):
     return harness.child("apis/policy/v1", "poddisruptionbudgets", NAME)["status"]
 
@@ -74,7 +78,7 @@ def owned(harness, pod):
 
 def test_a_restarted_server_hands_over_first_and_gets_its_share_again(harness):
     uid = harness.uid(PODS[0])
-    harness.kubectl.exec(PODS[0], "touch", f"{MARKERS}/not-alive")
+    switch_probe(harness, PODS[0], "/alive")
     harness.wait("the restart", lambda: harness.restarts(PODS[0], "server"), DEADLINE_S)
     harness.wait_whole(DEADLINE_S)
     assert (harness.uid(PODS[0]), harness.restarts(PODS[0], "parti-sidecar")) == (uid, 0)
@@ -82,9 +86,9 @@ def test_a_restarted_server_hands_over_first_and_gets_its_share_again(harness):
 
 
 def test_a_pod_whose_readiness_probe_fails_gives_up_its_keys(harness):
-    harness.kubectl.exec(PODS[1], "touch", f"{MARKERS}/not-ready")
+    switch_probe(harness, PODS[1], "/ready")
     harness.wait("the handover", lambda: not owned(harness, PODS[1]), DEADLINE_S)
-    harness.kubectl.exec(PODS[1], "rm", f"{MARKERS}/not-ready")
+    switch_probe(harness, PODS[1], "/ready")
     harness.wait_whole(DEADLINE_S)
     assert_all_succeed(harness.kubectl, "shopper")
 
@@ -105,7 +109,7 @@ def test_evictions_fail_no_request_although_processes_start_late(harness, delaye
 
 def test_evictions_cannot_remove_the_quorum_while_the_application_is_unready(harness):
     for pod in PODS:
-        harness.kubectl.exec(pod, "touch", f"{MARKERS}/not-ready")
+        switch_probe(harness, pod, "/ready")
     harness.wait("no ready pod", lambda: not budget(harness)["currentHealthy"], DEADLINE_S)
     for pod in PODS:
         assert "disruption budget" in harness.eviction_refused(pod)
