@@ -12,6 +12,15 @@ from tests.programs import program
 
 pytestmark = pytest.mark.external
 POD = 'namespace="shop",parti_dev_cluster="orders",pod="orders-0"'
+
+
+def responses(code):
+    return {
+        'parti_gateway_responses_total{code="200"}': "0+90x15",
+        f'parti_gateway_responses_total{{code="{code}"}}': "0+10x15",
+    }
+
+
 # For each alert: series that must fire it and series that must not, with one value per minute.
 CASES = {
     "PartiDatabaseFailing": (
@@ -30,7 +39,9 @@ CASES = {
         {"parti_entity_crashes_total{}": "0x13 1 1"},
         {"parti_entity_crashes_total{}": "3x15"},
     ),
-    "PartiRequestsFailing": (
+    "PartiRequestsFailing": (responses("500"), responses("404")),
+    "PartiRequestsFailing with gRPC": (responses("UNAVAILABLE"), responses("NOT_FOUND")),
+    "PartiRequestsFailing with sidecars of 0.3": (
         {
             'parti_gateway_requests_total{outcome="answered"}': "0+90x15",
             'parti_gateway_requests_total{outcome="unavailable"}': "0+10x15",
@@ -73,9 +84,9 @@ def test_every_rule_and_template_is_valid(tmp_path):
     promtool(tmp_path, "check", "rules", "rules.yaml")
 
 
-@pytest.mark.parametrize("alert", CASES)
-def test_an_alert_fires_only_for_a_lasting_or_large_failure(tmp_path, alert):
-    failing, sound = CASES[alert]
+@pytest.mark.parametrize("title", CASES)
+def test_an_alert_fires_only_for_a_lasting_or_large_failure(tmp_path, title):
+    alert, (failing, sound) = title.split()[0], CASES[title]
     tests = [case(alert, failing, fires=True), case(alert, sound, fires=False)]
     document = {"rule_files": ["rules.yaml"], "evaluation_interval": "1m", "tests": tests}
     (tmp_path / "tests.yaml").write_text(yaml.safe_dump(document))

@@ -90,7 +90,7 @@ parti-clusters:
     labels: {severity: critical}
     annotations:
       summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} fail"
-      description: The gateway itself answers 502 or 503. The server's own errors do not count.
+      description: Clients get server errors, from the application or from the gateway itself.
   - alert: PartiOutcomesUnknown
     expr: sum by (namespace, parti_dev_cluster) (increase(parti_messages_failed_total{reason=~"owner_lost|worker_lost|connection_lost"}[15m])) > 0
     for: 15m
