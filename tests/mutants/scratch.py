@@ -26,6 +26,7 @@ from tests.mutants.mutant import Mutant
 from tests.support.layout import SOURCE_FOLDERS
 
 _COPIED: Final = (*SOURCE_FOLDERS, "manifests", "examples", "docs", "tests")
+_FILES: Final = ("pyproject.toml", "sdk/typescript/package-lock.json")  # tests.programs reads it
 _ON_PATH: Final = (*SOURCE_FOLDERS, ".")
 _PLUGIN: Final = "mutant_witness"
 TEST_SECONDS_MAX: Final = 60
@@ -68,7 +69,10 @@ class Scratch:
         for name in _COPIED:
             if (root / name).is_dir():
                 shutil.copytree(root / name, copy.root / name, ignore=ignored)
-        shutil.copy(root / "pyproject.toml", copy.root)
+        for name in _FILES:
+            if (root / name).is_file():
+                (copy.root / name).parent.mkdir(parents=True, exist_ok=True)
+                shutil.copy(root / name, copy.root / name)
         shutil.copy(witness.__file__, copy.root / f"{_PLUGIN}.py")
         return copy
 

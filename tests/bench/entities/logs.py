@@ -22,7 +22,7 @@ TURNS_PER_KEY: Final = 20  # of a short log, so that it stays short
 ROUNDS: Final = 4  # the lengths alternate, so that other load affects them equally
 
 
-async def short_and_long(postgres: Postgres, entries: int, turns: int = 400) -> str:
+async def short_and_long(postgres: Postgres, entries: int, turns: int = 200) -> str:
     with tempfile.TemporaryDirectory(prefix="parti-bench-") as folder:
         urls = {"SQLite": f"sqlite:///{folder}/entities.db", "PostgreSQL": postgres.fresh_url()}
         return "\n".join([f"{x}: {await _measure(url, entries, turns)}" for x, url in urls.items()])
