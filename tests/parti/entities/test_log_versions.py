@@ -183,6 +183,31 @@ async def test_an_entry_that_does_not_fit_asks_for_upgrade_entry(
         await box.entity(Retyped, "a").read()
 
 
+async def test_upgrade_cannot_fill_a_log_and_the_list_stays_saved(
+    box: Sandbox, caplog: pytest.LogCaptureFixture
+) -> None:
+    class Renamed(parti.Entity, name="Device"):
+        version = 2
+        history: parti.Log[Event]
+
+        @classmethod
+        def upgrade(cls, raw: dict[str, Any], version: int) -> dict[str, Any]:
+            return {"history": raw["events"]}
+
+        async def add(self) -> int:
+            return self.history.append(EVENTS[0])
+
+    await box.entity(Listed, "a").add(EVENTS)
+    await box.entity(Listed, "empty").add([])
+    await box.restart(Renamed)
+    assert await box.entity(Renamed, "empty").add() == 0
+    assert "Device.history" not in caplog.text
+    with pytest.raises(parti.HandlerFailed, match=r"items for the log Device\.history"):
+        await box.entity(Renamed, "a").add()
+    await box.restart(Logged)
+    assert await box.entity(Logged, "a").read() == ("pump", repr(EVENTS))
+
+
 async def test_code_that_lacks_a_log_refuses_the_entity(box: Sandbox) -> None:
     await box.restart(Logged)
     await box.entity(Logged, "a").add(EVENTS)

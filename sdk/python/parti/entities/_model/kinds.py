@@ -107,7 +107,21 @@ class Kind:
         """Return saved state in this version's form, and the data that this code does not know."""
         if version == self.version:
             return self.state.load(data, None)
-        return self.state.load(data, lambda raw: self.cls.upgrade(raw, version))
+        return self.state.load(data, lambda raw: self._upgraded(raw, version))
+
+    def _upgraded(self, raw: Values, version: int) -> Values:
+        """Return the result of `upgrade`; raise TypeError if it has items for a log.
+
+        They would be saved as a list, and a later load would append them after newer entries.
+        """
+        fields = self.cls.upgrade(raw, version)
+        for name in self.logs:
+            if fields.get(name):
+                raise TypeError(
+                    f"`upgrade` from version {version} returned items for the log {self.name}."
+                    f"{name}: return them in a list field, and let a turn append them to the log"
+                )
+        return {name: value for name, value in fields.items() if name not in self.logs}
 
     def checked_field(self, name: str, json: bytes) -> bytes:
         """Return a state in which a field has this value; raise TypeError if it does not fit."""
