@@ -6,7 +6,7 @@ import contextlib
 from collections import deque
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -15,6 +15,7 @@ import pytest
 import parti
 from parti.entities import _limits as limits
 from parti.entities._model.kinds import kind_for
+from parti.entities._model.values.codec import warn_once
 from parti.entities.testing import Sandbox
 from tests.parti.entities.ledger import entry_rows
 from tests.parti.entities.tapped import Tapped
@@ -181,6 +182,48 @@ async def test_an_entry_that_does_not_fit_asks_for_upgrade_entry(
     await box.restart(Retyped)
     with pytest.raises(parti.HandlerFailed, match=r"Device\.events.*define `upgrade_entry`"):
         await box.entity(Retyped, "a").read()
+
+
+async def test_a_wrong_result_of_upgrade_entry_does_not_ask_for_a_higher_version(
+    box: Sandbox,
+) -> None:
+    class Wrong(Logged, name="Device"):
+        version = 2
+
+        @classmethod
+        def upgrade_entry(cls, field: str, raw: Any, version: int) -> None:
+            return None
+
+    await box.entity(Listed, "a").add(EVENTS)
+    await box.restart(Wrong)
+    with pytest.raises(parti.HandlerFailed, match="`upgrade_entry`") as failure:
+        await box.entity(Wrong, "a").read()
+    assert "raise `version`" not in str(failure.value)
+
+
+@dataclass
+class Remark:
+    at: datetime
+    remark: bytes = b""
+
+
+async def test_a_renamed_attribute_of_the_entries_is_logged(
+    box: Sandbox, caplog: pytest.LogCaptureFixture
+) -> None:
+    class Reworded(Logged, name="Device"):
+        events: parti.Log[Remark]
+
+    warn_once.cache_clear()
+    await box.restart(Logged)
+    await box.entity(Logged, "a").add([Event(datetime(2026, 1, 1, tzinfo=UTC), b"x")])
+    await box.entity(Logged, "b").add(EVENTS)
+    for key in "ab":
+        await box.entity(Logged, key).read()
+    assert "does not read" not in caplog.text
+    await box.restart(Reworded)
+    await box.entity(Reworded, "a").read()
+    assert "`note` in Device.events" in caplog.text
+    assert "`upgrade_entry`" in caplog.text
 
 
 async def test_upgrade_cannot_fill_a_log_and_the_list_stays_saved(

@@ -82,7 +82,7 @@ class LogField:
         self.name = name
         self.title = f"{kind}.{name}"
         self._cls = cls
-        self._codec = StateCodec(kind, {name: hint}, {name: lambda: None})
+        self._codec = StateCodec(kind, {name: hint}, {name: lambda: None}, of_entries=True)
 
     def __get__(self, entity: Any, owner: type) -> Any:
         if entity is None:
@@ -109,14 +109,13 @@ class LogField:
         def upgrade(raw: dict[str, Any]) -> dict[str, Any]:
             return {self.name: self._cls.upgrade_entry(self.name, raw[self.name], version)}
 
-        try:
-            if version != self._cls.version:
-                data, _ = self._codec.load(data, upgrade)
-            elif is_json_state(data):
-                data, _ = self._codec.load(data, None)
-            return self._codec.decode(data)[self.name]
-        except TypeError as error:
-            raise TypeError(str(error).replace("`upgrade`", "`upgrade_entry`")) from error
+        if version != self._cls.version:
+            data, _ = self._codec.load(data, upgrade)
+        elif is_json_state(data):
+            data, _ = self._codec.load(data, None)
+        values = self._codec.decode(data)
+        self._codec.warn_of_unknown(data, values)
+        return values[self.name]
 
 
 def entry_hint(hint: Any) -> Any:

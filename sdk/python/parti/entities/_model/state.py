@@ -46,12 +46,22 @@ class Forms(NamedTuple):
 
 
 class StateCodec:
-    """Encodes and decodes the fields of one kind. Errors are TypeErrors that name the field."""
+    """Encodes and decodes the fields of one kind. Errors are TypeErrors that name the field.
+
+    An entry of a log is a state with one field; `of_entries` words the messages for that case.
+    """
 
     def __init__(
-        self, name: str, hints: dict[str, Any], defaults: dict[str, Callable[[], Any]]
+        self,
+        name: str,
+        hints: dict[str, Any],
+        defaults: dict[str, Callable[[], Any]],
+        *,
+        of_entries: bool = False,
     ) -> None:
         self._name = name
+        self._subject = "an entry" if of_entries else "the state"
+        self._hook = "`upgrade_entry`" if of_entries else "`upgrade`"
         self._defaults = defaults
         self._codecs = {field: Codec(hint, f"{name}.{field}") for field, hint in hints.items()}
         self._struct = Reader(msgspec.defstruct(name, list(hints.items())))
@@ -168,6 +178,13 @@ class StateCodec:
         kept = {name: one for name, one in stored.items() if self._has_unknown(name, one, known)}
         return state, _joined(kept) if kept else b""
 
+    def warn_of_unknown(self, data: bytes, values: Values) -> None:
+        """Warn if the values that were decoded from saved data lack a part of it."""
+        if (plain := pack(values)) != data:
+            known = self._split(plain)
+            for name, stored in self._split(data).items():
+                self._has_unknown(name, Forms(stored.plain), known)
+
     def with_unknown(self, state: bytes, before: bytes, kept: bytes) -> tuple[bytes, bytes]:
         """Merge saved data that this code does not know back into a new state. Return the bytes to
         save, and the unknown data to keep for the next save.
@@ -223,7 +240,7 @@ class StateCodec:
                 conformer = Conformer(to_builtins=True)
                 forms = _conformed(codec, name, values, conformer)
         except msgspec.DecodeError as error:
-            text = f"the state of {self._name} is not as annotated: {codec.title}: {error}"
+            text = f"{self._subject} of {self._name} is not as annotated: {codec.title}: {error}"
             raise TypeError(text) from None
         except VALUE_ERRORS as error:
             raise TypeError(f"{codec.title} cannot be saved: {error}") from None
@@ -249,7 +266,7 @@ class StateCodec:
                 raw[name] = codec.read_exact(exact, as_dicts=True) if exact else unpack(forms.plain)
         raw, values = upgrade(raw), self.defaults()
         for name in values.keys() & raw.keys():
-            with self._reading(name):
+            with self._reading(name, upgraded=True):
                 values[name] = _upgraded_value(raw[name], self._codecs[name])
         rest = {name: Forms(pack(value)) for name, value in raw.items() if name not in values}
         return self.encode(values), rest
@@ -266,7 +283,7 @@ class StateCodec:
             where = f"`{(paths or hidden)[0].rpartition('.')[2]}` in " if name in known else ""
             warn_once(
                 f"saved state has {where}{self._name}.{name}, which this code does not read; it is "
-                "preserved. If it was renamed or removed, raise `version` and define `upgrade`"
+                f"preserved. If it was renamed or removed, raise `version` and define {self._hook}"
             )
         return bool(paths or hidden)
 
@@ -306,12 +323,15 @@ class StateCodec:
         return forms
 
     @contextlib.contextmanager
-    def _reading(self, name: str) -> Iterator[None]:
+    def _reading(self, name: str, *, upgraded: bool = False) -> Iterator[None]:
         try:
             yield
         except VALUE_ERRORS as error:
             text = f"saved state does not fit {self._name}.{name}: {error}"
-            raise TypeError(f"{text}; raise `version` and define `upgrade`") from None
+            remedy = f"raise `version` and define {self._hook}"
+            if upgraded:
+                remedy = f"define {self._hook} so that it converts each older version"
+            raise TypeError(f"{text}; {remedy}") from None
 
     def _warn_of_aliases(self) -> None:
         warn_once(
