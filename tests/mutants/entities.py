@@ -184,7 +184,7 @@ ENTITIES: Final = (
         "a repair overwrites a turn that its operator has not seen",
         "parti/entities/_runtime/repairs.py",
         "Repairs._change_state",
-        "if is_set and repair.revision != row.revision():",
+        "if is_set and repair.revision not in (row.revision(), unconverted):",
         "if False:",
         (_REPAIRS + "a_repair_waits_for_the_running_turn_and_sees_its_change[python]",),
     ),

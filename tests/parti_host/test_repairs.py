@@ -172,6 +172,31 @@ async def test_running_a_repeating_reminder_early_keeps_its_schedule(python):
     assert len({*RUNS}) == 2
 
 
+async def test_a_list_that_is_not_yet_converted_is_named_and_does_not_hinder_set(python):
+    class Listed(parti.Entity, name="Room"):
+        title: str = ""
+        posts: list[str] = parti.field(list)
+
+        async def say(self) -> None:
+            self.posts.append("hello")
+
+    class Room(parti.Entity):
+        title: str = ""
+        posts: parti.Log[str]
+
+        @parti.shared
+        async def read(self) -> list[str]:
+            return [self.title, *await self.posts.read(0)]
+
+    await python.restart(Listed)
+    await python.entity(Listed, "a").say()
+    await python.restart(Room)
+    assert "'posts' as a field" in (await run(python, "log", "Room", "a", "posts")).stderr
+    assert (await set_field(python, "Room", "title", "lobby")).exit_code == 0
+    await python.restart()
+    assert await python.entity(Room, "a").read() == ["lobby", "hello"]
+
+
 async def test_set_keeps_secrets_replaces_the_object_and_wakes_subscriptions(python):
     account = python.entity(Account, "a")
     await account.fill()

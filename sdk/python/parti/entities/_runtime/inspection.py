@@ -105,6 +105,9 @@ def _entity(row: Row) -> dict[str, object]:
 async def _log(common: Common, row: Row, query: Query) -> object:
     """Return a page of entries. Its `after` is the position of the last one."""
     log = row.logs.get(query.log)
+    if log is None and row.state and query.log in SavedFields(row.state.data).plain:
+        text = "`show` prints it, and a former list becomes a log at the entity's next call"
+        raise RefusedError(f"{query.key!r} has saved {query.log!r} as a field: {text}")
     if log is None:
         others = f", only in {', '.join(row.logs)}" if row.logs else ""
         raise RefusedError(f"{query.key!r} has no entries in a log {query.log!r}{others}")

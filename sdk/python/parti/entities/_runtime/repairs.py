@@ -124,6 +124,9 @@ class Repairs:
     async def _change_state(self, request: Request, effect: Effect) -> dict[str, str]:
         cell, kind, repair = request.cell, request.target.kind, request.target.arguments
         is_set = request.target.method.name == "set"
+        # Loading may convert a list to a log, which changes the revision that the operator saw.
+        converts = is_set and kind.logs and not cell.state
+        unconverted = (await self._saved_row(cell)).revision() if converts else None
         # After this, the entity is in memory unless it is unreadable. So no load that is under way
         # can bring the old state back.
         try:
@@ -133,19 +136,14 @@ class Repairs:
         except Exception as error:  # noqa: BLE001 - whatever makes the state unreadable
             if is_set and isinstance(error, NewerStateError):
                 raise RefusedError(str(error)) from None
-        await until_saved(cell)
-        saved = (await self.common.ask(self.common.database.load([cell.id]))).get(cell.id)
+        row = await self._saved_row(cell)
         await self.admission.prepare(request.message, cell, None)
-        try:
-            row = Row.of(saved)
-        except msgspec.DecodeError:
-            row = Row(saved)  # damaged as a whole, so that it can only be deleted
-        if is_set and repair.revision != row.revision():
+        if is_set and repair.revision not in (row.revision(), unconverted):
             text = f"{kind.name} {cell.id[1]!r} is no longer at revision {repair.revision!r}"
             raise RefusedError(f"{text}: show it again", CONFLICT)
         if is_set:
             row = row._replace(state=_with_field(kind, row.state, repair))
-        elif saved is None:
+        elif row.encoded() is None:
             raise RefusedError(f"{kind.name} {cell.id[1]!r} has no saved state", NOT_FOUND)
         else:
             for bounds in row.logs.values():
@@ -154,6 +152,15 @@ class Repairs:
         effect.states[cell.id] = row.encoded()
         effect.size_bytes += len(row.state.data) if row.state else 0
         return {"revision": row.revision(), "problem": self._replace(cell, kind, row, effect)}
+
+    async def _saved_row(self, cell: Cell) -> Row:
+        """Return an entity's row from the database, after its earlier changes are saved."""
+        await until_saved(cell)
+        saved = (await self.common.ask(self.common.database.load([cell.id]))).get(cell.id)
+        try:
+            return Row.of(saved)
+        except msgspec.DecodeError:
+            return Row(saved)  # damaged as a whole, so that it can only be deleted
 
     def _replace(self, cell: Cell, kind: ServedKind, row: Row, effect: Effect) -> str:
         """Put a repaired row into memory; return why it is still unreadable, if it was before."""
