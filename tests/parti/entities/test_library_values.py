@@ -118,8 +118,9 @@ def test_numbers_of_numpy_become_built_in_numbers():
     assert_arrives(float, lambda: np.mean([1, 2]), 1.5)
     assert_arrives(Any, lambda: [np.float32(0.25), np.int64(3), np.True_], [0.25, 3, True])
     assert_arrives(list[float], lambda: np.array([1.0, 2.0]), [1.0, 2.0])
-    with pytest.raises(TypeError, match=r"Box\.value.*ndarray"):
-        saved(Any, np.array([1.0]))
+    for hint in (Any, np.ndarray, np.typing.NDArray[np.float64]):
+        with pytest.raises(TypeError, match=r"Box\.value.*ndarray.*as a list"):
+            saved(hint, np.array([1.0]))
 
 
 @pytest.mark.external

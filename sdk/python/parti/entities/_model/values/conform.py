@@ -124,7 +124,7 @@ def builtin_for(value: Any, hint: Any) -> Any:
     """Return another library's scalar or array as a built-in, unless the annotation names it."""
     classes = [option.cls for option in options(hint)]
     if is_numpy(value) and value.ndim:
-        return value if object in classes else value.tolist()
+        return value if object in classes or type(value) in classes else value.tolist()
     is_named = any(base_of(cls) and isinstance(value, cls) for cls in classes)
     return value if is_named else as_builtin(value)
 

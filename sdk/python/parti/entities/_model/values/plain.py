@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from parti.entities._model.values.scalars import as_builtin, is_value_type
+from parti.entities._model.values.scalars import as_builtin, is_numpy, is_value_type
 
 
 def to_builtin(value: Any) -> Any:
@@ -20,7 +20,8 @@ def to_builtin(value: Any) -> Any:
         return builtin
     if is_value_type(type(value)) and not hasattr(value, "get_secret_value"):  # its text is masked
         return str(value)
-    raise TypeError(f"a value of type {type(value).__name__} cannot be sent or saved")
+    remedy = ": annotate it as a list, or call `tolist`" if is_numpy(value) and value.ndim else ""
+    raise TypeError(f"a value of type {type(value).__name__} cannot be sent or saved{remedy}")
 
 
 pack: Final = msgspec.msgpack.Encoder(enc_hook=to_builtin).encode
