@@ -23,7 +23,7 @@ SCENARIOS = json.loads((SHOP / "scenarios.json").read_text(encoding="utf-8"))
 
 def test_the_entities_of_typescript_behave_as_in_its_sandbox(hosted):
     hosted.deploy(["node", typescript_sdk() / "build/test/app.js"], serves="Probe.read")
-    run_typescript("entities", hosted.url)
+    run_typescript("entities*", hosted.url)
 
 
 def test_the_entities_of_go_behave_as_in_its_sandbox(hosted):

@@ -20,8 +20,9 @@ pytestmark = [pytest.mark.external, pytest.mark.timeout(600)]
 
 # The beginnings of released lines that read differently today.
 CHANGED = {
-    "parti entity <": "the state may also be a schema",
+    "parti entity <": "the state may also be a schema, and a kind may have logs",
     "parti Definition.state:": "a type parameter whose default is the same type",
+    "parti Definition.turns?:": "the context has logs",
     "parti Definition.shared?:": "`this` has a type",
     "parti Definition.watches?:": "`this` has a type",
     "parti Calls =": "a result that may be undefined arrives as null, and has that type",

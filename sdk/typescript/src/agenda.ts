@@ -1,6 +1,8 @@
 /** The reminders and tells that a sandbox has saved. */
 
+import { randomUUID } from "node:crypto";
 import { parseCron } from "./cron.js";
+import type { Headers } from "./headers.js";
 import type { Answer, ReminderLine, TellLine } from "./protocol.js";
 
 const RETRY_MS = 1000;
@@ -9,6 +11,9 @@ const RETRY_DOUBLINGS = 9;
 /** A saved reminder or tell. */
 export interface Due extends TellLine {
   name: string;
+  /** Random. Together with `atMs`, it identifies a turn across its attempts. */
+  nonce: string;
+  headers?: Headers;
   /** The scheduled time. Retries do not change it, so a period does not drift. */
   atMs: number;
   retryAtMs: number;
@@ -25,18 +30,26 @@ export class Agenda {
   #tells = 0;
 
   /** Returns the changes that a turn asks for. Throws if one of its schedules is invalid. */
-  plan(kind: string, key: string, answer: Answer, nowMs: number): Changes {
+  plan(kind: string, key: string, answer: Answer, nowMs: number, trace: Headers): Changes {
     const changes: Changes = new Map();
-    const fresh = { retryAtMs: 0, failures: 0 };
+    const fresh = () => ({ retryAtMs: 0, failures: 0, nonce: randomUUID() });
     for (const reminder of answer.reminders ?? []) {
       const { method, args = [] } = reminder;
       const name = JSON.stringify([kind, key, reminder.name]);
-      const row = method && { kind, key, name, method, args, ...fresh, ...times(reminder, nowMs) };
+      const row = method && {
+        kind,
+        key,
+        name,
+        method,
+        args,
+        ...fresh(),
+        ...times(reminder, nowMs),
+      };
       changes.set(name, row || undefined);
     }
     for (const tell of answer.tells ?? []) {
       const name = String(this.#tells++);
-      changes.set(name, { ...tell, name, atMs: nowMs, ...fresh });
+      changes.set(name, { ...tell, name, atMs: nowMs, headers: trace, ...fresh() });
     }
     return changes;
   }

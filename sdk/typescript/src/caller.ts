@@ -1,12 +1,17 @@
 /** Typed calls of entities, shared by the client and the sandbox. */
 
 import { randomUUID } from "node:crypto";
-import { type Calls, type Kind, methodsOf } from "./entity.js";
+import { type Calls, type Kind, methodsOf, type Mode } from "./entity.js";
 import { PartiError } from "./errors.js";
+import { type Headers, normalized, traceHeaders } from "./headers.js";
 import { invocations } from "./invocation.js";
 import { argumentsToJson, checkedKey } from "./values.js";
 
 const CALL_TIMEOUT_MS = 30_000;
+/** The key under which the call of a stream has the function that makes that call for events. */
+const AS_EVENTS = Symbol.for("parti.events");
+
+type AsEvents<T> = (after: string) => AsyncGenerator<Event<T>, void>;
 
 export interface CallOptions {
   /** A repeat under the same id gets the first answer and has no second effect. */
@@ -15,6 +20,17 @@ export interface CallOptions {
   timeoutMs?: number;
   /** Stops the wait. The call may still run. */
   signal?: AbortSignal;
+  /** The method reads them as `c.headers`, with their names in lower case. */
+  headers?: Record<string, string>;
+}
+
+/** A chunk of a stream or a result of a subscription, as `events` yields it. */
+export interface Event<T> {
+  /** Pass it as `after` to continue behind this event. */
+  id: string;
+  value: T;
+  /** Whether it begins a turn's reply, so that the events before it must be discarded. */
+  first: boolean;
 }
 
 /** @internal */
@@ -28,6 +44,9 @@ export interface Call {
   depth: number;
   timeoutMs: number;
   signal: AbortSignal | undefined;
+  headers?: Headers;
+  /** Set if the reader can handle a reply that starts over: the id of its last event, or "". */
+  after?: string;
 }
 
 /** Something through which entities are called: a `Client` or a `Sandbox`. */
@@ -35,7 +54,7 @@ export abstract class Caller {
   /**
    * Returns the methods of an entity: `await client.entity(Article, "apple").sell(2)`.
    * They reject with an `EntityError` or a `PartiError`. A string as `options` is the call's id.
-   * Leaving the loop over a streaming turn rolls it back, unless it has finished.
+   * Leaving the loop over a streaming turn rolls it back, unless it has finished or is resumable.
    */
   entity<Methods>(
     kind: Kind<Methods>,
@@ -46,8 +65,9 @@ export abstract class Caller {
     return methodsOf((method, args) => {
       const mode = kind.modes.get(method);
       const prepared = () => prepare(kind.name, method, key, args, given);
-      if (mode === "stream" || mode === "watch") return this.#stream(prepared, mode === "watch");
-      return this.#call(prepared);
+      if (mode !== "stream" && mode !== "watch") return this.#call(prepared);
+      const open = (after?: string) => this.#stream(() => ({ ...prepared(), after }), mode);
+      return Object.defineProperty(valuesOf(open()), AS_EVENTS, { value: open });
     }) as Calls<Methods>;
   }
 
@@ -74,10 +94,10 @@ export abstract class Caller {
     }
   }
 
-  async *#stream(prepared: () => Call, watch: boolean): AsyncGenerator<unknown, void> {
+  async *#stream(prepared: () => Call, mode: Mode): AsyncGenerator<Event<unknown>, void> {
     const call = prepared();
     try {
-      yield* watch ? this.performWatch(call) : this.performStream(call);
+      yield* mode === "watch" ? this.performWatch(call) : this.performStream(call);
     } catch (error) {
       throw identified(error, call);
     }
@@ -86,11 +106,29 @@ export abstract class Caller {
   /** @internal Returns the result of a call. */
   protected abstract perform(call: Call): Promise<unknown>;
   /** @internal Yields the chunks of a streaming turn. */
-  protected abstract performStream(call: Call): AsyncGenerator<unknown, void>;
+  protected abstract performStream(call: Call): AsyncGenerator<Event<unknown>, void>;
   /** @internal Yields the results of a subscription. */
-  protected abstract performWatch(call: Call): AsyncGenerator<unknown, void>;
+  protected abstract performWatch(call: Call): AsyncGenerator<Event<unknown>, void>;
   /** @internal */
   protected abstract performCancel(call: Call): Promise<boolean>;
+}
+
+/**
+ * Reads the call of a stream or subscription as events: `events(chat.ask("why"), { after })`.
+ * `after` is the id of the last event that the reader has seen. An interrupted turn is called again
+ * until the call's timeout. If that run yields other chunks, they come from the start.
+ */
+export function events<T>(
+  call: AsyncIterable<T>,
+  options: { after?: string | null } = {},
+): AsyncGenerator<Event<T>, void> {
+  const open = (call as { [AS_EVENTS]?: AsEvents<T> } | undefined)?.[AS_EVENTS];
+  if (open) return open(options.after ?? "");
+  throw new TypeError("events needs the call of a stream, as in events(chat.ask(question))");
+}
+
+async function* valuesOf(from: AsyncIterable<Event<unknown>>): AsyncGenerator<unknown, void> {
+  for await (const { value } of from) yield value;
 }
 
 function identified(error: unknown, call: Call): unknown {
@@ -108,6 +146,7 @@ function prepare(kind: string, method: string, key: string, args: unknown[], o: 
     depth: 0,
     timeoutMs: o.timeoutMs ?? CALL_TIMEOUT_MS,
     signal: o.signal,
+    headers: o.headers && normalized(o.headers),
   };
   if (o.id === "") throw new TypeError("the id of a call cannot be empty: leave it out");
   const outer = invocations.getStore();
@@ -120,6 +159,9 @@ function prepare(kind: string, method: string, key: string, args: unknown[], o: 
   return {
     ...call,
     id: o.id ?? outer.derivedId(kind, method, key),
+    headers: call.headers?.traceparent
+      ? call.headers
+      : { ...traceHeaders(outer.line.headers), ...call.headers },
     depth: (outer.line.depth ?? 0) + 1,
     timeoutMs: Math.min(o.timeoutMs ?? Infinity, outer.leftMs),
   };

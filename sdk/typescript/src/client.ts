@@ -1,9 +1,10 @@
 /** The client of a sidecar's HTTP API. */
 
-import { type Call, type CallOptions, Caller } from "./caller.js";
+import { type Call, type CallOptions, Caller, type Event } from "./caller.js";
 import type { Calls, Kind } from "./entity.js";
 import { PartiError } from "./errors.js";
-import { follow, readEvents, RECONNECT_MS, type ServerEvent } from "./events.js";
+import { follow, readEvents, RECONNECT_MS } from "./events.js";
+import { httpHeaders } from "./headers.js";
 import { invocations } from "./invocation.js";
 import { acquire, type Holder, type Lock, type LockOptions, tryAcquire } from "./locks.js";
 import { Store } from "./store.js";
@@ -27,6 +28,12 @@ export interface Reply {
   partition: number;
   /** The epoch under which the message ran, which is also its fencing token. */
   epoch: number;
+}
+
+/** A server-sent event of the call route. */
+interface ChunkEvent {
+  id: string | undefined;
+  data: { chunk?: unknown; first?: boolean };
 }
 
 /** A client of the sidecar in this pod. Idle connections do not keep the process alive. */
@@ -111,33 +118,54 @@ export class Client extends Caller {
     return this.#transport.json(callRequest(call));
   }
 
-  /** @internal */
-  protected async *performStream(call: Call): AsyncGenerator<unknown, void> {
-    for await (const { data } of this.#events(call)) yield (data as { chunk: unknown }).chunk;
+  /** @internal With `after`, it repeats an interrupted call until the timeout. */
+  protected async *performStream(call: Call): AsyncGenerator<Event<unknown>, void> {
+    const deadline = performance.now() + call.timeoutMs;
+    let [{ after, timeoutMs }, interrupted] = [call, false];
+    for (;;) {
+      let first = !after;
+      try {
+        for await (const { id = "", data } of this.#events({ ...call, timeoutMs }, after)) {
+          yield { id, value: data.chunk, first: first || data.first === true };
+          [first, after] = [false, id];
+        }
+        return;
+      } catch (error) {
+        timeoutMs = deadline - performance.now() - RECONNECT_MS;
+        if (call.after === undefined || !isInterruption(error) || timeoutMs <= 0) {
+          if (!interrupted || !(error instanceof PartiError) || error.executed !== "no")
+            throw error;
+          const text = `the stream was interrupted; then: ${error.message}`;
+          throw new PartiError(text, error.reason, "unknown");
+        }
+        interrupted ||= (error as PartiError).executed !== "no";
+      }
+      await pause(RECONNECT_MS, call.signal);
+    }
   }
 
-  async *#events(call: Call): AsyncGenerator<ServerEvent, void> {
-    const request = { ...callRequest(call), headers: { accept: "text/event-stream" } };
+  async *#events(call: Call, after?: string): AsyncGenerator<ChunkEvent, void> {
+    const request = callRequest(call);
+    const last = after ? { "last-event-id": escape(after, "after") } : undefined;
+    request.headers = { ...request.headers, accept: "text/event-stream", ...last };
     yield* readEvents(await this.#transport.open(request), call.signal);
   }
 
   /** @internal Subscribes again after a move and after each timeout, if there was a result. */
-  protected async *performWatch(call: Call): AsyncGenerator<unknown, void> {
-    let last: string | undefined;
+  protected async *performWatch(call: Call): AsyncGenerator<Event<unknown>, void> {
+    let last = call.after;
     for (;;) {
       let answered = false;
       try {
-        for await (const { id, data } of this.#events(call)) {
+        for await (const { data, id = JSON.stringify(data) } of this.#events(call)) {
           // Each subscription begins with the latest result. Its id changes with the state, also
           // if the result does not; older sidecars send no id.
-          const identity = id ?? JSON.stringify(data);
-          if (answered || identity !== last) yield (data as { chunk: unknown }).chunk;
-          [answered, last] = [true, identity];
+          if (answered || id !== last) yield { id, value: data.chunk, first: false };
+          [answered, last] = [true, id];
         }
         return;
       } catch (error) {
-        const lost = error instanceof PartiError && /^(OWNER|WORKER)_LOST$/.test(error.reason);
-        if (!answered || !(lost || isTransient(error))) throw error;
+        if (!answered || !isInterruption(error)) throw error;
       }
       await pause(RECONNECT_MS, call.signal);
     }
@@ -169,22 +197,24 @@ export function call<Methods>(
   return caller.entity(kind, key, options);
 }
 
-function callRequest({ kind, method, key, id, depth, args, timeoutMs, signal }: Call): Request {
+/** Returns whether a stream that failed with this error may continue in another request. */
+function isInterruption(error: unknown): boolean {
+  const lost = error instanceof PartiError && /^(OWNER|WORKER)_LOST$/.test(error.reason);
+  return lost || isTransient(error);
+}
+
+function callRequest(call: Call): Request {
+  const { kind, method, key, id, depth, args, timeoutMs, signal } = call;
+  const headers = httpHeaders(call.headers);
   const path = `/v1/entities/${escape(kind, "kind")}/${escape(method, "method")}`;
   const retries = { timeoutMs, signal, repeatable: true, unqueued: depth > 0 };
-  return { method: "POST", path, query: { key, id, depth }, body: args, ...retries };
+  return { method: "POST", path, query: { key, id, depth }, headers, body: args, ...retries };
 }
 
 function message(path: string, to: Target, body: Bytes, options: SendOptions): Request {
   const { timeoutMs, signal, idempotent } = options;
   const target = typeof to === "object" && "partition" in to ? to : { key: to };
-  const headers = Object.fromEntries(
-    Object.entries(options.headers ?? {}).map(([name, value]) => {
-      // `encodeURIComponent` keeps parentheses, which a header's name cannot have.
-      const escaped = escape(name, "a header").replaceAll("(", "%28").replaceAll(")", "%29");
-      return [`parti-h-${escaped}`, escape(value, `the header ${name}`)];
-    }),
-  );
+  const headers = httpHeaders(options.headers);
   const query = { ...target, idempotent };
   return { method: "POST", path, query, headers, body, timeoutMs, signal, repeatable: idempotent };
 }

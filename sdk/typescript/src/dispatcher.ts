@@ -8,7 +8,8 @@ import type { Caller } from "./caller.js";
 import type { Code, Kind, Method } from "./entity.js";
 import { EntityError } from "./errors.js";
 import { type Environment, Invocation, invocations } from "./invocation.js";
-import { Log } from "./log.js";
+import { Logger } from "./logger.js";
+import type { Fetch } from "./logs.js";
 import type { Line } from "./protocol.js";
 import { validatedArguments } from "./schema.js";
 import {
@@ -18,10 +19,10 @@ import {
   parseExactly,
   stringify,
   toJson,
+  withinLimit,
 } from "./values.js";
 
 const BATCH_LINES = 64;
-const VALUE_BYTES_MAX = 1 << 20;
 const FAILURE_CHARS_MAX = 1000;
 const LATE_WRITE_CHECK_MS = 1000;
 
@@ -42,13 +43,14 @@ export class Dispatcher implements Environment {
   readonly digest: string;
   /** The body of `GET /parti/manifest`. */
   readonly manifest: string;
-  readonly log = new Log();
+  readonly log = new Logger();
   /** The methods of which one ended turn is waiting for its check for late writes. */
   readonly #sampled = new Set<string>();
 
   constructor(
     kinds: readonly Kind[],
     readonly caller: () => Caller,
+    readonly fetchEntries: Fetch,
     /** In a sandbox, receives what a method threw. Without it, failures are logged. */
     private readonly report?: (title: string, error: unknown) => void,
   ) {
@@ -61,7 +63,9 @@ export class Dispatcher implements Environment {
     const described = Object.fromEntries([...this.kinds].map(([name, c]) => [name, describe(c)]));
     this.digest = createHash("sha256").update(JSON.stringify(described)).digest("hex").slice(0, 16);
     const { digest } = this;
-    this.manifest = JSON.stringify({ protocol: 1, digest, batch: BATCH_LINES, kinds: described });
+    // A host of protocol 1 would ignore these fields, so it must refuse the manifest.
+    const protocol = Object.values(described).some((kind) => kind.logs ?? kind.resumable) ? 2 : 1;
+    this.manifest = JSON.stringify({ protocol, digest, batch: BATCH_LINES, kinds: described });
   }
 
   /** Starts the method that a line names. Throws only if the line is not a JSON object. */
@@ -131,7 +135,7 @@ export class Dispatcher implements Environment {
     this.#sample(c);
     const reminders = c.reminders.length ? `,"reminders":${stringify(c.reminders)}` : "";
     const tells = c.tells.length ? `,"tells":${stringify(c.tells)}` : "";
-    return `${ok},"state":${state}${reminders}${tells}`;
+    return `${ok},"state":${state}${reminders}${tells}${c.logChanges()}`;
   }
 
   /**
@@ -148,8 +152,17 @@ export class Dispatcher implements Environment {
   }
 }
 
-function describe({ version, methods }: Code): object {
-  return { version, methods: Object.fromEntries([...methods].map(([n, { mode }]) => [n, mode])) };
+/** Returns a kind's entry in the manifest. */
+function describe({ version, methods, logs }: Code) {
+  const resumable = [...methods].flatMap(([n, m]) =>
+    m.resumable ? [[n, m.resumable] as const] : [],
+  );
+  return {
+    version,
+    methods: Object.fromEntries([...methods].map(([name, { mode }]) => [name, mode])),
+    logs: logs.size ? [...logs.keys()] : undefined,
+    resumable: resumable.length ? Object.fromEntries(resumable) : undefined,
+  };
 }
 
 /** Returns the text of an error. `instanceof` would miss Node's own errors under Jest. */
@@ -184,12 +197,6 @@ function upgraded({ state, version, kind }: Line, code: Code): Line["state"] {
   const converted = code.upgrade(state, version);
   if (!isPlainObject(converted)) throw new TypeError(`upgrade of ${kind} must return an object`);
   return code.shape.trim(converted);
-}
-
-function withinLimit(json: string, what: string): string {
-  const size = Buffer.byteLength(json);
-  if (size <= VALUE_BYTES_MAX) return json;
-  throw new RangeError(`the ${what} has ${size} bytes, the limit is ${VALUE_BYTES_MAX}`);
 }
 
 function failure(field: "failed" | "refused" | "busy", text: string): string {

@@ -1,8 +1,12 @@
 /** The definition of entity kinds, and the types of their methods. */
 
+import type { Log, LogDefinition, LogOptions, ReadonlyLog } from "./logs.js";
 import { isSchema, type Schema } from "./schema.js";
 import { type Shape, shapeOf } from "./state.js";
 import { checkedName } from "./values.js";
+
+const RESUMABLE = Symbol.for("parti.resumable");
+const ANYTHING: Schema = { "~standard": { version: 1, validate: (value) => ({ value }) } };
 
 /** What every method of an entity can read. */
 export interface Context {
@@ -12,6 +16,8 @@ export interface Context {
   readonly now: Date;
   /** Aborts when the method has timed out or was cancelled. Its result is then ignored. */
   readonly signal: AbortSignal;
+  /** The headers of the call. A tell has the trace headers of the turn that sent it. */
+  readonly headers: Readonly<Record<string, string>>;
 }
 
 /** When a reminder runs: `afterMs` or `at`, `everyMs` alone or with either, or `cron`. */
@@ -28,9 +34,12 @@ export interface Reminder {
   name?: string;
 }
 
-/** The context of a turn. Its state, reminders and tells are saved together, or not at all. */
-export interface Turn<State, Name extends string = string> extends Context {
+/** The context of a turn. Its state, entries, reminders and tells are all saved, or none is. */
+export interface Turn<State, Name extends string = string, Logs = unknown> extends Context {
   state: State;
+  readonly logs: Logs;
+  /** Is the same in every attempt of this turn, so it is an idempotency key for other systems. */
+  readonly turnId: string;
   /** In the turn of a periodic reminder, how many runs were skipped before this one. */
   readonly missedTicks: number;
   /** Schedules a turn of this entity. */
@@ -39,13 +48,14 @@ export interface Turn<State, Name extends string = string> extends Context {
   cancelReminder(name: string): void;
   /** Runs a turn of any entity once after this turn is saved: `c.tell(Cart, key).add(2)`. */
   tell<Turns>(kind: Kind<unknown, Turns>, key: string): Tells<Turns>;
-  /** Resets the state to its defaults and deletes the saved row. Reminders stay. */
+  /** Resets the state to its defaults, empties the logs and deletes the saved row. Reminders stay. */
   deleteState(): void;
 }
 
 /** The context of a shared method, which reads the last saved state and may `call` entities. */
-export interface Shared<State> extends Context {
+export interface Shared<State, Logs = unknown> extends Context {
   readonly state: DeepReadonly<State>;
+  readonly logs: Logs;
 }
 
 export type DeepReadonly<T> = { readonly [K in keyof T]: DeepReadonly<T[K]> };
@@ -88,6 +98,11 @@ type Subscriptions<Methods> = {
 
 type Handler<C> = (context: C, ...args: never[]) => unknown;
 
+type EntryOf<Declared> = Declared extends LogDefinition<infer T> ? T : never;
+type TurnLogs<Logs> = { readonly [K in keyof Logs]: Log<EntryOf<Logs[K]>> };
+type SharedLogs<Logs> = { readonly [K in keyof Logs]: ReadonlyLog<EntryOf<Logs[K]>> };
+type SharedMethods<State, Logs> = Record<string, Handler<Shared<State, SharedLogs<Logs>>>>;
+
 /** For each method, the schemas of its arguments. Their outputs must fit its parameters. */
 type ArgumentSchemas<Methods> = {
   [K in keyof Methods]?: Methods[K] extends (context: never, ...args: infer A) => unknown
@@ -100,12 +115,22 @@ type ArgumentSchemas<Methods> = {
 type OwnKind<Turns> = ThisType<Kind<WithoutContext<Turns>, WithoutContext<Turns>>>;
 
 /** The code of a kind. */
-export interface Definition<State, Name extends string, Turns, Shareds, Watches, Given = State> {
+export interface Definition<
+  State,
+  Name extends string,
+  Turns,
+  Shareds,
+  Watches,
+  Given = State,
+  Logs = unknown,
+> {
   /**
    * The state of a new entity, and the default of each field that a saved state lacks. It can also
    * be a Standard Schema in which every field is optional or has a default.
    */
   state: Given;
+  /** Lists that are saved apart from the state, so that their length does not slow a turn. */
+  logs?: Logs & Record<string, LogDefinition>;
   /** Raise it for any change of the state but a new field. The default is 1. */
   version?: number;
   /** Converts the state that an older `version` saved. */
@@ -114,11 +139,12 @@ export interface Definition<State, Name extends string, Turns, Shareds, Watches,
    * Methods that change the state. They run one at a time, and cannot wait for other entities.
    * An async generator streams what it yields to its caller; its state is saved at its end.
    */
-  turns?: Turns & Record<Name, Handler<Turn<NoInfer<State>, NoInfer<Name>>>>;
+  turns?: Turns &
+    Record<Name, Handler<Turn<NoInfer<State>, NoInfer<Name>, TurnLogs<NoInfer<Logs>>>>>;
   /** Methods that only read the state. They run concurrently. */
-  shared?: Shareds & Record<string, Handler<Shared<NoInfer<State>>>> & OwnKind<NoInfer<Turns>>;
+  shared?: Shareds & SharedMethods<NoInfer<State>, NoInfer<Logs>> & OwnKind<NoInfer<Turns>>;
   /** Shared methods whose subscribers get the result at once, and again after each saved turn. */
-  watches?: Watches & Record<string, Handler<Shared<NoInfer<State>>>> & OwnKind<NoInfer<Turns>>;
+  watches?: Watches & SharedMethods<NoInfer<State>, NoInfer<Logs>> & OwnKind<NoInfer<Turns>>;
   /** Standard Schemas that check the arguments of methods: `{ add: [z.number()] }`. */
   args?: NoInfer<ArgumentSchemas<Turns & Shareds & Watches>>;
 }
@@ -142,6 +168,8 @@ export interface Method {
   mode: Mode;
   run: (context: unknown, ...args: unknown[]) => unknown;
   schemas?: readonly Schema[];
+  /** Set for a resumable turn, as the manifest has it. */
+  resumable?: { on_cancel?: string };
 }
 
 /** @internal */
@@ -150,12 +178,20 @@ export interface Code {
   version: number;
   upgrade: ((saved: Record<string, unknown>, version: number) => unknown) | undefined;
   methods: Map<string, Method>;
+  logs: ReadonlyMap<string, LogOptions<unknown>>;
 }
 
 /** Defines a kind of entity: an object per key, whose state is plain JSON data. */
-export function entity<State extends object, Name extends string, Turns, Shareds, Watches>(
+export function entity<
+  State extends object,
+  Name extends string,
+  Turns,
+  Shareds,
+  Watches,
+  Logs = unknown,
+>(
   name: string,
-  definition: Definition<State, Name, Turns, Shareds, Watches, Schema<State> | State>,
+  definition: Definition<State, Name, Turns, Shareds, Watches, Schema<State> | State, Logs>,
 ): Kind<
   WithoutContext<Turns> & WithoutContext<Shareds> & Subscriptions<Watches>,
   WithoutContext<Turns>
@@ -165,7 +201,8 @@ export function entity<State extends object, Name extends string, Turns, Shareds
     throw new TypeError(`the version of ${name} must be a positive integer, not ${version}`);
   }
   const [methods, modes] = [new Map<string, Method>(), new Map<string, Mode>()];
-  const code = { shape: shapeOf(state, name), version, upgrade, methods };
+  const shape = shapeOf(state, name);
+  const code = { shape, version, upgrade, methods, logs: logsOf(shape, definition.logs) };
   const kind = { name: checkedName(name, "kind"), code, modes };
   addMethods(kind, "turn", definition.turns);
   addMethods(kind, "shared", definition.shared);
@@ -173,6 +210,25 @@ export function entity<State extends object, Name extends string, Turns, Shareds
   addSchemas(methods, definition.args);
   for (const [method, { mode }] of methods) modes.set(method, mode);
   return kind;
+}
+
+/**
+ * Marks a streaming turn that continues when its readers leave. If a caller cancels it, it is rolled
+ * back, and `onCancel` runs as an ordinary turn with the chunks so far and the call's arguments.
+ */
+export function resumable<C, Args extends unknown[], Chunk>(
+  turn: (context: C, ...args: Args) => AsyncIterable<Chunk>,
+  options: { onCancel?: (context: C, chunks: Chunk[], ...args: NoInfer<Args>) => unknown } = {},
+): (context: C, ...args: Args) => AsyncIterable<Chunk> {
+  if (!isGenerator(turn)) throw new TypeError("resumable needs an async generator function");
+  const { onCancel } = options;
+  if (onCancel !== undefined && typeof onCancel !== "function") {
+    throw new TypeError(`onCancel must be a function, not a ${typeof onCancel}`);
+  }
+  async function* marked(this: unknown, context: C, ...args: Args) {
+    yield* turn.call(this, context, ...args);
+  }
+  return Object.assign(marked, { [RESUMABLE]: { onCancel } });
 }
 
 /**
@@ -194,12 +250,37 @@ function addMethods(kind: { code: Code }, mode: Mode, given: object = {}): void 
       throw new TypeError(`a method cannot be named "then", or contain "." or "|": rename ${name}`);
     }
     if (methods.has(name)) throw new TypeError(`the method ${name} is defined twice`);
-    const streams = Object.prototype.toString.call(run) === "[object AsyncGeneratorFunction]";
+    const streams = isGenerator(run);
     if (streams && mode !== "turn") {
       throw new TypeError(`only a turn can be a generator: put ${name} into turns or watches`);
     }
-    methods.set(name, { mode: streams ? "stream" : mode, run: run.bind(kind) });
+    const method: Method = { mode: streams ? "stream" : mode, run: run.bind(kind) };
+    methods.set(name, method);
+    const options = (run as { [RESUMABLE]?: { onCancel?: Method["run"] } })[RESUMABLE];
+    if (options) method.resumable = {};
+    if (options?.onCancel) {
+      const { onCancel } = options;
+      method.resumable = { on_cancel: `${name}:onCancel` };
+      const turn: Method["run"] = async (...args) => void (await onCancel.apply(kind, args));
+      addMethods(kind, "turn", { [`${name}:onCancel`]: turn });
+    }
   }
+}
+
+function isGenerator(run: unknown): boolean {
+  return Object.prototype.toString.call(run) === "[object AsyncGeneratorFunction]";
+}
+
+function logsOf(shape: Shape, given: object = {}): Code["logs"] {
+  const logs = new Map<string, LogOptions<unknown>>();
+  for (const [name, declared] of Object.entries(given) as [string, LogDefinition | undefined][]) {
+    if (!declared?.["~log"]) throw new TypeError(`logs.${name} must be declared with log()`);
+    if (Object.hasOwn(JSON.parse(shape.defaults) as object, name)) {
+      throw new TypeError(`${name} is both a log and a field: remove it from state`);
+    }
+    logs.set(checkedName(name, "log"), declared["~log"]);
+  }
+  return logs;
 }
 
 function addSchemas(methods: Map<string, Method>, given: object = {}): void {
@@ -210,6 +291,8 @@ function addSchemas(methods: Map<string, Method>, given: object = {}): void {
       throw new TypeError(`args.${name} must be an array with a Standard Schema for each argument`);
     }
     method.schemas = schemas;
+    const afterCancel = methods.get(method.resumable?.on_cancel ?? "");
+    if (afterCancel) afterCancel.schemas = [ANYTHING, ...schemas];
   }
 }
 

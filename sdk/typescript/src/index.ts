@@ -1,11 +1,12 @@
 /** The TypeScript SDK of parti. `parti/testing` has the sandbox for unit tests. */
 
-export type { Caller, CallOptions } from "./caller.js";
+export { type Caller, type CallOptions, type Event, events } from "./caller.js";
 export { call, Client, type Reply, type SendOptions, type Target } from "./client.js";
-export { entity, remote } from "./entity.js";
+export { entity, remote, resumable } from "./entity.js";
 export type { Calls, Context, Definition, Kind, Reminder, Shared, Tells, Turn } from "./entity.js";
 export { EntityError, type Executed, LockLost, PartiError } from "./errors.js";
 export type { Holder, Lock, LockOptions } from "./locks.js";
+export { type Log, log, type LogDefinition, type LogOptions, type ReadonlyLog } from "./logs.js";
 export type { Schema } from "./schema.js";
 export { handler, serve } from "./server.js";
 export type * from "./store.js";

@@ -5,7 +5,9 @@ import { setImmediate } from "node:timers";
 import type { Caller } from "./caller.js";
 import type { Code, Kind, Reminder, Tells, Turn } from "./entity.js";
 import { methodsOf } from "./entity.js";
-import type { Log } from "./log.js";
+import type { Headers } from "./headers.js";
+import type { Logger } from "./logger.js";
+import { type Fetch, OpenLog } from "./logs.js";
 import type { Line, ReminderLine, TellLine } from "./protocol.js";
 import { validatedArguments } from "./schema.js";
 import type { Loaded } from "./state.js";
@@ -26,7 +28,8 @@ export interface Environment {
   kinds: ReadonlyMap<string, Code>;
   /** Returns the client or sandbox that carries the calls of shared methods. */
   caller: () => Caller;
-  log: Log;
+  fetchEntries: Fetch;
+  log: Logger;
 }
 
 export class Invocation implements Turn<unknown> {
@@ -40,6 +43,8 @@ export class Invocation implements Turn<unknown> {
   onInterrupt?: (error: unknown) => void;
   readonly reminders: ReminderLine[] = [];
   readonly tells: TellLine[] = [];
+  /** The size of the entries that the turn has appended to all logs. */
+  appendedBytes = 0;
   readonly #deadline: number;
   #state: unknown;
   #loaded?: Loaded;
@@ -47,6 +52,7 @@ export class Invocation implements Turn<unknown> {
   #finalJson?: string;
   #lateCheck?: NodeJS.Immediate;
   #deleted = false;
+  #logs?: Record<string, OpenLog>;
   #counts?: Map<string, number>;
   #controller?: AbortController;
   #timer?: NodeJS.Timeout;
@@ -78,6 +84,21 @@ export class Invocation implements Turn<unknown> {
 
   get missedTicks(): number {
     return this.line.missed_ticks ?? 0;
+  }
+
+  get headers(): Headers {
+    return this.line.headers ?? {};
+  }
+
+  get turnId(): string {
+    if (this.line.turn_id) return this.line.turn_id;
+    throw new Error(`${this.title} has no turnId: that needs a turn, and a host of parti 0.4`);
+  }
+
+  get logs(): Record<string, OpenLog> {
+    return (this.#logs ??= Object.fromEntries(
+      [...(this.code?.logs ?? [])].map(([name, how]) => [name, new OpenLog(this, name, how)]),
+    ));
   }
 
   get title(): string {
@@ -149,7 +170,7 @@ export class Invocation implements Turn<unknown> {
   }
 
   remind(method: string, reminder: Reminder): void {
-    this.#requireTurn("remind");
+    this.requireTurn("remind");
     this.reminders.push({
       name: checkedName(reminder.name ?? method, "reminder"),
       method,
@@ -159,22 +180,23 @@ export class Invocation implements Turn<unknown> {
   }
 
   cancelReminder(name: string): void {
-    this.#requireTurn("cancelReminder");
+    this.requireTurn("cancelReminder");
     this.reminders.push({ name: checkedName(name, "reminder") });
   }
 
   tell<Turns>({ name: kind }: Kind<unknown, Turns>, key: string): Tells<Turns> {
     return methodsOf((method, given) => {
-      this.#requireTurn("tell");
+      this.requireTurn("tell");
       const args = this.#arguments(kind, method, given);
       this.tells.push({ kind, method, key: checkedKey(key), args });
     }) as Tells<Turns>;
   }
 
   deleteState(): void {
-    this.#requireTurn("deleteState");
+    this.requireTurn("deleteState");
     this.load(null);
     this.#deleted = true;
+    for (const each of Object.values(this.logs)) each.clear();
   }
 
   /** Sets the state that the method begins with. */
@@ -191,6 +213,12 @@ export class Invocation implements Turn<unknown> {
     const json = this.#loaded?.save(this.#state) ?? "null";
     this.#finalJson = json;
     return this.#deleted && json === this.code?.shape.defaults ? "null" : json;
+  }
+
+  /** Returns the fields of the answer with the changes of logs, each after a comma. */
+  logChanges(): string {
+    const changes = this.#logs ? OpenLog.changes(Object.values(this.#logs)) : "";
+    return this.#deleted ? `,"deleted":true${changes}` : changes;
   }
 
   /** Logs if the state has changed since the turn ended, because that change is lost. */
@@ -216,7 +244,7 @@ export class Invocation implements Turn<unknown> {
     });
   }
 
-  #requireTurn(what: string): void {
+  requireTurn(what: string): void {
     if (!this.running || this.isShared) {
       throw new Error(`only a running turn can use ${what}, and ${this.title} is not one`);
     }

@@ -20,6 +20,16 @@ export interface Line {
   /** For shared methods: the base of the ids of nested calls. */
   id?: string;
   depth?: number;
+  headers?: Record<string, string>;
+  /** For kinds with logs: the bounds of each, and the URL at which entries are read. */
+  logs?: Record<string, { first: number; end: number }>;
+  read?: string;
+}
+
+/** A saved entry of a log, with the version of the code that appended it. */
+export interface Entry {
+  version: number;
+  value: unknown;
 }
 
 /** Sets a reminder, or cancels it if there is no method. */
@@ -46,6 +56,9 @@ export interface Answer {
   state?: Record<string, unknown> | null;
   reminders?: ReminderLine[];
   tells?: TellLine[];
+  deleted?: boolean;
+  append?: Record<string, unknown[]>;
+  drop_before?: Record<string, number>;
   error?: string;
   args?: unknown[];
   failed?: string;

@@ -6,6 +6,7 @@ import type { IncomingMessage, RequestListener, Server, ServerResponse } from "n
 import { defaultClient } from "./client.js";
 import { Dispatcher, type Started } from "./dispatcher.js";
 import type { Kind } from "./entity.js";
+import { fetchFromHost } from "./logs.js";
 import { containUncaughtErrors } from "./uncaught.js";
 
 const BODY_BYTES_MAX = 32 << 20;
@@ -28,7 +29,7 @@ export async function serve(...kinds: Kind[]): Promise<Server> {
 
 /** Returns the request listener of `serve`, for a server of your own. Bind it to loopback. */
 export function handler(...kinds: Kind[]): RequestListener {
-  const dispatcher = new Dispatcher(kinds, defaultClient);
+  const dispatcher = new Dispatcher(kinds, defaultClient, fetchFromHost);
   containUncaughtErrors();
   return (request, response) => {
     const route = `${request.method ?? ""} ${request.url ?? ""}`;

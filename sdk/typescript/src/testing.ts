@@ -3,12 +3,16 @@
 import { randomUUID } from "node:crypto";
 import { EventEmitter, once } from "node:events";
 import { Agenda, type Due } from "./agenda.js";
-import { type Call, Caller } from "./caller.js";
+import { type Call, Caller, type Event } from "./caller.js";
 import { Dispatcher, type Emit } from "./dispatcher.js";
-import type { Kind, Mode } from "./entity.js";
+import type { Code, Kind, Method } from "./entity.js";
 import { EntityError, PartiError } from "./errors.js";
+import { traceHeaders } from "./headers.js";
 import type { Invocation } from "./invocation.js";
+import type { Fetch } from "./logs.js";
 import type { Answer, Line } from "./protocol.js";
+import { digestOf, eventsAfter, Run } from "./runs.js";
+import { afterTurn, lineFields, obstacleOf, type Saved, withListsAsLogs } from "./saved.js";
 import { stringify } from "./values.js";
 
 const TURN_TIMEOUT_MS = 60_000;
@@ -27,9 +31,12 @@ interface Receipt {
   answer?: string;
   chunks: string[];
   invocation?: Invocation;
+  /** Ends a resumable turn that was cancelled, and resolves when its `onCancel` has run. */
+  stop?: () => Promise<unknown>;
 }
 
 const CANCELLED = '{"error":"Cancelled"}';
+const UNSAVED: Saved = { state: null, version: 1, logs: new Map() };
 
 /**
  * Stands in for a cluster: `await new Sandbox(Article).entity(Article, "apple").sell(2)`.
@@ -39,7 +46,10 @@ const CANCELLED = '{"error":"Cancelled"}';
 export class Sandbox extends Caller {
   #nowMs = Date.now();
   #dispatcher: Dispatcher;
-  readonly #saved = new Map<string, Pick<Line, "state" | "version">>();
+  readonly #saved = new Map<string, Saved>();
+  /** What each running method may read, by the `read` of its line. */
+  readonly #views = new Map<string | undefined, Saved>();
+  readonly #runs = new Map<string, Run>();
   readonly #receipts = new Map<string, Receipt>();
   /** Emits the name of an entity at each of its commits. */
   readonly #commits = new EventEmitter().setMaxListeners(0);
@@ -95,7 +105,7 @@ export class Sandbox extends Caller {
 
   /** @internal */
   protected async perform(call: Call): Promise<unknown> {
-    const mode = this.#modeOf(call);
+    const { mode } = this.#methodOf(call);
     if (mode === "turn" || mode === "stream") {
       const chunks: unknown[] = [];
       const emit = (line: string) => Promise.resolve(void chunks.push(chunkOf(line)));
@@ -121,66 +131,66 @@ export class Sandbox extends Caller {
     }
   }
 
-  /** @internal The turn waits while the loop's body runs, so leaving always rolls it back. */
-  protected async *performStream(call: Call): AsyncGenerator<unknown, void> {
-    this.#modeOf(call);
-    let arrive: (line: string) => void;
-    let resume: (() => void) | undefined;
-    const nextLine = () => new Promise<string>((resolve) => (arrive = resolve));
-    const emit = (line: string) =>
-      new Promise<void>((resolve) => {
-        resume = resolve;
-        arrive(line);
-      });
-    let next = nextLine();
-    const done = this.#alone(call, () => this.#once(call, emit)).then(
-      (text) => void resultOf(text),
-    );
-    let line: string | undefined;
-    try {
-      while ((line = await Promise.race([next, done])) !== undefined) {
-        yield chunkOf(line);
-        call.signal?.throwIfAborted();
-        next = nextLine();
-        resume?.();
-      }
-    } finally {
-      if (line !== undefined) this.#receipt(call).invocation?.cancel();
-      // A repeat may still be replaying its chunks.
-      arrive = () => resume?.();
-      resume?.();
-      await done.catch(() => undefined);
+  /** @internal */
+  protected performStream(call: Call): AsyncGenerator<Event<unknown>, void> {
+    return eventsAfter(this.#chunks(call), call.after);
+  }
+
+  /** Yields the chunks of a call's turn, which it starts unless it is running. */
+  async *#chunks(call: Call): AsyncGenerator<unknown, void> {
+    const [{ resumable }, name] = [this.#methodOf(call), nameOfCall(call)];
+    let run = this.#runs.get(name);
+    if (run) requireSameArguments(run, call);
+    else {
+      const turn = (emit: Emit) =>
+        this.#alone(call, () => this.#once(call, emit).finally(() => this.#runs.delete(name)));
+      const abandon = () => this.#receipt(call).invocation?.cancel();
+      this.#runs.set(name, (run = new Run(call.args, turn, resumable ? undefined : abandon)));
     }
+    for await (const line of run.read()) {
+      yield chunkOf(line);
+      call.signal?.throwIfAborted();
+    }
+    resultOf(await run.answer);
   }
 
   /** @internal */
-  protected async *performWatch(call: Call): AsyncGenerator<unknown, void> {
-    for (;;) {
+  protected async *performWatch(call: Call): AsyncGenerator<Event<unknown>, void> {
+    for (let { after } = call; ; after = undefined) {
       const changed = once(this.#commits, nameOf(call), { signal: call.signal }).catch(() => []);
-      yield await this.perform({ ...call, id: randomUUID() });
+      const { state, logs } = this.#saved.get(nameOf(call)) ?? UNSAVED;
+      const bounds = [...logs].map(([name, { first, end }]) => [name, first, end]);
+      const value = await this.perform({ ...call, id: randomUUID() });
+      const id = `0-${digestOf([state, bounds, value])}`;
+      if (id !== after) yield { id, value, first: false };
       await changed;
     }
   }
 
   /** @internal */
-  protected performCancel(call: Call): Promise<boolean> {
-    this.#modeOf(call);
+  protected async performCancel(call: Call): Promise<boolean> {
+    this.#methodOf(call);
     const receipt = this.#receipt(call);
-    receipt.answer ??= CANCELLED;
+    if ((receipt.answer ??= CANCELLED) !== CANCELLED) return false;
     receipt.invocation?.cancel();
-    return Promise.resolve(receipt.answer === CANCELLED);
+    await receipt.stop?.();
+    return true;
   }
 
-  #modeOf({ kind, method, signal }: Call): Mode {
+  #methodOf({ kind, method, signal }: Call): Method {
     signal?.throwIfAborted();
-    const mode = this.#dispatcher.kinds.get(kind)?.methods.get(method)?.mode;
-    if (mode) return mode;
+    const found = this.#dispatcher.kinds.get(kind)?.methods.get(method);
+    if (found) return found;
     throw new PartiError(`there is no method ${kind}.${method}`, "NOT_FOUND", "no");
   }
 
   #dispatch(kinds: Kind[]): Dispatcher {
     const report = (title: string, error: unknown) => this.#thrown.set(title, error);
-    return new Dispatcher(kinds, () => this, report);
+    const fetch: Fetch = ({ line }, name, start, limit) => {
+      const { entries = [] } = this.#views.get(line.read)?.logs.get(name) ?? {};
+      return Promise.resolve(stringify({ entries: entries.slice(start, start + limit) }));
+    };
+    return new Dispatcher(kinds, () => this, fetch, report);
   }
 
   /** Runs `work` after the earlier turns of an entity. */
@@ -211,17 +221,51 @@ export class Sandbox extends Caller {
     }
     const chunks: string[] = [];
     const keep = (line: string) => (chunks.push(line), emit(line));
-    const answer = await this.#run(targetOf(call), keep, receipt);
-    if (answer !== CANCELLED) Object.assign(receipt, { args: call.args, answer, chunks });
+    const target = { ...targetOf(call), turn_id: digestOf(nameOfCall(call)) };
+    const { resumable } = this.#dispatcher.kinds.get(call.kind)?.methods.get(call.method) ?? {};
+    let running = this.#run(target, keep, receipt);
+    if (resumable) {
+      const { on_cancel: method } = resumable;
+      const afterCancel = () =>
+        method && { ...target, method, args: [chunks.map(chunkOf), ...target.args] };
+      running = this.#untilStopped(running, receipt, afterCancel);
+    }
+    const answer = await running;
+    if (answer !== CANCELLED) Object.assign(receipt, { args: call.args, chunks });
     return answer;
+  }
+
+  /**
+   * Returns the answer of a resumable turn. After a cancellation, it runs `onCancel` and does not
+   * wait for the turn's code, which may ignore its signal.
+   */
+  #untilStopped(
+    running: Promise<string>,
+    receipt: Receipt,
+    afterCancel: () => Target | "" | undefined,
+  ): Promise<string> {
+    const stopped = new Promise<string>((resolve) => {
+      receipt.stop = () => (resolve(CANCELLED), finished.catch(() => undefined));
+    });
+    const finished = Promise.race([running, stopped]).then(async (answer) => {
+      const target = answer === CANCELLED && afterCancel();
+      try {
+        if (target) resultOf(await this.#run(target));
+      } catch (error) {
+        this.#dispatcher.log.call(target as Line, "failed, so nothing is kept", error);
+      }
+      return answer;
+    });
+    return finished;
   }
 
   async #runDue(row: Due): Promise<void> {
     if (!this.#agenda.has(row)) return;
-    const { kind, method, key, args } = row;
+    const { kind, method, key, args, headers } = row;
     const [missed, nextMs] = row.tick?.(row.atMs, this.#nowMs) ?? [];
+    const more = { headers, missed_ticks: missed, turn_id: digestOf([row.nonce, row.atMs]) };
     try {
-      await this.#run({ kind, method, key, args, missed_ticks: missed });
+      await this.#run({ kind, method, key, args, ...more });
     } catch (error) {
       this.#agenda.postpone(row, this.#nowMs);
       throw error;
@@ -235,32 +279,60 @@ export class Sandbox extends Caller {
     emit: Emit = () => Promise.resolve(),
     receipt?: Receipt,
   ): Promise<string> {
-    const { kind, key } = target;
-    const entity = nameOf(target);
-    const version = this.#dispatcher.kinds.get(kind)?.version ?? 1;
-    const saved = this.#saved.get(entity) ?? { state: null, version };
-    const line = { n: 0, now_ms: this.#nowMs, timeout_ms: TURN_TIMEOUT_MS, ...saved, ...target };
+    const title = `${target.kind}.${target.method}`;
+    const code = this.#dispatcher.kinds.get(target.kind);
+    if (!code) throw new PartiError(`there is no method ${title}`, "INVALID_ARGUMENT", "no");
+    const [saved, read] = [this.#load(target, code), randomUUID()];
+    const times = { now_ms: this.#nowMs, timeout_ms: TURN_TIMEOUT_MS };
+    const line = { n: 0, ...times, ...lineFields(saved, code), read, ...target };
+    this.#views.set(read, saved);
     const started = this.#dispatcher.start(stringify(line), emit);
     if (receipt) receipt.invocation = started.invocation;
     const text = await started.answer;
+    this.#views.delete(read);
     if (started.invocation.cancelled || receipt?.answer) return CANCELLED;
     const answer = JSON.parse(text) as Answer;
     if (answer.refused) throw new PartiError(answer.refused, "INVALID_ARGUMENT", "no");
     if (answer.busy) throw new PartiError(answer.busy, "OVERLOADED", "no");
-    if (answer.failed) throw failed(answer.failed, this.#thrown.get(`${kind}.${target.method}`));
-    try {
-      this.#agenda.apply(this.#agenda.plan(kind, key, answer, this.#nowMs));
-    } catch (error) {
-      throw failed(String(error), error);
-    }
-    if (answer.state === null) this.#saved.delete(entity);
-    else if (answer.state) this.#saved.set(entity, { state: answer.state, version });
-    if (answer.state !== undefined) this.#commits.emit(entity);
+    if (answer.failed) throw failed(answer.failed, this.#thrown.get(title));
+    if (answer.state !== undefined)
+      this.#commit(target, answer, () => afterTurn(saved, answer, code));
+    if (receipt) receipt.answer = text;
     return text;
+  }
+
+  /** Returns the entity on which code may run, and saves the conversion of its lists to logs. */
+  #load(of: Entity, code: Code): Saved {
+    const saved = this.#saved.get(nameOf(of)) ?? UNSAVED;
+    const obstacle = obstacleOf(saved, of.kind, code);
+    if (obstacle) throw new PartiError(obstacle, "OVERLOADED", "no");
+    if (saved.version > code.version) return saved; // the dispatcher refuses it
+    const converted = orFailed(() => withListsAsLogs(saved, of.kind, code));
+    if (converted !== saved) this.#saved.set(nameOf(of), converted);
+    return converted;
+  }
+
+  #commit(turn: Target, answer: Answer, changed: () => Saved): void {
+    const trace = traceHeaders(turn.headers);
+    const due = orFailed(() => this.#agenda.plan(turn.kind, turn.key, answer, this.#nowMs, trace));
+    const saved = orFailed(changed);
+    this.#agenda.apply(due);
+    if (saved.state || saved.logs.size) this.#saved.set(nameOf(turn), saved);
+    else this.#saved.delete(nameOf(turn));
+    this.#commits.emit(nameOf(turn));
   }
 }
 
-function requireSameArguments(receipt: Receipt, call: Call): void {
+/** Returns the result of `work`. If that throws, the call fails. */
+function orFailed<T>(work: () => T): T {
+  try {
+    return work();
+  } catch (error) {
+    throw failed(String(error), error);
+  }
+}
+
+function requireSameArguments(receipt: { args?: string }, call: Call): void {
   if ((receipt.args ?? call.args) === call.args || call.depth) return;
   throw new PartiError(`the id ${call.id} was used with other arguments`, "CONFLICT", "no");
 }
@@ -273,8 +345,8 @@ function nameOfCall({ kind, method, key, id }: Call): string {
   return JSON.stringify([kind, method, key, id]);
 }
 
-function targetOf({ kind, method, key, args, id }: Call): Target {
-  return { kind, method, key, call_id: id, args: JSON.parse(args) as unknown[] };
+function targetOf({ kind, method, key, args, id, headers }: Call): Target {
+  return { kind, method, key, headers, call_id: id, args: JSON.parse(args) as unknown[] };
 }
 
 function chunkOf(line: string): unknown {

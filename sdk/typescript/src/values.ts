@@ -6,6 +6,7 @@ export type Bytes = string | Uint8Array;
 const DEPTH_MAX = 200;
 const KEY_BYTES_MAX = 1024;
 const NAME_BYTES_MAX = 512;
+const VALUE_BYTES_MAX = 1 << 20;
 
 interface Fault {
   path: string;
@@ -16,6 +17,13 @@ interface Fault {
 export function toJson(value: unknown, name: string): string {
   checkValue(value, name);
   return stringify(value);
+}
+
+/** Returns the JSON of a state, result, chunk or entry. Throws a RangeError if it is too large. */
+export function withinLimit(json: string, what: string): string {
+  const size = Buffer.byteLength(json);
+  if (size <= VALUE_BYTES_MAX) return json;
+  throw new RangeError(`the ${what} has ${size} bytes, the limit is ${VALUE_BYTES_MAX}`);
 }
 
 /** Returns JSON in which large numbers have an exponent, so that they are read as floats. */
@@ -143,7 +151,7 @@ export function checkedKey(key: string): string {
   return checkedText(key, "the key of an entity", KEY_BYTES_MAX);
 }
 
-/** Returns the name of a kind, method or reminder. Throws a TypeError if it cannot be stored. */
+/** Returns the name of a kind, method, log or reminder. Throws a TypeError if it cannot be stored. */
 export function checkedName(name: string, of: string): string {
   return checkedText(name, `the name of a ${of}`, NAME_BYTES_MAX);
 }

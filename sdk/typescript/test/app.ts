@@ -1,6 +1,6 @@
-// The application of the cluster against which entities.test.ts can run.
+// The application of the cluster against which the entities*.test.ts can run.
 
 import { serve } from "../src/index.js";
-import { Probe } from "./kinds.js";
+import { Journal, Probe } from "./kinds.js";
 
-await serve(Probe);
+await serve(Probe, Journal);

@@ -2,7 +2,7 @@
 
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import { call, entity, EntityError, remote } from "../src/index.js";
+import { call, entity, EntityError, log, remote, resumable } from "../src/index.js";
 
 /** Values that JSON would change, and the words by which each is refused. */
 export const LOSSY: Record<string, [make: () => unknown, words: RegExp]> = {
@@ -84,4 +84,77 @@ export const Probe = entity("Probe", {
     descend: (c) => call(Self, c.key).descend(),
   },
   watches: { counts: (c) => c.state.count },
+});
+
+const Reader = remote<{ headers(): Record<string, string>; note(): void }>("Journal");
+
+export const Journal = entity("Journal", {
+  state: { open: false },
+  logs: { lines: log<unknown>(), notes: log<{ turnId: string; headers: object }>() },
+  turns: {
+    write: (c, ...lines: unknown[]) => lines.map((line) => c.logs.lines.append(line)),
+    /** Runs steps such as `["read", -2]` on the log, and returns their results or errors. */
+    async steps(c, ...steps: [name: string, ...args: unknown[]][]) {
+      const { lines } = c.logs;
+      const actions: Record<string, (...args: never[]) => unknown> = {
+        append: (line: unknown) => lines.append(line),
+        read: (start: number, limit?: number) => lines.read(start, limit),
+        count: async (start: number) => (await lines.read(start)).length,
+        drop: (position: number) => lines.dropBefore(position),
+        erase: () => c.deleteState(),
+        open: () => (c.state.open = true),
+        bounds: () => [lines.first, lines.end],
+        lose: (name: string) => lines.extend(["fine", lossy(name)]),
+        fill: (count: number, size: number) => lines.extend(Array(count).fill("x".repeat(size))),
+      };
+      const results: unknown[] = [];
+      for (const [name, ...args] of steps) {
+        if (name === "fail") throw new EntityError("Failed");
+        try {
+          results.push((await actions[name]?.(...(args as never[]))) ?? null);
+        } catch (error) {
+          results.push(String(error));
+        }
+      }
+      return results;
+    },
+    note: (c) => void c.logs.notes.append({ turnId: c.turnId, headers: c.headers }),
+    forward(c) {
+      c.tell(Reader, c.key).note();
+      c.remind("note", { afterMs: 0 });
+    },
+    reveal(c): void {
+      throw new Error(`turn ${c.turnId}`);
+    },
+    say: resumable(
+      async function* (c, text: string) {
+        c.logs.lines.append("begun");
+        for (const word of text.split(" ")) {
+          await sleep(word === "hmm" ? 600_000 : 20, undefined, { signal: c.signal });
+          yield word;
+        }
+        c.logs.lines.append(text);
+      },
+      {
+        onCancel(c, words, text) {
+          c.logs.lines.append(`${words.map((word) => word.toUpperCase()).join()} of ${text}`);
+          if (text.includes("bad")) throw new EntityError("Bad");
+        },
+      },
+    ),
+  },
+  shared: {
+    page: (c, start: number, limit?: number) => c.logs.lines.read(start, limit),
+    notes: (c) => c.logs.notes.read(0),
+    headers: (c) => c.headers,
+    nestedHeaders: (c) => call(Reader, c.key, { headers: { own: "1" } }).headers(),
+    /** Reads the log after another call has deleted the entity and written anew. */
+    async stale(c): Promise<unknown[]> {
+      await call(this, c.key).steps(["erase"], ["append", "new"]);
+      return c.logs.lines.read(0);
+    },
+    // @ts-expect-error: a shared method cannot append
+    change: (c) => (c.logs.lines.append as (line: string) => number)("a"),
+  },
+  watches: { end: (c) => c.logs.lines.end },
 });

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { parseCron } from "../src/cron.js";
-import { call, entity, remote } from "../src/index.js";
+import { call, entity, events, log, remote, resumable } from "../src/index.js";
 import { Sandbox } from "../src/testing.js";
 import { Probe } from "./kinds.js";
 
@@ -125,4 +125,82 @@ test("a definition that cannot work is refused", () => {
   assert.throws(() => entity("A", { state: {}, version: 0 }), /version/);
   assert.throws(() => entity("", { state: {} }), /name of a kind/);
   assert.throws(() => new Sandbox(Probe, Probe), /twice/);
+});
+
+test("a list becomes a log, whose older entries are upgraded when they are read", async () => {
+  const List = entity("Chat", {
+    state: { lines: [] as string[] },
+    turns: { add: (c, line: string) => c.state.lines.push(line) },
+  });
+  const Logged = entity("Chat", {
+    state: {},
+    version: 2,
+    upgrade: (saved) => (assert.deepEqual(saved, {}), {}),
+    logs: { lines: log({ upgrade: (saved, version) => ({ text: String(saved), version }) }) },
+    turns: { add: (c, text: string) => c.logs.lines.append({ text, version: 2 }) },
+    shared: {
+      all: async (c) => (await c.logs.lines.read(0)).map((e) => e.text + String(e.version)),
+    },
+  });
+  const sandbox = new Sandbox(List);
+  await sandbox.entity(List, "a").add("old");
+  sandbox.restart(Logged);
+  assert.deepEqual(await sandbox.entity(Logged, "a").all(), ["old1"]);
+  assert.equal(await sandbox.entity(Logged, "a").add("new"), 1);
+  assert.deepEqual(await sandbox.entity(Logged, "a").all(), ["old1", "new2"]);
+});
+
+test("only a higher version may leave a log out, and the log survives it", async () => {
+  const withLog = (version: number) =>
+    entity("Chat", {
+      state: {},
+      version,
+      logs: { lines: log<number>() },
+      turns: { add: (c) => c.logs.lines.append(7) },
+    });
+  const without = (version: number) =>
+    entity("Chat", { state: {}, version, turns: { add: () => -1 } });
+  const sandbox = new Sandbox(withLog(1));
+  const add = (kind: ReturnType<typeof without>) => (
+    sandbox.restart(kind),
+    sandbox.entity(kind, "a").add()
+  );
+  await add(withLog(1));
+  await assert.rejects(add(without(1)), { executed: "no", message: /the log Chat\.lines/ });
+  assert.deepEqual([await add(without(2)), await add(withLog(3))], [-1, 1]);
+});
+
+test("a log and a field cannot share a name", async () => {
+  const logs = { n: log<number>() };
+  const Field = entity("A", { state: { n: 1 }, turns: { run: () => 0 } });
+  const Clash = entity("A", { state: {}, logs, turns: { run: (c) => (c.state = { n: [] }) } });
+  const sandbox = new Sandbox(Field);
+  await sandbox.entity(Field, "a").run();
+  sandbox.restart(Clash);
+  await assert.rejects(sandbox.entity(Clash, "a").run(), /A\.n is a log, but .* not a list/);
+  await assert.rejects(sandbox.entity(Clash, "b").run(), /field n, which is the name of a log/);
+  assert.throws(() => entity("A", { state: { n: [] }, logs }), /n is both a log and a field/);
+});
+
+test("logs, resumable turns and events refuse what they cannot use", () => {
+  assert.throws(() => entity("A", { state: {}, logs: { n: [] as never } }), /logs\.n .* log\(\)/);
+  assert.throws(() => resumable((() => 1) as never), /async generator/);
+  assert.throws(() => resumable(async function* () {}, { onCancel: "a" as never }), /a string/);
+  assert.throws(() => events([] as never), /events needs the call/);
+});
+
+test("the attempts of a reminder share a turn id, and its runs do not", async () => {
+  const ids: string[] = [];
+  const Timer = entity("Timer", {
+    state: {},
+    turns: {
+      start: (c) => c.remind("tick", { everyMs: HOUR }),
+      tick: (c) => assert.notEqual(ids.push(c.turnId), 1),
+    },
+  });
+  const sandbox = new Sandbox(Timer);
+  await sandbox.entity(Timer, "a").start();
+  await assert.rejects(sandbox.advance(HOUR));
+  for (const ms of [1000, HOUR]) await sandbox.advance(ms);
+  assert.deepEqual([ids.length, ids[0] === ids[1], ids[1] === ids[2]], [3, true, false]);
 });

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { test } from "node:test";
-import { entity, handler } from "../src/index.js";
+import { entity, handler, type Kind, log, resumable } from "../src/index.js";
 import { captureLog, listen } from "./support.js";
 
 const events = new EventEmitter();
@@ -66,4 +66,40 @@ test("wrong requests run nothing", async (t) => {
   assert.equal(await status(line(1, "pass"), { origin: "http://a" }), 403);
   assert.equal(await status("{"), 400);
   assert.match(await (await post(url, line(1, "constructor"))).text(), /"refused"/);
+});
+
+const Reading = entity("Gate", {
+  state: {},
+  logs: { lines: log<unknown>() },
+  turns: { read: (c) => c.logs.lines.read(0), id: (c) => c.turnId },
+});
+
+test("the manifest has protocol 2 only for logs and resumable turns", async (t) => {
+  const Resuming = entity("Other", { state: {}, turns: { a: resumable(async function* () {}) } });
+  const protocolOf = async (...kinds: Kind[]) => {
+    const response = await fetch(`${await listen(t, handler(...kinds))}/parti/manifest`);
+    return ((await response.json()) as { protocol: number }).protocol;
+  };
+  const found = [
+    await protocolOf(Gate),
+    await protocolOf(Reading),
+    await protocolOf(Gate, Resuming),
+  ];
+  assert.deepEqual(found, [1, 2, 2]);
+});
+
+test("a refused read, a rounded entry and a missing turn id fail their turn", async (t) => {
+  captureLog(t);
+  const host = await listen(t, (request, response) => {
+    if (request.url?.includes("token=late")) response.writeHead(410).end("it was dropped\n");
+    else response.end('{"entries":[{"version":1,"value":{"id":9007199254740993}}]}');
+  });
+  const logs = { lines: { first: 0, end: 1 } };
+  const reading = (n: number, token: string) =>
+    line(n, "read", { logs, read: `${host}/read?token=${token}` });
+  const body = reading(1, "late") + reading(2, "valid") + line(3, "id");
+  const text = await (await post(await listen(t, handler(Reading)), body)).text();
+  assert.match(text, /"n":1,"failed":".*Gate\.lines: it was dropped"/);
+  assert.match(text, /"n":2,"failed":".*Gate\.lines\[0\]\.id is an integer beyond/);
+  assert.match(text, /"n":3,"failed":".*no turnId/);
 });

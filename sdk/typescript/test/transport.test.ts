@@ -5,7 +5,7 @@ import { once } from "node:events";
 import type { ServerResponse } from "node:http";
 import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Client } from "../src/index.js";
+import { Client, events } from "../src/index.js";
 import { Probe } from "./kinds.js";
 import { collect, listen } from "./support.js";
 
@@ -127,9 +127,44 @@ test("a lock is valid from the attempt that acquired it", async (t) => {
 });
 
 test("a subscription that resumes skips its first result only if the state is the same", async (t) => {
-  const events = (...ids: string[]) => ids.map((id) => `id: ${id}\ndata: {"chunk":7}\n\n`).join("");
+  const sevens = (...ids: string[]) => ids.map((id) => `id: ${id}\ndata: {"chunk":7}\n\n`).join("");
   const end = "event: end\ndata: {}\n\n";
-  const steps = [answer(events("a")), answer(events("a")), answer(events("b") + end)];
+  const steps = [answer(sevens("a")), answer(sevens("a")), answer(sevens("b") + end)];
   const { client } = await scripted(t, ...steps);
   assert.deepEqual(await collect(client.entity(Probe, "a").counts()), [7, 7]);
+});
+
+const event = (id: string, more = "") => `id: ${id}\ndata: {"chunk":"${id}"${more}}\n\n`;
+const LOST = 'event: error\ndata: {"reason":"WORKER_LOST","executed":"UNKNOWN"}\n\n';
+
+test("events resume behind the last id, and report a reply that starts over", async (t) => {
+  const over = `${event("x", ',"first":true')}event: end\ndata: {}\n\n`;
+  const steps = [answer(event("a")), answer(event("b") + LOST), answer(over)];
+  const { client, seen } = await scripted(t, ...steps);
+  const all = await collect(events(client.entity(Probe, "a").spell("")));
+  assert.deepEqual(
+    all.map(({ value, first }) => `${value} ${String(first)}`),
+    ["a true", "b false", "x true"],
+  );
+  assert.deepEqual(
+    seen.map(({ lastId }) => lastId),
+    [undefined, "a", "b"],
+  );
+  assert.equal(new Set(seen.map(({ query }) => query.get("id"))).size, 1);
+});
+
+test("an interrupted stream is unknown without events, after a refusal and at its timeout", async (t) => {
+  const lost = answer(event("a") + LOST);
+  const { client, seen } = await scripted(
+    t,
+    lost,
+    lost,
+    refuse("NOT_FOUND"),
+    ...Array<Step>(50).fill(lost),
+  );
+  const spell = (timeoutMs?: number) => client.entity(Probe, "a", { timeoutMs }).spell("");
+  await assert.rejects(collect(spell()), { reason: "WORKER_LOST", executed: "unknown" });
+  assert.equal(seen.length, 1);
+  await assert.rejects(collect(events(spell())), { reason: "NOT_FOUND", executed: "unknown" });
+  await assert.rejects(collect(events(spell(300))), { reason: "WORKER_LOST", executed: "unknown" });
 });

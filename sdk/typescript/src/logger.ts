@@ -5,7 +5,7 @@ import type { Line } from "./protocol.js";
 const LOG_EVERY_MS = 5000;
 const WARNINGS_MAX = 100;
 
-export class Log {
+export class Logger {
   readonly #lastMs = new Map<string, number>();
   readonly #warned = new Map<string, Set<string>>();
 
