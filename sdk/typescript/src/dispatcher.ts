@@ -193,10 +193,13 @@ function streaming(c: Invocation, method: Method, emit: Emit): Body {
 }
 
 function upgraded({ state, version, kind }: Line, code: Code): Line["state"] {
-  if (state === null || version === code.version || !code.upgrade) return state;
-  const converted = code.upgrade(state, version);
-  if (!isPlainObject(converted)) throw new TypeError(`upgrade of ${kind} must return an object`);
-  return code.shape.trim(converted);
+  const { upgrade, shape } = code;
+  if (state === null || version === code.version || !upgrade) return state;
+  return shape.upgrade(state, (saved) => {
+    const converted = upgrade(saved, version);
+    if (isPlainObject(converted)) return converted;
+    throw new TypeError(`upgrade of ${kind} must return an object`);
+  });
 }
 
 function failure(field: "failed" | "refused" | "busy", text: string): string {

@@ -4,7 +4,8 @@
  * is kept. A state that would not be read back as it was written is refused.
  *
  * A schema declares fields exactly. Plain defaults do not: a nested object may also be a map or one
- * variant of a union, so its undeclared fields count as the application's own.
+ * variant of a union, so its undeclared fields count as the application's own. A key that it lacks
+ * may be a new field or a deleted entry, so a turn that deletes one records that under `REMOVED_KEY`.
  */
 
 import { isSchema, pathName, type Schema, validated } from "./schema.js";
@@ -28,10 +29,16 @@ export interface Shape {
   /** The state of a new entity, as JSON. */
   defaults: string;
   load: (saved: Fields | null, warn: Warn) => Loaded;
-  /** Returns the state after an `upgrade`, without the fields that the new version has dropped. */
-  trim: (upgraded: Fields) => Fields;
+  /** Returns the saved state as `convert` returns it, without what the new version has dropped. */
+  upgrade: (saved: Fields, convert: (saved: Fields) => Fields) => Fields;
 }
 
+/** The field of a saved state that lists the paths of nested defaults that turns have deleted. */
+const REMOVED_KEY = "~parti.removed";
+
+const DEFAULTED =
+  "is missing from the saved state, and gets its default. That is right for a new field. If it " +
+  "is an entry of a map that parti 0.3 or another language deleted, give the state a schema";
 const UNREAD =
   "is saved, but this code does not read it. It is kept; if it was renamed, raise version and " +
   "convert it in upgrade, and if it is optional, declare it in state";
@@ -50,14 +57,18 @@ export function shapeOf(state: object, kind: string): Shape {
 function plainShape(given: Fields): Shape {
   const json = toJson(given, "state");
   const [defaults, declared] = [JSON.parse(json) as Fields, new Set(Object.keys(given))];
-  const load: Shape["load"] = (saved, warn) => {
+  const load: Shape["load"] = (stored, warn) => {
+    const [saved, deleted] = splitRemoved(stored);
     const state = { ...(JSON.parse(json) as Fields), ...saved };
     const extras: Path[] = [];
     visitNested(defaults, state, [], ({ object, path, missing, undeclared }, inner) => {
       extras.push(...undeclared.slice(0, 1).map((key) => [...path, key]));
       for (const key of missing) {
-        if (!undeclared.length) define(object, key, copyOf(inner[key]));
-        else {
+        if (deleted.some((each) => isSamePath(each, [...path, key]))) continue;
+        if (!undeclared.length) {
+          define(object, key, copyOf(inner[key]));
+          warn(pathName("state", [...path, key]), DEFAULTED);
+        } else {
           const other = pathName("state", [...path, ...undeclared.slice(0, 1)]);
           const cause = `gets no default, because the saved object has the undeclared ${other}`;
           warn(pathName("state", [...path, key]), `${cause}: ${USE_SCHEMA}`);
@@ -76,24 +87,50 @@ function plainShape(given: Fields): Shape {
       for (const path of [...read.map((key) => [key]), ...removed]) {
         warn(`the removal of ${pathName("state", path)}`, REMOVED);
       }
-      const entries = kept.map((key) => [key, saved?.[key]] as const);
-      return toJson(kept.length ? { ...left, ...Object.fromEntries(entries) } : left, "state");
+      const entries = kept.map((key): [string, unknown] => [key, saved[key]]);
+      const paths = removedPaths(defaults, left, deleted);
+      if (paths.length) entries.push([REMOVED_KEY, paths]);
+      return toJson(entries.length ? { ...left, ...Object.fromEntries(entries) } : left, "state");
     };
     return { state, save };
   };
-  return { defaults: json, load, trim: (upgraded) => upgraded };
+  const upgrade: Shape["upgrade"] = (stored, convert) => {
+    const [saved, deleted] = splitRemoved(stored);
+    return { ...convert(saved), ...(deleted.length ? { [REMOVED_KEY]: deleted } : {}) };
+  };
+  return { defaults: json, load, upgrade };
 }
 
-/** Throws if the next turn would read a default where this turn has left no value. */
-function requireDeclared(defaults: Fields, state: Fields): void {
-  const refuse = (path: Path) => {
-    const problem = "is undefined and would get its default: use null, or give the state a schema";
-    throw new TypeError(`${pathName("state", path)} ${problem}`);
-  };
-  for (const key of Object.keys(defaults)) if (state[key] === undefined) refuse([key]);
-  visitNested(defaults, state, [], ({ path, missing: [key], undeclared }) => {
-    if (key !== undefined && !undeclared.length) refuse([...path, key]);
+/** Returns the application's own fields of a saved state, and the paths under `REMOVED_KEY`. */
+function splitRemoved(stored: Fields | null): [saved: Fields, deleted: Path[]] {
+  if (!stored || !Object.hasOwn(stored, REMOVED_KEY)) return [stored ?? {}, []];
+  const { [REMOVED_KEY]: deleted, ...saved } = stored;
+  return [saved, Array.isArray(deleted) ? (deleted.filter(Array.isArray) as Path[]) : []];
+}
+
+/** Returns the paths that must get no default when a state is read, with the earlier ones. */
+function removedPaths(defaults: Fields, state: Fields, earlier: Path[]): Path[] {
+  const paths = earlier.filter((path) => valueAt(state, path) === undefined);
+  visitNested(defaults, state, [], ({ path: outer, missing, undeclared }) => {
+    for (const path of undeclared.length ? [] : missing.map((key) => [...outer, key])) {
+      if (!paths.some((each) => isSamePath(each, path))) paths.push(path);
+    }
   });
+  return paths;
+}
+
+function isSamePath(a: Path, b: Path): boolean {
+  return a.length === b.length && a.every((step, index) => step === b[index]);
+}
+
+/** Throws if the next turn would not read the top-level fields as this turn has left them. */
+function requireDeclared(defaults: Fields, state: Fields): void {
+  const missing = Object.keys(defaults).find((key) => state[key] === undefined);
+  if (missing !== undefined) {
+    const remedy = "use null, or give the state a schema";
+    throw new TypeError(`state.${missing} is undefined and would get its default: ${remedy}`);
+  }
+  if (Object.hasOwn(state, REMOVED_KEY)) throw new TypeError(`state.${REMOVED_KEY} is reserved`);
 }
 
 interface Nested {
@@ -161,7 +198,7 @@ function schemaShape(schema: Schema, kind: string): Shape {
     return { state, unknown };
   };
   const load: Shape["load"] = (saved, warn) => {
-    const { state, unknown } = read(saved ?? {}, "the saved state");
+    const { state, unknown } = read(splitRemoved(saved)[0], "the saved state");
     const keepers = groupByField(unknown).map(([name, fields]) => {
       warn(name, UNREAD);
       return keeper(state, name, fields);
@@ -177,7 +214,9 @@ function schemaShape(schema: Schema, kind: string): Shape {
     };
     return { state, save };
   };
-  return { defaults, load, trim: (upgraded) => parse(upgraded, "the upgraded state") };
+  const upgrade: Shape["upgrade"] = (saved, convert) =>
+    parse(convert(splitRemoved(saved)[0]), "the upgraded state");
+  return { defaults, load, upgrade };
 }
 
 function* findUnknown(saved: unknown, read: unknown, path: Path): Generator<Unknown> {

@@ -65,18 +65,46 @@ test("an optional field that is declared, and the keys of a map, belong to the c
   assert.deepEqual(log, []);
 });
 
-test("a new nested field gets its default", async () => {
-  const deploy = deployments();
+test("a new nested field gets its default, with a warning that names it", async (t) => {
+  const [deploy, log] = [deployments(), captureLog(t)];
   await deploy({ terms: { days: 1, late: { days: 1 } } }, (c) => (c.state.terms.days = 2));
   assert.deepEqual(await deploy({ terms: { days: 1, fee: 5, late: { days: 9, fees: [7] } } }), {
     terms: { days: 2, fee: 5, late: { days: 1, fees: [7] } },
   });
+  assert.match(log.join(), /state\.terms\.fee is missing from the saved state, and gets its/);
 });
 
-test("a nested value that would be read as its default is refused", async () => {
-  const state = { prices: { apple: 1 } as Record<string, number> };
-  const removal = deployments()(state, (c) => delete c.state.prices.apple);
-  await assert.rejects(removal, /state\.prices\.apple is undefined and would get its default/);
+test("a deleted entry of a map with initial entries stays deleted", async (t) => {
+  const [deploy, log] = [deployments(), captureLog(t)];
+  type Game = { scores: Record<string, number> };
+  const [state, wider]: [Game, Game] = [{ scores: { a: 0, b: 0 } }, { scores: { a: 0, b: 0, c: 1 } }];
+  assert.deepEqual(await deploy(state, (c) => delete c.state.scores.a), { scores: { b: 0 } });
+  assert.deepEqual(await deploy(state, (c) => (c.state = { ...c.state })), { scores: { b: 0 } });
+  assert.deepEqual(await deploy<Game>({ scores: {} }), { scores: { b: 0 } });
+  assert.deepEqual(await deploy(state), { scores: { b: 0 } });
+  assert.deepEqual(log, []);
+  assert.deepEqual(await deploy(wider), { scores: { b: 0, c: 1 } });
+  assert.deepEqual(await deploy(wider, (c) => (c.state.scores = {})), { scores: {} });
+  assert.deepEqual(await deploy(wider, (c) => (c.state.scores.a = 5)), { scores: { a: 5 } });
+  const schema = z.object({ scores: z.record(z.string(), z.number()).default({ a: 0, b: 0 }) });
+  assert.deepEqual(await deploy(schema), { scores: { a: 5 } });
+  const reserved = deploy(state, (c) => Object.assign(c.state, { "~parti.removed": 1 }));
+  await assert.rejects(reserved, /~parti\.removed is reserved/);
+});
+
+test("a deleted entry stays deleted through an upgrade", async () => {
+  const state = { scores: { a: 0, b: 0 } as Record<string, number> };
+  const Old = entity("Game", { state, turns: { quit: (c) => delete c.state.scores.a } });
+  const New = entity("Game", {
+    state,
+    version: 2,
+    upgrade: (saved) => ({ scores: saved.scores as typeof state.scores }),
+    shared: { read: (c) => c.state },
+  });
+  const sandbox = new Sandbox(Old);
+  await sandbox.entity(Old, "a").quit();
+  sandbox.restart(New);
+  assert.deepEqual(await sandbox.entity(New, "a").read(), { scores: { b: 0 } });
 });
 
 test("the variants of a union come back as they were written", async (t) => {
