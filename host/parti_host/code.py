@@ -278,6 +278,8 @@ def _reply(line: Line) -> bytes:
     """Return the answer for a line with `ok`; raise EncodedError for one with `error`."""
     if line.error is not None:
         raise EncodedError(answer(msgpack=False, error=(line.error, line.args or ())))
+    if line.undefined and bytes(line.ok) == b"null":
+        return b'{"ok":null,"undefined":true}'
     return within_limit(b'{"ok":%b}' % line.ok, "answer")
 
 

@@ -46,6 +46,7 @@ class Line(msgspec.Struct, frozen=True):
     n: int | None = None
     chunk: Raw = Raw()  # if set, the job's answer is still to come
     ok: Raw = Raw()
+    undefined: bool | None = None  # `ok` is null, and stands for JavaScript's `undefined`
     error: str | None = None
     args: list[Raw] | None = None  # the arguments of the error
     failed: str | None = None

@@ -25,7 +25,7 @@ CHANGED = {
     "parti Definition.turns?:": "the context has logs",
     "parti Definition.shared?:": "`this` has a type",
     "parti Definition.watches?:": "`this` has a type",
-    "parti Calls =": "a result that may be undefined arrives as null, and has that type",
+    "parti Calls =": "the call of a method that only throws is a promise, not `never`",
 }
 
 

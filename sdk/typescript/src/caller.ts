@@ -45,6 +45,8 @@ export interface Call {
   timeoutMs: number;
   signal: AbortSignal | undefined;
   headers?: Headers;
+  /** Whether a result of `undefined` stays that. A `remote` kind gives `null` for it. */
+  keepsUndefined?: boolean;
   /** Set if the reader can handle a reply that starts over: the id of its last event, or "". */
   after?: string;
 }
@@ -62,9 +64,10 @@ export abstract class Caller {
     options: CallOptions | string = {},
   ): Calls<Methods> {
     const given = typeof options === "string" ? { id: options } : options;
+    const keepsUndefined = kind.code !== undefined;
     return methodsOf((method, args) => {
       const mode = kind.modes.get(method);
-      const prepared = () => prepare(kind.name, method, key, args, given);
+      const prepared = () => ({ ...prepare(kind.name, method, key, args, given), keepsUndefined });
       if (mode !== "stream" && mode !== "watch") return this.#call(prepared);
       const open = (after?: string) => this.#stream(() => ({ ...prepared(), after }), mode);
       return Object.defineProperty(valuesOf(open()), AS_EVENTS, { value: open });
@@ -88,7 +91,9 @@ export abstract class Caller {
   async #call(prepared: () => Call): Promise<unknown> {
     const call = prepared();
     try {
-      return await this.perform(call);
+      const [result, outer] = [await this.perform(call), invocations.getStore()];
+      if (outer?.isShared && result === undefined) outer.gotUndefined = true;
+      return result;
     } catch (error) {
       throw identified(error, call);
     }

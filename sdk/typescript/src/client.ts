@@ -9,7 +9,7 @@ import { invocations } from "./invocation.js";
 import { acquire, type Holder, type Lock, type LockOptions, tryAcquire } from "./locks.js";
 import { Store } from "./store.js";
 import type { Request, RequestOptions } from "./transport.js";
-import { escape, isTransient, pause, Transport } from "./transport.js";
+import { escape, isTransient, parseJson, pause, Transport } from "./transport.js";
 import { type Bytes, bytesField } from "./values.js";
 
 const STREAM_TIMEOUT_MS = 30_000;
@@ -33,7 +33,7 @@ export interface Reply {
 /** A server-sent event of the call route. */
 interface ChunkEvent {
   id: string | undefined;
-  data: { chunk?: unknown; first?: boolean };
+  data: { chunk?: unknown; first?: boolean; undefined?: boolean };
 }
 
 /** A client of the sidecar in this pod. Idle connections do not keep the process alive. */
@@ -114,8 +114,11 @@ export class Client extends Caller {
   }
 
   /** @internal */
-  protected perform(call: Call): Promise<unknown> {
-    return this.#transport.json(callRequest(call));
+  protected async perform(call: Call): Promise<unknown> {
+    const { headers, body } = await this.#transport.fetch(callRequest(call));
+    return headers["parti-undefined"] && call.keepsUndefined
+      ? undefined
+      : parseJson(body.toString());
   }
 
   /** @internal With `after`, it repeats an interrupted call until the timeout. */
@@ -160,7 +163,8 @@ export class Client extends Caller {
         for await (const { data, id = JSON.stringify(data) } of this.#events(call)) {
           // Each subscription begins with the latest result. Its id changes with the state, also
           // if the result does not; older sidecars send no id.
-          if (answered || id !== last) yield { id, value: data.chunk, first: false };
+          const value = data.undefined && call.keepsUndefined ? undefined : data.chunk;
+          if (answered || id !== last) yield { id, value, first: false };
           [answered, last] = [true, id];
         }
         return;

@@ -126,7 +126,8 @@ export class Dispatcher implements Environment {
     // Node reports a rejection that the method left unhandled only after the pending promises.
     if (!this.report) await nextIteration();
     c.throwIfAborted();
-    const ok = `"ok":${resultJson(result)}`;
+    const ok =
+      result === undefined ? '"ok":null,"undefined":true' : `"ok":${resultJson(result, c)}`;
     if (before !== undefined) {
       if (toJson(c.state, "state") === before) return ok;
       throw new Error(`${c.title} is shared and changed the state: make the change in a turn`);
@@ -172,12 +173,12 @@ function describeError(error: unknown): string {
     : `threw a ${typeof error}`;
 }
 
-function resultJson(result: unknown): string {
+function resultJson(result: unknown, c: Invocation): string {
   if (typeof result === "object" && result !== null && Symbol.asyncIterator in result) {
     const remedy = "make the turn an async generator, and compile it for target es2018 or later";
     throw new TypeError(`result is an async iterable: to stream it, ${remedy}`);
   }
-  return withinLimit(toJson(result ?? null, "result"), "result");
+  return withinLimit(toJson(result, "result", c.gotUndefined), "result");
 }
 
 /** Returns a body that runs a generator to its end. An abort closes it at its next `yield`. */

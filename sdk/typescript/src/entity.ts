@@ -70,19 +70,15 @@ export type Tells<Methods> = {
 /** The methods of a kind as a caller sees them. */
 export type Calls<Methods> = {
   [K in keyof Methods]: Methods[K] extends (...args: infer A) => infer R
-    ? (...args: A) => Outcome<R, Awaited<R>>
+    ? (...args: A) => Outcome<R>
     : never;
 };
 
-type Outcome<R, All> = [R] extends [never]
+type Outcome<R> = [R] extends [never]
   ? Promise<never>
   : R extends AsyncIterable<infer C>
     ? AsyncGenerator<C, void>
-    : Promise<Sent<Awaited<R>, All>>;
-
-/** A result as its caller gets it: JSON has no `undefined`, so `null` arrives in its place. */
-// eslint-disable-next-line @typescript-eslint/no-invalid-void-type
-type Sent<R, All = R> = [All] extends [void] ? R : R extends undefined ? null : R;
+    : Promise<Awaited<R>>;
 
 type WithoutContext<Methods> = {
   [K in keyof Methods]: Methods[K] extends (context: never, ...args: infer A) => infer R
@@ -92,7 +88,7 @@ type WithoutContext<Methods> = {
 
 type Subscriptions<Methods> = {
   [K in keyof Methods]: Methods[K] extends (context: never, ...args: infer A) => infer R
-    ? (...args: A) => AsyncIterable<Sent<Awaited<R>>>
+    ? (...args: A) => AsyncIterable<Awaited<R>>
     : never;
 };
 
@@ -233,7 +229,8 @@ export function resumable<C, Args extends unknown[], Chunk>(
 
 /**
  * Names a kind that another program serves: `remote<{ sell(n: number): number }>("Article")`.
- * `streams` lists its methods that return an `AsyncIterable`.
+ * `streams` lists its methods that return an `AsyncIterable`. As in other languages, a method that
+ * returns nothing gives `null`.
  */
 export function remote<Methods>(
   name: string,

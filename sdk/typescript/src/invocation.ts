@@ -39,6 +39,8 @@ export class Invocation implements Turn<unknown> {
   cancelled = false;
   /** Whether an uncaught error has failed the method, whose code may still be running. */
   interrupted = false;
+  /** Whether one of its calls gave `undefined`, as in a `Promise.all` of turns without results. */
+  gotUndefined = false;
   /** Fails the running method. */
   onInterrupt?: (error: unknown) => void;
   readonly reminders: ReminderLine[] = [];

@@ -53,6 +53,8 @@ export interface TellLine {
 /** The outcome of a line. It has one of `ok`, `error`, `failed`, `refused` and `busy`. */
 export interface Answer {
   ok?: unknown;
+  /** Set if `ok` is `null` because the method returned `undefined`. */
+  undefined?: boolean;
   state?: Record<string, unknown> | null;
   reminders?: ReminderLine[];
   tells?: TellLine[];

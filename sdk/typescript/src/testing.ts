@@ -109,7 +109,7 @@ export class Sandbox extends Caller {
     if (mode === "turn" || mode === "stream") {
       const chunks: unknown[] = [];
       const emit = (line: string) => Promise.resolve(void chunks.push(chunkOf(line)));
-      const result = resultOf(await this.#alone(call, () => this.#once(call, emit)));
+      const result = resultOf(await this.#alone(call, () => this.#once(call, emit)), call);
       return mode === "stream" ? chunks : result;
     }
     const { depth, timeoutMs } = call;
@@ -122,7 +122,7 @@ export class Sandbox extends Caller {
     const target = { ...targetOf(call), id, depth, timeout_ms: timeoutMs };
     const run: Receipt = { untilMs: this.#nowMs + timeoutMs + REMEMBER_CALLS_MS, chunks: [] };
     try {
-      return resultOf(await this.#run(target, undefined, run));
+      return resultOf(await this.#run(target, undefined, run), call);
     } finally {
       // The ids of its own calls derive from this id, so other arguments would get their answers.
       const { untilMs, invocation } = run;
@@ -353,10 +353,10 @@ function chunkOf(line: string): unknown {
   return (JSON.parse(line) as { chunk: unknown }).chunk;
 }
 
-function resultOf(text: string): unknown {
-  const { ok, error, args = [] } = JSON.parse(text) as Answer;
+function resultOf(text: string, call?: Call): unknown {
+  const { ok, error, args = [], undefined: isUndefined } = JSON.parse(text) as Answer;
   if (error !== undefined) throw new EntityError(error, ...args);
-  return ok;
+  return isUndefined && call?.keepsUndefined ? undefined : ok;
 }
 
 function failed(message: string, cause: unknown): PartiError {

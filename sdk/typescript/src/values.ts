@@ -13,9 +13,14 @@ interface Fault {
   problem: string;
 }
 
-/** Returns the JSON of a value. Throws a TypeError that names any part that JSON would change. */
-export function toJson(value: unknown, name: string): string {
-  checkValue(value, name);
+/**
+ * Returns the JSON of a value. Throws a TypeError that names any part that JSON would change.
+ * Properties that are `undefined`, and `-0`, pass: they compare equal to what is read back. With
+ * `voids`, `undefined` in an array passes too, and becomes `null`.
+ */
+export function toJson(value: unknown, name: string, voids = false): string {
+  const fault = findFault(value, 0, voids);
+  if (fault) throw new TypeError(`${name}${fault.path.slice(0, 200)} ${fault.problem}`);
   return stringify(value);
 }
 
@@ -61,15 +66,6 @@ export function argumentsToJson(args: readonly unknown[], name: string): string 
   return toJson(args.slice(0, args.findLastIndex((each) => each !== undefined) + 1), name);
 }
 
-/**
- * Throws a TypeError that names the first part of a value that JSON would change.
- * Properties that are `undefined`, and `-0`, pass: they compare equal to what is read back.
- */
-function checkValue(value: unknown, name: string): void {
-  const fault = findFault(value, 0);
-  if (fault) throw new TypeError(`${name}${fault.path.slice(0, 200)} ${fault.problem}`);
-}
-
 /** Returns whether a value is an object literal, also one of another realm such as Jest's. */
 export function isPlainObject(value: unknown): value is Record<string, unknown> {
   if (typeof value !== "object" || value === null) return false;
@@ -77,7 +73,7 @@ export function isPlainObject(value: unknown): value is Record<string, unknown> 
   return prototype !== null && Object.getPrototypeOf(prototype) === null;
 }
 
-function findFault(value: unknown, depth: number): Fault | undefined {
+function findFault(value: unknown, depth: number, voids: boolean): Fault | undefined {
   switch (typeof value) {
     case "boolean":
       return undefined;
@@ -88,19 +84,21 @@ function findFault(value: unknown, depth: number): Fault | undefined {
     case "object":
       if (value === null) return undefined;
       if (depth === DEPTH_MAX) return lossy(`circular or over ${DEPTH_MAX} levels deep`, "ids");
-      return Array.isArray(value) ? faultOfArray(value, depth) : faultOfObject(value, depth);
+      return Array.isArray(value)
+        ? faultOfArray(value, depth, voids)
+        : faultOfObject(value, depth, voids);
     case "undefined":
-      return lossy("undefined", "null");
+      return voids ? undefined : lossy("undefined", "null");
     default:
       return lossy(`a ${typeof value}`, "plain data, such as a string");
   }
 }
 
-function faultOfArray(array: unknown[], depth: number): Fault | undefined {
+function faultOfArray(array: unknown[], depth: number, voids: boolean): Fault | undefined {
   // Only `Array.prototype` is itself an array; the prototypes of subclasses are not.
-  if (!Array.isArray(Object.getPrototypeOf(array))) return faultOfObject(array, depth);
+  if (!Array.isArray(Object.getPrototypeOf(array))) return faultOfObject(array, depth, voids);
   for (let index = 0; index < array.length; index++) {
-    const fault = findFault(array[index], depth + 1);
+    const fault = findFault(array[index], depth + 1, voids);
     if (fault) return { ...fault, path: `[${index}]${fault.path}` };
   }
   const extra = Object.keys(array)[array.length];
@@ -109,7 +107,7 @@ function faultOfArray(array: unknown[], depth: number): Fault | undefined {
     : { ...lossy("a property of an array", "an object"), path: `.${extra}` };
 }
 
-function faultOfObject(object: object, depth: number): Fault | undefined {
+function faultOfObject(object: object, depth: number, voids: boolean): Fault | undefined {
   if (!isPlainObject(object)) {
     const type = (object as { constructor?: { name?: string } }).constructor?.name;
     const what = type ? `an instance of ${type}` : "an object without a prototype";
@@ -118,7 +116,7 @@ function faultOfObject(object: object, depth: number): Fault | undefined {
   if (Object.getOwnPropertySymbols(object).length) return lossy("keyed by a symbol", "strings");
   for (const key of Object.keys(object)) {
     if (!key.isWellFormed()) return lossy("keyed by a lone surrogate", "whole text");
-    const fault = object[key] === undefined ? undefined : findFault(object[key], depth + 1);
+    const fault = object[key] === undefined ? undefined : findFault(object[key], depth + 1, voids);
     if (fault) return { ...fault, path: `.${key}${fault.path}` };
   }
   return undefined;

@@ -52,6 +52,18 @@ test("numbers at the edges come back unchanged, wherever they go", async () => {
   await reaches(key, 2 ** 60);
 });
 
+test("a result of undefined stays apart from null, except through a remote kind", async () => {
+  const { key, probe } = fresh();
+  assert.deepEqual([await probe.find([]), await probe.find([null])], [undefined, null]);
+  const once = caller.entity(Probe, key, "id");
+  assert.deepEqual(await Promise.all([once.erase(), once.erase()]), [undefined, undefined]);
+  const ticks = probe.firstTick();
+  assert.deepEqual(await ticks.next(), { done: false, value: undefined });
+  await ticks.return();
+  assert.equal(await caller.entity(remote<{ erase(): null }>("Probe"), key, "id").erase(), null);
+  assert.deepEqual(await probe.eraseAll(), [null]);
+});
+
 test("an id runs once, and only with its arguments", async () => {
   const once = caller.entity(Probe, fresh().key, "an id/é");
   assert.deepEqual([await once.add(2), await once.add(2)], [2, 2]);

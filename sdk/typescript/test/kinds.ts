@@ -81,9 +81,11 @@ export const Probe = entity("Probe", {
     addOne(c) {
       return call(this, c.key).add(1);
     },
+    find: (_, list: unknown[]) => list[0],
+    eraseAll: (c): Promise<unknown> => Promise.all([call(Probe, c.key).erase()]),
     descend: (c) => call(Self, c.key).descend(),
   },
-  watches: { counts: (c) => c.state.count },
+  watches: { counts: (c) => c.state.count, firstTick: (c) => c.state.ticks[0] },
 });
 
 const Reader = remote<{ headers(): Record<string, string>; note(): void }>("Journal");

@@ -77,7 +77,10 @@ test("a new nested field gets its default, with a warning that names it", async 
 test("a deleted entry of a map with initial entries stays deleted", async (t) => {
   const [deploy, log] = [deployments(), captureLog(t)];
   type Game = { scores: Record<string, number> };
-  const [state, wider]: [Game, Game] = [{ scores: { a: 0, b: 0 } }, { scores: { a: 0, b: 0, c: 1 } }];
+  const [state, wider]: [Game, Game] = [
+    { scores: { a: 0, b: 0 } },
+    { scores: { a: 0, b: 0, c: 1 } },
+  ];
   assert.deepEqual(await deploy(state, (c) => delete c.state.scores.a), { scores: { b: 0 } });
   assert.deepEqual(await deploy(state, (c) => (c.state = { ...c.state })), { scores: { b: 0 } });
   assert.deepEqual(await deploy<Game>({ scores: {} }), { scores: { b: 0 } });

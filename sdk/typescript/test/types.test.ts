@@ -62,15 +62,15 @@ const Room = entity("Room", {
     invite(c, name: string) {
       return call(this, c.key).enter(name);
     },
-    findNextDoor: (_, name: string): Promise<string | null> => call(Room, "next").find(name),
+    findNextDoor: (_, name: string): Promise<string | undefined> => call(Room, "next").find(name),
   },
 });
 
-test("a result that may be undefined has the type null, which is what arrives", async () => {
+test("a result that may be undefined keeps its type", async () => {
   const room = new Sandbox(Room).entity(Room, "a");
-  const guest: string | null = await room.find("ann");
+  const guest: string | undefined = await room.find("ann");
   const nothing: Promise<void> = room.tidy();
-  assert.equal(guest, null);
+  assert.equal(guest, undefined);
   await nothing;
 });
 
@@ -78,5 +78,5 @@ test("a shared method that calls its own kind keeps the types of the kind", asyn
   const room = new Sandbox(Room).entity(Room, "a");
   // @ts-expect-error: the result is a number
   const count: string = await room.invite("ann");
-  assert.deepEqual([count, await room.findNextDoor("ann")], [1, null]);
+  assert.deepEqual([count, await room.findNextDoor("ann")], [1, undefined]);
 });

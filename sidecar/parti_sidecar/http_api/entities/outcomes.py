@@ -16,12 +16,14 @@ from parti_sidecar.http_api.exchange import HttpResponse, failure_response, json
 
 _JSON: Final = "application/json"
 _EXECUTED: Final = (("parti-executed", "yes"),)
+_UNDEFINED: Final = (*_EXECUTED, ("parti-undefined", "true"))
 
 
 class Answer(msgspec.Struct, frozen=True):
     """An entity worker's reply to a JSON call."""
 
     ok: Raw = Raw()
+    undefined: bool = False  # `ok` is null, and stands for JavaScript's `undefined`
     error: tuple[str, Raw] | None = None
     attributes: Raw = Raw()
     refused: str | None = None
@@ -83,7 +85,8 @@ def _as_failure(failed: Failed) -> Failure:
 
 def _answered(answer: Answer) -> HttpResponse:
     if answer.error is None:
-        return HttpResponse(HTTPStatus.OK, b"%b\n" % answer.ok, _JSON, _EXECUTED)
+        headers = _UNDEFINED if answer.undefined else _EXECUTED
+        return HttpResponse(HTTPStatus.OK, b"%b\n" % answer.ok, _JSON, headers)
     fields = {"error": answer.error[0], "args": answer.error[1]}
     if answer.attributes:
         fields["attributes"] = answer.attributes

@@ -59,7 +59,7 @@ async def _attempt(
     sends: UnarySends, message: SendRequest, after: str
 ) -> AsyncGenerator[bytes | outcomes.Answer | Failure, None]:
     """Make one attempt; yield each chunk's encoded events, and last anything but a success."""
-    ids = EventIds[bytes](after, subscription=False)
+    ids = EventIds[outcomes.Answer](after, subscription=False)
     try:
         with ReplyStream(sends, message) as reply:
             while chunks := await reply.read():
@@ -71,21 +71,25 @@ async def _attempt(
                     if isinstance(result, Failure) or not result.ok:
                         yield result
                         return
-                    chunk = bytes(result.ok)
-                    yield _encoded(ids.add(chunk, chunk, result.revision), after)
+                    yield _encoded(ids.add(result, bytes(result.ok), result.revision), after)
     except PartiError as error:
         yield _MOVED if error.failure.reason is Reason.CANCELLED else error.failure
     else:
         yield _encoded(ids.rest(), after)
 
 
-def _encoded(chunks: list[Event[bytes]], after: str) -> bytes:
-    """Encode events. Only a reader that has resumed is told that the reply starts over."""
-    restart = {"first": True} if after else {}
-    return b"".join(
-        events.event({"chunk": _one_line(x.value), **(restart if x.first else {})}, event_id=x.id)
-        for x in chunks
-    )
+def _encoded(chunks: list[Event[outcomes.Answer]], after: str) -> bytes:
+    return b"".join(events.event(_fields(x, after), event_id=x.id) for x in chunks)
+
+
+def _fields(chunk: Event[outcomes.Answer], after: str) -> dict[str, object]:
+    """Return an event's data. Only a reader that has resumed is told that the reply starts over."""
+    fields: dict[str, object] = {"chunk": _one_line(bytes(chunk.value.ok))}
+    if after and chunk.first:
+        fields["first"] = True
+    if chunk.value.undefined:
+        fields["undefined"] = True
+    return fields
 
 
 def _error_event(problem: outcomes.Answer | Failure, sent: SentCall) -> bytes:
