@@ -4,6 +4,7 @@ package parti
 
 import (
 	"cmp"
+	"crypto/rand"
 	"slices"
 	"time"
 )
@@ -23,6 +24,8 @@ type due struct {
 	every    time.Duration
 	cron     *cron
 	name     dueName
+	nonce    string // random; together with at, it identifies a turn across its attempts
+	headers  map[string]string
 }
 
 // dueName identifies a reminder by its entity and name, or a tell by its number.
@@ -40,7 +43,7 @@ type agenda struct {
 }
 
 // apply saves the reminders and tells of a turn, or none if a schedule is invalid.
-func (a *agenda) apply(of entityID, done answer, now time.Time) (err error) {
+func (a *agenda) apply(of entityID, done answer, trace map[string]string, now time.Time) (err error) {
 	var rows []*due
 	for _, r := range done.Reminders {
 		row := &due{tell: tell{of.kind, r.Method, of.key, r.Args}, name: dueName{of, r.Name, 0},
@@ -54,11 +57,11 @@ func (a *agenda) apply(of entityID, done answer, now time.Time) (err error) {
 		rows = append(rows, row)
 	}
 	for index, t := range done.Tells {
-		rows = append(rows, &due{tell: t, at: now, name: dueName{tell: a.added + index + 1}})
+		rows = append(rows, &due{tell: t, at: now, headers: trace, name: dueName{tell: a.added + index + 1}})
 	}
 	for _, row := range rows {
 		a.added++
-		row.order, a.rows[row.name] = a.added, row
+		row.order, row.nonce, a.rows[row.name] = a.added, rand.Text(), row
 		if row.Method == "" {
 			delete(a.rows, row.name)
 		}

@@ -3,7 +3,9 @@ package parti
 // This file converts between a method's one argument and the argument list of the protocol.
 
 import (
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -22,9 +24,26 @@ func (*None) UnmarshalJSON([]byte) error { return nil }
 // types of JSON: every number is a float64.
 type Args []any
 
+// cancelled is the argument of an onCancel, whose list has the chunks and then the call's own.
+type cancelled[C, A any] struct {
+	chunks []C
+	arg    A
+}
+
+func (c *cancelled[C, A]) decodeList(list []json.RawMessage) (err error) {
+	if len(list) == 0 {
+		return errors.New("the method needs the list of chunks")
+	}
+	c.arg, err = decodeArguments[A](list[1:])
+	return cmp.Or(err, decode(list[0], &c.chunks, "chunks", false))
+}
+
 // decodeArguments reads the argument list of a call into a method's one argument.
 func decodeArguments[A any](list []json.RawMessage) (arg A, err error) {
-	switch any(&arg).(type) {
+	switch pointer := any(&arg).(type) {
+	case interface{ decodeList([]json.RawMessage) error }:
+		err = pointer.decodeList(list)
+		return arg, err
 	case *Args:
 		return arg, decode(show(list), &arg, "args", true)
 	case *None:

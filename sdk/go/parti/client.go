@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"iter"
 	"net/http"
 	"net/url"
 	"os"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Client talks to the sidecar in this pod. It is safe for concurrent use. A request whose context
@@ -82,15 +84,12 @@ func (c *Client) Stream(ctx context.Context, m Message) iter.Seq2[[]byte, error]
 }
 
 func (m Message) request(path string) request {
-	query, header := url.Values{"idempotent": {strconv.FormatBool(m.Idempotent)}}, http.Header{}
+	query, header := url.Values{"idempotent": {strconv.FormatBool(m.Idempotent)}}, httpHeader(m.Headers)
 	if m.Partition != nil {
 		query.Set("partition", strconv.Itoa(*m.Partition))
 	}
 	if m.Key != "" || m.Partition == nil {
 		query.Set("key", m.Key)
-	}
-	for name, value := range m.Headers {
-		header.Add("Parti-H-"+escape(name), escape(value))
 	}
 	return request{method: "POST", path: path, query: query, header: header, body: m.Data, repeatable: m.Idempotent}
 }
@@ -102,8 +101,8 @@ func (c *Client) route(ctx context.Context) (backend, *invocation) { return c, i
 func (c call) request(method string) request {
 	return request{
 		method: method, path: "/v1/entities/" + escape(c.kind) + "/" + escape(c.method), body: c.args,
-		query:   url.Values{"key": {c.key}, "id": {c.id}, "depth": {strconv.Itoa(c.depth)}},
-		timeout: callTimeout, accept: []int{http.StatusUnprocessableEntity},
+		query:  url.Values{"key": {c.key}, "id": {c.id}, "depth": {strconv.Itoa(c.depth)}},
+		header: httpHeader(c.headers), timeout: callTimeout, accept: []int{http.StatusUnprocessableEntity},
 		repeatable: true, unqueued: c.depth > 0,
 	}
 }
@@ -123,29 +122,71 @@ func (c *Client) cancel(ctx context.Context, what call) (cancelled bool, err err
 	return cancelled, err
 }
 
-func (c *Client) stream(ctx context.Context, what call, yield func(json.RawMessage) bool) error {
+func (c *Client) stream(ctx context.Context, what call, yield func(rawEvent) bool) error {
 	r := what.request("POST")
-	r.header = http.Header{"Accept": {"text/event-stream"}}
-	var last string
+	r.header.Set("Accept", "text/event-stream")
+	if what.watch {
+		return c.subscribe(ctx, r, what.after, yield)
+	}
+	deadline, after, doubt := time.Now().Add(timeLeft(ctx, callTimeout)), what.after, false
 	for {
-		first := true
-		var unreadable error
-		err := c.transport.each(ctx, r, func(e event) bool {
-			var got answer
-			if unreadable = readJSON(e.data, &got); unreadable != nil {
-				return false
-			}
-			// A new subscription begins with the current result, which is new unless its id is the last
-			// one. The id includes the state's revision; a sidecar of 0.3 sends none.
-			id := cmp.Or(e.id, string(e.data))
-			known := first && id == last
-			first, last = false, id
-			return known || yield(got.Chunk)
+		first := after == ""
+		if r.header.Del("Last-Event-Id"); !first {
+			r.header.Set("Last-Event-Id", escape(after))
+		}
+		err := c.eachChunk(ctx, r, func(e rawEvent) bool {
+			e.First, first, after = e.First || first, false, e.ID
+			return yield(e)
 		})
-		moved := isTransient(err) || hasReason(err, "OWNER_LOST", "WORKER_LOST")
-		if !what.watch || first || !moved {
-			return cmp.Or(unreadable, err)
+		var failure *Error
+		if !errors.As(err, &failure) {
+			return err
+		}
+		if doubt && failure.Executed == ExecutedNo {
+			failure.Executed, failure.Message = ExecutedUnknown, "the stream was interrupted; then: "+failure.Message
+		}
+		doubt, r.timeout = failure.Executed != ExecutedNo, time.Until(deadline)-reconnectPause
+		if !what.resume || !isInterruption(err) || r.timeout <= 0 {
+			return err
 		}
 		_ = sleep(ctx, reconnectPause) // the next request reports an ended context
 	}
+}
+
+// subscribe follows a subscription behind the event with the id last, also across moves.
+func (c *Client) subscribe(ctx context.Context, r request, last string, yield func(rawEvent) bool) error {
+	for {
+		first := true
+		err := c.eachChunk(ctx, r, func(e rawEvent) bool {
+			// A new subscription begins with the current result, which is new unless its id is the last
+			// one. The id includes the state's revision; a sidecar of 0.3 sends none.
+			e.ID = cmp.Or(e.ID, string(e.Value))
+			known := first && e.ID == last
+			first, last = false, e.ID
+			return known || yield(e)
+		})
+		if first || !isInterruption(err) {
+			return err
+		}
+		_ = sleep(ctx, reconnectPause) // the next request reports an ended context
+	}
+}
+
+// eachChunk passes the events of one request of the call route to yield.
+func (c *Client) eachChunk(ctx context.Context, r request, yield func(rawEvent) bool) error {
+	var unreadable error
+	err := c.transport.each(ctx, r, func(e event) bool {
+		var got struct {
+			Chunk json.RawMessage
+			First bool
+		}
+		unreadable = readJSON(e.data, &got)
+		return unreadable == nil && yield(rawEvent{e.id, got.Chunk, got.First})
+	})
+	return cmp.Or(unreadable, err)
+}
+
+// isInterruption reports whether a stream that failed with err may continue in another request.
+func isInterruption(err error) bool {
+	return isTransient(err) || hasReason(err, "OWNER_LOST", "WORKER_LOST")
 }

@@ -16,34 +16,42 @@ const batchLines = 64
 
 // line is a request to run one method.
 type line struct {
-	N           int64             `json:"n"`
-	Kind        string            `json:"kind"`
-	Method      string            `json:"method"`
-	Key         string            `json:"key"`
-	Args        []json.RawMessage `json:"args"`
-	State       json.RawMessage   `json:"state"`
-	Version     int               `json:"version"` // under which State was saved
-	NowMs       int64             `json:"now_ms"`
-	TimeoutMs   int64             `json:"timeout_ms"`
-	MissedTicks int               `json:"missed_ticks"`
-	CallID      string            `json:"call_id"` // the caller's; a reminder or tell has none
-	ID          string            `json:"id"`      // of a shared method: the base of nested calls' ids
-	Depth       int               `json:"depth"`
+	N           int64               `json:"n"`
+	Kind        string              `json:"kind"`
+	Method      string              `json:"method"`
+	Key         string              `json:"key"`
+	Args        []json.RawMessage   `json:"args"`
+	State       json.RawMessage     `json:"state"`
+	Version     int                 `json:"version"` // under which State was saved
+	NowMs       int64               `json:"now_ms"`
+	TimeoutMs   int64               `json:"timeout_ms"`
+	MissedTicks int                 `json:"missed_ticks"`
+	CallID      string              `json:"call_id"` // the caller's; a reminder or tell has none
+	ID          string              `json:"id"`      // of a shared method: the base of nested calls' ids
+	Depth       int                 `json:"depth"`
+	TurnID      string              `json:"turn_id"`
+	Headers     map[string]string   `json:"headers"`
+	Logs        map[string]bounds   `json:"logs"`
+	Read        string              `json:"read"` // the URL at which entries are read
+	saved       map[string]savedLog // what a sandbox has instead
 }
 
 // answer has one of Chunk, OK, Error, Failed, Refused and Busy.
 type answer struct {
-	N         int64           `json:"n"`
-	Chunk     json.RawMessage `json:"chunk,omitempty"`
-	OK        json.RawMessage `json:"ok,omitempty"`
-	State     json.RawMessage `json:"state,omitempty"`
-	Reminders []reminder      `json:"reminders,omitempty"`
-	Tells     []tell          `json:"tells,omitempty"`
-	Error     string          `json:"error,omitempty"`
-	Args      json.RawMessage `json:"args,omitempty"`
-	Failed    string          `json:"failed,omitempty"`
-	Refused   string          `json:"refused,omitempty"`
-	Busy      string          `json:"busy,omitempty"`
+	N          int64                        `json:"n"`
+	Chunk      json.RawMessage              `json:"chunk,omitempty"`
+	OK         json.RawMessage              `json:"ok,omitempty"`
+	State      json.RawMessage              `json:"state,omitempty"`
+	Reminders  []reminder                   `json:"reminders,omitempty"`
+	Tells      []tell                       `json:"tells,omitempty"`
+	Deleted    bool                         `json:"deleted,omitempty"`
+	Append     map[string][]json.RawMessage `json:"append,omitempty"`
+	DropBefore map[string]int               `json:"drop_before,omitempty"`
+	Error      string                       `json:"error,omitempty"`
+	Args       json.RawMessage              `json:"args,omitempty"`
+	Failed     string                       `json:"failed,omitempty"`
+	Refused    string                       `json:"refused,omitempty"`
+	Busy       string                       `json:"busy,omitempty"`
 }
 
 // reminder sets a reminder, or cancels it if there is no Method.
@@ -77,23 +85,45 @@ func newDispatcher(kinds []AnyKind, to backend, report func(*invocation, error))
 		panic("parti: give at least one kind of entity")
 	}
 	d := &dispatcher{kinds: map[string]*code{}, backend: to, report: report}
-	described := map[string]any{}
+	described, protocol := map[string]kindEntry{}, 1
 	for _, kind := range kinds {
-		c, modes := kind.untyped(), map[string]mode{}
+		c := kind.untyped()
 		if d.kinds[c.name] != nil {
 			panic("parti: the kind " + c.name + " is given twice")
 		}
-		for name, method := range c.methods {
-			if method.run == nil {
-				panic("parti: " + c.name + "." + name + " is declared but has no function: call Define")
-			}
-			modes[name] = method.mode
+		d.kinds[c.name], described[c.name] = c, c.describe()
+		if len(c.logs) > 0 || described[c.name].Resumable != nil {
+			protocol = 2 // a host of protocol 1 would ignore these fields, so it must refuse the manifest
 		}
-		d.kinds[c.name], described[c.name] = c, map[string]any{"version": c.version, "methods": modes}
 	}
 	d.digest = fmt.Sprintf("%.8x", sha256.Sum256(show(described)))
-	d.manifest = show(map[string]any{"protocol": 1, "digest": d.digest, "batch": batchLines, "kinds": described})
+	d.manifest = show(map[string]any{"protocol": protocol, "digest": d.digest, "batch": batchLines, "kinds": described})
 	return d
+}
+
+// kindEntry is a kind in the manifest.
+type kindEntry struct {
+	Logs      []string                  `json:"logs,omitempty"`
+	Methods   map[string]mode           `json:"methods"`
+	Resumable map[string]resumableEntry `json:"resumable,omitempty"`
+	Version   int                       `json:"version"`
+}
+
+type resumableEntry struct {
+	OnCancel string `json:"on_cancel,omitempty"`
+}
+
+func (c *code) describe() kindEntry {
+	described := kindEntry{Logs: c.logs, Methods: map[string]mode{}, Version: c.version}
+	for name, method := range c.methods {
+		if method.run == nil {
+			panic("parti: " + c.name + "." + name + " is declared but has no function: call Define")
+		}
+		if described.Methods[name] = method.mode; method.resumable {
+			described.Resumable = with(described.Resumable, name, resumableEntry{method.onCancel})
+		}
+	}
+	return described
 }
 
 // method returns a method, whose mode is empty if it does not exist.
@@ -116,7 +146,7 @@ func (d *dispatcher) run(ctx context.Context, l *line, emit func(json.RawMessage
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(l.TimeoutMs)*time.Millisecond)
 	defer cancel()
-	in := &invocation{dispatcher: d, line: l, mode: method.mode, emit: emit}
+	in := &invocation{dispatcher: d, line: l, mode: method.mode, emit: emit, logs: viewsOf(l.Logs)}
 	in.ctx = context.WithValue(ctx, invocationKey{}, in)
 	defer func() {
 		_, _, _ = in.end()

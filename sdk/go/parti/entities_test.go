@@ -20,7 +20,7 @@ const failed = "HANDLER_FAILED (executed: YES)"
 
 func fresh(t *testing.T) (context.Context, parti.Caller, string) {
 	if os.Getenv("PARTI_TEST_URL") == "" {
-		return t.Context(), parti.NewSandbox(gauge), "a"
+		return t.Context(), parti.NewSandbox(gauge, journal), "a"
 	}
 	return t.Context(), connect(t), rand.Text()
 }

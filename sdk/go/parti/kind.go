@@ -24,6 +24,7 @@ type code struct {
 	name    string
 	version int
 	methods map[string]method
+	logs    []string
 }
 
 func (c *code) untyped() *code { return c }
@@ -40,8 +41,10 @@ const (
 func (m mode) writes() bool { return m == modeTurn || m == modeStream }
 
 type method struct {
-	mode mode
-	run  runner // nil while the method is only declared
+	mode      mode
+	run       runner // nil while the method is only declared
+	resumable bool
+	onCancel  string // the turn that follows the cancellation of a resumable one
 }
 
 type runner func(*invocation) (answer, error)
@@ -53,7 +56,7 @@ func NewKind[S any](name string) *Kind[S] {
 		panic(fmt.Sprintf("parti: the state of %s must be a struct without MarshalJSON, not %s", name, t))
 	}
 	mustKeep[S]("the state of " + name + ": state")
-	return &Kind[S]{code: code{name, 1, map[string]method{}}, defaults: json.RawMessage("{}")}
+	return &Kind[S]{code: code{name, 1, map[string]method{}, nil}, defaults: json.RawMessage("{}")}
 }
 
 // WithDefaults sets the state of a new entity, and the value of each field that a saved state
@@ -97,6 +100,23 @@ func NewStream[S, A, C any](kind *Kind[S], name string, run func(t *Turn[S], arg
 	return &Stream[A, C]{target: local[A, C](kind.name, name).target}
 }
 
+// NewResumable adds a stream that continues when its readers leave, and that they can resume with
+// [Stream.Events]. If a caller cancels it, it is rolled back. Then onCancel, which may be nil, runs
+// as an ordinary turn with the chunks so far and the call's argument.
+func NewResumable[S, A, C any](kind *Kind[S], name string, run func(t *Turn[S], arg A, send func(C) error) error,
+	onCancel func(t *Turn[S], chunks []C, arg A) error) *Stream[A, C] {
+	stream := NewStream(kind, name, run)
+	added := kind.methods[name]
+	if added.resumable = true; onCancel != nil {
+		added.onCancel = name + ":onCancel"
+		kind.add(added.onCancel, modeTurn, turnOf(kind, func(t *Turn[S], call cancelled[C, A]) (None, error) {
+			return None{}, onCancel(t, call.chunks, call.arg)
+		}))
+	}
+	kind.methods[name] = added
+	return stream
+}
+
 // NewWatch adds a shared method to which callers subscribe. They get its result at once, and again
 // after each saved turn; a slow subscriber skips to the latest.
 func NewWatch[S, A, R any](kind *Kind[S], name string, run func(*Shared[S], A) (R, error)) *Stream[A, R] {
@@ -137,7 +157,7 @@ func declare[A, R, S, F any](kind *Kind[S], name string, mode mode, wrap func(*K
 		if kind.methods[name].run != nil {
 			panic(fmt.Sprintf("parti: the method %q of %s is defined twice", name, kind.name))
 		}
-		kind.methods[name] = method{mode, wrap(kind, run)}
+		kind.methods[name] = method{mode: mode, run: wrap(kind, run)}
 	}}
 }
 
@@ -146,7 +166,7 @@ func (c *code) add(name string, mode mode, run runner) {
 	if _, taken := c.methods[name]; taken || strings.ContainsAny(name, ".|") {
 		panic(fmt.Sprintf(`parti: the method %q of %s is defined twice, or contains "." or "|"`, name, c.name))
 	}
-	c.methods[name] = method{mode, run}
+	c.methods[name] = method{mode: mode, run: run}
 }
 
 func mustKeep[T any](name string) {

@@ -20,7 +20,7 @@ import (
 // TestMain serves the entities if PORT and PARTI_MEMBER are set, as a local cluster does.
 func TestMain(m *testing.M) {
 	if os.Getenv("PORT") != "" && os.Getenv("PARTI_MEMBER") != "" {
-		log.Fatal(parti.Serve(gauge))
+		log.Fatal(parti.Serve(gauge, journal))
 	}
 	os.Exit(m.Run())
 }

@@ -23,8 +23,10 @@ type Caller interface {
 type backend interface {
 	call(context.Context, call) (json.RawMessage, error)
 	// stream returns nil at the end of the stream, and when yield returns false.
-	stream(ctx context.Context, c call, yield func(json.RawMessage) bool) error
+	stream(ctx context.Context, c call, yield func(rawEvent) bool) error
 	cancel(context.Context, call) (bool, error)
+	// readLog returns saved entries within the bounds of a line.
+	readLog(ctx context.Context, l *line, name string, start, limit int) ([]entry, error)
 }
 
 func invocationOf(ctx context.Context) *invocation {
@@ -42,7 +44,10 @@ type call struct {
 	key, id string
 	args    json.RawMessage
 	depth   int
+	headers map[string]string
 	watch   bool
+	resume  bool   // the reader can handle a reply that starts over
+	after   string // the id of the last event that it has seen
 }
 
 // CallOption changes a call of an entity.
@@ -101,6 +106,17 @@ type Stream[A, C any] struct {
 	watch bool
 }
 
+// Event is a chunk of a stream or a result of a subscription, as [Stream.Events] yields it.
+type Event[C any] struct {
+	// ID names the event. Pass it as after to continue behind it.
+	ID    string
+	Value C
+	// First is set if the event begins a turn's reply, so that those before it must be discarded.
+	First bool
+}
+
+type rawEvent = Event[json.RawMessage]
+
 // RemoteStream names a streaming turn that is defined elsewhere.
 func RemoteStream[A, C any](kind, method string) *Stream[A, C] {
 	return &Stream[A, C]{target: Remote[A, C](kind, method).target}
@@ -112,20 +128,33 @@ func RemoteWatch[A, R any](kind, method string) *Stream[A, R] {
 }
 
 // Call runs the method and yields its chunks; an error is the last element. Leaving the loop rolls
-// back a turn that has not finished. Without a deadline in ctx, a turn may take 30 seconds. A
-// subscription lasts until ctx ends, also across moves.
+// back a turn that has not finished, unless it is resumable. Without a deadline in ctx, a turn may
+// take 30 seconds. A subscription lasts until ctx ends, also across moves.
 func (s *Stream[A, C]) Call(ctx context.Context, via Caller, key string, arg A, options ...CallOption) iter.Seq2[C, error] {
 	return func(yield func(C, error) bool) {
-		var zero C
+		s.events(ctx, via, key, arg, options)(func(e Event[C], err error) bool { return yield(e.Value, err) })
+	}
+}
+
+// Events is Call for a reader that can resume. It yields the events behind the one with the id
+// after, or all if that is empty. An interrupted turn is called again until the deadline. If that
+// run sends other chunks, they come from the start.
+func (s *Stream[A, C]) Events(ctx context.Context, via Caller, key string, arg A, after string, options ...CallOption) iter.Seq2[Event[C], error] {
+	resume := func(c *call) { c.resume, c.after = true, after }
+	return s.events(ctx, via, key, arg, append([]CallOption{resume}, options...))
+}
+
+func (s *Stream[A, C]) events(ctx context.Context, via Caller, key string, arg A, options []CallOption) iter.Seq2[Event[C], error] {
+	return func(yield func(Event[C], error) bool) {
 		to, c, err := newCall(ctx, via, s.target, key, arg, options)
 		if c.watch = s.watch; err == nil {
-			err = to.stream(ctx, c, func(data json.RawMessage) bool {
-				chunk, err := decodeResult[C](c, data)
-				return yield(chunk, err) && err == nil
+			err = to.stream(ctx, c, func(e rawEvent) bool {
+				chunk, err := decodeResult[C](c, e.Value)
+				return yield(Event[C]{e.ID, chunk, e.First}, err) && err == nil
 			})
 		}
 		if err != nil {
-			yield(zero, c.identify(err))
+			yield(Event[C]{}, c.identify(err))
 		}
 	}
 }

@@ -71,6 +71,8 @@ func turnOf[S, A, R any](kind *Kind[S], run func(*Turn[S], A) (R, error)) runner
 			done.State = json.RawMessage("null")
 		}
 		done.Reminders, done.Tells, err = in.end()
+		done.Deleted = t.blank != nil
+		in.addLogChanges(&done)
 		return done, err
 	}
 }

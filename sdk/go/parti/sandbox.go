@@ -2,10 +2,10 @@ package parti
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"time"
 )
@@ -26,14 +26,15 @@ type Sandbox struct {
 	dispatcher *dispatcher
 	cells      map[entityID]*cell
 	receipts   map[receiptID]*receipt
+	runs       map[receiptID]*streamRun // the resumable turns that are running
 	agenda     agenda
 }
 
 type cell struct {
 	turn    chan struct{} // full while a turn runs
 	changed chan struct{} // closed and replaced at each commit
-	state   json.RawMessage
-	version int
+	commits int
+	savedEntity
 }
 
 type receiptID struct {
@@ -47,11 +48,12 @@ type receipt struct {
 	done   *answer // nil until the call has finished or is cancelled
 	chunks []json.RawMessage
 	stop   context.CancelFunc
+	ended  chan struct{} // of a resumable turn: closed when it and its onCancel have run
 }
 
 // NewSandbox returns a sandbox that serves kinds.
 func NewSandbox(kinds ...AnyKind) *Sandbox {
-	s := &Sandbox{cells: map[entityID]*cell{}, receipts: map[receiptID]*receipt{}}
+	s := &Sandbox{cells: map[entityID]*cell{}, receipts: map[receiptID]*receipt{}, runs: map[receiptID]*streamRun{}}
 	s.agenda.rows = map[dueName]*due{}
 	s.SetNow(time.Now())
 	s.dispatcher = newDispatcher(kinds, s, func(*invocation, error) {})
@@ -119,41 +121,40 @@ func (s *Sandbox) cell(id entityID) (c *cell) {
 	return c
 }
 
-func (s *Sandbox) modeOf(c call) (found mode, err error) {
-	if s.locked(func() { found = s.dispatcher.method(c.kind, c.method).mode }); found == "" {
+func (s *Sandbox) methodOf(c call) (found method, err error) {
+	if s.locked(func() { found = s.dispatcher.method(c.kind, c.method) }); found.mode == "" {
 		err = newError("NOT_FOUND", ExecutedNo, "there is no method %s.%s", c.kind, c.method)
-	} else if !found.writes() && c.depth > nestingMax {
+	} else if !found.mode.writes() && c.depth > nestingMax {
 		err = newError("INVALID_ARGUMENT", ExecutedNo, "calls are nested over %d deep", nestingMax)
 	}
 	return found, err
 }
 
 func (s *Sandbox) call(ctx context.Context, c call) (json.RawMessage, error) {
-	mode, err := s.modeOf(c)
+	method, err := s.methodOf(c)
 	if err != nil {
 		return nil, err
 	}
-	if !mode.writes() {
+	if !method.mode.writes() {
 		s.locked(func() {
 			// The answer is not remembered, but the method's own calls would get their first answers.
 			r := s.receipt(c)
-			if err = r.checkArguments(c); err == nil && r.done == nil {
+			if err = checkArguments(r.args, c); err == nil && r.done == nil {
 				r.args, r.done = c.args, &answer{}
 			}
 		})
 		if err != nil {
 			return nil, err
 		}
-		l := line{ID: fmt.Sprintf("%x", show([]string{c.kind, c.method, c.key, c.id})), Depth: c.depth}
-		done, _ := s.run(ctx, tell{c.kind, c.method, c.key, c.args}, l, nil)
-		return done.result()
+		l := line{ID: fmt.Sprintf("%x", show([]string{c.kind, c.method, c.key, c.id})), Depth: c.depth, Headers: c.headers}
+		return s.run(ctx, tell{c.kind, c.method, c.key, c.args}, l, nil).result()
 	}
 	chunks := []json.RawMessage{}
 	result, err := s.turn(ctx, c, func(chunk json.RawMessage) error {
 		chunks = append(chunks, chunk)
 		return nil
 	})
-	if mode == modeStream {
+	if method.mode == modeStream {
 		result = show(chunks)
 	}
 	return result, err
@@ -173,32 +174,77 @@ func (s *Sandbox) turn(ctx context.Context, c call, emit func(json.RawMessage) e
 	}
 	var r *receipt
 	var known *answer
+	var called method
+	ended := make(chan struct{})
+	defer close(ended)
 	s.locked(func() {
-		r = s.receipt(c)
+		r, called = s.receipt(c), s.dispatcher.method(c.kind, c.method)
 		if known = r.done; known == nil {
-			r.args, r.stop, r.chunks = c.args, stop, nil
+			if r.args, r.stop, r.chunks = c.args, stop, nil; called.resumable {
+				r.ended = ended
+			}
 		}
 	})
 	if known != nil {
 		return r.repeat(c, emit)
 	}
-	done, version := s.run(ctx, tell{c.kind, c.method, c.key, c.args}, line{CallID: c.id}, func(chunk json.RawMessage) error {
-		r.chunks = append(r.chunks, chunk)
+	l := line{CallID: c.id, TurnID: digestOf(c.kind, c.method, c.key, c.id), Headers: c.headers}
+	done := s.runCall(ctx, c, l, called.resumable, func(chunk json.RawMessage) (err error) {
+		s.locked(func() {
+			if err = ctx.Err(); err == nil {
+				r.chunks = append(r.chunks, chunk)
+			}
+		})
+		if err != nil {
+			return err
+		}
 		return emit(chunk)
 	})
-	s.mutex.Lock()
-	defer s.mutex.Unlock()
-	if r.done != nil { // cancelled meanwhile
-		r.chunks = nil
-		return r.done.result()
-	}
-	if ctx.Err() != nil {
+	chunks, wasCancelled := []json.RawMessage{}, false
+	s.locked(func() {
+		if wasCancelled = r.done != nil; wasCancelled {
+			chunks, r.chunks, known = append(chunks, r.chunks...), nil, r.done
+		} else if ctx.Err() == nil {
+			saved := s.commit(id, done)
+			if known = &saved; saved.OK != nil || saved.Error != "" {
+				r.done = known
+			}
+		}
+	})
+	if known == nil {
 		return nil, interrupted(ctx, nil, ExecutedUnknown)
 	}
-	if done = s.commit(id, done, version); done.OK != nil || done.Error != "" {
-		r.done = &done
+	if wasCancelled && called.onCancel != "" {
+		args := show(append([]json.RawMessage{show(chunks)}, listOf(c.args)...))
+		s.runOnCancel(tell{c.kind, called.onCancel, c.key, args}, l)
 	}
-	return done.result()
+	return known.result()
+}
+
+// runCall runs the turn of a call. Once ctx has ended, it does not wait for a resumable turn, whose
+// code may ignore that.
+func (s *Sandbox) runCall(ctx context.Context, c call, l line, resumable bool, emit func(json.RawMessage) error) ran {
+	what := tell{c.kind, c.method, c.key, c.args}
+	if !resumable {
+		return s.run(ctx, what, l, emit)
+	}
+	finished := make(chan ran, 1)
+	go func() { finished <- s.run(ctx, what, l, emit) }()
+	select {
+	case done := <-finished:
+		return done
+	case <-ctx.Done():
+		return ran{}
+	}
+}
+
+func (s *Sandbox) runOnCancel(what tell, l line) {
+	done := s.run(context.Background(), what, l, nil)
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	if _, err := s.commit(entityID{what.Kind, what.Key}, done).result(); err != nil {
+		slog.Error("parti: onCancel failed, so nothing is kept", "method", what.Kind+"."+what.Method, "key", what.Key, "error", err)
+	}
 }
 
 // receipt returns the record of a call, which is new unless the call is remembered.
@@ -210,15 +256,16 @@ func (s *Sandbox) receipt(c call) *receipt {
 	return s.receipts[id]
 }
 
-func (r *receipt) checkArguments(c call) error {
-	if r.args != nil && c.depth == 0 && string(r.args) != string(c.args) {
+// checkArguments returns an error if the id of a call was first used with other arguments.
+func checkArguments(first json.RawMessage, c call) error {
+	if first != nil && c.depth == 0 && string(first) != string(c.args) {
 		return newError("CONFLICT", ExecutedNo, "the id %s was used with other arguments", c.id)
 	}
 	return nil
 }
 
 func (r *receipt) repeat(c call, emit func(json.RawMessage) error) (json.RawMessage, error) {
-	if err := r.checkArguments(c); err != nil {
+	if err := checkArguments(r.args, c); err != nil {
 		return nil, err
 	}
 	for _, chunk := range r.chunks {
@@ -229,73 +276,26 @@ func (r *receipt) repeat(c call, emit func(json.RawMessage) error) (json.RawMess
 	return r.done.result()
 }
 
-func (s *Sandbox) cancel(_ context.Context, c call) (cancelled bool, err error) {
-	if _, err = s.modeOf(c); err == nil {
+func (s *Sandbox) cancel(ctx context.Context, c call) (cancelled bool, err error) {
+	var ended chan struct{}
+	if _, err = s.methodOf(c); err == nil {
 		s.locked(func() {
 			r := s.receipt(c)
 			if r.done == nil {
 				r.done = &answer{Error: "Cancelled"}
 				r.stop()
 			}
-			cancelled = r.done.Error == "Cancelled"
+			cancelled, ended = r.done.Error == "Cancelled", r.ended
 		})
+	}
+	if cancelled && ended != nil {
+		select {
+		case <-ended:
+		case <-ctx.Done():
+			return false, interrupted(ctx, nil, ExecutedUnknown)
+		}
 	}
 	return cancelled, err
-}
-
-func (s *Sandbox) stream(ctx context.Context, c call, yield func(json.RawMessage) bool) error {
-	mode, err := s.modeOf(c)
-	if err != nil {
-		return err
-	}
-	if !mode.writes() {
-		return s.watch(ctx, c, yield)
-	}
-	// The turn waits while the loop's body runs, so leaving the loop always rolls it back.
-	chunks, resume := make(chan json.RawMessage), make(chan struct{})
-	ctx, leave := context.WithCancel(ctx)
-	go func() {
-		defer close(chunks)
-		_, err = s.turn(ctx, c, func(chunk json.RawMessage) error {
-			chunks <- chunk
-			select {
-			case <-resume:
-			case <-ctx.Done():
-			}
-			return ctx.Err()
-		})
-	}()
-	defer func() {
-		leave()
-		for range chunks {
-		}
-	}()
-	for chunk := range chunks {
-		if !yield(chunk) {
-			return nil
-		}
-		select {
-		case resume <- struct{}{}:
-		case <-ctx.Done():
-		}
-	}
-	return err
-}
-
-func (s *Sandbox) watch(ctx context.Context, c call, yield func(json.RawMessage) bool) error {
-	for cell := s.cell(entityID{c.kind, c.key}); ; {
-		c.id = rand.Text() // or the calls of each run would get the answers of the first
-		var changed chan struct{}
-		s.locked(func() { changed = cell.changed })
-		if result, err := s.call(ctx, c); err != nil || !yield(result) {
-			return err
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return interrupted(ctx, nil, ExecutedUnknown)
-		}
-	}
 }
 
 // runDue runs a reminder or tell. If it fails, its pause begins at retryFrom.
@@ -309,14 +309,15 @@ func (s *Sandbox) runDue(row *due, retryFrom time.Time) error {
 	s.locked(func() {
 		current = s.agenda.rows[row.name] == row && !row.at.After(s.now)
 		l.MissedTicks, _ = row.tick(s.now)
+		l.TurnID, l.Headers = digestOf(row.nonce, row.at.UnixMilli()), row.headers
 	})
 	if !current {
 		return nil
 	}
-	done, version := s.run(context.Background(), row.tell, l, nil)
+	finished := s.run(context.Background(), row.tell, l, nil)
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	done = s.commit(id, done, version)
+	done := s.commit(id, finished)
 	_, err := done.result()
 	if done.Error != "" {
 		err = nil // an EntityError is not retried
@@ -329,37 +330,49 @@ func (s *Sandbox) runDue(row *due, retryFrom time.Time) error {
 	return err
 }
 
-// run completes a line and runs it. It returns the answer and the version of the code.
-func (s *Sandbox) run(ctx context.Context, what tell, l line, emit func(json.RawMessage) error) (answer, int) {
-	cell, version := s.cell(entityID{what.Kind, what.Key}), 0
+// ran is the answer of a method, with what is needed to save it.
+type ran struct {
+	answer
+	kind  *code
+	trace map[string]string // the headers of its tells
+}
+
+// run completes a line and runs it.
+func (s *Sandbox) run(ctx context.Context, what tell, l line, emit func(json.RawMessage) error) ran {
+	cell := s.cell(entityID{what.Kind, what.Key})
 	var d *dispatcher
-	s.locked(func() { d, l.State, l.Version, l.NowMs = s.dispatcher, cell.state, cell.version, s.now.UnixMilli() })
-	if kind := d.kinds[what.Kind]; kind != nil {
-		version = kind.version
+	var refusal *answer
+	s.locked(func() {
+		d, l.NowMs = s.dispatcher, s.now.UnixMilli()
+		if kind := d.kinds[what.Kind]; kind != nil {
+			refusal = cell.prepare(kind)
+			cell.describe(&l, kind)
+		}
+	})
+	if refusal != nil {
+		return ran{answer: *refusal}
 	}
 	l.Kind, l.Method, l.Key, l.TimeoutMs = what.Kind, what.Method, what.Key, sandboxTurnTimeout.Milliseconds()
 	must(json.Unmarshal(what.Args, &l.Args))
 	if emit == nil {
 		emit = func(json.RawMessage) error { return nil }
 	}
-	return d.run(ctx, &l, emit), version
+	return ran{d.run(ctx, &l, emit), d.kinds[what.Kind], withTrace(nil, l.Headers)}
 }
 
 // commit saves what a turn has changed, and returns its answer or the failure to save it.
-func (s *Sandbox) commit(id entityID, done answer, version int) answer {
+func (s *Sandbox) commit(id entityID, done ran) answer {
 	if done.OK == nil {
-		return done
+		return done.answer
 	}
-	if err := s.agenda.apply(id, done, s.now); err != nil {
+	if err := s.agenda.apply(id, done.answer, done.trace, s.now); err != nil {
 		return answer{Failed: err.Error()}
 	}
 	cell := s.cells[id]
-	if cell.state, cell.version = done.State, version; string(done.State) == "null" {
-		cell.version = 0
-	}
+	cell.save(done.answer, done.kind)
 	close(cell.changed)
-	cell.changed = make(chan struct{})
-	return done
+	cell.changed, cell.commits = make(chan struct{}), cell.commits+1
+	return done.answer
 }
 
 // result returns what the caller gets for an answer.

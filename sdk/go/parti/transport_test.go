@@ -118,3 +118,25 @@ func TestARenewalExtendsALockAndAFailedOneIsRepeated(t *testing.T) {
 	time.Sleep(6100 * time.Millisecond)
 	equal(t, lock.Release(), nil)
 }
+
+const workerLost = "event: error\ndata: {\"reason\":\"WORKER_LOST\",\"executed\":\"UNKNOWN\"}\n\n"
+
+func letter(id, more string) string {
+	return fmt.Sprintf("id: %s\ndata: {\"chunk\":%[1]q%s}\n\n", id, more)
+}
+
+func TestEventsResumeBehindTheLastIDAndReportAReplyThatStartsOver(t *testing.T) {
+	over := letter("x", `,"first":true`) + "event: end\ndata: {}\n\n"
+	client, seen := scripted(t, answer(letter("a", "")), answer(letter("b", "")+workerLost), answer(over))
+	equal(t, shown(collect(spell.Events(t.Context(), client, "a", "", ""), 9).ok(t)), "*ab*x")
+	for _, want := range []string{"", "a", "b"} {
+		equal(t, (<-seen).Header.Get("Last-Event-ID"), want)
+	}
+}
+
+func TestAnInterruptedStreamIsUnknownWithoutEventsAndAfterARefusal(t *testing.T) {
+	lost := answer(letter("a", "") + workerLost)
+	client, _ := scripted(t, lost, lost, refuse("NOT_FOUND"))
+	collect(spell.Call(t.Context(), client, "a", ""), 9).fails(t, "WORKER_LOST (executed: UNKNOWN)")
+	collect(spell.Events(t.Context(), client, "a", "", ""), 9).fails(t, "NOT_FOUND (executed: UNKNOWN)")
+}

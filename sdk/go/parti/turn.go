@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// Turn is the context of a turn. Its state, reminders and tells are saved together, or not at all.
-// A reminder or tell that is invalid fails the turn when it returns.
+// Turn is the context of a turn. Its state, entries, reminders and tells are all saved, or none is.
+// An entry, reminder or tell that is invalid fails the turn when it returns.
 type Turn[S any] struct {
 	*invocation
 	State S
@@ -29,14 +29,37 @@ type Turn[S any] struct {
 }
 
 // AnyTurn is a [Turn] of any state.
-type AnyTurn interface{ recorder() *invocation }
+type AnyTurn interface {
+	AnyContext
+	recorder() *invocation
+}
+
+// AnyContext is a [Turn] or a [Shared] of any state.
+type AnyContext interface{ running() *invocation }
+
+func (in *invocation) running() *invocation { return in }
 
 func (t *Turn[S]) recorder() *invocation { return t.invocation }
 
-// DeleteState resets the state to its defaults and deletes the saved row. Reminders stay.
+// ID returns a text that is the same in every attempt of this turn, and so is an idempotency key
+// for other systems. It panics under a host of parti 0.3, which has none.
+func (t *Turn[S]) ID() string {
+	if t.line.TurnID == "" {
+		panic("parti: the host has sent no turn id: update it to parti 0.4 or later")
+	}
+	return t.line.TurnID
+}
+
+// DeleteState resets the state to its defaults, empties the logs and deletes the saved row.
+// Reminders stay.
 func (t *Turn[S]) DeleteState() {
 	t.State, _, _ = decodeState[S](nil, t.kind.defaults, false)
 	t.blank = show(&t.State)
+	t.record(nil, func() {
+		for name := range t.logs {
+			t.logs[name] = logView{}
+		}
+	})
 }
 
 // CancelReminder deletes a reminder, if there is one of that name.
@@ -121,12 +144,14 @@ type invocation struct {
 	mode       mode
 	emit       func(chunk json.RawMessage) error
 
-	mutex     sync.Mutex // guards the fields below
-	ended     bool
-	fault     error
-	reminders []reminder
-	tells     []tell
-	counts    map[[3]string]int // nested calls by kind, method and key
+	mutex         sync.Mutex // guards the fields below
+	ended         bool
+	fault         error
+	reminders     []reminder
+	tells         []tell
+	logs          map[string]logView
+	appendedBytes int
+	counts        map[[3]string]int // nested calls by kind, method and key
 }
 
 type invocationKey struct{}
@@ -136,6 +161,8 @@ func (in *invocation) Context() context.Context { return in.ctx }
 
 func (in *invocation) title() string  { return in.line.Kind + "." + in.line.Method }
 func (in *invocation) now() time.Time { return time.UnixMilli(in.line.NowMs).UTC() }
+
+func (in *invocation) version() int { return in.dispatcher.kinds[in.line.Kind].version }
 
 // details returns the attributes that identify the invocation in a log line.
 func (in *invocation) details() []any {
@@ -155,7 +182,7 @@ func (in *invocation) record(err error, add func()) {
 	defer in.mutex.Unlock()
 	switch {
 	case in.ended:
-		slog.Error("parti: a reminder or tell after its turn has ended is dropped", in.details()...)
+		slog.Error("parti: an entry, reminder or tell after its turn has ended is dropped", in.details()...)
 	case err != nil:
 		in.fault = cmp.Or(in.fault, err)
 	default:
@@ -183,7 +210,7 @@ func (in *invocation) sendChunk(pointer any) error {
 	return err
 }
 
-// nest gives a call of a running shared method its depth and an id, and refuses that of a turn.
+// nest gives a call of a running shared method its depth, trace and id, and refuses that of a turn.
 func (in *invocation) nest(c *call) error {
 	in.mutex.Lock()
 	defer in.mutex.Unlock()
@@ -194,6 +221,7 @@ func (in *invocation) nest(c *call) error {
 		const format = "the turn %s cannot wait for %s.%s: use Tell, or call it from a shared method"
 		return fmt.Errorf(format, in.title(), c.kind, c.method)
 	}
+	c.headers = withTrace(c.headers, in.line.Headers)
 	if c.depth = in.line.Depth + 1; c.id == "" {
 		if in.counts == nil {
 			in.counts = map[[3]string]int{}

@@ -1,0 +1,262 @@
+package parti
+
+// This file has logs: the lists of an entity whose entries are saved apart from its state.
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"reflect"
+	"slices"
+	"strconv"
+)
+
+const (
+	turnBytesMax = 16 << 20
+	readBytesMax = 16 << 20
+	rowBytes     = 256 // what each entry adds to those limits, besides its JSON
+)
+
+// Log is a list of entries of the type E that each entity of a kind has. Its length does not slow a
+// turn. Entries never change, and each keeps its position, which is counted from 0.
+type Log[E any] struct {
+	kind, name string
+	upgrade    func(saved json.RawMessage, version int) (E, error)
+}
+
+// NewLog adds a log to a kind. If a saved state has a slice of that name, its items become the
+// first entries. NewLog panics if JSON would lose a field of E.
+func NewLog[E, S any](kind *Kind[S], name string) *Log[E] {
+	must(checkText(name, "the name of a log", nameBytesMax))
+	if slices.Contains(kind.logs, name) || shapeOf(reflect.TypeFor[S]()).field(name) != nil {
+		panic(fmt.Sprintf("parti: the log %q of %s is defined twice, or is also a field of the state", name, kind.name))
+	}
+	mustKeep[E](kind.name + "." + name + ": entry")
+	kind.logs = append(kind.logs, name)
+	return &Log[E]{kind: kind.name, name: name}
+}
+
+// WithUpgrade sets the function that converts an entry which an older version of the kind
+// appended, each time it is read. It returns l.
+func (l *Log[E]) WithUpgrade(upgrade func(saved json.RawMessage, version int) (E, error)) *Log[E] {
+	l.upgrade = upgrade
+	return l
+}
+
+// First returns the position of the oldest entry that is kept.
+func (l *Log[E]) First(c AnyContext) int { return l.view(c).first }
+
+// End returns the position that the next entry gets.
+func (l *Log[E]) End(c AnyContext) int { return l.view(c).end() }
+
+// Append adds copies of entries, which are saved with t, and returns the position of the first. An
+// entry that cannot be saved fails the turn when it returns.
+func (l *Log[E]) Append(t AnyTurn, entries ...E) (position int) {
+	position = l.End(t)
+	texts, err := l.encode(entries, position)
+	in := t.recorder()
+	in.record(err, func() {
+		// The host saves each entry as an object whose only field has the log's name.
+		in.appendedBytes += sizeOf(texts) + len(texts)*len(`{"":}`+l.name)
+		if in.appendedBytes > turnBytesMax && in.fault == nil {
+			in.fault = fmt.Errorf("cannot append to %s: the entries of a turn exceed %d bytes", l.title(), turnBytesMax)
+		}
+		view := in.logs[l.name]
+		position, view.appended = view.end(), append(view.appended, texts...)
+		in.logs[l.name] = view
+	})
+	return position
+}
+
+// DropBefore deletes the entries below a position, and the others keep theirs. A position beyond
+// End fails the turn when it returns.
+func (l *Log[E]) DropBefore(t AnyTurn, position int) {
+	var err error
+	if end := l.End(t); position > end {
+		err = fmt.Errorf("cannot drop the entries before %d: %s ends at %d", position, l.title(), end)
+	}
+	in := t.recorder()
+	in.record(err, func() {
+		view := in.logs[l.name]
+		view.first = max(view.first, position)
+		in.logs[l.name] = view
+	})
+}
+
+// Read returns up to limit entries from the position start on, including those of this turn. A
+// start of -20 means the last 20 entries, or fewer. A negative limit reads to the end.
+func (l *Log[E]) Read(c AnyContext, start, limit int) ([]E, error) {
+	view := l.view(c)
+	if start < 0 {
+		start = max(view.first, view.end()+start)
+	}
+	if start < view.first || start > view.end() {
+		const format = "cannot read %s from %d: its first position is %d, and its end is %d"
+		return nil, fmt.Errorf(format, l.title(), start, view.first, view.end())
+	}
+	if rest := view.end() - start; limit < 0 || limit > rest {
+		limit = rest
+	}
+	found, err := l.fetch(c.running(), view, start, limit)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read %s: %w", l.title(), err)
+	}
+	entries := make([]E, len(found))
+	for index, each := range found {
+		if l.upgrade != nil && each.Version < c.running().version() {
+			entries[index], err = l.upgrade(each.Value, each.Version)
+		} else {
+			entries[index], err = l.decode(each.Value, start+index)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return entries, nil
+}
+
+// fetch returns a range of entries: the saved ones, and then those of the turn.
+func (l *Log[E]) fetch(in *invocation, view logView, start, limit int) (found []entry, err error) {
+	own := view.appended[max(0, start-view.saved.End):max(0, start+limit-view.saved.End)]
+	size := sizeOf(own) + (limit-len(own))*rowBytes
+	if err = in.ctx.Err(); err == nil && len(own) < limit && size <= readBytesMax {
+		found, err = in.dispatcher.backend.readLog(in.ctx, in.line, l.name, start, limit-len(own))
+	}
+	for _, each := range found {
+		size += len(each.Value)
+	}
+	if size > readBytesMax {
+		return nil, fmt.Errorf("this read exceeds %d bytes: read it in pages, with a limit", readBytesMax)
+	}
+	for _, text := range own {
+		found = append(found, entry{in.version(), text})
+	}
+	return found, err
+}
+
+func (l *Log[E]) title() string { return l.kind + "." + l.name }
+
+// view returns the log as a method sees it now. It panics for a method of another kind.
+func (l *Log[E]) view(c AnyContext) logView {
+	in := c.running()
+	in.mutex.Lock()
+	defer in.mutex.Unlock()
+	view, found := in.logs[l.name]
+	if !found || in.line.Kind != l.kind {
+		panic(fmt.Sprintf("parti: %s cannot use the log %s", in.title(), l.title()))
+	}
+	return view
+}
+
+func (l *Log[E]) encode(entries []E, position int) (texts []json.RawMessage, err error) {
+	texts = make([]json.RawMessage, len(entries))
+	for index := range entries {
+		texts[index], err = encode(&entries[index], l.title()+indexStep(position+index), saved)
+		if err == nil && !isPlain(reflect.TypeFor[E]()) {
+			_, err = l.decode(texts[index], position+index)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return texts, nil
+}
+
+// decode reads an entry as a shared method's state is read.
+func (l *Log[E]) decode(data json.RawMessage, position int) (value E, err error) {
+	var probe E
+	if json.Unmarshal(data, &probe) == nil && bytes.Equal(show(&probe), data) {
+		return probe, nil // the usual case: this code appended it
+	}
+	var reader stateReader
+	known := reader.known(reflect.TypeFor[E](), data, nil, l.title()+"[*]")
+	for _, path := range reader.unknown {
+		warnOnce("this code does not read a field of saved entries; if it was renamed, use WithUpgrade", path)
+	}
+	err = decode(known, &value, l.title()+indexStep(position), false)
+	return value, err
+}
+
+// bounds are the first kept position of a saved log, and the position of its next entry.
+type bounds struct {
+	First int `json:"first"`
+	End   int `json:"end"`
+}
+
+// entry is a saved entry, with the version of the code that appended it.
+type entry struct {
+	Version int             `json:"version"`
+	Value   json.RawMessage `json:"value"`
+}
+
+// logView is a log with the changes of one turn.
+type logView struct {
+	saved    bounds
+	first    int
+	appended []json.RawMessage
+}
+
+func (v logView) end() int { return v.saved.End + len(v.appended) }
+
+func viewsOf(logs map[string]bounds) (views map[string]logView) {
+	for name, saved := range logs {
+		views = with(views, name, logView{saved: saved, first: saved.First})
+	}
+	return views
+}
+
+// addLogChanges puts the changes of a turn that has ended into its answer.
+func (in *invocation) addLogChanges(done *answer) {
+	for name, view := range in.logs {
+		if len(view.appended) > 0 {
+			done.Append = with(done.Append, name, view.appended)
+		}
+		if view.first > view.saved.First {
+			done.DropBefore = with(done.DropBefore, name, view.first)
+		}
+	}
+}
+
+// with sets a key of a map, which it creates if it is nil, and returns the map.
+func with[V any](all map[string]V, key string, value V) map[string]V {
+	if all == nil {
+		all = map[string]V{}
+	}
+	all[key] = value
+	return all
+}
+
+func sizeOf(texts []json.RawMessage) (size int) {
+	for _, text := range texts {
+		size += len(text) + rowBytes
+	}
+	return size
+}
+
+// readLog reads entries at the URL that the host has put into a line.
+func (c *Client) readLog(ctx context.Context, l *line, name string, start, limit int) ([]entry, error) {
+	address, err := url.Parse(l.Read)
+	if err != nil {
+		return nil, err
+	}
+	host, query := *c.transport, address.Query()
+	host.url = address.Scheme + "://" + address.Host
+	query.Set("log", name)
+	query.Set("start", strconv.Itoa(start))
+	query.Set("limit", strconv.Itoa(limit))
+	refusals := []int{http.StatusBadRequest, http.StatusForbidden, http.StatusGone,
+		http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity, http.StatusServiceUnavailable}
+	got, err := host.do(ctx, request{method: "GET", path: address.Path, query: query, accept: refusals, repeatable: true})
+	if err != nil {
+		return nil, err
+	}
+	if got.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s", bytes.TrimSpace(got.data))
+	}
+	var body struct{ Entries []entry }
+	err = json.Unmarshal(got.data, &body)
+	return body.Entries, err
+}
