@@ -258,7 +258,9 @@ function addMethods(kind: { code: Code }, mode: Mode, given: object = {}): void 
     if (options?.onCancel) {
       const { onCancel } = options;
       method.resumable = { on_cancel: `${name}:onCancel` };
-      const turn: Method["run"] = async (...args) => void (await onCancel.apply(kind, args));
+      const turn: Method["run"] = async (...args) => {
+        await onCancel.apply(kind, args); // its result is ignored, so it need not be JSON
+      };
       addMethods(kind, "turn", { [`${name}:onCancel`]: turn });
     }
   }
