@@ -107,6 +107,7 @@ paths:
           description: >-
             The result, saved once. A request that accepts text/event-stream gets one event with an
             id and `chunk` for each chunk, and last `end`, or `error` with the body of a failure.
+            The header Parti-Undefined marks a null that stands for JavaScript's undefined.
           headers: &call_id {Parti-Call-Id: {required: true, schema: {type: string}}}
           content: {application/json: {schema: {}}, text/event-stream: {}}
         "404": *failure

@@ -137,6 +137,44 @@ class NewProfile(parti.Entity, name="Profile"):
         return [self.level, self.points, self.terms.days, self.terms.fee]
 
 
+@dataclass
+class Entry:
+    author: str
+    size: float
+    tags: list[str]
+
+
+ENTRY = Entry("python", 1e21, ["é\0🍎"])
+
+
+async def appended(entries: parti.Log[Entry]) -> list[Entry]:
+    entries.append(ENTRY)
+    return await entries.read(0)
+
+
+class OldDiary(parti.Entity, name="Diary"):
+    pages: parti.Log[Entry]
+    notes: list[Entry] = []  # noqa: RUF012 - copied for each entity
+
+    async def write(self) -> list[Entry]:
+        return await appended(self.pages)
+
+    async def note(self) -> list[Entry]:
+        self.notes.append(ENTRY)
+        return self.notes
+
+
+class NewDiary(parti.Entity, name="Diary"):
+    pages: parti.Log[Entry]
+    notes: parti.Log[Entry]
+
+    async def write(self) -> list[Entry]:
+        return await appended(self.pages)
+
+    async def note(self) -> list[Entry]:
+        return await appended(self.notes)
+
+
 async def outcomes(client: parti.Client, row: Row) -> dict[str, str]:
     kind, box = kind_of(row, row.name)
     entity = client.entity(kind, "python", timeout=TIMEOUT_S)
@@ -180,5 +218,5 @@ if __name__ == "__main__":
         for row in ROWS:
             name = f"{row.name}Removed"
             kinds.append(kind_of(row, name)[0] if is_old else without_payload(name))
-        profile = OldProfile if is_old else NewProfile
-        parti.EntityWorker(profile, *kinds, store=sys.argv[2]).run_forever()
+        kinds += [OldProfile, OldDiary] if is_old else [NewProfile, NewDiary]
+        parti.EntityWorker(*kinds, store=sys.argv[2]).run_forever()

@@ -35,12 +35,15 @@ class Run:
         self.outcomes = {}
         self.profiles = {pair: [] for pair in PAIRS}
         self.logs = {}
+        self.pages = []  # what each deployment has read from one log after appending to it
+        self.notes = {}  # by pair: a list of the sender that the receiver has turned into a log
 
     def write(self, language):
         self.programs.deploy(language, "old")
         self._step("put", sender=language)
         for receiver in LANGUAGES:
             self._profile("fill", language, receiver)
+            self._note(language, receiver)
             for name, found in self.programs.call_from(receiver).items():
                 if "argument" in found:
                     self.outcomes["argument", receiver, language, name] = found["argument"]
@@ -53,6 +56,7 @@ class Run:
         self._step("check", receiver=language)
         for sender in LANGUAGES:
             self._profile("edit", sender, language)
+            self._note(sender, language)
         self.logs[language] = self.programs.log()[before:]
 
     def read_again(self, language):
@@ -60,6 +64,12 @@ class Run:
         self._step("check", sender=language)
         for receiver in LANGUAGES:
             self._profile("read", language, receiver)
+
+    def write_page(self):
+        self.pages.append(self.programs.deployment.call("Diary.write", "pages"))
+
+    def _note(self, *pair):
+        self.notes[pair] = self.programs.deployment.call("Diary.note", "-".join(pair))
 
     def _profile(self, method, *pair):
         answer = self.programs.deployment.call(f"Profile.{method}", "-".join(pair))
@@ -97,6 +107,7 @@ def run(tmp_path_factory):
         for step in (run.write, run.rewrite, run.read_again):
             for language in LANGUAGES:
                 step(language)
+                run.write_page()
     return run
 
 
@@ -126,3 +137,17 @@ def test_added_fields_get_their_defaults_and_removed_or_renamed_ones_are_kept(ru
 @pytest.mark.parametrize("language", LANGUAGES)
 def test_a_renamed_field_is_logged(run, language):
     assert "bought" in run.logs[language]
+
+
+def entries(authors):
+    return {"ok": [{"author": x, "size": 1e21, "tags": ["é\0🍎"]} for x in authors]}
+
+
+def test_each_language_reads_the_entries_that_all_have_appended_to_a_log(run):
+    authors = LANGUAGES * 3
+    assert run.pages == [entries(authors[: count + 1]) for count in range(len(authors))]
+
+
+@pytest.mark.parametrize("pair", PAIRS, ids="-".join)
+def test_a_list_of_one_language_becomes_a_log_in_another(run, pair):
+    assert run.notes[pair] == entries(pair)

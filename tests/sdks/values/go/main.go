@@ -147,7 +147,7 @@ func outcome(verdict string, err error) string {
 func main() {
 	addRows()
 	if os.Args[1] != "call" {
-		log.Fatal(parti.Serve(append(kinds, profile(os.Args[1] == "old"))...))
+		log.Fatal(parti.Serve(append(kinds, profile(os.Args[1] == "old"), diary(os.Args[1] == "old"))...))
 	}
 	client, err := parti.NewClient("")
 	if err != nil {

@@ -1,7 +1,7 @@
 // The table's program in TypeScript: see ../python_app.py. The test writes table.mts.
 
 import { inspect, isDeepStrictEqual } from "node:util";
-import { call, entity, EntityError, serve } from "parti";
+import { call, entity, EntityError, log, type Log, serve } from "parti";
 import { ABSENT, rows } from "./table.mjs";
 
 type Box = { payload: unknown };
@@ -72,6 +72,22 @@ const NewProfile = entity("Profile", {
   },
 });
 
+const entry = { author: "typescript", size: 1e21, tags: ["é\0🍎"] };
+type Entry = typeof entry;
+const appended = (entries: Log<Entry>) => (entries.append(entry), entries.read(0));
+
+const OldDiary = entity("Diary", {
+  state: { notes: [] as Entry[] },
+  logs: { pages: log<Entry>() },
+  turns: { write: (c) => appended(c.logs.pages), note: (c) => (c.state.notes.push(entry), c.state.notes) },
+});
+
+const NewDiary = entity("Diary", {
+  state: {},
+  logs: { pages: log<Entry>(), notes: log<Entry>() },
+  turns: { write: (c) => appended(c.logs.pages), note: (c) => appended(c.logs.notes) },
+});
+
 async function outcomes(name: string, value: unknown) {
   const remote = call(kindOf(name, value), "typescript");
   const places = {
@@ -104,6 +120,7 @@ if (mode === "call") {
   const removed = mode === "old" ? kindOf : withoutPayload;
   await serve(
     mode === "old" ? OldProfile : NewProfile,
+    mode === "old" ? OldDiary : NewDiary,
     ...rows.flatMap(([name, value]) => [kindOf(name, value), removed(`${name}Removed`, value)]),
   );
 }
