@@ -144,7 +144,7 @@ async def test_concurrent_turns_read_the_unsaved_entries_of_their_predecessors(
     box: Sandbox, store: Tapped, outage
 ) -> None:
     ledger, gate = box.entity(Ledger, "a"), store.hold_call("commit")
-    calls = gather(*(ledger.add_next() for _ in range(20)))
+    calls = gather(*(ledger.add_next() for _ in range(20)), return_exceptions=True)
     await gate.reached.wait()
     if outage:
         store.once["commit"] = store.once["load"] = _fail
@@ -153,7 +153,7 @@ async def test_concurrent_turns_read_the_unsaved_entries_of_their_predecessors(
     if outage:
         await until(lambda: box.worker.entity_counts.store_failures >= 2)
         store.away = False
-    await calls
+    assert [x for x in await calls if isinstance(x, Exception)] == []
     assert await ledger.page() == [*range(1, 21)]
 
 
