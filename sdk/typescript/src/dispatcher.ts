@@ -198,8 +198,10 @@ function upgraded({ state, version, kind }: Line, code: Code): Line["state"] {
   if (state === null || version === code.version || !upgrade) return state;
   return shape.upgrade(state, (saved) => {
     const converted = upgrade(saved, version);
-    if (isPlainObject(converted)) return converted;
-    throw new TypeError(`upgrade of ${kind} must return an object`);
+    if (!isPlainObject(converted)) throw new TypeError(`upgrade of ${kind} must return an object`);
+    const log = Object.keys(converted).find((name) => code.logs.has(name));
+    if (log === undefined) return converted;
+    throw new TypeError(`upgrade of ${kind} returns ${log}, which is a log: append in a turn`);
   });
 }
 

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
 import { z } from "zod";
-import { entity } from "../src/index.js";
+import { entity, log as declareLog } from "../src/index.js";
 import { Sandbox } from "../src/testing.js";
 import { captureLog, until } from "./support.js";
 
@@ -252,4 +252,19 @@ test("a schema that cannot work is refused", () => {
   assert.throws(() => entity("A", { state: {}, turns, args: { ad: [] } }), /ad, which is not/);
   // @ts-expect-error: the schema does not fit the parameter
   entity("A", { state: {}, turns, args: { add: [z.string()] } });
+});
+
+test("an upgrade cannot return the entries of a log, which a schema would drop", async () => {
+  const Old = entity("Chat", { state: { said: ["a"] }, turns: { run: () => 0 } });
+  const New = entity("Chat", {
+    state: z.object({ n: z.number().default(0) }),
+    logs: { lines: declareLog<string>() },
+    version: 2,
+    upgrade: (saved) => ({ n: 0, lines: saved.said }),
+    turns: { run: () => 0 },
+  });
+  const sandbox = new Sandbox(Old);
+  await sandbox.entity(Old, "a").run();
+  sandbox.restart(New);
+  await assert.rejects(sandbox.entity(New, "a").run(), /returns lines, which is a log/);
 });
