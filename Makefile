@@ -138,10 +138,11 @@ mutants: test-deps ## Check that the tests detect every mutant
 	$(BIN)/python -m tests.mutants
 
 FUZZ_SECONDS ?= 120
-fuzz: $(STAMP) ## Fuzz the HTTP/2 parser and the gateway's gRPC for FUZZ_SECONDS each; installs atheris into build/fuzz
+fuzz: $(STAMP) ## Fuzz the HTTP/2 parser and the gateway's gRPC and HTTP for FUZZ_SECONDS each; installs atheris into build/fuzz
 	$(UV) install --target build/fuzz/packages "atheris>=2.3"
 	PYTHONPATH=build/fuzz/packages $(BIN)/python -m tests.parti_http2.fuzz build/fuzz $(FUZZ_SECONDS)
 	PYTHONPATH=build/fuzz/packages $(BIN)/python -m tests.parti_gateway.fuzz_grpc build/fuzz/grpc $(FUZZ_SECONDS)
+	PYTHONPATH=build/fuzz/packages $(BIN)/python -m tests.parti_gateway.fuzz_http build/fuzz/http $(FUZZ_SECONDS)
 
 dependencies: $(STAMP) ## Try parti with the oldest and the newest packages that it allows
 	$(BIN)/python tools/dependency_range.py

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import importlib
+import logging
 import re
 import socket
 import sys
@@ -16,6 +17,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import ClassVar
 
 CLIENT, SERVER, TICK, MOVE, LEASE = b"<c>", b"<s>", b"<t>", b"<m>", b"<l>"
 LEAVE, FULL, HANG_UP, BULK = b"<x>", b"<f>", b"<h>", b"<b>"
@@ -80,6 +82,7 @@ class Transport(asyncio.Transport):
     def __init__(self):
         super().__init__()
         self.written, self.closed, self.protocol = b"", False, None
+        self.is_paused = False
 
     def set_protocol(self, protocol):
         self.protocol = protocol
@@ -89,6 +92,8 @@ class Transport(asyncio.Transport):
 
     def abort(self):
         self.closed = True
+
+    close = abort
 
     def is_closing(self):
         return self.closed
@@ -102,27 +107,45 @@ class Transport(asyncio.Transport):
     def write_eof(self):
         pass
 
+    def pause_reading(self):
+        self.is_paused = True
+
+    def resume_reading(self):
+        self.is_paused = False
+
 
 class Conversation:
     """One gateway that owns its only partition, with one client. Its server is `listener`."""
+
+    settings: ClassVar = {
+        "routes": ROUTES,
+        "evict_path": "/a/Forget",
+        "traces": True,
+        "speaks_grpc": True,
+    }
+    greeting = b"\0\0\0\4" + bytes(5)  # the server's SETTINGS
+    bulk = b"\0\x40\0\0\0\0\0\0\1" + bytes(16_384)  # a full DATA frame on stream 1
 
     def __init__(self, listener):
         from parti_gateway import control  # noqa: PLC0415
         from parti_gateway.context import Context  # noqa: PLC0415
         from parti_gateway.gateway import Gateway  # noqa: PLC0415
         from parti_gateway.links.network import Network  # noqa: PLC0415
-        from tests.parti_http2.echo import OPENING  # noqa: PLC0415
 
         self.control, self.listener = control, listener
         self.now_ms, self.epoch, self.is_full = 1_000, 0, False
         self.servers = {}  # what each connection has received
         where = {"server_host": "localhost", "server_socket": listener.getsockname()}
-        more = {"evict_path": "/a/Forget", "traces": True, "speaks_grpc": True}
-        context = Context(control.Settings(routes=ROUTES, **where, **more), lambda: self.now_ms, id)
+        context = Context(control.Settings(**where, **self.settings), lambda: self.now_ms, id)
         self.gateway = Gateway(context, Network(), lambda: None, 4)
         self.gateway.apply(control.Identity("test", 0, 1))
         self.grant()
         self.client = Transport()
+        self.connect()
+
+    def connect(self):
+        from tests.parti_http2.echo import OPENING  # noqa: PLC0415
+
         self.gateway.clients.grpc.adopt(self.client, b"127.0.0.1", OPENING)
 
     def grant(self):
@@ -145,8 +168,8 @@ class Conversation:
             gateway.apply(control.Lease(0))
         elif mark == LEAVE:
             gateway.apply(control.Leave(self.now_ms + 6_000))
-        elif mark == BULK:  # a full DATA frame on stream 1, which keeps the inputs small
-            data = b"\0\x40\0\0\0\0\0\0\1" + bytes(16_384) + data
+        elif mark == BULK:  # this keeps the inputs small
+            data = self.bulk + data
         elif mark == FULL:
             self.is_full = not self.is_full
             protocol = self.client.protocol
@@ -154,7 +177,7 @@ class Conversation:
         if mark in (SERVER, HANG_UP) and server is not None:
             with suppress(OSError):
                 server.send(data) if mark == SERVER else server.shutdown(socket.SHUT_WR)
-        elif data and not self.client.closed:
+        elif data and not self.client.closed and not self.client.is_paused:
             self.client.protocol.data_received(data)
         await self.settle()
 
@@ -166,15 +189,13 @@ class Conversation:
                 accepted.setblocking(False)
                 self.servers[accepted] = b""
                 with suppress(OSError):
-                    accepted.send(b"\0\0\0\4" + bytes(5))  # SETTINGS
+                    accepted.send(self.greeting)
         for server in self.servers:
             with suppress(OSError):
                 self.servers[server] += server.recv(120 << 10)
 
     async def end(self):
         """Close everything, check the invariants, and return the number of calls at the server."""
-        from tests.parti_http2.echo import split_frames  # noqa: PLC0415
-
         gateway = self.gateway
         self.client.protocol.connection_lost(None)
         await self.settle()
@@ -187,6 +208,11 @@ class Conversation:
         for server in self.servers:
             server.close()
         assert counts == (0, 0, 0, 0)
+        return self.check()
+
+    def check(self):
+        from tests.parti_http2.echo import split_frames  # noqa: PLC0415
+
         split_frames(self.client.written)
         return sum(map(valid_calls, self.servers.values()))
 
@@ -208,10 +234,10 @@ def valid_calls(received):
     return sum(request.path != b"/a/Forget" for request in requests)
 
 
-async def converse(listener, data):
+async def converse(kind, listener, data):
     errors = []
     asyncio.get_running_loop().set_exception_handler(lambda _loop, details: errors.append(details))
-    conversation = Conversation(listener)
+    conversation = kind(listener)
     parts = [CLIENT, *MARKS.split(data)][:80]
     for mark, part in zip(parts[::2], parts[1::2], strict=True):
         await conversation.play(mark, part)
@@ -221,7 +247,7 @@ async def converse(listener, data):
 
 
 @contextmanager
-def conversations():
+def conversations(kind=Conversation):
     """Yield a function that plays one input, and returns how many calls have reached the server."""
     with (
         TemporaryDirectory(prefix="parti-") as folder,
@@ -229,25 +255,26 @@ def conversations():
         asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner,
     ):
         listener.setblocking(False)
-        play = partial(converse, listener)
+        play = partial(converse, kind, listener)
         yield lambda data: runner.get_loop().run_until_complete(play(data))
 
 
-def main():
+def fuzz(kind, make_seeds):
     import atheris  # noqa: PLC0415  # installed only by `make fuzz`
 
     with atheris.instrument_imports(include=["parti_http2", "parti_gateway"]):
         importlib.import_module("parti_gateway.gateway")
     folder, seconds = Path(sys.argv[1]), sys.argv[2]
+    logging.disable()
     corpus = folder / "corpus"
     corpus.mkdir(parents=True, exist_ok=True)
-    for number, seed in enumerate(seeds()):
+    for number, seed in enumerate(make_seeds()):
         (corpus / f"seed-{number}").write_bytes(seed)
     options = [f"-max_total_time={seconds}", f"-artifact_prefix={folder}/", "-timeout=20"]
-    with conversations() as play:
+    with conversations(kind) as play:
         atheris.Setup([sys.argv[0], str(corpus), *options], lambda data: play(data) and None)
         atheris.Fuzz()
 
 
 if __name__ == "__main__":
-    main()
+    fuzz(Conversation, seeds)

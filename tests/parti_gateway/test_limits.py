@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from parti_gateway import limits
-from parti_gateway.origin import dispatch
+from tests.parti_gateway import fuzz_grpc, fuzz_http
 from tests.parti_gateway.rig import running_rig
 from tests.parti_gateway.wire import frame, request, response
 
@@ -169,15 +169,16 @@ async def test_at_the_limit_a_body_that_pauses_makes_room():
         assert await slow.ending() == (b"", "reset")
 
 
-async def test_requests_beyond_the_waiting_limit_are_refused_at_once(rig, monkeypatch):
-    monkeypatch.setattr(dispatch, "WAITING_MAX", 1)
+async def test_requests_beyond_the_waiting_limit_are_refused_at_once(rig):
     rig.publish(None)
+    others = limits.WAITING_MAX - 1
+    rig.origin.gateway.dispatcher.waiting.update(dict.fromkeys(range(others)))
     first = await rig.origin.send("/docs/a")
-    await rig.until_waiting()
+    await rig.until_waiting(others + 1)
     second = await rig.origin.send("/docs/a")
     assert (await second.read_response()).failure == (503, "OVERLOADED", "no")
     first.close()
-    await rig.until_waiting(0)
+    await rig.until_waiting(others)
 
 
 async def test_many_large_streams_share_a_congested_link(either_rig):
@@ -191,3 +192,9 @@ async def test_many_large_streams_share_a_congested_link(either_rig):
     await asyncio.gather(*(echo() for _ in clients))
     answers = await asyncio.gather(*(client.read_response() for client in clients))
     assert [answer.body == body for answer in answers] == [True] * len(clients)
+
+
+def test_most_seeds_of_the_fuzzer_reach_the_server_and_all_leave_nothing_behind():
+    with fuzz_grpc.conversations(fuzz_http.HttpConversation) as converse:
+        served = [converse(seed) for seed in fuzz_http.seeds()]
+    assert served.count(0) < len(served) / 3
