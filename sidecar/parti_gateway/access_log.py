@@ -69,6 +69,12 @@ class AccessLog:
         path = entry.target
         if _UNSAFE.search(path):
             path = _UNSAFE.sub(lambda found: b"%%%02X" % found[0][0], path)
+        if self._as_json:
+            self._lines.append(self._json_line(entry, path.decode(), now_ms - entry.began_ms))
+        else:
+            self._lines.append(self._line_for_people(entry, path.decode(), now_ms - entry.began_ms))
+
+    def _json_line(self, entry: Entry, path: str, duration_ms: int) -> bytes:
         line: dict[str, object] = {
             "time": self._time,
             "level": "info",
@@ -77,22 +83,26 @@ class AccessLog:
             "member": self._member,
             "client": entry.client.decode(),
             "method": entry.method.decode(),
-            "path": path.decode(),
+            "path": path,
             "status": entry.status,
             "bytes": entry.sent_bytes,
-            "duration_ms": now_ms - entry.began_ms,
+            "duration_ms": duration_ms,
             "partition": entry.partition,
             "owner": entry.owner,
             "reason": entry.reason,
         }
-        self._lines.append(_encode(line) if self._as_json else _for_people(line))
+        return _encode(line)
+
+    def _line_for_people(self, entry: Entry, path: str, duration_ms: int) -> bytes:
+        routed = f" partition={entry.partition} owner={entry.owner}" if entry.owner else ""
+        reason = f" reason={entry.reason}" if entry.reason else ""
+        return (
+            f"{self._time} INFO    request member={self._member} client={entry.client.decode()} "
+            f"method={entry.method.decode()} path={path} status={entry.status} "
+            f"bytes={entry.sent_bytes} duration_ms={duration_ms}{routed}{reason}"
+        ).encode()
 
     def flush(self) -> int:
         """Write the collected lines; return how many were dropped."""
         lines, self._lines = self._lines, []
         return 0 if not lines or self._write(b"\n".join(lines) + b"\n") else len(lines)
-
-
-def _for_people(line: dict[str, object]) -> bytes:
-    values = [f"{name}={value}" for name, value in list(line.items())[4:] if value or value == 0]
-    return f"{line['time']} INFO    request {' '.join(values)}".encode()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from parti_gateway.http.fields import MalformedError, read_fields, read_repaired_fields
+from parti_gateway.http.fields import MalformedError, field_lines, read_fields, read_repaired_fields
 from parti_gateway.limits import HEAD_BYTES_MAX
 
 _SIZE_LINE: Final = re.compile(rb"0*([0-9A-Fa-f]{1,15})[ \t]*+(?:;[\t\x20-\x7e\x80-\xff]*+)?\r\n")
@@ -22,7 +22,7 @@ def chunk(data: bytes) -> bytes:
 
 def last_chunk(trailers: list[tuple[bytes, bytes]]) -> bytes:
     """Return the end of a chunked body."""
-    return b"0\r\n%b\r\n" % b"".join([b"%b: %b\r\n" % field for field in trailers])
+    return b"0\r\n%b\r\n" % field_lines(trailers)
 
 
 class ChunkedBody:

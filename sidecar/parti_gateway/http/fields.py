@@ -14,9 +14,11 @@ HOP_BY_HOP: Final = frozenset(
     (b"connection", b"keep-alive", b"proxy-connection", b"te", b"trailer", b"upgrade")
 )
 
-_NAME: Final = rb"([-!#$%&'*+.^_`|~0-9A-Za-z]++):"
-_FIELD: Final = re.compile(rb"(?m)^" + _NAME + rb"[ \t]*+([\t\x20-\x7e\x80-\xff]*+)\r\n")
-_START_OF_FIELD: Final = re.compile(_NAME)
+NAME: Final = rb"[-!#$%&'*+.^_`|~0-9A-Za-z]++"
+VALUE: Final = rb"[\t\x20-\x7e\x80-\xff]*+"
+
+_FIELD: Final = re.compile(rb"(?m)^(%b):[ \t]*+(%b)\r\n" % (NAME, VALUE))
+_START_OF_FIELD: Final = re.compile(NAME + b":")
 _FOLD: Final = re.compile(rb"\r?\n[ \t]+")
 _LINE_END: Final = re.compile(rb"\r?\n")
 _SPACED_NAME: Final = re.compile(rb"(?m)^([^\s:]++)[ \t]++:")
@@ -39,11 +41,13 @@ def read_fields(lines: bytes) -> list[tuple[bytes, bytes]]:
 
 def read_repaired_fields(lines: bytes) -> list[tuple[bytes, bytes]]:
     """Like `read_fields`, but repair what a proxy must or may repair in a response."""
-    try:
-        return read_fields(lines)
-    except MalformedError:
-        lines = _LINE_END.sub(b"\r\n", _FOLD.sub(b" ", lines))
-        return read_fields(_SPACED_NAME.sub(rb"\1:", lines))
+    lines = _LINE_END.sub(b"\r\n", _FOLD.sub(b" ", lines))
+    return read_fields(_SPACED_NAME.sub(rb"\1:", lines))
+
+
+def field_lines(fields: list[tuple[bytes, bytes]]) -> bytes:
+    """Return the fields as lines."""
+    return b"".join([b"%b: %b\r\n" % field for field in fields])
 
 
 def list_items(values: list[bytes]) -> list[bytes]:

@@ -6,7 +6,15 @@ import re
 from typing import Final
 
 from parti_gateway.http.chunks import ChunkedBody, chunk, last_chunk
-from parti_gateway.http.fields import HOP_BY_HOP, MalformedError, list_items, read_repaired_fields
+from parti_gateway.http.fields import (
+    HOP_BY_HOP,
+    NAME,
+    VALUE,
+    MalformedError,
+    field_lines,
+    list_items,
+    read_repaired_fields,
+)
 from parti_gateway.limits import RESPONSE_HEAD_BYTES_MAX
 
 # Properties of the request that affect its response.
@@ -18,10 +26,15 @@ SWITCHING_PROTOCOLS: Final = 101
 ERROR_STATUS_MIN: Final = 400  # a server that answers so does not get the rest of the request
 _UNKNOWN: Final = -1  # the length of a body that is chunked, or lasts until the connection closes
 _SPECIAL: Final = HOP_BY_HOP | frozenset((b"content-length", b"transfer-encoding"))
+_USUAL_OPTIONS: Final = frozenset((b"close", b"keep-alive", b"upgrade"))
+# A head is matched as a whole, and most lines are passed on unparsed. Here a line runs from a line
+# feed to a carriage return, because a pattern that begins with a fixed byte is found quickly.
+_STATUS: Final = rb"HTTP/1\.([0-9]) ++([1-9][0-9][0-9])(?: (%b))?" % VALUE
+_HEAD: Final = re.compile(_STATUS + rb"\r((?:\n%b:%b\r)*)\n\r\n" % (NAME, VALUE))
+_SPECIAL_LINE: Final = re.compile(rb"\n((?i:%b)):[ \t]*+([^\r]*+)\r" % b"|".join(sorted(_SPECIAL)))
+_LINE: Final = re.compile(rb"(\n([^:]++)[^\r]*+\r)")
+_STATUS_LINE: Final = re.compile(rb"(%b)\r?\n" % _STATUS)
 _HEAD_END: Final = re.compile(rb"\n\r?\n")
-_STATUS_LINE: Final = re.compile(
-    rb"HTTP/1\.([0-9]) ++([1-9][0-9][0-9])(?: ([\t\x20-\x7e\x80-\xff]*+))?\r?\n"
-)
 _NO_STATUS_LINE: Final = "it does not begin with a line such as HTTP/1.1 200 OK"
 
 
@@ -94,62 +107,53 @@ class ResponseReader:
     def _read_heads(self, data: bytes) -> bytes:
         """Read the heads that `data` completes; return what follows the final one."""
         while not self.status:
-            data = data.lstrip(b"\r\n")
-            end = _HEAD_END.search(data, 0, RESPONSE_HEAD_BYTES_MAX)
-            if end is None:
-                if not b"HTTP/1.".startswith(data[:7]):
-                    raise MalformedError(_NO_STATUS_LINE)
-                if len(data) >= RESPONSE_HEAD_BYTES_MAX:
-                    raise MalformedError(f"its head exceeds {RESPONSE_HEAD_BYTES_MAX} bytes")
-                self._partial = data
-                return b""
-            line = _STATUS_LINE.match(data)
-            if line is None:
-                raise MalformedError(_NO_STATUS_LINE)
-            self._read_head(line, data[line.end() : end.start() + 1])
-            data = data[end.end() :]
+            head = _HEAD.match(data, 0, RESPONSE_HEAD_BYTES_MAX)
+            if head is None:
+                data = data.lstrip(b"\r\n")
+                end = _end_of_head(data)
+                if not end:
+                    self._partial = data
+                    return b""
+                self._read_head(_repaired(data[:end]))
+                data = data[end:]
+            else:
+                self._read_head(head)
+                data = data[head.end() :]
         return data
 
-    def _read_head(self, line: re.Match[bytes], field_lines: bytes) -> None:
-        status = int(line[2])
-        kept: list[tuple[bytes, bytes]] = []
+    def _read_head(self, head: re.Match[bytes]) -> None:
+        minor, digits, phrase, lines = head.groups(b"")
+        status = int(digits)
+        parts: list[bytes] = _SPECIAL_LINE.split(lines)  # other lines, a name, its value, and so on
         special: dict[bytes, list[bytes]] = {}
-        for field in read_repaired_fields(field_lines):
-            name = field[0].lower()
-            if name in _SPECIAL:
-                special.setdefault(name, []).append(field[1])
-            else:
-                kept.append(field)
+        for at in range(1, len(parts), 3):
+            special.setdefault(parts[at].lower(), []).append(parts[at + 1])
+        lines, own = b"".join(parts[::3]), b""
         options: list[bytes] = []
         if b"connection" in special:
             options = list_items(special[b"connection"])
-            if options != [b"keep-alive"]:
-                kept = [field for field in kept if field[0].lower() not in options]
+            if not _USUAL_OPTIONS.issuperset(options):
+                lines = _without(lines, set(options))
         if status == SWITCHING_PROTOCOLS:
             if not self._flags & FOR_UPGRADE or b"upgrade" not in special:
                 raise MalformedError("its status 101 does not answer a WebSocket upgrade")
-            kept += ((b"Connection", b"Upgrade"), (b"Upgrade", b"websocket"))
+            own = b"Connection: Upgrade\r\nUpgrade: websocket\r\n"
         elif status >= 200:
-            stays_open = b"keep-alive" in options if line[1] == b"0" else b"close" not in options
+            stays_open = b"keep-alive" in options if minor == b"0" else b"close" not in options
             self.is_reusable = stays_open and not self._flags & FOR_UPGRADE
-            self._read_framing(status, special, kept)
-        lines = b"".join([b"%b: %b\r\n" % field for field in kept])
-        head = b"HTTP/1.1 %d %b\r\n%b\r\n" % (status, line[3] or b"", lines)
+            own = self._read_framing(status, special)
+        written = b"".join([b"HTTP/1.1 ", digits, b" ", phrase, b"\r", lines, b"\n", own, b"\r\n"])
         if status >= 200 or status == SWITCHING_PROTOCOLS:
-            self.status, self.head = status, head
+            self.status, self.head = status, written
         elif not self._flags & FOR_HTTP10:
-            self.interim += head
+            self.interim += written
 
-    def _read_framing(
-        self, status: int, special: dict[bytes, list[bytes]], kept: list[tuple[bytes, bytes]]
-    ) -> None:
-        """Find where the body ends (RFC 9112, section 6.3), and add the client's framing."""
+    def _read_framing(self, status: int, special: dict[bytes, list[bytes]]) -> bytes:
+        """Find where the body ends (RFC 9112, section 6.3); return the client's framing headers."""
         lengths, codings = special.get(b"content-length"), special.get(b"transfer-encoding")
         if codings is not None and set(list_items(codings)) != {b"chunked"}:
             raise MalformedError("its Transfer-Encoding is not chunked")
         length = _UNKNOWN if lengths is None or codings is not None else _length_of(lengths)
-        if length != _UNKNOWN and (status != 204 or not length):
-            kept.append((b"Content-Length", b"%d" % length))
         if self._flags & FOR_HEAD or status in (204, 304):
             self._remaining = 0
             # Some servers send a body nevertheless, which would look like the next response.
@@ -160,10 +164,38 @@ class ResponseReader:
         else:
             self._chunked = None if codings is None else ChunkedBody(is_lenient=True)
             self.is_reusable = self.is_reusable and codings is not None and lengths is None
-            if not self._flags & FOR_HTTP10:
-                self._sends_chunks = True
-                kept += [(b"Trailer", value) for value in special.get(b"trailer", [])]
-                kept.append((b"Transfer-Encoding", b"chunked"))
+            self._sends_chunks = not self._flags & FOR_HTTP10
+        if self._sends_chunks:
+            announced = field_lines([(b"Trailer", each) for each in special.get(b"trailer", [])])
+            return announced + b"Transfer-Encoding: chunked\r\n"
+        is_omitted = length == _UNKNOWN or (status == 204 and length > 0)
+        return b"" if is_omitted else b"Content-Length: %d\r\n" % length
+
+
+def _end_of_head(data: bytes) -> int:
+    """Return the size of the head, or 0 if it is incomplete. Raises MalformedError."""
+    if end := _HEAD_END.search(data, 0, RESPONSE_HEAD_BYTES_MAX):
+        return end.end()
+    if not b"HTTP/1.".startswith(data[:7]):
+        raise MalformedError(_NO_STATUS_LINE)
+    if len(data) >= RESPONSE_HEAD_BYTES_MAX:
+        raise MalformedError(f"its head exceeds {RESPONSE_HEAD_BYTES_MAX} bytes")
+    return 0
+
+
+def _repaired(head: bytes) -> re.Match[bytes]:
+    """Return the match of `_HEAD` for a head that needs repairs. Raises MalformedError."""
+    line = _STATUS_LINE.match(head)
+    if line is None:
+        raise MalformedError(_NO_STATUS_LINE)
+    fields = read_repaired_fields(head[line.end() : head.rindex(b"\n", 0, -1) + 1])
+    found = _HEAD.match(b"%b\r\n%b\r\n" % (line[1], field_lines(fields)))
+    assert found is not None
+    return found
+
+
+def _without(lines: bytes, names: set[bytes]) -> bytes:
+    return b"".join([line for line, name in _LINE.findall(lines) if name.lower() not in names])
 
 
 def _length_of(values: list[bytes]) -> int:
