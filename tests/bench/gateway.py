@@ -3,7 +3,8 @@
 Clients enter at a member that only routes, so all traffic crosses a link with TLS. The gateway's
 figures add up the gateway processes and the sidecars of both members. nginx has one worker, and
 keeps its connections to the same server alive. For gRPC, two nginx processes in a row stand for the
-two gateways, with the same TLS between them. The exit code is 1 if a target is missed.
+two gateways, with the same TLS between them. The exit code is 1 if a target is missed. The
+targets are for compiled modules: `make compiled`, then run it with `PYTHONPATH=build/compiled`.
 """
 
 from __future__ import annotations
@@ -14,56 +15,45 @@ import resource
 import statistics
 import subprocess
 import sys
-import time
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from parti_cli.dev.cluster import DevCluster, Part
 from parti_cli.dev.gateway import gateway_flags
-from tests.process.ports import claimed_base_port
+from parti_gateway import gateway
 from tests.programs import program
+from tests.support.nginx import running_nginx
 
 IN_FLIGHT = 64
-TIMES_NGINX_MAX = 3.0
+TIMES_NGINX_MAX = 2.5
 IDLE_KB_MAX = 5.0
+TWO_HOPS, LOGGED = "two members, TLS", "the same with the access log"
+LOG_COST_MAX = 1.15  # times the CPU without the access log
 NGINX_CONFIG = """
-daemon off; master_process off; pid nginx.pid; error_log stderr;
-events {{ worker_connections 1024; }}
-http {{
-  access_log off; keepalive_requests 1000000;
-  client_body_temp_path temp; proxy_temp_path temp; fastcgi_temp_path temp;
-  uwsgi_temp_path temp; scgi_temp_path temp;
-  upstream a {{
-    hash $uri consistent; server 127.0.0.1:{server}; keepalive 128; keepalive_requests 1000000;
-  }}
-  server {{
-    listen 127.0.0.1:{port};
-    location / {{
-      proxy_pass http://a; proxy_http_version 1.1; proxy_set_header Connection "";
-      proxy_set_header Host $host; proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
-    }}
+keepalive_requests 1000000;
+upstream a {{
+  hash $uri consistent; server 127.0.0.1:{server}; keepalive 128; keepalive_requests 1000000;
+}}
+server {{
+  listen 127.0.0.1:{port};
+  location / {{
+    proxy_pass http://a; proxy_http_version 1.1; proxy_set_header Connection "";
+    proxy_set_header Host $host; proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
   }}
 }}
 """
 CALLS_IN_FLIGHT = 32
 GRPC_TIMES_NGINX_MAX = 1.0
 GRPC_CONFIG = """
-daemon off; master_process off; pid nginx.pid; error_log stderr;
-events {{ worker_connections 1024; }}
-http {{
-  access_log off; keepalive_requests 100000000;
-  client_body_temp_path temp; proxy_temp_path temp; fastcgi_temp_path temp;
-  uwsgi_temp_path temp; scgi_temp_path temp;
-  ssl_protocols TLSv1.3; ssl_certificate TLS/tls.crt; ssl_certificate_key TLS/tls.key;
-  grpc_ssl_protocols TLSv1.3;
-  upstream a {{
-    hash $http_x_tenant consistent; server 127.0.0.1:{server};
-    keepalive 128; keepalive_requests 100000000;
-  }}
-  server {{ listen 127.0.0.1:{port} LISTEN; location / {{ grpc_pass SCHEME://a; }} }}
+keepalive_requests 100000000;
+ssl_protocols TLSv1.3; ssl_certificate TLS/tls.crt; ssl_certificate_key TLS/tls.key;
+grpc_ssl_protocols TLSv1.3;
+upstream a {{
+  hash $http_x_tenant consistent; server 127.0.0.1:{server};
+  keepalive 128; keepalive_requests 100000000;
 }}
+server {{ listen 127.0.0.1:{port} LISTEN; location / {{ grpc_pass SCHEME://a; }} }}
 """
 
 
@@ -87,22 +77,12 @@ def processes(cluster: DevCluster, *members: str) -> list[int]:
     return found
 
 
-@contextmanager
-def running_nginx(
-    folder: Path, server_port: int, config: str = NGINX_CONFIG
-) -> Iterator[tuple[str, list[int]]]:
-    folder.mkdir(exist_ok=True)
-    with claimed_base_port() as port:
-        (folder / "nginx.conf").write_text(config.format(port=port, server=server_port))
-        command = [program("nginx"), "-e", "stderr", "-p", folder, "-c", "nginx.conf"]
-        with subprocess.Popen(command) as nginx:
-            try:
-                while not (folder / "nginx.pid").exists():
-                    assert nginx.poll() is None, "nginx has exited"
-                    time.sleep(0.02)
-                yield f"127.0.0.1:{port}", [nginx.pid]
-            finally:
-                nginx.kill()
+def add_router(cluster: DevCluster, *flags: str) -> str:
+    """Add a member that owns nothing, and return its name."""
+    name = cluster.add(sidecar_arguments=["--role", "router", *flags])
+    cluster.kill(name, Part.WORKER)
+    cluster.wait_settled()
+    return name
 
 
 def requests(cluster: DevCluster, folder: Path, rounds: int, seconds: float) -> bool:
@@ -114,18 +94,28 @@ def requests(cluster: DevCluster, folder: Path, rounds: int, seconds: float) -> 
         count = int(subprocess.check_output(command, timeout=seconds + 60))
         return (cpu_s(pids) - before) / count * 1e6
 
-    with running_nginx(folder, cluster.member("m1").worker_port) as nginx:
+    logging = add_router(cluster, "--gateway-access-log")
+    with running_nginx(folder, NGINX_CONFIG, cluster.member("m1").worker_port) as (front, pid):
         ways = {
-            "nginx": nginx,
+            "nginx": (front, [pid]),
             "own key": (cluster.addresses("m1").gateway, processes(cluster, "m1")),
-            "two members, TLS": (cluster.addresses("m2").gateway, processes(cluster, "m1", "m2")),
+            TWO_HOPS: (cluster.addresses("m2").gateway, processes(cluster, "m1", "m2")),
+            LOGGED: (cluster.addresses(logging).gateway, processes(cluster, "m1", logging)),
         }
         runs = [{name: microseconds(*way) for name, way in ways.items()} for _ in range(rounds)]
     print(f"| {IN_FLIGHT} in flight | CPU µs per request | Times nginx |\n|---|---|---|")
+
+    def times(name: str, other: str = "nginx") -> float:
+        return statistics.median(run[name] / run[other] for run in runs)
+
     for name in ways:
-        times = statistics.median(run[name] / run["nginx"] for run in runs)
-        print(f"| {name} | {statistics.median(run[name] for run in runs):.0f} | {times:.1f} |")
-    return times <= TIMES_NGINX_MAX
+        print(
+            f"| {name} | {statistics.median(run[name] for run in runs):.0f} | {times(name):.2f} |"
+        )
+    with cluster.files.log(logging, "sidecar").open("rb") as log:
+        lines = sum(b"status=200" in line for line in log)
+    print(f"The access log adds {times(LOGGED, TWO_HOPS) - 1:.0%}, and has {lines:,} lines")
+    return times(TWO_HOPS) <= TIMES_NGINX_MAX and times(LOGGED, TWO_HOPS) <= LOG_COST_MAX
 
 
 def grpc_calls(cluster: DevCluster, folder: Path, rounds: int, seconds: float) -> bool:
@@ -142,11 +132,11 @@ def grpc_calls(cluster: DevCluster, folder: Path, rounds: int, seconds: float) -
     near = config.replace("LISTEN", "http2").replace("SCHEME", "grpcs")
     far = config.replace("LISTEN", "ssl http2").replace("SCHEME", "grpc")
     with (
-        running_nginx(folder / "far", cluster.member("m1").worker_port, far) as (behind, far_pids),
-        running_nginx(folder / "near", int(behind.rpartition(":")[2]), near) as (front, near_pids),
+        running_nginx(folder / "far", far, cluster.member("m1").worker_port) as (behind, far_pid),
+        running_nginx(folder / "near", near, int(behind.rpartition(":")[2])) as (front, near_pid),
     ):
         ways = [
-            (front, near_pids + far_pids),
+            (front, [near_pid, far_pid]),
             (cluster.addresses("m2").gateway, processes(cluster, "m1", "m2")),
         ]
         print("| In flight | nginx, CPU µs per call | Gateway | Times nginx |\n|---|---|---|---|")
@@ -193,15 +183,15 @@ def main() -> int:
         flags = [*gateway_flags(["/,header=x-tenant"]), "--gateway-protocol", "grpc"]
     with TemporaryDirectory(prefix="parti-bench-") as name, DevCluster(Path(name) / "c") as cluster:
         cluster.up(1, worker=server, sidecar_arguments=flags, tls=True)
-        cluster.kill(cluster.add(sidecar_arguments=["--role", "router"]), Part.WORKER)
-        cluster.wait_settled()
+        add_router(cluster)
         if given.part == "requests":
             is_met = requests(cluster, Path(name), given.rounds, given.seconds or 2)
         elif given.part == "grpc":
             is_met = grpc_calls(cluster, Path(name), given.rounds, given.seconds or 2)
         else:
             is_met = sockets(cluster, given.open, given.busy, given.seconds or 20)
-    print(f"Load average: {os.getloadavg()[0]:.1f}")
+    build = "plain" if gateway.__file__.endswith(".py") else "compiled"
+    print(f"Load average: {os.getloadavg()[0]:.1f}; the gateway is {build}")
     return 0 if is_met else 1
 
 

@@ -188,8 +188,8 @@ def run(trial):
 def nginx(tmp_path_factory):
     """Yield the address of nginx, and the listening socket of the server behind it."""
     with socket.create_server(("127.0.0.1", 0)) as listening:
-        config = NGINX.replace("{server}", str(listening.getsockname()[1]))
-        with running_nginx(tmp_path_factory.mktemp("nginx"), config) as (address, _):
+        port = listening.getsockname()[1]
+        with running_nginx(tmp_path_factory.mktemp("nginx"), NGINX, port) as (address, _):
             yield address, listening
 
 

@@ -24,11 +24,13 @@ http {{
 
 
 @contextmanager
-def running_nginx(folder: Path, http: str) -> Iterator[tuple[str, int]]:
-    """Yield the address and the process id. `http` is a format string with the field `port`."""
+def running_nginx(folder: Path, http: str, server: int) -> Iterator[tuple[str, int]]:
+    """Yield the address and the process id. `http` is a format string with `port` and `server`."""
     folder.mkdir(exist_ok=True)
     with claimed_base_port() as port:
-        (folder / "nginx.conf").write_text(_CONFIG.format(http=http.format(port=port)))
+        (folder / "nginx.conf").write_text(
+            _CONFIG.format(http=http.format(port=port, server=server))
+        )
         command = [program("nginx"), "-e", "stderr", "-p", folder, "-c", "nginx.conf"]
         with subprocess.Popen(command) as nginx:
             try:
