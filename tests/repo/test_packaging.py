@@ -188,7 +188,7 @@ def test_compiled_modules_avoid_what_mypyc_builds_but_cannot_run() -> None:
     for module in MODULES:
         source = (ROOT / source_path(f"{module.replace('.', '/')}.py")).read_text()
         found = re.search(
-            r"^class .*\bStruct\b|^(import|from) (copy|weakref)\b", source, re.MULTILINE
+            r"^class .*\b(Struct|frozen)\b|^(import|from) (copy|weakref)\b", source, re.MULTILINE
         )
         assert found is None, module
 

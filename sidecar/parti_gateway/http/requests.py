@@ -221,8 +221,8 @@ class RequestReader:
             return data
         try:
             data = chunk(chunked.feed(data))
-        except OversizedError as error:
-            raise too_large(str(error)) from None
+        except OversizedError as excess:
+            raise too_large(str(excess)) from None
         except MalformedError as error:
             raise invalid(f"the chunked body is malformed: {error}") from None
         if not chunked.is_complete:

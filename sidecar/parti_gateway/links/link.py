@@ -27,8 +27,11 @@ class StreamEnd(Protocol):
         """Resume reading, because the link is no longer congested."""
 
 
-class Link:
-    """The streams of one link. An end that finds it congested pauses, and joins `blocked`."""
+class Link(asyncio.Protocol):
+    """The streams of one link. An end that finds it congested pauses, and joins `blocked`.
+
+    It is a protocol only for `SocketLink`, since a compiled class cannot have two bases.
+    """
 
     def __init__(self) -> None:
         self.ends: dict[int, StreamEnd] = {}

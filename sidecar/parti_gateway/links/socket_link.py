@@ -34,7 +34,7 @@ _decode: Final = msgspec.msgpack.Decoder(Batch).decode
 _log = logging.getLogger(__name__)
 
 
-class SocketLink(Link, asyncio.Protocol):
+class SocketLink(Link):
     """One side of a link. Both sides must have the same `hello`, except for its features.
 
     `on_change` is called when the handshake has succeeded, and when the connection has closed.

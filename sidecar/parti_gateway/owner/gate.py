@@ -6,7 +6,6 @@ is live. An admitted stream passes bytes only while the lease is live.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
 from parti_gateway.control import Closed, Revoke
@@ -15,18 +14,17 @@ from parti_gateway.limits import LEASE_MARGIN_MS
 Stream = TypeVar("Stream")
 
 
-@dataclass(slots=True, eq=False)
 class HeldEpoch(Generic[Stream]):
     """One started epoch of a partition, with its open streams."""
 
-    partition: int
-    epoch: int
-    streams: dict[Stream, None] = field(default_factory=dict)
-    revoke: Revoke | None = None
-    used_ms: int = 0  # when a stream last closed
-    # The streams that have closed since the previous report, and how long they were open since.
-    finished: int = 0
-    finished_ms: int = 0
+    def __init__(self, partition: int, epoch: int) -> None:  # mypyc has no generic dataclasses
+        self.partition = partition
+        self.epoch = epoch
+        self.streams: dict[Stream, None] = {}
+        self.revoke: Revoke | None = None
+        self.used_ms = 0  # when a stream last closed
+        # The streams that have closed since the previous report, and how long they were open since.
+        self.finished = self.finished_ms = 0
 
     def deadline_ms(self, started_ms: int, finish_ms: int, *, is_tunnel: bool) -> int:
         """Return when a stream of this revoked epoch is reset.
