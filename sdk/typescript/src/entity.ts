@@ -214,7 +214,7 @@ export function entity<
  */
 export function resumable<C, Args extends unknown[], Chunk>(
   turn: (context: C, ...args: Args) => AsyncIterable<Chunk>,
-  options: { onCancel?: (context: C, chunks: Chunk[], ...args: NoInfer<Args>) => unknown } = {},
+  options: NoInfer<{ onCancel?: (context: C, chunks: Chunk[], ...args: Args) => unknown }> = {},
 ): (context: C, ...args: Args) => AsyncIterable<Chunk> {
   if (!isGenerator(turn)) throw new TypeError("resumable needs an async generator function");
   const { onCancel } = options;
