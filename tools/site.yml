@@ -11,6 +11,7 @@ theme:
 markdown_extensions:
   - pymdownx.highlight
   - pymdownx.superfences
+  - sane_lists  # a numbered list may continue after a paragraph
   - toc: {permalink: true, toc_depth: 3}
 plugins:
   - search:
