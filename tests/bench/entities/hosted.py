@@ -22,10 +22,16 @@ import parti
 from parti_cli.dev.cluster import DevCluster, Part
 from parti_cli.dev.member_processes import processes_of
 from tests.bench.entities.cluster import WAIT_S, cluster_on, each
-from tests.bench.entities.faults import CALLS_PER_ROUND, KEYS, Faults
+from tests.bench.entities.faults import (
+    CALLS_PER_ROUND,
+    KEYS,
+    Faults,
+    check_journals,
+    until_nothing_is_due,
+)
 from tests.bench.entities.memory import resident_mb
 from tests.bench.entities.workers import Counter
-from tests.support.postgres import Postgres
+from tests.support.postgres import Postgres, Replicated
 from tests.support.sdks import go_app, typescript_app
 
 logger = logging.getLogger(__name__)
@@ -95,7 +101,11 @@ class HostFaults(Faults):
         kills = [self.kill_worker, self.kill_host, self.kill, self.lose_worker]
         freezes = [self.freeze_worker, self.freeze_host, self.freeze, self.freeze_worker_for_long]
         mixed = [fault for pair in zip(kills, freezes, strict=True) for fault in pair]
-        return [self.move, *mixed, self.move] * max(1, calls // CALLS_PER_ROUND)
+        plan = [self.move, *mixed, self.database_fault(), self.move] * max(
+            1, calls // CALLS_PER_ROUND
+        )
+        plan.insert(len(plan) // 2, self.split)
+        return plan
 
     def kill_host(self, name: str) -> None:
         self.kill(name, Part.HOST)
@@ -157,6 +167,7 @@ class Caller:
 class Calls:
     ended: threading.Event = field(default_factory=threading.Event)
     answers: list[list[int]] = field(default_factory=lambda: [[] for _ in range(KEYS)])
+    written: list[list[tuple[int, int]]] = field(default_factory=lambda: [[] for _ in range(KEYS)])
     calls: int = 0
 
     async def call_until(self, caller: Caller, end: asyncio.Future[None]) -> None:
@@ -164,12 +175,16 @@ class Calls:
             serial = self.calls = self.calls + 1
             count = await caller.call("Counter/add_and_tell", serial % KEYS, serial, serial)
             self.answers[serial % KEYS].append(count)
+            count = await caller.call("Journal/write", serial % KEYS, serial, serial)
+            self.written[serial % KEYS].append((count, serial))
 
-    async def check(self, caller: Caller, postgres: Postgres, schema: str) -> None:
+    async def check(self, caller: Caller, postgres: Postgres | Replicated, schema: str) -> None:
         """Assert that each key answered 1, 2, 3 ..., and that each tell and reminder ran once."""
-        async with asyncio.timeout(WAIT_S + self.calls / 500):
-            while postgres.sql(f"SELECT 1 FROM {schema}.parti_due LIMIT 1"):  # noqa: ASYNC110
-                await asyncio.sleep(0.3)
+        await until_nothing_is_due(postgres, schema, self.calls)
+        journals = [await caller.call("Journal/journal", key, "read") for key in range(KEYS)]
+        check_journals(
+            self.written, [(x["digest"], x["serials"]) for x in journals], postgres, schema
+        )
         serials = range(1, self.calls + 1)
         for key, answers in enumerate(self.answers):
             last = await caller.call("Counter/add", key, "last")
@@ -181,11 +196,17 @@ class Calls:
             assert await caller.call("Tally/read", key, "read") == [len(told), sum(told)], key
 
 
-async def exact_under_faults(postgres: Postgres, count: int, in_flight: int = 768) -> str:
+async def exact_under_faults(
+    postgres: Postgres | Replicated, count: int, in_flight: int = 768
+) -> str:
     """Run TypeScript at m1 and m3 and Go at m2, so that entities also change their language."""
     url, calls, statuses = postgres.fresh_url(), Calls(), collections.Counter[int]()
     typescript, go = map(shlex.join, applications().values())
-    command = ["sh", "-c", f'[ "$PARTI_MEMBER" = m2 ] && exec {go}; exec {typescript}']
+    command = [
+        "sh",
+        "-c",
+        f'[ "$PARTI_MEMBER" = m2 ] && exec {go} journal; exec {typescript} journal',
+    ]
     with cluster_on(url, hosted=command) as cluster, contextlib.ExitStack() as stack:
         addresses = [member.addresses.http for member in cluster.members()]
         callers = [Caller(addresses[n % 3 :] + addresses, statuses) for n in range(in_flight)]
@@ -200,6 +221,7 @@ async def exact_under_faults(postgres: Postgres, count: int, in_flight: int = 76
             await breaking
         await calls.check(callers[0], postgres, url.rpartition("=")[2])
     return (
-        f"{calls.calls:,} calls, as many tells and {calls.calls // REMINDS_EVERY:,} reminders, all "
-        f"exact; statuses (0: no connection): {dict(statuses)}; faults: {dict(faults.done)}"
+        f"{calls.calls:,} calls, as many tells and entries, {calls.calls // REMINDS_EVERY:,} "
+        f"reminders, all exact; statuses (0: no connection): {dict(statuses)}; faults: "
+        f"{dict(faults.done)}"
     )

@@ -3,6 +3,7 @@ package main
 
 import (
 	"log"
+	"os"
 	"strconv"
 	"time"
 
@@ -50,5 +51,48 @@ func main() {
 	parti.NewShared(counter, "read", func(s *parti.Shared[Counter], _ parti.None) ([]int, error) {
 		return []int{s.State.Rung, s.State.Total}, nil
 	})
+	// Without the argument, the manifest has no logs, so that a released host can serve it.
+	if len(os.Args) > 1 {
+		log.Fatal(parti.Serve(counter, tally, journalKind()))
+	}
 	log.Fatal(parti.Serve(counter, tally))
+}
+
+// Journal is as the class Journal of ../journals.py.
+type Journal struct {
+	Count  int `json:"count"`
+	Digest int `json:"digest"`
+}
+
+type Kept struct {
+	Digest  int   `json:"digest"`
+	Serials []int `json:"serials"`
+}
+
+func journalKind() *parti.Kind[Journal] {
+	journal := parti.NewKind[Journal]("Journal")
+	serials := parti.NewLog[int](journal, "serials")
+	parti.NewTurn(journal, "write", func(t *parti.Turn[Journal], serial int) (int, error) {
+		next, first := Journal{t.State.Count + 1, t.State.Digest}, serials.First(t)
+		var removed []int
+		var err error
+		if next.Count%7 == 0 {
+			removed, err = serials.Read(t, first, -1)
+			t.DeleteState()
+		} else if next.Count%3 == 0 {
+			removed, err = serials.Read(t, first, 1)
+			serials.DropBefore(t, first+1)
+		}
+		for _, one := range removed {
+			next.Digest = (next.Digest*31 + one) % 1_000_000_007
+		}
+		serials.Append(t, serial)
+		t.State = next
+		return next.Count, err
+	})
+	parti.NewShared(journal, "journal", func(s *parti.Shared[Journal], _ parti.None) (Kept, error) {
+		kept, err := serials.Read(s, serials.First(s), -1)
+		return Kept{s.State.Digest, kept}, err
+	})
+	return journal
 }

@@ -1,5 +1,5 @@
 // The kinds of ../hosted.py. A count of calls and a sum of their serial numbers reveal any repeat.
-import { entity, serve } from "parti";
+import { entity, log, serve } from "parti";
 
 const Tally = entity("Tally", {
   state: { count: 0, total: 0 },
@@ -29,4 +29,31 @@ const Counter = entity("Counter", {
   shared: { read: (c) => [c.state.rung, c.state.total] },
 });
 
-await serve(Counter, Tally);
+// As the class Journal of ../journals.py.
+const folded = (digest: number, serials: number[]) => serials.reduce((x, y) => (x * 31 + y) % 1_000_000_007, digest);
+
+const Journal = entity("Journal", {
+  state: { count: 0, digest: 0 },
+  logs: { serials: log<number>() },
+  turns: {
+    async write(c, serial: number) {
+      const count = c.state.count + 1;
+      const { serials } = c.logs;
+      let { digest } = c.state;
+      if (count % 7 === 0) {
+        digest = folded(digest, await serials.read(serials.first));
+        c.deleteState();
+      } else if (count % 3 === 0) {
+        digest = folded(digest, await serials.read(serials.first, 1));
+        serials.dropBefore(serials.first + 1);
+      }
+      serials.append(serial);
+      c.state.digest = digest;
+      return (c.state.count = count);
+    },
+  },
+  shared: { journal: async (c) => ({ digest: c.state.digest, serials: await c.logs.serials.read(c.logs.serials.first) }) },
+});
+
+// Without the argument, the manifest has no logs, so that a released host can serve it.
+await (process.argv[2] === "journal" ? serve(Counter, Tally, Journal) : serve(Counter, Tally));
