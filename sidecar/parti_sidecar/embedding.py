@@ -29,12 +29,12 @@ from parti_sidecar.app_api.stream_transports import Applications, Wire
 from parti_sidecar.app_api.table_messages import add_lineage
 from parti_sidecar.app_api.worker_service import checked_hello
 from parti_sidecar.config.connections import Connections
-from parti_sidecar.host.outcomes import Outcomes
-from parti_sidecar.host.store_watchers import StoreWatchers
 from parti_sidecar.kv_api.service import KvService
 from parti_sidecar.rpc.guard import RpcGuard
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.socket_listener import StreamListener
+from parti_sidecar.running.outcomes import Outcomes
+from parti_sidecar.running.store_watchers import StoreWatchers
 
 __all__ = [
     "EmbeddedStore",

@@ -32,7 +32,6 @@ from parti_raft.types import ConfState, HardState, LogIndex, MemberId, Message, 
 from parti_shard.errors import Failure
 from parti_shard.member.effects import Effects
 from parti_sidecar.driver.engine import Engine
-from parti_sidecar.host.host import PeerHandshake
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.inbound_streams import Members
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
@@ -42,6 +41,7 @@ from parti_sidecar.process.supervisor import settle_memory
 from parti_sidecar.rpc.guard import RpcGuard
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.socket_listener import StreamListener
+from parti_sidecar.running.peers import PeerHandshake
 from parti_sidecar.storage.base import WriteBatch
 from parti_sidecar.storage.sqlite import SqliteStorage
 from tests.bench.stats import Load
@@ -102,7 +102,7 @@ class ReplicaAdapter:
         return effects
 
 
-class GroupHost:
+class GroupSidecar:
     """The subset of the sidecar's host interface that peer frames need."""
 
     def __init__(self, me: MemberId) -> None:
@@ -161,43 +161,43 @@ def deliver(effects: Effects) -> None:
         future.set_result(value)
 
 
-def begin(host: GroupHost, data_dir: Path, address: str) -> Engine:
+def begin(sidecar: GroupSidecar, data_dir: Path, address: str) -> Engine:
     """Create a new disk for a group of three voters, and start the engine on it."""
-    storage = SqliteStorage(data_dir, host.me)
+    storage = SqliteStorage(data_dir, sidecar.me)
     storage.load()
     start = Snapshot(LogIndex(1), Term(1), ConfState(voters=MEMBERS), bytes(8))
     state = HardState(Term(1), MemberId(0), LogIndex(1))
     storage.write(WriteBatch(hard_state=state, snapshot=start))
     replica = Replica(
-        host.me,
+        sidecar.me,
         Counter(),
         ReplicaLimits(),
         RestoredState(state, start, start.index, start.term),
-        random.Random(host.me).randint,
+        random.Random(sidecar.me).randint,
     )
-    host.adapter = ReplicaAdapter(replica)
+    sidecar.adapter = ReplicaAdapter(replica)
     router: Any = None  # frames only: nothing is forwarded in this group
-    links = PeerLinks(host, router, LocalPeer(CLUSTER, host.me, address))  # type: ignore[arg-type]
+    links = PeerLinks(sidecar, router, LocalPeer(CLUSTER, sidecar.me, address))  # type: ignore[arg-type]
     engine = Engine(
-        host.adapter,
+        sidecar.adapter,
         storage,
         links,
         clock=lease_clock_ms,
         tick_ms=TICK_MS,
         deliver=deliver,
-        fail=host.fail,
+        fail=sidecar.fail,
         on_commit=lambda _stats: None,
     )
-    host.engine = engine
+    sidecar.engine = engine
     engine.start()
     return engine
 
 
-async def run(host: GroupHost, writers: int, batch: int, seconds: float) -> Load:
+async def run(sidecar: GroupSidecar, writers: int, batch: int, seconds: float) -> Load:
     """Measure closed-loop writers at the leader, each proposing `batch` commands at once."""
-    assert host.adapter is not None
-    assert host.engine is not None
-    replica, engine = host.adapter.replica, host.engine
+    assert sidecar.adapter is not None
+    assert sidecar.engine is not None
+    replica, engine = sidecar.adapter.replica, sidecar.engine
     loop = asyncio.get_running_loop()
     latencies: list[float] = []
     begun = time.perf_counter()
@@ -224,12 +224,12 @@ async def run(host: GroupHost, writers: int, batch: int, seconds: float) -> Load
 
 async def serve(me: MemberId, data_dir: Path) -> None:
     """Listen, print the address, and execute the commands from stdin."""
-    host = GroupHost(me)
+    sidecar = GroupSidecar(me)
     meter = RpcMeter()
     server = make_server()
-    streams = StreamListener(Members(host, meter), meter, 64)  # type: ignore[arg-type]
+    streams = StreamListener(Members(sidecar, meter), meter, 64)  # type: ignore[arg-type]
     _, port = split_address(await streams.start("127.0.0.1:0"))
-    service = PeerService(host, meter, LeaderCalls(host), port)  # type: ignore[arg-type]
+    service = PeerService(sidecar, meter, LeaderCalls(sidecar), port)  # type: ignore[arg-type]
     descriptor = peer_pb2.DESCRIPTOR.services_by_name["Peer"]
     server.add_generic_rpc_handlers((RpcGuard(meter).service(descriptor, service),))
     address = bind(server, "127.0.0.1:0")
@@ -239,14 +239,14 @@ async def serve(me: MemberId, data_dir: Path) -> None:
     engine: Engine | None = None
     while line := (await loop.run_in_executor(None, sys.stdin.readline)).split():
         if line[0] == "start":
-            host.addresses = dict(zip(MEMBERS, line[1:], strict=True))
-            engine = begin(host, data_dir, address)
+            sidecar.addresses = dict(zip(MEMBERS, line[1:], strict=True))
+            engine = begin(sidecar, data_dir, address)
             settle_memory()
             if me == MEMBERS[0]:
-                await lead(host, engine)
+                await lead(sidecar, engine)
                 print("leading", flush=True)
         else:
-            load = await run(host, int(line[1]), int(line[2]), float(line[3]))
+            load = await run(sidecar, int(line[1]), int(line[2]), float(line[3]))
             print(json.dumps(asdict(load)), flush=True)
     if engine is not None:
         engine.stop()
@@ -254,10 +254,10 @@ async def serve(me: MemberId, data_dir: Path) -> None:
     await server.stop(None)
 
 
-async def lead(host: GroupHost, engine: Engine) -> None:
+async def lead(sidecar: GroupSidecar, engine: Engine) -> None:
     """Campaign until this member leads."""
-    assert host.adapter is not None
-    replica = host.adapter.replica
+    assert sidecar.adapter is not None
+    replica = sidecar.adapter.replica
     for _ in range(100):
         if replica.leads_with_own_entry:
             return

@@ -15,7 +15,7 @@ from parti_sidecar.driver.driver import Driver
 from parti_sidecar.process.grpc_servers import ApiAddresses, ApiServers, ApiSettings
 from parti_sidecar.rpc.meter import RpcMeter
 from tests.parti_sidecar.driver_harness import drivers
-from tests.parti_sidecar.fake_host import ANY_PORTS
+from tests.parti_sidecar.stub_sidecar import ANY_PORTS
 from tests.process.ports import HOST, claimed_base_port
 
 

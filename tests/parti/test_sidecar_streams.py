@@ -22,8 +22,8 @@ from parti_common.streams.sockets import Make, dial
 from parti_proto import app_pb2, errors_pb2, kv_pb2, stream_pb2
 from tests.parti.recording import echo
 from tests.parti_sidecar.api_clients import until
-from tests.parti_sidecar.fake_host import ANY_PORTS, FakeCluster
 from tests.parti_sidecar.raw_streams import ACCEPTED, DATA, DONE, END, HELLO, RawStream, frame
+from tests.parti_sidecar.stub_sidecar import ANY_PORTS, FakeCluster
 
 Script = Callable[[RawStream], Coroutine[Any, Any, None]]
 
@@ -260,13 +260,13 @@ async def test_client_and_worker_connect_through_a_unix_socket(tmp_path: Path, p
     cluster = FakeCluster(partitions=2)
     node = cluster.nodes[0]
     await node.start(replace(ANY_PORTS, app_socket=str(tmp_path / "app.sock")))
-    cluster.open_session(node.host)
+    cluster.open_session(node.sidecar)
     address = f"{prefix}{tmp_path}/app.sock"
     worker = parti.Worker(echo, address, drain_timeout=0.05)  # this sidecar revokes nothing
     async with worker, parti.Client(address) as client:
         await worker.ready(5)
         for partition in range(2):
-            cluster.grant(partition, node.host)
+            cluster.grant(partition, node.sidecar)
         assert (await client.send(partition=1, payload=b"hello")).payload == b"hello"
     await node.stop()
 

@@ -24,7 +24,7 @@ from parti_sidecar.app_api import send_stream
 from tests.parti_sidecar import api_clients
 from tests.parti_sidecar.api_clients import until
 from tests.parti_sidecar.conftest import either_app_server  # noqa: F401 - a fixture
-from tests.parti_sidecar.fake_host import FakeCluster
+from tests.parti_sidecar.stub_sidecar import FakeCluster
 
 KIB = bytes(1_024)
 PER_WINDOW = -(-STREAM_WINDOW_BYTES // (len(KIB) + CHUNK_OVERHEAD_BYTES))
@@ -90,9 +90,9 @@ async def _sidecars(kind: str) -> AsyncIterator[tuple[str, str, FakeCluster | No
     await cluster.start()
     try:
         for node in cluster.nodes:
-            node.host.table.level = shard_limits.STREAMS_LEVEL
+            node.sidecar.table.level = shard_limits.STREAMS_LEVEL
         origin, owner = cluster.nodes
-        cluster.grant(0, owner.host)
+        cluster.grant(0, owner.sidecar)
         yield origin.bound.app, owner.bound.app, cluster
     finally:
         await cluster.stop()
@@ -229,7 +229,7 @@ async def test_a_broken_connection_gives_a_prefix_and_an_unknown_outcome(broken:
         if broken == "worker":
             await setup.worker.stop()
         elif broken == "link":
-            await origin.host.links.close()
+            await origin.sidecar.links.close()
         else:
             await (origin if broken == "origin" else owner).stop()
         chunks, error = await outcome(stream)
@@ -292,7 +292,7 @@ async def test_the_owner_learns_that_a_generator_is_interruptible() -> None:
         return Interruptible(Script()(message))
 
     async with serving("real", handle) as setup:
-        holding = setup.cluster.nodes[1].host.router._intake.holdings[0]
+        holding = setup.cluster.nodes[1].sidecar.router._intake.holdings[0]
         async with setup.client.stream(key="k", payload="a,wait") as chunks:
             await anext(chunks)
             assert (holding.in_worker, holding.running_calls()) == (1, 0)

@@ -23,10 +23,10 @@ from parti_shard.member.member import Member
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.driver import driver as driver_module
 from parti_sidecar.driver.driver import Driver
-from parti_sidecar.host.host import Admission, Applicant
 from parti_sidecar.membership import join
 from parti_sidecar.metrics.meters import Meters
 from parti_sidecar.process.supervisor import Supervisor
+from parti_sidecar.running.sidecar import Admission, Applicant
 from tests.support.memory_storage import MemoryDisk, MemoryStorage
 
 DEADLINE_S = 10.0
@@ -204,7 +204,9 @@ async def drivers(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarnes
     """Yield a harness, and stop all its drivers on exit."""
     harness = DriverHarness()
     monkeypatch.setattr(
-        driver_module, "PeerLinks", lambda host, _router, _local: DirectLinks(harness, host.me)
+        driver_module,
+        "PeerLinks",
+        lambda sidecar, _router, _local: DirectLinks(harness, sidecar.me),
     )
     monkeypatch.setattr(join, "ask", harness.join)
     monkeypatch.setattr(join, "ROUND_AGAIN_LAST_MS", 20)

@@ -28,7 +28,7 @@ from parti_sidecar.http_api.server import HttpServer
 from parti_sidecar.http_worker.attachment import TICK_S
 from parti_sidecar.http_worker.bridge import Bridge
 from tests.parti_sidecar.driver_harness import DEADLINE_S, until
-from tests.parti_sidecar.fake_host import FakeCluster
+from tests.parti_sidecar.stub_sidecar import FakeCluster
 from tests.process.ports import claimed_base_port
 
 Sent = asyncio.Future[Outcome | Failure]
@@ -128,16 +128,16 @@ class Rig:
         self.app = app
         self.now_ms = 1_000
         self.cluster = FakeCluster(1, partitions)
-        self.host = host = self.cluster.nodes[0].host
-        host.now_ms = lambda: self.now_ms  # type: ignore[method-assign]
-        assert host.router is not None
-        assert host.table is not None
-        self.router, self.table = host.router, host.table
-        self.cluster.open_session(host)
+        self.sidecar = sidecar = self.cluster.nodes[0].sidecar
+        sidecar.now_ms = lambda: self.now_ms  # type: ignore[method-assign]
+        assert sidecar.router is not None
+        assert sidecar.table is not None
+        self.router, self.table = sidecar.router, sidecar.table
+        self.cluster.open_session(sidecar)
         for partition in range(partitions):
-            self.cluster.grant(partition, host)
+            self.cluster.grant(partition, sidecar)
         self.verdicts: Counter[str] = Counter()
-        self.sends = UnarySends(host)
+        self.sends = UnarySends(sidecar)
         self.server = HttpServer()
         self.paths = DataPaths(Mock(), self.sends, self.server.local.held_max)
         self.server.add_routes(self.paths.routes)
@@ -171,12 +171,12 @@ class Rig:
     def passes(self, ms: int) -> None:
         self.now_ms += ms
         self.router.tick(self.now_ms)
-        self.host.settle()
+        self.sidecar.settle()
 
     def lease(self, for_ms: int) -> None:
-        session = self.table.members[self.host.me].session
+        session = self.table.members[self.sidecar.me].session
         self.router.set_lease(session, self.now_ms + for_ms, self.now_ms)
-        self.host.settle()
+        self.sidecar.settle()
 
     def revoke(self, partition: int) -> None:
         epoch = self.table.epoch[partition]
@@ -187,12 +187,12 @@ class Rig:
         released: list[int] = []
 
         def some() -> bool:
-            released.extend(partition for partition, _ in self.host.take_released())
+            released.extend(partition for partition, _ in self.sidecar.take_released())
             return bool(released)
 
         await until(some)
         for partition in released:
-            self.cluster.grant(partition, self.host)
+            self.cluster.grant(partition, self.sidecar)
         self.passes(200)  # the backoff of a released partition
         self.passes(200)  # the backoff of an origin that was refused
         return released
@@ -219,13 +219,13 @@ async def running(
             config = SidecarConfig(data_dir=Path("unused"), **settings)
             if listens:
                 await app.listen()
-            bridge = asyncio.create_task(Bridge(config, rig.host, rig.verdicts).run())
+            bridge = asyncio.create_task(Bridge(config, rig.sidecar, rig.verdicts).run())
             try:
                 rig.address = await rig.server.start("127.0.0.1:0")
                 await rig.attached(int(listens))
                 yield rig
                 rig.router.check_invariants(rig.now_ms)
-                assert not rig.host.failed
+                assert not rig.sidecar.failed
             finally:
                 bridge.cancel()
                 await rig.server.stop()

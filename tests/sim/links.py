@@ -15,7 +15,6 @@ from parti_shard.levels import FIRST_LEVEL
 from parti_shard.limits import PROTOCOL_VERSION
 from parti_shard.member.router import Router
 from parti_shard.messages.outboxes import PEER, Destination
-from parti_sidecar.host.host import PeerHandshake
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.link import (
     REFUSED_FIRST_MS,
@@ -26,6 +25,7 @@ from parti_sidecar.peer_api.link import (
 from parti_sidecar.peer_api.raft_link import QUEUE_MESSAGES_MAX
 from parti_sidecar.peer_api.snapshot_transfer import SnapshotSender
 from parti_sidecar.rpc.frame_codec import forward_frame, result_batch
+from parti_sidecar.running.peers import PeerHandshake
 from tests.sim.actors import Pump
 from tests.sim.network import End
 from tests.sim.timeline import S, Timer

@@ -20,7 +20,6 @@ from parti_shard.state_machine.commands import Command
 from parti_sidecar.admin_api.service import AdminService
 from parti_sidecar.app_api.table_messages import add_lineage
 from parti_sidecar.app_api.unary_sends import UnarySends
-from parti_sidecar.host.host import PeerHandshake
 from parti_sidecar.kv_api.service import KvService
 from parti_sidecar.peer_api.inbound_streams import open_inbound
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
@@ -28,6 +27,7 @@ from parti_sidecar.peer_api.service import PeerService
 from parti_sidecar.rpc.frame_codec import result_frame, send_batch, sidecar_frame, worker_input
 from parti_sidecar.rpc.guard import RpcGuard
 from parti_sidecar.rpc.meter import RpcMeter
+from parti_sidecar.running.peers import PeerHandshake
 from parti_sidecar.storage.base import FormatTooNew, StorageError
 from tests.sim.actors import Actor, Pump
 from tests.sim.disk import SimWriter

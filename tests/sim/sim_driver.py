@@ -16,7 +16,6 @@ from parti_shard.member.router import Router
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.driver.driver import Driver
 from parti_sidecar.driver.engine import Engine
-from parti_sidecar.host.links import Links
 from parti_sidecar.membership.join import CannotJoinError
 from parti_sidecar.membership.removal import RemovedError
 from parti_sidecar.membership.resolver import Resolver
@@ -24,6 +23,7 @@ from parti_sidecar.metrics.meters import Meters
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.outbound_links import MemberLinks
 from parti_sidecar.process.supervisor import Supervisor
+from parti_sidecar.running.links import Links
 from parti_sidecar.storage.base import StorageError, StoredState
 from tests.sim.disk import open_writer_of
 from tests.sim.links import SimLinks

@@ -21,9 +21,9 @@ from parti_shard.errors import Reason, refuse
 from parti_shard.state_machine.cluster_machine import ClusterMachine
 from parti_shard.state_machine.table import Table
 from parti_sidecar.app_api.table_messages import table_of
-from parti_sidecar.host.host import Host
 from parti_sidecar.kv_api.calls import KvCalls
 from parti_sidecar.rpc.grpc_streams import StreamWriter
+from parti_sidecar.running.sidecar import RunningSidecar
 
 # Limits concurrent backups: each keeps in memory the values overwritten while it runs.
 RUNNING_MAX = 2
@@ -36,8 +36,8 @@ Write = Callable[[admin_pb2.BackupChunk], Awaitable[None]]
 class Backups:
     """Streams backups, at most `RUNNING_MAX` at a time."""
 
-    def __init__(self, host: Host) -> None:
-        self._host = host
+    def __init__(self, sidecar: RunningSidecar) -> None:
+        self._sidecar = sidecar
         self._running = 0
 
     async def stream(self, write: Write) -> None:
@@ -54,8 +54,8 @@ class Backups:
             self._running -= 1
 
     async def _stream(self, write: Write) -> None:
-        table = table_of(self._host)
-        store = await KvCalls(self._host).read(READ_TIMEOUT_MS)
+        table = table_of(self._sidecar)
+        store = await KvCalls(self._sidecar).read(READ_TIMEOUT_MS)
         summary = summarize(table, store, time.time_ns() // 1_000_000)
         chunks = _chunks(summary, ClusterMachine(table, store, origin=0).freeze())
         writer = StreamWriter(write, lambda: next(chunks, None))

@@ -11,19 +11,19 @@ from contextlib import suppress
 
 from parti_proto import admin_pb2
 from parti_shard.ids import MemberId
-from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.member_calls import ASK_TIMEOUT_S, CALLS_AT_ONCE, status_at
+from parti_sidecar.running.sidecar import RunningSidecar
 
 
 async def confirm_ready(
-    host: Host, reply: admin_pb2.ListMembersReply, remaining_s: float | None
+    sidecar: RunningSidecar, reply: admin_pb2.ListMembersReply, remaining_s: float | None
 ) -> None:
     """Clear `ready` for members that report no worker. On timeout, keep the leader's value."""
     calls = asyncio.Semaphore(CALLS_AT_ONCE)
 
     async def confirm(row: admin_pb2.Member) -> None:
         async with calls:
-            row.ready = not await _denies_worker(host, MemberId(row.member_id))
+            row.ready = not await _denies_worker(sidecar, MemberId(row.member_id))
 
     # Limit the wait, so that the caller gets the member list in time even if a member is frozen.
     allowed_s = ASK_TIMEOUT_S if remaining_s is None else min(ASK_TIMEOUT_S, remaining_s / 2)
@@ -32,8 +32,8 @@ async def confirm_ready(
             await asyncio.gather(*(confirm(row) for row in reply.members if row.ready))
 
 
-async def _denies_worker(host: Host, member: MemberId) -> bool:
-    if member == host.me and host.router is not None:
-        return not host.router.worker_attached
-    status = await status_at(host, member)
+async def _denies_worker(sidecar: RunningSidecar, member: MemberId) -> bool:
+    if member == sidecar.me and sidecar.router is not None:
+        return not sidecar.router.worker_attached
+    status = await status_at(sidecar, member)
     return status is not None and not status.worker_attached

@@ -20,28 +20,28 @@ from parti_shard.state_machine.table import Phase, Table
 from parti_sidecar.admin_api.assign_failures import fill_assign_failures
 from parti_sidecar.admin_api.requests import policy_message
 from parti_sidecar.app_api.table_messages import member_name, partition_state, whole_table
-from parti_sidecar.host.host import Host
-from parti_sidecar.host.member_states import is_ready, raft_role
+from parti_sidecar.running.member_states import is_ready, raft_role
+from parti_sidecar.running.sidecar import RunningSidecar
 from parti_sidecar.tls.listeners import TlsListeners
 
 NOT_HEARD = -1
 
 
-def status_of(host: Host, version: str) -> admin_pb2.Status:
+def status_of(sidecar: RunningSidecar, version: str) -> admin_pb2.Status:
     """Return this member's status; also works before it belongs to a cluster."""
-    own = host.membership
+    own = sidecar.membership
     status = admin_pb2.Status(version=version, state=own.state, protocol_version=PROTOCOL_VERSION)
-    status.newest_level = host.newest_level
+    status.newest_level = sidecar.newest_level
     if own.cluster_id:  # A removed member also has a cluster id, and reports its identity.
         status.cluster_id = own.cluster_id
         status.incarnation = own.incarnation
-        status.member_id = host.me
-    member = host.member
+        status.member_id = sidecar.me
+    member = sidecar.member
     if member is not None:
         _fill_identity(status, member)
         _fill_raft(status, member)
         _fill_partitions(status, member)
-        _fill_traffic(status, member, host.now_ms())
+        _fill_traffic(status, member, sidecar.now_ms())
         fill_assign_failures(status, member)
     # Report the stored term and commit index, by which the survivor of a forced quorum is chosen.
     elif status.state == "copy":
@@ -108,11 +108,11 @@ def _fill_traffic(status: admin_pb2.Status, member: Member, now_ms: int) -> None
     status.in_flight_messages = stats.intake_messages
 
 
-def members_view(host: Host, member: Member) -> admin_pb2.ListMembersReply:
+def members_view(sidecar: RunningSidecar, member: Member) -> admin_pb2.ListMembersReply:
     """List all members in the table, with progress and last contact if this member leads."""
     table = member.table
     progress = member.replica.raw.status().progress
-    leader = host.leader()
+    leader = sidecar.leader()
     reply = admin_pb2.ListMembersReply(
         table_index=table.applied_index, config_index=table.config_index
     )
@@ -122,7 +122,7 @@ def members_view(host: Host, member: Member) -> admin_pb2.ListMembersReply:
         row.leader = each == leader
         match = LogIndex(row.match_index)
         row.caught_up = is_caught_up(match, member.replica.raw.commit_index)
-        _fill_heard(row, host, member)
+        _fill_heard(row, sidecar, member)
         reply.members.append(row)
     return reply
 
@@ -147,13 +147,13 @@ def _member_row(
     )
 
 
-def _fill_heard(row: admin_pb2.Member, host: Host, member: Member) -> None:
+def _fill_heard(row: admin_pb2.Member, sidecar: RunningSidecar, member: Member) -> None:
     """Fill in the fields that come from the member's last lease renewal at the leader."""
     heard = member.last_report(MemberId(row.member_id))
     if heard is None:
         row.last_heard_ms = NOT_HEARD
         return
-    row.last_heard_ms = host.now_ms() - heard.at_ms
+    row.last_heard_ms = sidecar.now_ms() - heard.at_ms
     row.ready = is_ready(member, MemberId(row.member_id))
     row.draining = heard.draining
     row.not_taken = len(heard.not_taken)

@@ -58,11 +58,11 @@ from parti_sidecar.admin_api.requests import (
 from parti_sidecar.admin_api.splits import check_level, check_number, check_workers
 from parti_sidecar.app_api.table_messages import checked_partition, member_name, table_of
 from parti_sidecar.app_api.unary_sends import SendRequest, UnarySends
-from parti_sidecar.host.host import Host
 from parti_sidecar.kv_api.calls import KvCalls
 from parti_sidecar.membership.drain import remaining
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 from parti_sidecar.rpc.deadlines import ROUNDING_SHARE, timeout_ms_of
+from parti_sidecar.running.sidecar import RunningSidecar
 from parti_sidecar.tls.listeners import TlsListeners
 from parti_sidecar.traffic.survey import Survey
 
@@ -80,7 +80,7 @@ class AdminService:
 
     def __init__(
         self,
-        host: Host,
+        sidecar: RunningSidecar,
         sends: UnarySends,
         calls: LeaderCalls,
         version: str,
@@ -90,23 +90,23 @@ class AdminService:
     ) -> None:
         self._database_problem = database_problem
         self._tls_listeners = tls_listeners
-        self._host = host
-        self._survey = survey or Survey(host)
+        self._sidecar = sidecar
+        self._survey = survey or Survey(sidecar)
         self._sends = sends
         self._calls = calls
         self._version = version
         self._intent_changes = asyncio.Lock()
-        self._backups = Backups(host)
+        self._backups = Backups(sidecar)
 
     async def get_status(
         self, request: admin_pb2.GetStatusRequest, _context: grpc.aio.ServicerContext
     ) -> admin_pb2.Status:
-        status = status_of(self._host, self._version)
+        status = status_of(self._sidecar, self._version)
         status.database_problem = self._database_problem()
         if request.HasField("explain_partition"):
-            status.move_waits_for = local_wait(self._host, request.explain_partition)
+            status.move_waits_for = local_wait(self._sidecar, request.explain_partition)
         if self._tls_listeners is not None:
-            status.tls.CopyFrom(tls_state(self._tls_listeners, self._host.outdated_streams()))
+            status.tls.CopyFrom(tls_state(self._tls_listeners, self._sidecar.outdated_streams()))
         return status
 
     async def list_members(
@@ -116,7 +116,7 @@ class AdminService:
         # This member asks the others itself: that spares the leader, which may also run version
         # 0.1.
         if request.ask_members:
-            await confirm_ready(self._host, view, context.time_remaining())
+            await confirm_ready(self._sidecar, view, context.time_remaining())
         return view
 
     async def _members_from_leader(
@@ -129,14 +129,14 @@ class AdminService:
                 return await self._calls.carry(PREFIX + "ListMembers", request, reply, context)
             except PartiError as error:
                 _unless_leader_away(error)
-        view = members_view(self._host, member)
-        await _add_assign_errors(self._host, view)
+        view = members_view(self._sidecar, member)
+        await _add_assign_errors(self._sidecar, view)
         return view
 
     async def list_partitions(
         self, _request: admin_pb2.ListPartitionsRequest, _context: grpc.aio.ServicerContext
     ) -> admin_pb2.ListPartitionsReply:
-        return await partitions_view(table_of(self._host))
+        return await partitions_view(table_of(self._sidecar))
 
     async def explain_partition(
         self, request: admin_pb2.ExplainPartitionRequest, context: grpc.aio.ServicerContext
@@ -144,10 +144,10 @@ class AdminService:
         member = self._member()
         partition = checked_partition(request.partition, member.table)
         if self._calls.leads_here(context):
-            reported = await errors_at(self._host, member.coordinator.not_taken_by(partition))
+            reported = await errors_at(self._sidecar, member.coordinator.not_taken_by(partition))
             errors = {each: by[partition] for each, by in reported.items() if partition in by}
             text = explain(member.table, member.coordinator, partition, errors)
-            text = " ".join([text, *await explain_move(self._host, member, partition)])
+            text = " ".join([text, *await explain_move(self._sidecar, member, partition)])
             return partition_view(member.table, partition, text)
         try:
             reply = admin_pb2.ExplainPartitionReply
@@ -175,12 +175,12 @@ class AdminService:
     ) -> admin_pb2.BootstrapReply:
         partitions = partitions_from(request.partitions)
         policy = policy_from(request.policy) if request.HasField("policy") else None
-        member = self._host.member
+        member = self._sidecar.member
         wanted = request.cluster_id
         if not wanted and member is not None:
             # A repeated call without an id keeps the random cluster id of the first call.
             wanted = member.table.cluster_id
-        cluster_id = await self._host.membership.bootstrap(
+        cluster_id = await self._sidecar.membership.bootstrap(
             cluster_id_from(wanted), partitions, policy, lease_ttl_from(request.lease_ttl_ms)
         )
         return admin_pb2.BootstrapReply(cluster_id=cluster_id)
@@ -198,7 +198,9 @@ class AdminService:
         async with self._intent_changes:
             if intent is Intent.REMOVE:
                 _check_others_stay(command.member, self._member().table)
-            await self._host.propose(command, expected_config_index=request.expected_config_index)
+            await self._sidecar.propose(
+                command, expected_config_index=request.expected_config_index
+            )
         return admin_pb2.SetIntentReply()
 
     async def move(
@@ -209,7 +211,7 @@ class AdminService:
         if not self._calls.leads_here(context):
             return await self._calls.carry(PREFIX + "Move", request, admin_pb2.MoveReply, context)
         command = Pin(partition, _move_target(request.to_member, table))
-        await self._host.propose(command, expected_config_index=request.expected_config_index)
+        await self._sidecar.propose(command, expected_config_index=request.expected_config_index)
         return admin_pb2.MoveReply()
 
     async def transfer_leader(
@@ -223,7 +225,7 @@ class AdminService:
             text = "the Raft config changed since expected_config_index; read it and try again"
             refuse(Reason.CONFLICT, text)
         to = known_member(request.to_member, table) if request.to_member else NO_MEMBER
-        leader = await self._host.membership.transfer_leader(to)
+        leader = await self._sidecar.membership.transfer_leader(to)
         return admin_pb2.TransferLeaderReply(leader=leader)
 
     async def set_policy(
@@ -234,7 +236,7 @@ class AdminService:
             reply = admin_pb2.SetPolicyReply
             return await self._calls.carry(PREFIX + "SetPolicy", request, reply, context)
         command = SetPolicy(policy)
-        await self._host.propose(command, expected_config_index=request.expected_config_index)
+        await self._sidecar.propose(command, expected_config_index=request.expected_config_index)
         return admin_pb2.SetPolicyReply()
 
     async def set_member(
@@ -246,7 +248,7 @@ class AdminService:
             reply = admin_pb2.SetMemberReply
             return await self._calls.carry(PREFIX + "SetMember", request, reply, context)
         command = DescribeMember(known_member(request.member_id, table), zone, capacity)
-        await self._host.propose(command, expected_config_index=request.expected_config_index)
+        await self._sidecar.propose(command, expected_config_index=request.expected_config_index)
         return admin_pb2.SetMemberReply()
 
     async def prepare_to_stop(
@@ -254,7 +256,7 @@ class AdminService:
     ) -> admin_pb2.PrepareToStopReply:
         try:
             async with asyncio.timeout(_prepare_timeout_s(context.time_remaining())):
-                left = await self._host.membership.prepare_to_stop()
+                left = await self._sidecar.membership.prepare_to_stop()
         except TimeoutError:
             member = self._member()
             text = f"not yet: {remaining(member)}"
@@ -267,13 +269,13 @@ class AdminService:
     async def force_new_quorum(
         self, request: admin_pb2.ForceNewQuorumRequest, _context: grpc.aio.ServicerContext
     ) -> admin_pb2.ForceNewQuorumReply:
-        self._host.membership.force_new_quorum(request.cluster_id, request.incarnation)
+        self._sidecar.membership.force_new_quorum(request.cluster_id, request.incarnation)
         return admin_pb2.ForceNewQuorumReply()
 
     async def get_level(
         self, request: admin_pb2.GetLevelRequest, context: grpc.aio.ServicerContext
     ) -> admin_pb2.GetLevelReply:
-        member, now_ms = self._member(), self._host.now_ms()
+        member, now_ms = self._member(), self._sidecar.now_ms()
         if self._calls.leads_here(context):
             return level_reply(member, member.leadership.level_upgrade.blockers(), now_ms)
         leader = old_leader(member)
@@ -292,14 +294,14 @@ class AdminService:
             reply = admin_pb2.RaiseLevelReply
             return await self._calls.carry(PREFIX + "RaiseLevel", request, reply, context)
         command = raise_ordered(member)
-        await self._host.propose(command)
+        await self._sidecar.propose(command)
         return admin_pb2.RaiseLevelReply(level=command.level)
 
     async def declare_items(
         self, request: admin_pb2.DeclareItemsRequest, context: grpc.aio.ServicerContext
     ) -> admin_pb2.DeclareItemsReply:
         timeout_ms = timeout_ms_of(context.time_remaining())
-        return await declare_items(KvCalls(self._host), request, timeout_ms)
+        return await declare_items(KvCalls(self._sidecar), request, timeout_ms)
 
     async def split(
         self, request: admin_pb2.SplitRequest, context: grpc.aio.ServicerContext
@@ -313,9 +315,9 @@ class AdminService:
         if request.partitions != before:
             check_number(member.table, request.partitions)
             if not request.force:
-                await check_workers(self._host, member)
+                await check_workers(self._sidecar, member)
             if not request.dry_run:
-                await self._host.propose(Split(request.partitions))
+                await self._sidecar.propose(Split(request.partitions))
         return admin_pb2.SplitReply(partitions_before=before)
 
     async def backup(
@@ -345,16 +347,16 @@ class AdminService:
 
     def _member(self) -> Member:
         """Return the member. Raises PartiError (NOT_READY) until it has a table."""
-        table_of(self._host)
-        member = self._host.member
+        table_of(self._sidecar)
+        member = self._sidecar.member
         assert member is not None, "there is a table"
         return member
 
 
-async def _add_assign_errors(host: Host, reply: admin_pb2.ListMembersReply) -> None:
+async def _add_assign_errors(sidecar: RunningSidecar, reply: admin_pb2.ListMembersReply) -> None:
     """Add to each member's row one error from its worker's failed partition assignments."""
     failing = {MemberId(row.member_id): row for row in reply.members if row.not_taken}
-    for member, errors in (await errors_at(host, failing)).items():
+    for member, errors in (await errors_at(sidecar, failing)).items():
         failing[member].trouble = next(iter(errors.values()), "")
 
 

@@ -9,8 +9,8 @@ from parti_shard.ids import MemberId
 from parti_shard.member.member import Member
 from parti_shard.state_machine.splits import split_problem
 from parti_shard.state_machine.table import Table
-from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.member_calls import status_at
+from parti_sidecar.running.sidecar import RunningSidecar
 
 NAMED_MAX = 5  # the most members that one error message lists
 
@@ -39,7 +39,7 @@ def check_number(table: Table, partitions: int) -> None:
         refuse(Reason.CONFLICT, text)
 
 
-async def check_workers(host: Host, member: Member) -> None:
+async def check_workers(sidecar: RunningSidecar, member: Member) -> None:
     """Raise PartiError unless every worker is known to support splits.
 
     A worker that ignores splits could lose state or fences that it keeps by partition.
@@ -47,7 +47,7 @@ async def check_workers(host: Host, member: Member) -> None:
     records = sorted(member.table.members.items(), key=lambda each: each[1].name)
     owners = {each: one.name for each, one in records if one.session and not one.router_only}
     found = await asyncio.gather(
-        *(_split_obstacle(host, member, *owner) for owner in owners.items())
+        *(_split_obstacle(sidecar, member, *owner) for owner in owners.items())
     )
     doubts = [doubt for doubt in found if doubt]
     if doubts:
@@ -60,10 +60,12 @@ async def check_workers(host: Host, member: Member) -> None:
         refuse(Reason.CONFLICT, text)
 
 
-async def _split_obstacle(host: Host, member: Member, other: MemberId, name: str) -> str:
+async def _split_obstacle(
+    sidecar: RunningSidecar, member: Member, other: MemberId, name: str
+) -> str:
     ignores, attached = not member.router.worker_follows_splits, member.router.worker_attached
     if other != member.me:
-        status = await status_at(host, other)
+        status = await status_at(sidecar, other)
         if status is None:
             return f"{name} could not be asked about its worker"
         ignores, attached = status.worker_ignores_splits, status.worker_attached

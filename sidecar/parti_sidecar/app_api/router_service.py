@@ -23,10 +23,10 @@ from parti_sidecar.app_api.table_messages import (
 )
 from parti_sidecar.app_api.table_watch import TableWatch
 from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
-from parti_sidecar.host.host import NOT_READY, Host
 from parti_sidecar.rpc.deadlines import timeout_ms_of
 from parti_sidecar.rpc.http2_call import Call
 from parti_sidecar.rpc.meter import RpcMeter
+from parti_sidecar.running.sidecar import NOT_READY, RunningSidecar
 
 WATCHERS_MAX = 64
 
@@ -36,15 +36,15 @@ class RouterService:
 
     def __init__(
         self,
-        host: Host,
+        sidecar: RunningSidecar,
         meter: RpcMeter,
         sends: UnarySends,
         limits: RouterLimits,
         address: app_pb2.StreamAddressReply,
-        list_workers: Callable[[Host], Awaitable[app_pb2.ListWorkersReply]],
+        list_workers: Callable[[RunningSidecar], Awaitable[app_pb2.ListWorkersReply]],
     ) -> None:
         self._list_workers = list_workers
-        self._host = host
+        self._sidecar = sidecar
         self._meter = meter
         self._sends = sends
         self._limits = limits
@@ -123,13 +123,13 @@ class RouterService:
 
     def open_stream(self, wire: Wire) -> ClientStream:
         """Open a client stream on either transport."""
-        router = self._host.router
+        router = self._sidecar.router
         if router is None:
             raise PartiError(NOT_READY)
-        welcome = make_welcome(self._host, self._limits)
+        welcome = make_welcome(self._sidecar, self._limits)
         self._require_staying()
         stream = ClientStream(
-            self._host, router, self._meter, wire, welcome, closed=self._stream_closed
+            self._sidecar, router, self._meter, wire, welcome, closed=self._stream_closed
         )
         self._streams.add(stream)
         return stream
@@ -138,7 +138,7 @@ class RouterService:
         self, _request: app_pb2.ListWorkersRequest, _context: grpc.aio.ServicerContext
     ) -> app_pb2.ListWorkersReply:
         """Return each owner's worker and the item sets that it runs."""
-        return await self._list_workers(self._host)
+        return await self._list_workers(self._sidecar)
 
     async def stream_address(
         self, _request: app_pb2.StreamAddressRequest, _context: grpc.aio.ServicerContext
@@ -150,7 +150,7 @@ class RouterService:
         self, request: app_pb2.LocateRequest, _context: grpc.aio.ServicerContext
     ) -> app_pb2.LocateReply:
         """Return the current owner of a partition or key."""
-        table = table_of(self._host)
+        table = table_of(self._sidecar)
         state = partition_state(table, target_partition(request, table))
         return app_pb2.LocateReply(
             partition=state,
@@ -162,11 +162,11 @@ class RouterService:
         self, _request: app_pb2.WatchTableRequest, context: grpc.aio.ServicerContext
     ) -> None:
         """Send the whole table, then its changes until the client cancels."""
-        table = table_of(self._host)
+        table = table_of(self._sidecar)
         if self._watchers >= WATCHERS_MAX:
             text = f"the limit of {WATCHERS_MAX} table watchers is reached"
             refuse(Reason.OVERLOADED, text)
-        watch = TableWatch(self._host, table)
+        watch = TableWatch(self._sidecar, table)
         self._watchers += 1
         try:
             while True:
@@ -179,7 +179,7 @@ class RouterService:
         self, request: app_pb2.SendRequest, context: grpc.aio.ServicerContext
     ) -> tuple[SendRequest, Callable[[Outcome], app_pb2.SendReply]]:
         """Return the message to route and a function that builds its reply. Raises PartiError."""
-        table = table_of(self._host)
+        table = table_of(self._sidecar)
         partition, key = target_partition(request, table), request.key
         message = SendRequest(
             partition=BY_KEY if key else partition,
@@ -215,10 +215,10 @@ class RouterService:
             self._left.set()
 
 
-def make_welcome(host: Host, limits: RouterLimits) -> app_pb2.Welcome:
+def make_welcome(sidecar: RunningSidecar, limits: RouterLimits) -> app_pb2.Welcome:
     """Build the first frame that the sidecar sends on a stream. Raises PartiError if not ready."""
-    table = table_of(host)
-    member = host.member
+    table = table_of(sidecar)
+    member = sidecar.member
     assert member is not None, "there is a table"
     return app_pb2.Welcome(
         protocol_version=PROTOCOL_VERSION,
@@ -231,6 +231,6 @@ def make_welcome(host: Host, limits: RouterLimits) -> app_pb2.Welcome:
         key_bytes_max=limits.key_bytes_max,
         headers_bytes_max=limits.headers_bytes_max,
         streams_max=limits.streamed_replies_max,
-        boottime_ms=host.now_ms(),
+        boottime_ms=sidecar.now_ms(),
         drain_ms=limits.drain_ms,
     )

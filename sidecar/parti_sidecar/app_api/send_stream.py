@@ -16,9 +16,9 @@ from parti_shard.member.router import Router
 from parti_shard.messages.batches import ResultBatch, SendBatch
 from parti_shard.messages.outboxes import CLIENT, Destination
 from parti_sidecar.app_api.stream_transports import SEND_STREAM, Wire
-from parti_sidecar.host.host import Host
 from parti_sidecar.rpc.frame_codec import pack_results, result_frame, send_batch, unpack_send
 from parti_sidecar.rpc.meter import RpcMeter
+from parti_sidecar.running.sidecar import RunningSidecar
 
 LEAVING = Failure(
     Reason.DRAINING, Executed.NO, "this sidecar is stopping; unanswered messages were not executed"
@@ -33,7 +33,7 @@ class ClientStream:
 
     def __init__(
         self,
-        host: Host,
+        sidecar: RunningSidecar,
         router: Router,
         meter: RpcMeter,
         wire: Wire,
@@ -43,12 +43,12 @@ class ClientStream:
     ) -> None:
         # Set by a transport that knows whether it passes another frame in this loop iteration.
         self.next_frame_is_here: Callable[[], bool] = bool
-        self._host = host
+        self._sidecar = sidecar
         self._router = router
         self._meter = meter
         self._wire = wire
         self._closed = closed
-        self._stream: StreamId = host.new_stream_id()
+        self._stream: StreamId = sidecar.new_stream_id()
         self._welcome: app_pb2.Welcome | None = welcome
         self._unanswered = 0
         self._half_closed = False
@@ -57,7 +57,7 @@ class ClientStream:
         self._accepting = True
         self._destination = Destination(CLIENT, self._stream)
         router.open_client(self._stream)
-        host.add_writer(self._destination, wire.wake)
+        sidecar.add_writer(self._destination, wire.wake)
 
     def leave(self) -> None:
         """Ask the client to half-close, and end with DRAINING once everything is answered.
@@ -88,9 +88,9 @@ class ClientStream:
             batch = SendBatch([], [], [], [], [], windows=batch.windows)
         self._unanswered += len(batch.ids)
         self._meter.frame_in(SEND_STREAM, len(batch.ids))
-        self._router.client_frame(self._stream, batch, self._host.now_ms())
+        self._router.client_frame(self._stream, batch, self._sidecar.now_ms())
         if not self.next_frame_is_here():  # frames that arrive together are forwarded together
-            self._host.settle()
+            self._sidecar.settle()
 
     def half_closed(self) -> None:
         """End the stream once all received messages are answered."""
@@ -130,9 +130,9 @@ class ClientStream:
 
     def close(self) -> None:
         """Unregister the ended stream from the router."""
-        self._host.remove_writer(self._destination)
-        self._router.close_client(self._stream, self._host.now_ms())
-        self._host.settle()
+        self._sidecar.remove_writer(self._destination)
+        self._router.close_client(self._stream, self._sidecar.now_ms())
+        self._sidecar.settle()
         self._closed(self)
 
     def _stop_accepting(self) -> None:

@@ -15,17 +15,17 @@ from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.ids import NO_MEMBER, MemberId, PartitionId
 from parti_shard.state_machine.splits import Splits
 from parti_shard.state_machine.table import Table
-from parti_sidecar.host.host import NOT_READY, Host
+from parti_sidecar.running.sidecar import NOT_READY, RunningSidecar
 
 # Partitions encoded in one step, which blocks the event loop for a few milliseconds.
 SLICE_PARTITIONS = 1_024
 
 
-def table_of(host: Host) -> Table:
+def table_of(sidecar: RunningSidecar) -> Table:
     """Return the partition table. Raises PartiError (NOT_READY) until the member has one."""
-    if host.member is None or host.member.table.partitions == 0:
+    if sidecar.member is None or sidecar.member.table.partitions == 0:
         raise PartiError(NOT_READY)
-    return host.member.table
+    return sidecar.member.table
 
 
 def target_partition(request: object, table: Table) -> PartitionId:

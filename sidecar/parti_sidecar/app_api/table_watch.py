@@ -13,7 +13,7 @@ from parti_proto import app_pb2
 from parti_shard.ids import PartitionId
 from parti_shard.state_machine.table import Table
 from parti_sidecar.app_api.table_messages import changed_table, whole_table
-from parti_sidecar.host.host import Host
+from parti_sidecar.running.sidecar import RunningSidecar
 
 PENDING_PARTITIONS_MAX = 4_096  # changes a watcher may fall behind before it gets a whole table
 
@@ -21,13 +21,13 @@ PENDING_PARTITIONS_MAX = 4_096  # changes a watcher may fall behind before it ge
 class TableWatch:
     """The changes not yet sent to one watcher. Its first event is the whole table."""
 
-    def __init__(self, host: Host, table: Table) -> None:
+    def __init__(self, sidecar: RunningSidecar, table: Table) -> None:
         self._table = table
         self._pending: set[PartitionId] = set()
         self._whole = True
         self._changed = asyncio.Event()
         self._changed.set()
-        self.close = host.on_table_changed(self._on_change)
+        self.close = sidecar.on_table_changed(self._on_change)
 
     async def next_event(self) -> app_pb2.TableEvent:
         """Wait for the next change."""

@@ -17,8 +17,8 @@ from parti_shard.ids import StreamId
 from parti_shard.member.router import Router
 from parti_shard.messages.batches import Chunks, SendBatch
 from parti_shard.messages.outboxes import CLIENT, Destination
-from parti_sidecar.host.host import NOT_READY, Host
 from parti_sidecar.rpc.frame_codec import waiting_for
+from parti_sidecar.running.sidecar import NOT_READY, RunningSidecar
 
 
 class SendRequest(msgspec.Struct, frozen=True):
@@ -43,8 +43,8 @@ class Outcome(msgspec.Struct, frozen=True):
 class UnarySends:
     """The shared stream for single messages; it opens on first use once the router exists."""
 
-    def __init__(self, host: Host) -> None:
-        self._host = host
+    def __init__(self, sidecar: RunningSidecar) -> None:
+        self._sidecar = sidecar
         self._router: Router | None = None
         self._stream = StreamId(0)
         self._last_id = 0
@@ -124,7 +124,7 @@ class UnarySends:
 
     def partition_of(self, key: bytes, epoch: int) -> int:
         """Return the partition that handled `key` under this epoch, which may predate a split."""
-        member = self._host.member
+        member = self._sidecar.member
         assert member is not None
         return member.table.partition_of(key, epoch)
 
@@ -132,17 +132,17 @@ class UnarySends:
         """Drop a message whose caller is gone, so that it stops counting against the limits."""
         assert self._router is not None
         self._waiting.pop(message_id, None)
-        self._router.abandon(self._stream, message_id, self._host.now_ms())
-        self._host.settle()
+        self._router.abandon(self._stream, message_id, self._sidecar.now_ms())
+        self._sidecar.settle()
 
     def _open(self) -> None:
-        router = self._host.router
+        router = self._sidecar.router
         if router is None:
             raise PartiError(NOT_READY)
         self._router = router
-        self._stream = self._host.new_stream_id()
+        self._stream = self._sidecar.new_stream_id()
         router.open_client(self._stream)
-        self._host.add_writer(Destination(CLIENT, self._stream), self._drain)
+        self._sidecar.add_writer(Destination(CLIENT, self._stream), self._drain)
 
     def _append(self, message_id: int, message: SendRequest) -> None:
         batch = self._batch
@@ -165,10 +165,10 @@ class UnarySends:
         batch.waiting = waiting_for(batch.headers)
         assert self._router is not None
         try:
-            self._router.client_frame(self._stream, batch, self._host.now_ms())
-            self._host.settle()
+            self._router.client_frame(self._stream, batch, self._sidecar.now_ms())
+            self._sidecar.settle()
         except Exception as error:  # noqa: BLE001  # a callback has no caller: fail the process
-            self._host.fail(error)
+            self._sidecar.fail(error)
 
     def _drain(self) -> None:
         """Deliver the router's results to the callers that are still waiting."""

@@ -23,10 +23,10 @@ from parti_shard.owner.memory import FORMAT_CHARACTERS_MAX, is_format
 from parti_sidecar.app_api.router_service import make_welcome
 from parti_sidecar.app_api.stream_transports import ATTACH, GrpcWire, Wire
 from parti_sidecar.app_api.table_messages import add_lineage, table_of
-from parti_sidecar.host.host import NOT_READY, Host
 from parti_sidecar.rpc.frame_codec import pack_deliver, sidecar_frame, unpack_worker, worker_input
 from parti_sidecar.rpc.grpc_streams import first_frame
 from parti_sidecar.rpc.meter import RpcMeter
+from parti_sidecar.running.sidecar import NOT_READY, RunningSidecar
 
 CREDITS_MAX = 65_536
 NAME_CHARACTERS_MAX = 256
@@ -42,9 +42,14 @@ class WorkerService:
     """Serves the application of this pod."""
 
     def __init__(
-        self, host: Host, meter: RpcMeter, limits: RouterLimits, *, refused_because: str = ""
+        self,
+        sidecar: RunningSidecar,
+        meter: RpcMeter,
+        limits: RouterLimits,
+        *,
+        refused_because: str = "",
     ) -> None:
-        self._host = host
+        self._sidecar = sidecar
         self._meter = meter
         self._limits = limits
         self._refused_because = refused_because
@@ -66,13 +71,13 @@ class WorkerService:
         hello = checked_hello(first)
         if self._refused_because:
             refuse(Reason.CONFLICT, self._refused_because)
-        router = self._host.router
+        router = self._sidecar.router
         if router is None:
             raise PartiError(NOT_READY)
-        welcome = make_welcome(self._host, self._limits)
+        welcome = make_welcome(self._sidecar, self._limits)
         welcome.memory_bytes_max = self._limits.memory_bytes_max
         welcome.worker_silence_ms = self._limits.worker_silence_ms
-        worker = AttachedWorker(self._host, router, self._meter, wire, welcome)
+        worker = AttachedWorker(self._sidecar, router, self._meter, wire, welcome)
         worker.begin(hello)
         self._meter.database_reported("")  # the report was about an earlier state or process
         return worker
@@ -84,14 +89,19 @@ class AttachedWorker:
     executes = False  # a worker sends results, not requests
 
     def __init__(
-        self, host: Host, router: Router, meter: RpcMeter, wire: Wire, welcome: app_pb2.Welcome
+        self,
+        sidecar: RunningSidecar,
+        router: Router,
+        meter: RpcMeter,
+        wire: Wire,
+        welcome: app_pb2.Welcome,
     ) -> None:
-        self._host = host
+        self._sidecar = sidecar
         self._router = router
         self._meter = meter
         self._wire = wire
         self._welcome: app_pb2.Welcome | None = welcome
-        self._worker: WorkerId = host.new_worker_id()
+        self._worker: WorkerId = sidecar.new_worker_id()
         self._destination = Destination(WORKER, self._worker)
         self._dismissed = self._serves_entities = False
         self._name = ""
@@ -100,7 +110,7 @@ class AttachedWorker:
     def begin(self, hello: app_pb2.Hello) -> None:
         """Attach the worker to the router."""
         credits_, partition_credits = hello.credits, hello.partition_credits
-        now_ms = self._host.now_ms()
+        now_ms = self._sidecar.now_ms()
         self._router.attach_worker(
             self._worker,
             hello.name,
@@ -112,10 +122,10 @@ class AttachedWorker:
         self._router.warm.describe_worker(hello.memory_format, prepares=hello.prepares)
         if hello.HasField("item_sets") and hello.item_sets.ByteSize() <= ITEM_SETS_BYTES_MAX:
             self._router.worker_item_sets = frozenset(hello.item_sets.names)
-        self._host.add_writer(self._destination, self._wire.wake)
+        self._sidecar.add_writer(self._destination, self._wire.wake)
         self._name = hello.name
         event(_log, "worker attached", worker=self._name)
-        self._host.settle()
+        self._sidecar.settle()
 
     def use_packed(self) -> None:
         """Announce packed frames in the welcome."""
@@ -136,8 +146,8 @@ class AttachedWorker:
     def _pass_on(self, decoded_input: WorkerInput) -> None:
         results = decoded_input.results
         self._meter.frame_in(ATTACH, len(results.ids) if results is not None else 0)
-        self._router.worker_input(self._worker, decoded_input, self._host.now_ms())
-        self._host.settle()
+        self._router.worker_input(self._worker, decoded_input, self._sidecar.now_ms())
+        self._sidecar.settle()
 
     def half_closed(self) -> None:
         """End the stream, because a half-closed worker cannot answer messages."""
@@ -162,7 +172,7 @@ class AttachedWorker:
     def _take_output(self) -> WorkerOutput | None:
         if self._dismissed:
             return None
-        output = self._router.take_worker(self._worker, self._host.now_ms())
+        output = self._router.take_worker(self._worker, self._sidecar.now_ms())
         if output is None:
             return None
         if output.closed:
@@ -176,17 +186,17 @@ class AttachedWorker:
         frame = sidecar_frame(output)
         if output.assign:
             for assign in frame.assign:
-                add_lineage(assign, table_of(self._host).splits)
+                add_lineage(assign, table_of(self._sidecar).splits)
         return frame
 
     def close(self) -> None:
         """Detach the worker from the router after its stream has ended."""
-        self._host.remove_writer(self._destination)
+        self._sidecar.remove_writer(self._destination)
         if self._serves_entities:
             self._meter.entities_reported(app_pb2.EntityCounts())  # sets the gauges to 0
-        self._router.detach_worker(self._worker, self._host.now_ms())
+        self._router.detach_worker(self._worker, self._sidecar.now_ms())
         event(_log, "worker left", worker=self._name, reason=self._left_because)
-        self._host.settle()
+        self._sidecar.settle()
 
 
 def checked_hello(frame: app_pb2.WorkerFrame) -> app_pb2.Hello:

@@ -1,4 +1,4 @@
-"""The `Host` implementation: connects one `Member` and its `Engine` to the API services.
+"""The `RunningSidecar` implementation: connects one `Member` and its `Engine` to the API services.
 
 Until the process belongs to a cluster there is no member, and the APIs answer NOT_READY.
 `membership` creates the member once, and it lives until the process exits.
@@ -32,11 +32,6 @@ from parti_shard.state_machine.commands import Command, Outcome, Require
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.driver.engine import Engine, snapshot_head, with_data
 from parti_sidecar.driver.views import cluster_page, reading
-from parti_sidecar.host.host import PeerHandshake
-from parti_sidecar.host.links import Links
-from parti_sidecar.host.member_states import ready_missing
-from parti_sidecar.host.outcomes import Outcomes
-from parti_sidecar.host.store_watchers import StoreWatchers
 from parti_sidecar.http_api.live.cluster_page import ClusterPage
 from parti_sidecar.membership.initial_state import member_settings
 from parti_sidecar.membership.join import refuse_without_cluster
@@ -50,6 +45,11 @@ from parti_sidecar.peer_api.handshake import LocalPeer, cannot_follow, handshake
 from parti_sidecar.peer_api.move_calls import MoveCalls
 from parti_sidecar.peer_api.outbound_links import MemberLinks, PeerLinks
 from parti_sidecar.process.supervisor import Supervisor
+from parti_sidecar.running.links import Links
+from parti_sidecar.running.member_states import ready_missing
+from parti_sidecar.running.outcomes import Outcomes
+from parti_sidecar.running.peers import PeerHandshake
+from parti_sidecar.running.store_watchers import StoreWatchers
 from parti_sidecar.storage.base import Storage, StoredState
 from parti_sidecar.tls.reloading import Tls
 
@@ -57,7 +57,7 @@ _log = logging.getLogger(__name__)
 
 
 class Driver:
-    """Owns the running member and implements `Host`. All methods run on one event loop."""
+    """Owns the running member and implements `PeerSidecar`. All methods run on one event loop."""
 
     now_ms = staticmethod(lease_clock_ms)
     wall_unix_ms = staticmethod(wall_clock_unix_ms)
@@ -174,7 +174,7 @@ class Driver:
             on_commit=self._meters.disk.committed,
         )
 
-    # --- Host: the message path
+    # --- RunningSidecar: the message path
 
     def settle(self) -> None:
         """Wake the writers that have output, and schedule an engine turn if the member needs
@@ -221,7 +221,7 @@ class Driver:
         """Unregister the writer of `destination`."""
         self._writers.pop(destination, None)
 
-    # --- Host: peers
+    # --- RunningSidecar: peers
 
     def check_handshake(self, handshake: PeerHandshake) -> Failure | None:
         """Return the reason to refuse a peer's handshake, or None to accept it."""
@@ -305,7 +305,7 @@ class Driver:
         record = self.member.table.members.get(member) if self.member is not None else None
         return record.address if record is not None else ""
 
-    # --- Host: operations
+    # --- RunningSidecar: operations
 
     async def propose(self, command: Command, *, expected_config_index: int = 0) -> int:
         """Commit and apply a command, and return its result value. Raises PartiError."""

@@ -24,7 +24,7 @@ from parti_raft.replica.values import PersistJob
 from parti_raft.types import LogIndex, MemberId, Message, MessageType, Snapshot
 from parti_shard.errors import MalformedFrameError, PartiError
 from parti_shard.member.effects import Effects, PeerFrame
-from parti_sidecar.host.links import Links
+from parti_sidecar.running.links import Links
 from parti_sidecar.storage.base import Storage, WriteBatch
 from parti_sidecar.storage.writer import CommitStats, StorageWriter
 

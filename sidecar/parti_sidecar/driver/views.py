@@ -7,12 +7,12 @@ from parti_shard.member.member import Member
 from parti_shard.placement.eligibility import Standing
 from parti_shard.state_machine.commands import MemberRecord
 from parti_shard.state_machine.table import Phase
-from parti_sidecar.host.member_states import is_ready, raft_role
 from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
 from parti_sidecar.metrics.exposition import MemberReading, StoreReading
 from parti_sidecar.metrics.feeds import owned_checkpoints
 from parti_sidecar.metrics.items import items_by_set, unserved_items
 from parti_sidecar.metrics.meters import TableMeter
+from parti_sidecar.running.member_states import is_ready, raft_role
 
 
 def cluster_page(member: Member | None, name: str, state: str) -> ClusterPage:

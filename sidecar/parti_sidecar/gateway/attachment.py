@@ -19,8 +19,8 @@ from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.gateway.child import Child
 from parti_sidecar.gateway.epochs import Epochs, Owned, Stage, follows_a_release
 from parti_sidecar.gateway.server import LocalServer
-from parti_sidecar.host.host import Host
 from parti_sidecar.http_worker.requests import EpochRequests
+from parti_sidecar.running.sidecar import RunningSidecar
 
 TICK_S: Final = 0.05
 CREDITS: Final = 64  # for messages, which are all refused
@@ -37,15 +37,20 @@ class Attachment:
     """One period in which one gateway process and a healthy server serve partitions."""
 
     def __init__(
-        self, config: SidecarConfig, host: Host, member: Member, child: Child, server: LocalServer
+        self,
+        config: SidecarConfig,
+        sidecar: RunningSidecar,
+        member: Member,
+        child: Child,
+        server: LocalServer,
     ) -> None:
         self._config = config
-        self._host = host
+        self._sidecar = sidecar
         self._member = member
         self._child = child
         self._server = server
         self._epochs = Epochs(config)
-        self._worker = host.new_worker_id()
+        self._worker = sidecar.new_worker_id()
         self._woken = asyncio.Event()
         self._hooks: dict[Owned, asyncio.Task[None]] = {}
         self._lease_until_ms = 0
@@ -54,14 +59,14 @@ class Attachment:
 
     async def run(self) -> None:
         """Serve until the server is unhealthy or the process has exited, then detach."""
-        host, router, url = self._host, self._member.router, self._config.gateway_server_url
+        sidecar, router, url = self._sidecar, self._member.router, self._config.gateway_server_url
         # A server that loads partitions might ignore Parti-Ancestors, so a split needs --force.
         follows = not self._config.gateway_partitions_path
         router.attach_worker(
-            self._worker, url, CREDITS, CREDITS, host.now_ms(), follows_splits=follows
+            self._worker, url, CREDITS, CREDITS, sidecar.now_ms(), follows_splits=follows
         )
-        host.add_writer(Destination(WORKER, self._worker), self._woken.set)
-        unsubscribe = host.on_table_changed(self._note_announcements)
+        sidecar.add_writer(Destination(WORKER, self._worker), self._woken.set)
+        unsubscribe = sidecar.on_table_changed(self._note_announcements)
         event(_log, "worker attached", worker=url)
         try:
             async with asyncio.TaskGroup() as group:
@@ -74,15 +79,15 @@ class Attachment:
                 await asyncio.sleep(self._config.gateway_save_ms / 1000)
         finally:
             unsubscribe()
-            host.remove_writer(Destination(WORKER, self._worker))
-            router.detach_worker(self._worker, host.now_ms())
+            sidecar.remove_writer(Destination(WORKER, self._worker))
+            router.detach_worker(self._worker, sidecar.now_ms())
             event(_log, "worker left", worker=url, reason=self._detach_reason or "stopping")
-            host.settle()
+            sidecar.settle()
 
     def on_notice(self, notice: control.Notice) -> None:
         """Process a notice of the gateway process."""
         if isinstance(notice, control.Closed):
-            self._epochs.closed(notice, self._host.now_ms())
+            self._epochs.closed(notice, self._sidecar.now_ms())
         elif isinstance(notice, control.ServerGone):
             self._detach_reason = self._detach_reason or "it refuses connections"
         elif isinstance(notice, control.Busy):
@@ -96,7 +101,7 @@ class Attachment:
         self._woken.set()
 
     def _to_router(self, frame: WorkerInput) -> None:
-        self._member.router.worker_input(self._worker, frame, self._host.now_ms())
+        self._member.router.worker_input(self._worker, frame, self._sidecar.now_ms())
 
     async def _watch_server(self) -> None:
         reason = await self._server.wait_until_unhealthy()
@@ -113,7 +118,7 @@ class Attachment:
                     await self._woken.wait()
 
     def _step(self, group: asyncio.TaskGroup) -> None:
-        epochs, router, now_ms = self._epochs, self._member.router, self._host.now_ms()
+        epochs, router, now_ms = self._epochs, self._member.router, self._sidecar.now_ms()
         while (output := router.take_worker(self._worker, now_ms)) is not None:
             self._follow(output, now_ms)
         if self._detach_reason:
@@ -130,7 +135,7 @@ class Attachment:
         for owned in hooks:
             self._hooks[owned] = group.create_task(self._call_hook(owned))
         self._report()
-        self._host.settle()
+        self._sidecar.settle()
 
     def _follow(self, output: WorkerOutput, now_ms: int) -> None:
         epochs, table = self._epochs, self._member.table
@@ -167,7 +172,7 @@ class Attachment:
 
     def _note_announcements(self, partitions: Sequence[PartitionId]) -> None:
         """Record when moves were announced, because `gateway_finish_ms` counts from then."""
-        table, now_ms = self._member.table, self._host.now_ms()
+        table, now_ms = self._member.table, self._sidecar.now_ms()
         for partition in partitions:
             owned = self._epochs.owned.get((partition, table.epoch[partition]))
             if owned is not None:
@@ -188,4 +193,4 @@ class Attachment:
         self._woken.set()
 
     def _has_lease(self) -> bool:
-        return self._host.now_ms() < self._lease_until_ms
+        return self._sidecar.now_ms() < self._lease_until_ms

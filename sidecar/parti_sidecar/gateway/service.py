@@ -27,10 +27,10 @@ from parti_sidecar.gateway.attachment import Attachment
 from parti_sidecar.gateway.child import Child, Launch
 from parti_sidecar.gateway.reports import Reports
 from parti_sidecar.gateway.server import LocalServer
-from parti_sidecar.host.host import Host
 from parti_sidecar.metrics.meters import Meters
 from parti_sidecar.peer_api.dialling import ask_port
 from parti_sidecar.peer_api.handshake import LocalPeer
+from parti_sidecar.running.sidecar import RunningSidecar
 
 POLL_S: Final = 0.05
 RESTART_S: Final = 1.0  # the least time between two starts of the process
@@ -62,10 +62,10 @@ def table_rows(
 class GatewayService:
     """The gateway of one sidecar. Creating it binds its ports, and raises BindError."""
 
-    def __init__(self, config: SidecarConfig, host: Host, meters: Meters) -> None:
+    def __init__(self, config: SidecarConfig, sidecar: RunningSidecar, meters: Meters) -> None:
         self.reports = Reports(meters, routes_from_json(config.gateway_routes))
         self._config = config
-        self._host = host
+        self._sidecar = sidecar
         self._server = LocalServer(config) if config.gateway_server_url else None
         self._child: Child | None = None
         self._attachment: Attachment | None = None
@@ -152,14 +152,16 @@ class GatewayService:
 
     async def _supply(self, child: Child, advertised: str) -> None:
         """Send the process the table and its changes, and locate members for it."""
-        host, self._partitions_sent, self._wanted = self._host, 0, asyncio.Queue()
-        while (member := host.member) is None or not member.table.partitions:  # noqa: ASYNC110
+        sidecar, self._partitions_sent, self._wanted = self._sidecar, 0, asyncio.Queue()
+        while (member := sidecar.member) is None or not member.table.partitions:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
-        cluster_id, incarnation = host.membership.cluster_id, host.membership.incarnation
-        local = LocalPeer(cluster_id, host.me, advertised, incarnation, host.newest_level)
-        child.send(control.Identity(cluster_id, incarnation, host.me))
+        cluster_id, incarnation = sidecar.membership.cluster_id, sidecar.membership.incarnation
+        local = LocalPeer(cluster_id, sidecar.me, advertised, incarnation, sidecar.newest_level)
+        child.send(control.Identity(cluster_id, incarnation, sidecar.me))
         self._send_rows(child, member, ())
-        unsubscribe = host.on_table_changed(lambda changed: self._send_rows(child, member, changed))
+        unsubscribe = sidecar.on_table_changed(
+            lambda changed: self._send_rows(child, member, changed)
+        )
         try:
             async with asyncio.TaskGroup() as group:
                 while True:
@@ -174,21 +176,23 @@ class GatewayService:
         child.send(table_rows(table, changed, with_names=self._config.gateway_access_log))
 
     async def _locate(self, child: Child, local: LocalPeer, member: MemberId) -> None:
-        address, host, port = self._host.address_of(member), "", 0
+        address, host, port = self._sidecar.address_of(member), "", 0
         request = peer_pb2.StreamPortRequest(handshake=local.handshake(member))
         if address:
             with suppress(PartiError):  # the member's own links log why it is unreachable
-                reply = await ask_port(address, request, self._host.credentials)
+                reply = await ask_port(address, request, self._sidecar.credentials)
                 host, port = split_address(address)[0], reply.gateway_port
         child.send(control.Located(member, host, port))
 
     async def _attach(self, child: Child) -> None:
         """Attach the gateway as the worker whenever the server is healthy, until it exits."""
         while self._server is not None and not child.exited.is_set():
-            if (member := self._host.member) is None or not child.is_serving:
+            if (member := self._sidecar.member) is None or not child.is_serving:
                 await asyncio.sleep(POLL_S)
             elif await self._server.health.poll():
-                self._attachment = Attachment(self._config, self._host, member, child, self._server)
+                self._attachment = Attachment(
+                    self._config, self._sidecar, member, child, self._server
+                )
                 await self._attachment.run()
                 self._attachment = None
 

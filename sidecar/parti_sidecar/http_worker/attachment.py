@@ -16,11 +16,11 @@ from parti_shard.messages.batches import WorkerInput
 from parti_shard.messages.outboxes import WORKER, Destination
 from parti_shard.owner.memory import ANY_FORMAT
 from parti_sidecar.config.settings import SidecarConfig
-from parti_sidecar.host.host import Host
 from parti_sidecar.http_worker.load import RequestLoad
 from parti_sidecar.http_worker.pool import Pool
 from parti_sidecar.http_worker.schedule import Call, Schedule, credits_for
 from parti_sidecar.http_worker.streamed_calls import StreamedCalls
+from parti_sidecar.running.sidecar import RunningSidecar
 
 TICK_S = 0.05
 # Time for a stopping worker to finish its requests after it has closed its listener.
@@ -35,11 +35,11 @@ class Attachment:
     """
 
     def __init__(
-        self, config: SidecarConfig, host: Host, member: Member, verdicts: Counter[str]
+        self, config: SidecarConfig, sidecar: RunningSidecar, member: Member, verdicts: Counter[str]
     ) -> None:
-        self.pool: Pool[Call] = Pool(config, host.now_ms, self._wake)
+        self.pool: Pool[Call] = Pool(config, sidecar.now_ms, self._wake)
         self._config = config
-        self._host = host
+        self._sidecar = sidecar
         self._member = member
         self._verdicts = verdicts
         self._schedule = Schedule(config)
@@ -47,7 +47,7 @@ class Attachment:
         self._streams = StreamedCalls(
             self._schedule, self.pool, config.payload_bytes_max, self._wake
         )
-        self._worker = host.new_worker_id()
+        self._worker = sidecar.new_worker_id()
         self._loop = asyncio.get_running_loop()
         self._over: asyncio.Future[None] = self._loop.create_future()
         self._due = False
@@ -56,14 +56,14 @@ class Attachment:
 
     async def run(self) -> None:
         """Attach the worker and serve until it is gone or unhealthy, then detach it."""
-        host, router, url = self._host, self._member.router, self._config.worker_url
+        sidecar, router, url = self._sidecar, self._member.router, self._config.worker_url
         # A worker that loads partitions might ignore Parti-Ancestors, so a split needs --force.
         follows = not self._config.worker_partitions_path
         credits_ = credits_for(self._config)
-        router.attach_worker(self._worker, url, *credits_, host.now_ms(), follows_splits=follows)
+        router.attach_worker(self._worker, url, *credits_, sidecar.now_ms(), follows_splits=follows)
         if self._config.worker_partitions_path:
             router.warm.describe_worker(ANY_FORMAT, prepares=self._config.worker_prepares)
-        host.add_writer(Destination(WORKER, self._worker), self._wake)
+        sidecar.add_writer(Destination(WORKER, self._worker), self._wake)
         event(_log, "worker attached", worker=url)
         self._tick()
         try:
@@ -79,25 +79,25 @@ class Attachment:
         """
         if not self._detach_reason:
             self._detach_reason = reason
-            self._detach_by_ms = self._host.now_ms() + FINISH_MS
+            self._detach_by_ms = self._sidecar.now_ms() + FINISH_MS
 
     def _detach(self) -> None:
         """Return unsent messages and detach, in one step so that no later message overtakes
         them.
         """
-        host, now_ms = self._host, self._host.now_ms()
+        sidecar, now_ms = self._sidecar, self._sidecar.now_ms()
         self._take_answers(now_ms)
         self._schedule.give_back()
         self._report(now_ms)
-        host.remove_writer(Destination(WORKER, self._worker))
+        sidecar.remove_writer(Destination(WORKER, self._worker))
         self._member.router.detach_worker(self._worker, now_ms)
         reason = self._detach_reason or "the sidecar is stopping"
         event(_log, "worker left", worker=self._config.worker_url, reason=reason)
-        host.settle()
+        sidecar.settle()
 
     def _tick(self) -> None:
         self._timer = self._loop.call_later(TICK_S, self._tick)
-        now_ms = self._host.now_ms()
+        now_ms = self._sidecar.now_ms()
         self.pool.sweep(now_ms)
         self._schedule.tick(now_ms)
         if (load := self._load.take(now_ms)) is not None:
@@ -118,7 +118,7 @@ class Attachment:
                 self._over.set_exception(error)
 
     def _step(self) -> None:
-        member, pool, now_ms = self._member, self.pool, self._host.now_ms()
+        member, pool, now_ms = self._member, self.pool, self._sidecar.now_ms()
         self._take_answers(now_ms)
         self._report(now_ms)
         while (output := member.router.take_worker(self._worker, now_ms)) is not None:
@@ -134,7 +134,7 @@ class Attachment:
             self._send(now_ms)
         if self._schedule.has_input:
             self._wake()
-        self._host.settle()
+        self._sidecar.settle()
         if self._detach_reason and (not pool.busy or now_ms >= self._detach_by_ms):
             self._over.set_result(None)
 
@@ -159,7 +159,7 @@ class Attachment:
     def _send(self, now_ms: int) -> None:
         pool, schedule = self.pool, self._schedule
         for _ in range(pool.room(now_ms)):
-            now_ms = self._host.now_ms()  # check the lease again for each request
+            now_ms = self._sidecar.now_ms()  # check the lease again for each request
             request = schedule.next_request(now_ms)
             if request is None:
                 break

@@ -14,8 +14,8 @@ from collections import Counter
 from parti_http1.health import FAILURES_MAX, POLL_S, HealthCheck
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.config.worker_url import worker_endpoint
-from parti_sidecar.host.host import Host
 from parti_sidecar.http_worker.attachment import Attachment
+from parti_sidecar.running.sidecar import RunningSidecar
 
 PROBE_S_MIN, PROBE_S_MAX = 1.0, 5.0  # bounds of the probe interval and timeout
 
@@ -23,9 +23,11 @@ PROBE_S_MIN, PROBE_S_MAX = 1.0, 5.0  # bounds of the probe interval and timeout
 class Bridge:
     """Probes the HTTP worker and attaches it when healthy. `verdicts` counts request outcomes."""
 
-    def __init__(self, config: SidecarConfig, host: Host, verdicts: Counter[str]) -> None:
+    def __init__(
+        self, config: SidecarConfig, sidecar: RunningSidecar, verdicts: Counter[str]
+    ) -> None:
         self._config = config
-        self._host = host
+        self._sidecar = sidecar
         self._verdicts = verdicts
         self._probe_s = min(max(config.worker_timeout_ms / 1000, PROBE_S_MIN), PROBE_S_MAX)
         url, path = config.worker_url, config.worker_health_path
@@ -36,13 +38,13 @@ class Bridge:
 
     async def run(self) -> None:
         """Attach the worker whenever it is healthy, until cancelled."""
-        while (member := self._host.member) is None:  # noqa: ASYNC110 - there is no event for it
+        while (member := self._sidecar.member) is None:  # noqa: ASYNC110 - there is no event for it
             await asyncio.sleep(POLL_S)
         while True:
             if not await self._health.poll(asks=self._was_unhealthy):
                 continue
             self._was_unhealthy = False
-            attachment = Attachment(self._config, self._host, member, self._verdicts)
+            attachment = Attachment(self._config, self._sidecar, member, self._verdicts)
             async with asyncio.TaskGroup() as group:
                 watching = group.create_task(self._watch(attachment))
                 await attachment.run()
@@ -55,11 +57,11 @@ class Bridge:
             if not (self._health.path or pool.in_doubt or failures):
                 pause_s = self._probe_s
                 continue
-            pool.in_doubt, began_ms = False, self._host.now_ms()
+            pool.in_doubt, began_ms = False, self._sidecar.now_ms()
             answer = await self._health.probe(asks=True)
             # A single-threaded server may be too busy for the probe; answered messages count too.
             works = not answer.status and pool.answered_ms > began_ms
             failures = 0 if works or self._health.passes(answer) else failures + 1
-            pause_s = self._probe_s - (self._host.now_ms() - began_ms) / 1000
+            pause_s = self._probe_s - (self._sidecar.now_ms() - began_ms) / 1000
         self._was_unhealthy = True
         attachment.leave(f"{FAILURES_MAX} health checks failed: {answer.text}")

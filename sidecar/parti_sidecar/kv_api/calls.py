@@ -21,8 +21,8 @@ from parti_kv.values import NO_SESSION, SessionId, Status
 from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
 from parti_shard.kv.refusals import REFUSALS
 from parti_shard.kv.stats import Kind
-from parti_sidecar.host.host import NOT_READY
-from parti_sidecar.host.store_host import StoreAccess, StoreHost, StoreMember
+from parti_sidecar.running.sidecar import NOT_READY
+from parti_sidecar.running.store_access import StoreAccess, StoreMember, StoreSidecar
 
 
 class Write(msgspec.Struct, frozen=True):
@@ -54,8 +54,8 @@ class Written(NamedTuple):
 class KvCalls:
     """Async access to the store for one sidecar's gRPC and HTTP handlers."""
 
-    def __init__(self, host: StoreHost) -> None:
-        self._host = host
+    def __init__(self, sidecar: StoreSidecar) -> None:
+        self._sidecar = sidecar
 
     def store(self) -> KvStore:
         """Return the local, possibly stale store. Raise PartiError before the member exists."""
@@ -69,7 +69,7 @@ class KvCalls:
         if stale:
             member.kv.stats.succeed(Kind.STALE_READ, 1)
         else:
-            now_ms = self._host.now_ms()
+            now_ms = self._sidecar.now_ms()
             await self._ask(lambda kv, tag: kv.read(tag, now_ms, timeout_ms))
         return member.store
 
@@ -86,13 +86,13 @@ class KvCalls:
             acknowledged_below=once.acknowledged_below,
             txns={} if write.txn is None else {0: write.txn},
         )
-        now_ms = self._host.now_ms()
+        now_ms = self._sidecar.now_ms()
         answers = await self._ask(lambda kv, tag: kv.write(tag, batch, now_ms, timeout_ms))
         return _only_answer(answers)
 
     async def open_session(self, nonce: int, ttl_ms: int, timeout_ms: int) -> SessionId:
         """Open a client session."""
-        now_ms = self._host.now_ms()
+        now_ms = self._sidecar.now_ms()
         answers = await self._ask(
             lambda kv, tag: kv.open_session(tag, nonce, ttl_ms, now_ms, timeout_ms)
         )
@@ -100,7 +100,7 @@ class KvCalls:
 
     async def close_session(self, session: SessionId, timeout_ms: int) -> None:
         """Close a client session."""
-        now_ms = self._host.now_ms()
+        now_ms = self._sidecar.now_ms()
         answers = await self._ask(
             lambda kv, tag: kv.close_session(tag, session, now_ms, timeout_ms)
         )
@@ -108,7 +108,7 @@ class KvCalls:
 
     async def keep_alive(self, sessions: tuple[SessionId, ...]) -> tuple[bool, ...]:
         """Renew client sessions; return for each whether it is still alive."""
-        now_ms = self._host.now_ms()
+        now_ms = self._sidecar.now_ms()
         alive = await self._ask(lambda kv, tag: kv.keep_alive(tag, sessions, now_ms))
         assert isinstance(alive, tuple), alive
         return alive
@@ -120,14 +120,14 @@ class KvCalls:
             ask(member.kv, outcome)
         except MalformedKvError as error:
             raise PartiError(malformed(error)) from error
-        self._host.touch()
+        self._sidecar.touch()
         try:
             return await outcome
         finally:
             del outcome  # its exception references this frame, and the cycle would keep the request
 
     def _member(self) -> StoreMember:
-        member = self._host.member
+        member = self._sidecar.member
         if member is None:
             raise PartiError(NOT_READY)
         return member

@@ -17,8 +17,6 @@ from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.kv.access import TIMEOUT_MS
 from parti_shard.protocol.kv_frames import KEEP_SESSIONS_MAX
 from parti_sidecar.app_api.stream_transports import GrpcWire, Wire
-from parti_sidecar.host.host import NOT_READY
-from parti_sidecar.host.store_host import StoreHost
 from parti_sidecar.kv_api.calls import KvCalls, Write, Written, checked_key, malformed
 from parti_sidecar.kv_api.messages import (
     get_reply,
@@ -34,6 +32,8 @@ from parti_sidecar.kv_api.watches import Watches, changes_after, within
 from parti_sidecar.rpc.deadlines import timeout_ms_of
 from parti_sidecar.rpc.large_replies import LargeReplies
 from parti_sidecar.rpc.meter import RpcMeter
+from parti_sidecar.running.sidecar import NOT_READY
+from parti_sidecar.running.store_access import StoreSidecar
 
 # Budgets for replies that clients have not read yet. gRPC keeps three copies of each.
 UNREAD_READS_BYTES_MAX = 8 << 20
@@ -46,13 +46,13 @@ class KvService:
     """The gRPC handlers for reads, writes, sessions, watches and locks."""
 
     def __init__(
-        self, host: StoreHost, meter: RpcMeter, history_id: Callable[[], str] = str
+        self, sidecar: StoreSidecar, meter: RpcMeter, history_id: Callable[[], str] = str
     ) -> None:
         """`history_id` returns a name that changes whenever the store's revisions may repeat."""
-        self._host = host
+        self._sidecar = sidecar
         self._meter = meter
-        self._calls = KvCalls(host)
-        self._watchers = Watches(host, history_id)
+        self._calls = KvCalls(sidecar)
+        self._watchers = Watches(sidecar, history_id)
         self._reads = LargeReplies(UNREAD_READS_BYTES_MAX, "unread replies")
         self._watches = LargeReplies(UNREAD_WATCHES_BYTES_MAX, "unread replies of watches")
 
@@ -63,10 +63,10 @@ class KvService:
 
     def open_stream(self, wire: Wire) -> KvStream:
         """Return the handler of a client's stream, on gRPC or a plain socket."""
-        member = self._host.member
+        member = self._sidecar.member
         if member is None:
             raise PartiError(NOT_READY)
-        return KvStream(self._host, member, self._meter, wire)
+        return KvStream(self._sidecar, member, self._meter, wire)
 
     # --- reads -----------------------------------------------------------------------------------
 

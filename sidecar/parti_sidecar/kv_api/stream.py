@@ -19,11 +19,11 @@ from parti_shard.errors import Failure, MalformedFrameError, PartiError
 from parti_shard.kv.stats import Kind
 from parti_shard.limits import PROTOCOL_VERSION
 from parti_sidecar.app_api.stream_transports import KV_STREAM, Wire
-from parti_sidecar.host.outcomes import Caller
-from parti_sidecar.host.store_host import StoreHost, StoreMember
 from parti_sidecar.kv_api.calls import checked_key, malformed
 from parti_sidecar.kv_api.messages import read_answers, refusal, write_answers, writes_of
 from parti_sidecar.rpc.meter import RpcMeter
+from parti_sidecar.running.outcomes import Caller
+from parti_sidecar.running.store_access import StoreMember, StoreSidecar
 
 REQUESTS_OPEN_MAX = 256  # unanswered frames per stream
 ANSWERS_WAITING_MAX = 32  # write frames with unsent answers; each may keep replaced values alive
@@ -35,8 +35,10 @@ class KvStream:
 
     executes = True
 
-    def __init__(self, host: StoreHost, member: StoreMember, meter: RpcMeter, wire: Wire) -> None:
-        self._host = host
+    def __init__(
+        self, sidecar: StoreSidecar, member: StoreMember, meter: RpcMeter, wire: Wire
+    ) -> None:
+        self._sidecar = sidecar
         self._member = member
         self._meter = meter
         self._wire = wire
@@ -58,12 +60,12 @@ class KvStream:
             text = f"{len(frame.read_key)} keys for {len(frame.read_id)} reads"
             # Reject the whole frame before any of its writes start.
             raise MalformedFrameError(text)
-        now_ms = self._host.now_ms()
+        now_ms = self._sidecar.now_ms()
         if frame.seq or frame.acknowledged_below:
             self._begin_writes(frame, now_ms)
         if frame.read_id:
             self._begin_reads(frame, now_ms)
-        self._host.touch()
+        self._sidecar.touch()
         if self._is_full():
             self._wire.hold()
 

@@ -11,9 +11,9 @@ from parti_kv.store import KvStore
 from parti_kv.values import Change, Revision
 from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
 from parti_shard.kv.access import TIMEOUT_MS
-from parti_sidecar.host.host import Host
-from parti_sidecar.host.store_host import StoreHost
 from parti_sidecar.kv_api.calls import KvCalls
+from parti_sidecar.running.sidecar import RunningSidecar
+from parti_sidecar.running.store_access import StoreSidecar
 
 WATCHERS_MAX = 256  # the most watches and lock waits together, for each of gRPC and HTTP
 WATCH_CHANGES_MAX = 1_024  # history entries scanned for one reply
@@ -28,11 +28,11 @@ class Watches:
     `history_id` returns a name that changes whenever the store's revisions may repeat.
     """
 
-    def __init__(self, host: StoreHost, history_id: Callable[[], str] = str) -> None:
+    def __init__(self, sidecar: StoreSidecar, history_id: Callable[[], str] = str) -> None:
         self.history_id = history_id
         self.stopping = False
-        self._host = host
-        self._calls = KvCalls(host)
+        self._sidecar = sidecar
+        self._calls = KvCalls(sidecar)
         self._watchers: set[asyncio.Event] = set()
 
     @property
@@ -81,7 +81,7 @@ class Watches:
     def watching(self, lock: bytes | None = None) -> Iterator[asyncio.Event]:
         """Yield an event that is set when the named lock changes or, without a name, any key."""
         self.check_room()
-        changed, watchers = asyncio.Event(), self._host.store_watchers
+        changed, watchers = asyncio.Event(), self._sidecar.store_watchers
         stop = (
             watchers.watch(changed.set) if lock is None else watchers.watch_lock(lock, changed.set)
         )
@@ -93,9 +93,9 @@ class Watches:
             stop()
 
 
-def history_id_of(host: Host) -> str:
+def history_id_of(sidecar: RunningSidecar) -> str:
     """Return the name of the store's history, which a new cluster or a forced quorum changes."""
-    return f"{host.membership.cluster_id}/{host.membership.incarnation}"
+    return f"{sidecar.membership.cluster_id}/{sidecar.membership.incarnation}"
 
 
 def changes_after(

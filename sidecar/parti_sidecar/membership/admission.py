@@ -15,15 +15,15 @@ from parti_shard.limits import PROTOCOL_VERSION
 from parti_shard.member.member import Member
 from parti_shard.senders import SENDERS_MAX, is_sender
 from parti_shard.state_machine.commands import Command, Intent, NewMember, SetIntent
-from parti_sidecar.host.host import Admission, Applicant
 from parti_sidecar.peer_api.handshake import LocalPeer, cannot_follow
+from parti_sidecar.running.sidecar import Admission, Applicant
 
 READ_TIMEOUT_MS = 2_000
 
 _log = logging.getLogger(__name__)
 
 
-class AdmittingHost(Protocol):
+class AdmittingSidecar(Protocol):
     """The part of the driver that admission uses."""
 
     def now_ms(self) -> int: ...
@@ -37,15 +37,15 @@ class AdmittingHost(Protocol):
 class Admissions:
     """Handles join requests on the leader, one at a time."""
 
-    def __init__(self, host: AdmittingHost, local: LocalPeer) -> None:
-        self._host = host
+    def __init__(self, sidecar: AdmittingSidecar, local: LocalPeer) -> None:
+        self._sidecar = sidecar
         self._local = local
         self._one_at_a_time = asyncio.Lock()
 
     async def admit(self, applicant: Applicant) -> Admission:
         """Add the applicant as a learner; idempotent. Raises PartiError if it is refused."""
-        host, local = self._host, self._local
-        member = host.leading_member()
+        sidecar, local = self._sidecar, self._local
+        member = sidecar.leading_member()
         if applicant.protocol_version != PROTOCOL_VERSION:
             refuse(Reason.PROTOCOL_VERSION, f"this cluster speaks protocol {PROTOCOL_VERSION}")
         failure = cannot_follow(applicant.level, member.table.level)
@@ -58,16 +58,16 @@ class Admissions:
                 await self._refuse_if_removed(member, applicant.member)
             elif applicant.member not in member.table.members:
                 await self._add_learner(member, applicant)
-        host.hint(applicant.member, applicant.address)
-        peers = {each: host.address_of(each) for each in member.table.members}
+        sidecar.hint(applicant.member, applicant.address)
+        peers = {each: sidecar.address_of(each) for each in member.table.members}
         peers[local.me] = local.address
         return Admission(local.cluster_id, peers, local.incarnation)
 
     async def _refuse_if_removed(self, member: Member, returning: MemberId) -> None:
         """Refuse a removed member. Confirm by a linearizable read, since the refusal stops it."""
         if returning not in member.table.members:
-            now_ms = self._host.now_ms()
-            await self._host.ask(lambda tag: member.kv.read(tag, now_ms, READ_TIMEOUT_MS))
+            now_ms = self._sidecar.now_ms()
+            await self._sidecar.ask(lambda tag: member.kv.read(tag, now_ms, READ_TIMEOUT_MS))
         if returning not in member.table.members:
             refuse(Reason.UNKNOWN_MEMBER, "this member was removed from the cluster")
 
@@ -76,7 +76,7 @@ class Admissions:
             _check_sender_fits(member)
         await self._replace_namesake(member, applicant)
         new = NewMember(applicant.member, applicant.name, applicant.address, applicant.zone)
-        await self._host.ask(lambda tag: member.admit(tag, new))
+        await self._sidecar.ask(lambda tag: member.admit(tag, new))
         event(_log, "member admitted", member=applicant.name, id=f"{applicant.member:016x}")
 
     async def _replace_namesake(self, member: Member, applicant: Applicant) -> None:
@@ -90,7 +90,7 @@ class Admissions:
                 text = f"a member named {record.name} is alive, or was a moment ago"
                 refuse(Reason.CONFLICT, text)
             event(_log, "member lost its disk", member=record.name, id=f"{old:016x}")
-            await self._host.propose(SetIntent(old, Intent.REMOVE))
+            await self._sidecar.propose(SetIntent(old, Intent.REMOVE))
 
 
 def _check_sender_fits(member: Member) -> None:

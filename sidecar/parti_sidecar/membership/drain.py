@@ -19,8 +19,8 @@ from parti_common.logs import event
 from parti_shard.errors import PartiError
 from parti_shard.ids import NO_MEMBER
 from parti_shard.member.member import Member
-from parti_sidecar.host.outcomes import Outcomes
-from parti_sidecar.membership.leader_transfer import TransferHost, transfer_leader
+from parti_sidecar.membership.leader_transfer import TransferSidecar, transfer_leader
+from parti_sidecar.running.outcomes import Outcomes
 
 HAND_OVER_AGAIN_S = 0.5
 # A draining member gives up after it has had no leader and no lease for this long, which is longer
@@ -30,7 +30,7 @@ STRANDED_MS = 3_000
 _log = logging.getLogger(__name__)
 
 
-class LeavingHost(TransferHost, Protocol):
+class LeavingSidecar(TransferSidecar, Protocol):
     """The part of the driver that draining uses."""
 
     def now_ms(self) -> int: ...
@@ -40,8 +40,8 @@ class LeavingHost(TransferHost, Protocol):
 class Leaving:
     """Drains one member. The methods have no timeout; callers must set one."""
 
-    def __init__(self, host: LeavingHost, member: Member, outcomes: Outcomes) -> None:
-        self._host = host
+    def __init__(self, sidecar: LeavingSidecar, member: Member, outcomes: Outcomes) -> None:
+        self._sidecar = sidecar
         self._member = member
         self._outcomes = outcomes
         self._alone_since_ms: int | None = None
@@ -68,8 +68,8 @@ class Leaving:
         await self.hand_over_partitions()
         if member.leads_others:
             await self._hand_over_leadership()
-        member.close_session(self._host.now_ms())
-        self._host.touch()
+        member.close_session(self._sidecar.now_ms())
+        self._sidecar.touch()
         await self._until(lambda: member.session.is_closed)
         return remaining(member)
 
@@ -89,7 +89,7 @@ class Leaving:
         if not member.session.draining:
             member.session.draining = True
             event(_log, "handing over partitions", owned=member.table.owner.count(member.me))
-        self._host.touch()
+        self._sidecar.touch()
 
     def cancel(self) -> None:
         """Take partitions again after `begin`, unless this process has been told to stop."""
@@ -97,7 +97,7 @@ class Leaving:
             self._member.session.draining = False
             self._member.router.moves.sidecar_resumed()
             event(_log, "taking partitions again, because the sidecar was not stopped")
-            self._host.touch()
+            self._sidecar.touch()
 
     async def partitions_handed_over(self) -> None:
         """Wait until the member owns nothing or is stranded."""
@@ -107,8 +107,8 @@ class Leaving:
         await self._outcomes.until(lambda: condition() or self._is_stranded())
 
     def _is_stranded(self) -> bool:
-        now_ms = self._host.now_ms()
-        if self._host.leader() != NO_MEMBER or self._member.lease_remaining_ms(now_ms) > 0:
+        now_ms = self._sidecar.now_ms()
+        if self._sidecar.leader() != NO_MEMBER or self._member.lease_remaining_ms(now_ms) > 0:
             self._alone_since_ms = None
             return False
         if self._alone_since_ms is None:
@@ -117,8 +117,8 @@ class Leaving:
 
     async def _hand_over_leadership(self) -> bool:
         try:
-            member = self._host.leading_member()
-            await transfer_leader(self._host, member, self._outcomes, NO_MEMBER)
+            member = self._sidecar.leading_member()
+            await transfer_leader(self._sidecar, member, self._outcomes, NO_MEMBER)
         except PartiError as error:
             event(_log, "leadership was not handed over", reason=error.failure.message)
             return False

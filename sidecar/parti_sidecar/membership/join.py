@@ -33,11 +33,11 @@ from parti_shard.ids import NO_MEMBER, MemberId
 from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.limits import PROTOCOL_VERSION
 from parti_sidecar.config.settings import SidecarConfig
-from parti_sidecar.host.host import Admission
 from parti_sidecar.membership.resolver import Resolver
 from parti_sidecar.peer_api.handshake import this_run
 from parti_sidecar.peer_api.service import JOIN_METHOD
 from parti_sidecar.rpc.status import failure_of
+from parti_sidecar.running.sidecar import Admission
 
 CONNECT_TIMEOUT_S = 1.0
 ASK_TIMEOUT_S = 5.0

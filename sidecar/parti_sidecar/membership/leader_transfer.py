@@ -15,12 +15,12 @@ from typing import Protocol
 from parti_shard.errors import Reason, refuse
 from parti_shard.ids import NO_MEMBER, MemberId
 from parti_shard.member.member import Member
-from parti_sidecar.host.outcomes import OUTCOME_TIMEOUT_S, Outcomes, not_known
+from parti_sidecar.running.outcomes import OUTCOME_TIMEOUT_S, Outcomes, not_known
 
 OFFERS_MAX = 3
 
 
-class TransferHost(Protocol):
+class TransferSidecar(Protocol):
     """The part of the driver that a leadership transfer uses."""
 
     def touch(self) -> None: ...
@@ -28,7 +28,7 @@ class TransferHost(Protocol):
 
 
 async def transfer_leader(
-    host: TransferHost, member: Member, outcomes: Outcomes, to: MemberId
+    sidecar: TransferSidecar, member: Member, outcomes: Outcomes, to: MemberId
 ) -> MemberId:
     """Transfer leadership to a voter (NO_MEMBER: the best one) and return the new leader.
 
@@ -42,7 +42,7 @@ async def transfer_leader(
         refuse(Reason.CONFLICT, "no other member votes")
 
     def is_over() -> bool:
-        return host.leader() not in (NO_MEMBER, member.me)
+        return sidecar.leader() not in (NO_MEMBER, member.me)
 
     def may_continue() -> bool:
         return is_over() or member.may_offer_leadership
@@ -53,8 +53,8 @@ async def transfer_leader(
             for _ in range(OFFERS_MAX):
                 if not is_over():
                     member.transfer_leader(to)
-                    host.touch()
+                    sidecar.touch()
                     await outcomes.until(may_continue)
     if not is_over():
         raise not_known("no other leader yet")
-    return host.leader()
+    return sidecar.leader()

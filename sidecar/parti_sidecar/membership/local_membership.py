@@ -25,12 +25,9 @@ from parti_shard.state_machine.commands import NewMember
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Table
 from parti_sidecar.config.settings import PARTITIONS_DEFAULT, Role, SidecarConfig
-from parti_sidecar.host.host import Admission, Applicant
-from parti_sidecar.host.member_states import member_state
-from parti_sidecar.host.outcomes import Outcomes
 from parti_sidecar.membership import initial_state
-from parti_sidecar.membership.admission import Admissions, AdmittingHost
-from parti_sidecar.membership.drain import Leaving, LeavingHost
+from parti_sidecar.membership.admission import Admissions, AdmittingSidecar
+from parti_sidecar.membership.drain import Leaving, LeavingSidecar
 from parti_sidecar.membership.forced_quorum import (
     NewQuorumOrderedError,
     demanded_order,
@@ -46,6 +43,9 @@ from parti_sidecar.membership.removal import REMOVED, RemovedError
 from parti_sidecar.membership.resolver import Resolver
 from parti_sidecar.membership.restore import BackupReader, restored_snapshot
 from parti_sidecar.peer_api.handshake import LocalPeer
+from parti_sidecar.running.member_states import member_state
+from parti_sidecar.running.outcomes import Outcomes
+from parti_sidecar.running.sidecar import Admission, Applicant
 from parti_sidecar.storage.base import Identity, Storage, StorageError, StoredState
 
 Result = TypeVar("Result")
@@ -56,7 +56,7 @@ REFUSAL_SHOWN_MS = 30_000
 _log = logging.getLogger(__name__)
 
 
-class MembershipHost(AdmittingHost, LeavingHost, Protocol):
+class MembershipSidecar(AdmittingSidecar, LeavingSidecar, Protocol):
     """The part of the driver that membership uses."""
 
     config: SidecarConfig
@@ -76,17 +76,17 @@ class LocalMembership:
 
     def __init__(
         self,
-        host: MembershipHost,
+        sidecar: MembershipSidecar,
         storage: Storage,
         stored: StoredState,
         outcomes: Outcomes,
     ) -> None:
-        self._host = host
-        self._config = host.config
+        self._sidecar = sidecar
+        self._config = sidecar.config
         self._storage = storage
         self._stored = stored
         self._outcomes = outcomes
-        self._backups = BackupReader(host.config)
+        self._backups = BackupReader(sidecar.config)
         self._advertised = ""
         self._began_at_ms = 0
         self._joiner: Joiner | None = None
@@ -120,7 +120,7 @@ class LocalMembership:
     @property
     def copy_reason(self) -> str:
         """Why this process counts as a copy of another member; empty if it does not."""
-        member, (text, at_ms) = self._host.member, self._refusal
+        member, (text, at_ms) = self._sidecar.member, self._refusal
         if member is None or not text:
             return self._idle_copy
         now_ms = self.now_ms()
@@ -137,8 +137,8 @@ class LocalMembership:
         """The membership state as `GetStatus` reports it."""
         if self.copy_reason:
             return "copy"
-        if self._host.member is not None:
-            return member_state(self._host.member)
+        if self._sidecar.member is not None:
+            return member_state(self._sidecar.member)
         if self.removed:
             return "removed"
         return "waiting" if self._joiner is None else "joining"
@@ -164,7 +164,7 @@ class LocalMembership:
             await self.bootstrap(cluster_id, config.partitions, None, config.lease_ttl_ms)
         elif config.join:
             joiner = self._joiner = self._new_joiner()
-            self._host.spawn(self._begin_when_admitted(joiner), "joining the cluster")
+            self._sidecar.spawn(self._begin_when_admitted(joiner), "joining the cluster")
         else:
             event(_log, "waiting to be told to bootstrap or to join a cluster")
 
@@ -185,12 +185,12 @@ class LocalMembership:
             refuse(Reason.CONFLICT, "a sender has no vote, and cannot bootstrap a cluster")
         backup = None
         if config.restore and not self.cluster_id:
-            backup = await self._backups.checked(cluster_id, partitions, self._host.newest_level)
+            backup = await self._backups.checked(cluster_id, partitions, self._sidecar.newest_level)
             partitions = backup.summary.partitions if backup else partitions or PARTITIONS_DEFAULT
         if self._joiner is not None and not self.cluster_id:
             await self._joiner.stop_for_bootstrap()
         if self.cluster_id:
-            member = self._host.member
+            member = self._sidecar.member
             known = member.table.partitions if member is not None else 0
             if member is not None and partitions in member.table.splits.counts:
                 # Accept an earlier partition count: the cluster has been split since its bootstrap.
@@ -215,11 +215,11 @@ class LocalMembership:
             restored = initial_state.founded(self._storage, self._stored, table, founder, data)
             member = self._belong(Identity(cluster_id, self.me, level=table.level), restored)
         except StorageError as error:
-            self._host.fail(error)  # the disk's state is unknown until a restart reloads it
+            self._sidecar.fail(error)  # the disk's state is unknown until a restart reloads it
             raise
         event(_log, "cluster founded", cluster=cluster_id, partitions=table.partitions)
         member.replica.raw.campaign()
-        self._host.touch()
+        self._sidecar.touch()
 
     async def _begin_when_admitted(self, joiner: Joiner) -> None:
         restored = initial_state.joined(self._stored)
@@ -227,7 +227,7 @@ class LocalMembership:
         if admission is None:
             return  # this member creates a cluster instead of joining one
         for member, address in admission.peers.items():
-            self._host.hint(member, address)
+            self._sidecar.hint(member, address)
         event(_log, "joined", cluster=admission.cluster_id)
         self._belong(Identity(admission.cluster_id, self.me, admission.incarnation), restored)
 
@@ -238,29 +238,29 @@ class LocalMembership:
         return self._begin(restored)
 
     def _begin(self, restored: RestoredState) -> Member:
-        host = self._host
-        self._began_at_ms = host.now_ms()
+        sidecar = self._sidecar
+        self._began_at_ms = sidecar.now_ms()
         local = LocalPeer(
-            self.cluster_id, self.me, self._advertised, self.incarnation, host.newest_level
+            self.cluster_id, self.me, self._advertised, self.incarnation, sidecar.newest_level
         )
-        member = host.begin(restored, local)
-        self._admissions = Admissions(host, local)
-        self._leaving = Leaving(host, member, self._outcomes)
+        member = sidecar.begin(restored, local)
+        self._admissions = Admissions(sidecar, local)
+        self._leaving = Leaving(sidecar, member, self._outcomes)
         if self._config.join:
             finding = rediscover_leader(self, member, self._new_joiner())
-            self._host.spawn(finding, "finding the leader")
+            self._sidecar.spawn(finding, "finding the leader")
         return member
 
     def _new_joiner(self) -> Joiner:
-        host = self._host
+        sidecar = self._sidecar
         return joiner_of(
             self._config,
             self.me,
             self._advertised,
             self.cluster_id,
-            host.new_resolver(),
-            lambda: host.credentials,
-            host.newest_level,
+            sidecar.new_resolver(),
+            lambda: sidecar.credentials,
+            sidecar.newest_level,
         )
 
     # --- as a member
@@ -273,31 +273,33 @@ class LocalMembership:
 
     async def transfer_leader(self, to: MemberId) -> MemberId:
         """Hand leadership over and wait until another member leads."""
-        return await transfer_leader(self._host, self._host.leading_member(), self._outcomes, to)
+        return await transfer_leader(
+            self._sidecar, self._sidecar.leading_member(), self._outcomes, to
+        )
 
     def force_new_quorum(self, cluster_id: str, incarnation: int) -> None:
         """Store the order and exit, so that the process restarts as the cluster's only voter."""
-        member = self._host.member
+        member = self._sidecar.member
         if member is None and not (self._idle_copy and self.cluster_id):
             refuse(Reason.NOT_READY, "this member is in no cluster")
         order = demanded_order(self._stored.identity, cluster_id, incarnation)
         if member is not None and quorum_seen(member, self.now_ms()):
             refuse(Reason.CONFLICT, "the cluster has a leader: its quorum is not lost")
         write_order(self._config.data_dir, order)
-        self._host.fail(NewQuorumOrderedError())
+        self._sidecar.fail(NewQuorumOrderedError())
 
     # --- leaving the cluster
 
     def now_ms(self) -> int:
         """Return the time of the lease clock."""
-        return self._host.now_ms()
+        return self._sidecar.now_ms()
 
     def left_behind(self, told_by: str) -> None:
         """Exit as removed if a peer disowns this member and its own quorum is lost as well."""
-        member = self._host.member
+        member = self._sidecar.member
         if member is not None and quorum_lost(member, self._began_at_ms, self.now_ms()):
             event(_log, "the cluster continued without this member", told_by=told_by)
-            self._host.fail(RemovedError())
+            self._sidecar.fail(RemovedError())
 
     def refused_as_copy(self, message: str) -> None:
         """Record that a peer refused this process as a copy, for the status and readiness."""
@@ -313,7 +315,7 @@ class LocalMembership:
         if self._leaving is None:
             return ""
         if self._preparing is None or self._preparing.done():
-            self._preparing = self._host.spawn(self._leaving.prepare(), "preparing to stop")
+            self._preparing = self._sidecar.spawn(self._leaving.prepare(), "preparing to stop")
         return await asyncio.shield(self._preparing)
 
     def begin_drain(self) -> None:
@@ -333,7 +335,7 @@ class LocalMembership:
 
     async def drain_begun(self) -> None:
         """Wait until the drain has begun, or return if there is no member. Has no timeout."""
-        member = self._host.member
+        member = self._sidecar.member
         await self._outcomes.until(lambda: member is None or member.session.draining)
 
     async def hand_over_partitions(self) -> None:

@@ -16,11 +16,11 @@ from collections.abc import Iterable, Sequence
 from parti_common.logs import event
 from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason
-from parti_sidecar.host.host import Host
 from parti_sidecar.membership.join import CannotJoinError
 from parti_sidecar.membership.resolver import Resolver
 from parti_sidecar.peer_api.dialling import ask_port
 from parti_sidecar.peer_api.handshake import LocalPeer
+from parti_sidecar.running.sidecar import RunningSidecar
 
 ASK_AGAIN_S = 3.0
 _COPY = Failure(
@@ -33,41 +33,41 @@ _COPY = Failure(
 _log = logging.getLogger(__name__)
 
 
-async def end_if_copied(host: Host, names: Sequence[str], advertised: str) -> None:
+async def end_if_copied(sidecar: RunningSidecar, names: Sequence[str], advertised: str) -> None:
     """Raise CannotJoinError if another process at one of the names has this member's identity."""
-    cluster, resolver = host.membership, Resolver()
-    local = LocalPeer(cluster.cluster_id, host.me, advertised, cluster.incarnation)
+    cluster, resolver = sidecar.membership, Resolver()
+    local = LocalPeer(cluster.cluster_id, sidecar.me, advertised, cluster.incarnation)
     try:
-        while _votes_alone(host):
+        while _votes_alone(sidecar):
             found = await resolver.resolve(names)
             addresses = {address for each in found.values() for address in each}
             # Check again: at start-up the latest configuration change may not be applied yet.
-            if not _votes_alone(host) or await _any_answers(host, local, addresses):
+            if not _votes_alone(sidecar) or await _any_answers(sidecar, local, addresses):
                 return
             await asyncio.sleep(ASK_AGAIN_S)
     finally:
         await resolver.close()
 
 
-def _votes_alone(host: Host) -> bool:
-    return host.member is not None and tuple(host.member.voters) == (host.me,)
+def _votes_alone(sidecar: RunningSidecar) -> bool:
+    return sidecar.member is not None and tuple(sidecar.member.voters) == (sidecar.me,)
 
 
-async def _any_answers(host: Host, local: LocalPeer, addresses: Iterable[str]) -> bool:
+async def _any_answers(sidecar: RunningSidecar, local: LocalPeer, addresses: Iterable[str]) -> bool:
     """Probe all addresses concurrently, so that a silent one cannot delay the check."""
     try:
         async with asyncio.TaskGroup() as group:
-            asked = [group.create_task(_answers(host, local, each)) for each in addresses]
+            asked = [group.create_task(_answers(sidecar, local, each)) for each in addresses]
     except ExceptionGroup as failed:
         raise failed.exceptions[0] from None
     return any(each.result() for each in asked)
 
 
-async def _answers(host: Host, local: LocalPeer, address: str) -> bool:
+async def _answers(sidecar: RunningSidecar, local: LocalPeer, address: str) -> bool:
     """Return whether a member of any cluster answers a handshake addressed to this member's id."""
     request = peer_pb2.StreamPortRequest(handshake=local.handshake(local.me))
     try:
-        await ask_port(address, request, host.credentials)
+        await ask_port(address, request, sidecar.credentials)
     except PartiError as error:
         reason = error.failure.reason
         if reason is Reason.CONFLICT:

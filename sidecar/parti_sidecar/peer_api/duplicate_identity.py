@@ -18,9 +18,9 @@ from parti_common.logs import event
 from parti_proto import peer_pb2
 from parti_shard.errors import Failure, PartiError, Reason, refuse
 from parti_shard.ids import MemberId
-from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.dialling import ask_port
 from parti_sidecar.peer_api.handshake import LocalPeer, this_run
+from parti_sidecar.running.peers import PeerSidecar
 
 # Timeout for asking a member's previous process; a restarted member is delayed at most this long.
 ASK_TIMEOUT_S = 1.0
@@ -47,8 +47,8 @@ class _Duplicate(msgspec.Struct, frozen=True):
 class DuplicateDetector:
     """Refuses a process that uses the id of a member that is still alive elsewhere."""
 
-    def __init__(self, host: Host) -> None:
-        self._host = host
+    def __init__(self, sidecar: PeerSidecar) -> None:
+        self._sidecar = sidecar
         self._known: dict[MemberId, _Duplicate] = {}
         # The run id, which identifies a process, that was last accepted for each member.
         self._accepted: dict[MemberId, int] = {}
@@ -57,9 +57,9 @@ class DuplicateDetector:
         """Raise PartiError if a process other than `run` is alive as this member."""
         if run in (0, this_run()) or not address:
             return  # an old version that sends no run id, or this process itself
-        if member == self._host.me:
+        if member == self._sidecar.me:
             self._refuse(member, address, _Duplicate(run, "this address", time.monotonic()))
-        known = self._host.address_of(member)
+        known = self._sidecar.address_of(member)
         if not known or (known == address and self._accepted.get(member) == run):
             return
         answering = await self._run_at(known, member)
@@ -81,11 +81,11 @@ class DuplicateDetector:
 
         The probe omits this member's address, so that it does not trigger a probe in return.
         """
-        cluster = self._host.membership
-        me = LocalPeer(cluster.cluster_id, self._host.me, "", cluster.incarnation)
+        cluster = self._sidecar.membership
+        me = LocalPeer(cluster.cluster_id, self._sidecar.me, "", cluster.incarnation)
         request = peer_pb2.StreamPortRequest(handshake=me.handshake(member))
         try:
-            reply = await ask_port(address, request, self._host.credentials, ASK_TIMEOUT_S)
+            reply = await ask_port(address, request, self._sidecar.credentials, ASK_TIMEOUT_S)
         except PartiError:
             return 0
         run: int = reply.run

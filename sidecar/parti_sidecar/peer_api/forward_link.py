@@ -13,7 +13,6 @@ from parti_proto import peer_pb2
 from parti_shard.ids import MemberId
 from parti_shard.member.router import Router
 from parti_shard.messages.outboxes import PEER, Destination
-from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.link import LinkStats, MemberLink
 from parti_sidecar.rpc.frame_codec import (
@@ -24,6 +23,7 @@ from parti_sidecar.rpc.frame_codec import (
 )
 from parti_sidecar.rpc.grpc_streams import decoded
 from parti_sidecar.rpc.message_stream import Duplex
+from parti_sidecar.running.peers import PeerSidecar
 
 PACKED_LEVEL = 3  # from this level on, every member reads packed frames
 
@@ -34,12 +34,17 @@ class ForwardLink(MemberLink):
     kind = peer_pb2.STREAM_KIND_FORWARD
 
     def __init__(
-        self, host: Host, member: MemberId, stats: LinkStats, local: LocalPeer, router: Router
+        self,
+        sidecar: PeerSidecar,
+        member: MemberId,
+        stats: LinkStats,
+        local: LocalPeer,
+        router: Router,
     ) -> None:
         self._router = router
         self._destination = Destination(PEER, member)
         self._asked = asyncio.Event()
-        super().__init__(host, member, stats, local)
+        super().__init__(sidecar, member, stats, local)
 
     def ask(self) -> None:
         """Signal that the router has messages for this owner."""
@@ -52,17 +57,17 @@ class ForwardLink(MemberLink):
 
     def opened(self, stream: Duplex, greeting: bytes) -> None:
         super().opened(stream, greeting)
-        self._router.peer_up(self.member, self.host.now_ms())
-        self.host.add_writer(self._destination, stream.wake)
-        self.host.settle()
+        self._router.peer_up(self.member, self.sidecar.now_ms())
+        self.sidecar.add_writer(self._destination, stream.wake)
+        self.sidecar.settle()
 
     def received(self, body: bytes) -> None:
         if is_packed(body):
             batch = unpack_forward_results(body)
         else:
             batch = result_batch(decoded(peer_pb2.ForwardResults, body))
-        self._router.peer_results(self.member, batch, self.host.now_ms())
-        self.host.settle()
+        self._router.peer_results(self.member, batch, self.sidecar.now_ms())
+        self.sidecar.settle()
 
     def owed(self) -> set[int]:
         return self._router.awaited_answers(self.member)
@@ -70,15 +75,15 @@ class ForwardLink(MemberLink):
     def take(self) -> bytes | None:
         if self.holding:
             return None
-        batch = self._router.take_peer(self.member, self.host.now_ms())
+        batch = self._router.take_peer(self.member, self.sidecar.now_ms())
         if batch is None:
             return None
-        member = self.host.member
+        member = self.sidecar.member
         may_pack = member is not None and member.table.level >= PACKED_LEVEL
         return (may_pack and pack_forward(batch)) or forward_frame(batch).SerializeToString()
 
     def closed(self) -> None:
         super().closed()
-        self.host.remove_writer(self._destination)
-        self._router.peer_down(self.member, self.host.now_ms())
-        self.host.settle()
+        self.sidecar.remove_writer(self._destination)
+        self._router.peer_down(self.member, self.sidecar.now_ms())
+        self.sidecar.settle()

@@ -14,7 +14,7 @@ from parti_shard.errors import Failure, MalformedFrameError, PartiError, Reason
 from parti_shard.ids import MemberId
 from parti_shard.levels import FIRST_LEVEL, NEWEST_LEVEL, program_for
 from parti_shard.limits import PROTOCOL_VERSION
-from parti_sidecar.host.host import Host, PeerHandshake
+from parti_sidecar.running.peers import PeerHandshake, PeerSidecar
 
 
 @cache
@@ -86,14 +86,14 @@ def handshake_failure(
     return cannot_follow(theirs.level, level)
 
 
-def accept_handshake(host: Host, frame: HasHandshake) -> PeerHandshake:
+def accept_handshake(sidecar: PeerSidecar, frame: HasHandshake) -> PeerHandshake:
     """Check the handshake and record the peer as reachable. Raises PartiError if it is refused."""
-    handshake = check_handshake_frame(host, frame)
-    host.peer_heard(handshake)
+    handshake = check_handshake_frame(sidecar, frame)
+    sidecar.peer_heard(handshake)
     return handshake
 
 
-def check_handshake_frame(host: Host, frame: HasHandshake) -> PeerHandshake:
+def check_handshake_frame(sidecar: PeerSidecar, frame: HasHandshake) -> PeerHandshake:
     """Decode and check a frame's handshake. Raises PartiError if the peer must be refused."""
     if not frame.HasField("handshake"):
         raise MalformedFrameError("the first frame of a peer must hold a handshake")
@@ -108,7 +108,7 @@ def check_handshake_frame(host: Host, frame: HasHandshake) -> PeerHandshake:
         run=theirs.run,
         level=theirs.level or FIRST_LEVEL,
     )
-    failure = host.check_handshake(handshake)
+    failure = sidecar.check_handshake(handshake)
     if failure is not None:
         raise PartiError(failure)
     return handshake

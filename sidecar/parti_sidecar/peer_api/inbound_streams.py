@@ -18,7 +18,6 @@ from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError, Reason
 from parti_shard.ids import MemberId
 from parti_shard.messages.outboxes import INBOUND, Destination
-from parti_sidecar.host.host import NOT_READY, Host
 from parti_sidecar.peer_api.handshake import accept_handshake
 from parti_sidecar.rpc.frame_codec import (
     forward_batch,
@@ -31,6 +30,8 @@ from parti_sidecar.rpc.message_stream import Duplex
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS
 from parti_sidecar.rpc.socket_listener import InboundStream
+from parti_sidecar.running.peers import PeerSidecar
+from parti_sidecar.running.sidecar import NOT_READY
 
 UNNAMED = "Peer.Stream"
 FRAMES = "Peer.Frames"
@@ -53,8 +54,8 @@ class Members:
     unnamed = UNNAMED
     side = TO_MEMBERS
 
-    def __init__(self, host: Host, meter: RpcMeter) -> None:
-        self.host = host
+    def __init__(self, sidecar: PeerSidecar, meter: RpcMeter) -> None:
+        self.sidecar = sidecar
         self.meter = meter
         self._newest: dict[tuple[int, MemberId], Duplex] = {}
 
@@ -98,9 +99,9 @@ class MemberHello(msgspec.Struct, frozen=True):
     def accept(self, stream: Duplex) -> InboundStream:
         """Check the handshake and open the stream. Raises PartiError if it is refused."""
         members, kind = self.members, self.hello.kind
-        sender = accept_handshake(members.host, self.hello).from_member
+        sender = accept_handshake(members.sidecar, self.hello).from_member
         members.prefer(kind, sender, stream)
-        return open_inbound(kind, members.host, members.meter, sender, stream.wake)
+        return open_inbound(kind, members.sidecar, members.meter, sender, stream.wake)
 
 
 class MemberStream:
@@ -120,19 +121,19 @@ class InboundFrames(MemberStream):
 
     executes = False
 
-    def __init__(self, host: Host, meter: RpcMeter, sender: MemberId) -> None:
-        self._host = host
+    def __init__(self, sidecar: PeerSidecar, meter: RpcMeter, sender: MemberId) -> None:
+        self._sidecar = sidecar
         self._meter = meter
         self._sender = sender
 
     def received(self, body: bytes) -> None:
-        """Pass a frame's Raft and session messages to the host."""
+        """Pass a frame's Raft and session messages to the driver."""
         frame = decoded(peer_pb2.PeerFrame, body)
         raft, session = frame.raft[:], frame.session[:]
         self._meter.frame_in(FRAMES, len(raft) + len(session))
-        self._host.peer_able_for(self._sender, frame.able_for_ms)
-        self._host.peer_frame(self._sender, raft, session)
-        self._host.settle()
+        self._sidecar.peer_able_for(self._sender, frame.able_for_ms)
+        self._sidecar.peer_frame(self._sender, raft, session)
+        self._sidecar.settle()
 
     def take(self) -> bytes | None:
         """Return None: this stream is one-way."""
@@ -148,18 +149,18 @@ class InboundForward(MemberStream):
     executes = True
 
     def __init__(
-        self, host: Host, meter: RpcMeter, origin: MemberId, wake: Callable[[], None]
+        self, sidecar: PeerSidecar, meter: RpcMeter, origin: MemberId, wake: Callable[[], None]
     ) -> None:
-        if host.router is None:
+        if sidecar.router is None:
             raise PartiError(NOT_READY)
-        self._host = host
-        self._router = host.router
+        self._sidecar = sidecar
+        self._router = sidecar.router
         self._meter = meter
-        self._stream = host.new_stream_id()
+        self._stream = sidecar.new_stream_id()
         self._destination = Destination(INBOUND, self._stream)
         self._packed = False  # the origin has sent a packed frame, so it also reads them
         self._router.open_inbound(self._stream, origin)
-        host.add_writer(self._destination, wake)
+        sidecar.add_writer(self._destination, wake)
 
     def received(self, body: bytes) -> None:
         """Pass a frame of forwarded messages to the router."""
@@ -168,8 +169,8 @@ class InboundForward(MemberStream):
         else:
             batch = forward_batch(decoded(peer_pb2.ForwardFrame, body))
         self._meter.frame_in(FORWARD, len(batch.ids))
-        self._router.inbound_frame(self._stream, batch, self._host.now_ms())
-        self._host.settle()
+        self._router.inbound_frame(self._stream, batch, self._sidecar.now_ms())
+        self._sidecar.settle()
 
     def take(self) -> bytes | None:
         """Return the next frame of results, or None."""
@@ -181,17 +182,17 @@ class InboundForward(MemberStream):
 
     def close(self) -> None:
         """Unregister the ended stream from the router."""
-        self._host.remove_writer(self._destination)
-        self._router.close_inbound(self._stream, self._host.now_ms())
-        self._host.settle()
+        self._sidecar.remove_writer(self._destination)
+        self._router.close_inbound(self._stream, self._sidecar.now_ms())
+        self._sidecar.settle()
 
 
 def open_inbound(
-    kind: int, host: Host, meter: RpcMeter, sender: MemberId, wake: Callable[[], None]
+    kind: int, sidecar: PeerSidecar, meter: RpcMeter, sender: MemberId, wake: Callable[[], None]
 ) -> InboundStream:
     """Create the handler for a stream of this kind. Raises PartiError for an unknown kind."""
     if kind == peer_pb2.STREAM_KIND_FRAMES:
-        return InboundFrames(host, meter, sender)
+        return InboundFrames(sidecar, meter, sender)
     if kind == peer_pb2.STREAM_KIND_FORWARD:
-        return InboundForward(host, meter, sender, wake)
+        return InboundForward(sidecar, meter, sender, wake)
     raise MalformedFrameError(f"unknown stream kind {kind}")

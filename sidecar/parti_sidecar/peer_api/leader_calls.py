@@ -15,9 +15,9 @@ from google.protobuf.message import Message
 
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.ids import NO_MEMBER, MemberId
-from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.member_calls import call_member
 from parti_sidecar.rpc.access import CALLER_KEY, HOP_KEY, CallerLookup, named
+from parti_sidecar.running.peers import PeerSidecar
 
 CALL_TIMEOUT_MS = 10_000  # The timeout of a call to the leader if the caller sets no deadline.
 # Subtracted from a forwarded call's deadline, so that the reply can travel back.
@@ -31,8 +31,8 @@ Reply = TypeVar("Reply", bound=Message)
 class LeaderCalls:
     """Forwards calls from this member to the leader."""
 
-    def __init__(self, host: Host, who: CallerLookup | None = None) -> None:
-        self._host = host
+    def __init__(self, sidecar: PeerSidecar, who: CallerLookup | None = None) -> None:
+        self._sidecar = sidecar
         self._who = who
 
     def leads_here(self, context: grpc.aio.ServicerContext) -> bool:
@@ -40,9 +40,9 @@ class LeaderCalls:
 
         Raises PartiError if the call was forwarded to a different member's id.
         """
-        if _forwarded_to(context) not in ("", _hop(self._host.me)):
+        if _forwarded_to(context) not in ("", _hop(self._sidecar.me)):
             _no_leader("the leader that was asked is not at this address any more")
-        member = self._host.member
+        member = self._sidecar.member
         return member is not None and member.is_leader
 
     async def carry(
@@ -55,8 +55,8 @@ class LeaderCalls:
         """Forward a call and return the leader's reply. Raises NO_LEADER or the leader's error."""
         if _forwarded_to(context):
             _no_leader("the call was forwarded to this member, but it is not the leader")
-        member = self._host.member
-        if member is not None and member.me == self._host.leader():
+        member = self._sidecar.member
+        if member is not None and member.me == self._sidecar.leader():
             _no_leader("this member leads, but has not caught up with its predecessors yet")
         caller = self._caller(context)
         return await self.order(method, request, reply, caller, context.time_remaining())
@@ -70,14 +70,14 @@ class LeaderCalls:
         remaining_s: float | None = None,
     ) -> Reply:
         """Call the leader, even if it is this member, on behalf of an authorized caller."""
-        host, leader = self._host, self._host.leader()
+        sidecar, leader = self._sidecar, self._sidecar.leader()
         if leader == NO_MEMBER:
             _no_leader("no leader is known here")
-        if not host.address_of(leader):
+        if not sidecar.address_of(leader):
             _no_leader("the leader's address is not known here")
         metadata = ((HOP_KEY, _hop(leader)), (CALLER_KEY, caller))
         timeout_s = _timeout_s(remaining_s)
-        return await call_member(host, leader, method, request, reply, timeout_s, metadata)
+        return await call_member(sidecar, leader, method, request, reply, timeout_s, metadata)
 
     def _caller(self, context: grpc.aio.ServicerContext) -> str:
         return named(self._who(context) if self._who is not None else None, context)

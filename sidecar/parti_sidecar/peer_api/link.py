@@ -20,12 +20,12 @@ from parti_common.streams.errors import BadFrameError
 from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.ids import MemberId
-from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.dialling import HANDSHAKE_MS, Route, run_stream
 from parti_sidecar.peer_api.duplicate_identity import is_refusal_of_copy
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.rpc.grpc_streams import StreamBrokenError
 from parti_sidecar.rpc.message_stream import Duplex
+from parti_sidecar.running.peers import PeerSidecar
 
 log = logging.getLogger(__name__)
 
@@ -81,8 +81,10 @@ class MemberLink(ABC):
 
     kind: peer_pb2.StreamKind
 
-    def __init__(self, host: Host, member: MemberId, stats: LinkStats, local: LocalPeer) -> None:
-        self.host = host
+    def __init__(
+        self, sidecar: PeerSidecar, member: MemberId, stats: LinkStats, local: LocalPeer
+    ) -> None:
+        self.sidecar = sidecar
         self.member = member
         self.stats = stats
         self._local = local
@@ -107,7 +109,9 @@ class MemberLink(ABC):
     @property
     def is_outdated(self) -> bool:
         """Whether the current stream was dialled under another CA or TLS mode."""
-        return self._stream is not None and needs_redial(self._dialled_with, self.host.credentials)
+        return self._stream is not None and needs_redial(
+            self._dialled_with, self.sidecar.credentials
+        )
 
     def renew(self, after_s: float = 0.0) -> None:
         """Redial the stream after `after_s` seconds if its credentials are outdated."""
@@ -166,7 +170,7 @@ class MemberLink(ABC):
         except asyncio.CancelledError:
             raise
         except Exception as error:  # noqa: BLE001  # a failed link is fatal to the process
-            self.host.fail(error)
+            self.sidecar.fail(error)
 
     async def _try_once(self) -> None:
         loop = asyncio.get_running_loop()
@@ -184,9 +188,9 @@ class MemberLink(ABC):
                 self._failing_since = loop.time()
             self._log_failure(error, refused=refused)
             if error.failure.reason is Reason.LEFT_BEHIND:
-                self.host.membership.left_behind(f"{self.member:016x}")
+                self.sidecar.membership.left_behind(f"{self.member:016x}")
             elif is_refusal_of_copy(error.failure):
-                self.host.membership.refused_as_copy(error.failure.message)
+                self.sidecar.membership.refused_as_copy(error.failure.message)
             if (loop.time() - started) * 1000 > STEADY_AFTER_MS + HANDSHAKE_MS:
                 self._backoff.reset()
             await self._pause(self._backoff.next_s(retry_schedule(refused=refused)))
@@ -232,13 +236,13 @@ class MemberLink(ABC):
                 await self._hurried.wait()
 
     async def _open_and_serve(self) -> None:
-        address = self.host.address_of(self.member)
+        address = self.sidecar.address_of(self.member)
         if not address:
             raise StreamBrokenError("the member's address is not known")
         handshake = self._local.handshake(self.member)
         hello = peer_pb2.StreamHello(handshake=handshake, kind=self.kind)
         blocked = self._route.blocked if self._fails_for_long else ""
-        self._dialled_with = self.host.credentials
+        self._dialled_with = self.sidecar.credentials
         await run_stream(
             self,
             hello,
@@ -246,7 +250,7 @@ class MemberLink(ABC):
             self._route,
             self._dialled_with,
             unreachable=blocked,
-            answered=lambda level: self.host.peer_answered(self.member, level),
+            answered=lambda level: self.sidecar.peer_answered(self.member, level),
         )
 
     @property

@@ -11,8 +11,8 @@ from parti_common.net.grpc_transport import Purpose, open_channel
 from parti_proto import admin_pb2
 from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.ids import MemberId
-from parti_sidecar.host.host import Host
 from parti_sidecar.rpc.status import failure_of
+from parti_sidecar.running.peers import PeerSidecar
 
 # Limits for admin requests that query every member.
 ASK_TIMEOUT_S: Final = 1.0
@@ -23,7 +23,7 @@ Reply = TypeVar("Reply", bound=Message)
 
 
 async def call_member(
-    host: Host,
+    sidecar: PeerSidecar,
     member: MemberId,
     method: str,
     request: Message,
@@ -32,10 +32,10 @@ async def call_member(
     metadata: tuple[tuple[str, str], ...] = (),
 ) -> Reply:
     """Call a method of a member and return its reply. Raises PartiError if that fails."""
-    address = host.address_of(member)
+    address = sidecar.address_of(member)
     if not address:
         refuse(Reason.UNKNOWN_MEMBER, "the member's address is not known here")
-    async with open_channel(address, Purpose.CALLS, host.credentials) as channel:
+    async with open_channel(address, Purpose.CALLS, sidecar.credentials) as channel:
         call = channel.unary_unary(
             method,
             request_serializer=type(request).SerializeToString,
@@ -49,13 +49,13 @@ async def call_member(
 
 
 async def status_at(
-    host: Host, member: MemberId, explain_partition: int | None = None
+    sidecar: PeerSidecar, member: MemberId, explain_partition: int | None = None
 ) -> admin_pb2.Status | None:
     """Ask another member for its status; None if it does not answer."""
     request = admin_pb2.GetStatusRequest(explain_partition=explain_partition)
     try:
         status = await call_member(
-            host, member, _STATUS_METHOD, request, admin_pb2.Status, ASK_TIMEOUT_S
+            sidecar, member, _STATUS_METHOD, request, admin_pb2.Status, ASK_TIMEOUT_S
         )
     except PartiError:
         return None

@@ -28,9 +28,10 @@ from parti_shard.messages.batches import MemoryPiece
 from parti_shard.owner.memory import FORMAT_CHARACTERS_MAX, is_format
 from parti_shard.owner.outgoing_memory import Transfer
 from parti_shard.owner.preparations import PrepareCall
-from parti_sidecar.host.host import NOT_READY, Host
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.rpc.status import failure_of
+from parti_sidecar.running.peers import PeerSidecar
+from parti_sidecar.running.sidecar import NOT_READY
 
 PUSH_METHOD = "/parti.v1.Peer/PushMemory"
 PREPARE_METHOD = "/parti.v1.Peer/Prepare"
@@ -55,9 +56,11 @@ class _Shared:
 class MoveCalls:
     """Runs the calls that the router's `warm.calls()` lists, and reports their ends."""
 
-    def __init__(self, host: Host, router: Router, local: LocalPeer, spawn: Spawn) -> None:
+    def __init__(
+        self, sidecar: PeerSidecar, router: Router, local: LocalPeer, spawn: Spawn
+    ) -> None:
         self._spawn = spawn
-        self._host = host
+        self._sidecar = sidecar
         self._router = router
         self._local = local
         self._running: dict[Transfer | PrepareCall, asyncio.Task[None]] = {}
@@ -98,8 +101,8 @@ class MoveCalls:
 
     def _ended(self, call: Transfer | PrepareCall, *, ok: bool) -> None:
         self._running.pop(call, None)
-        self._router.move_call_ended(call, self._host.now_ms(), ok=ok)
-        self._host.settle()
+        self._router.move_call_ended(call, self._sidecar.now_ms(), ok=ok)
+        self._sidecar.settle()
 
     async def _push(self, channel: grpc.aio.Channel, transfer: Transfer) -> None:
         memory = transfer.memory
@@ -133,10 +136,10 @@ class MoveCalls:
         """
         shared = self._channels.get(member)
         if shared is None:
-            address = self._host.address_of(member)
+            address = self._sidecar.address_of(member)
             if not address:
                 refuse(Reason.UNKNOWN_MEMBER, "the member's address is not known here")
-            channel = open_channel(address, Purpose.SNAPSHOT, self._host.credentials)
+            channel = open_channel(address, Purpose.SNAPSHOT, self._sidecar.credentials)
             shared = self._channels[member] = _Shared(channel)
         shared.users += 1
         try:
@@ -160,7 +163,7 @@ async def _call(channel: grpc.aio.Channel, method: str, request: Message, timeou
         raise PartiError(failure_of(error)) from error
 
 
-def receive_memory(host: Host, request: peer_pb2.PushMemoryRequest) -> None:
+def receive_memory(sidecar: PeerSidecar, request: peer_pb2.PushMemoryRequest) -> None:
     """Store a piece of memory from an accepted peer. Raises PartiError if it is refused."""
     data = request.data
     if google_crc32c.value(data) != request.crc32c:
@@ -172,20 +175,20 @@ def receive_memory(host: Host, request: peer_pb2.PushMemoryRequest) -> None:
     piece = MemoryPiece(
         request.partition, request.epoch, request.size_bytes, request.offset, data, request.format
     )
-    _router_of(host).warm.receive(piece, host.now_ms())
+    _router_of(sidecar).warm.receive(piece, sidecar.now_ms())
 
 
-async def prepare_worker(host: Host, request: peer_pb2.PrepareRequest) -> None:
+async def prepare_worker(sidecar: PeerSidecar, request: peer_pb2.PrepareRequest) -> None:
     """Wait until this member's worker has prepared the partition, or the move is off."""
     done = asyncio.Event()
-    _router_of(host).warm.prepare(PartitionId(request.partition), request.table_index, done.set)
-    host.settle()
+    _router_of(sidecar).warm.prepare(PartitionId(request.partition), request.table_index, done.set)
+    sidecar.settle()
     with suppress(TimeoutError):
         async with asyncio.timeout(PREPARE_TIMEOUT_S):
             await done.wait()
 
 
-def _router_of(host: Host) -> Router:
-    if host.router is None:
+def _router_of(sidecar: PeerSidecar) -> Router:
+    if sidecar.router is None:
         raise PartiError(NOT_READY)
-    return host.router
+    return sidecar.router

@@ -14,13 +14,13 @@ from typing import Protocol
 from parti_common.logs import event
 from parti_shard.ids import MemberId
 from parti_shard.member.router import Router
-from parti_sidecar.host.host import Host
-from parti_sidecar.host.links import Links
 from parti_sidecar.peer_api.forward_link import ForwardLink
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.link import LinkStats
 from parti_sidecar.peer_api.raft_link import FramesLink
 from parti_sidecar.peer_api.snapshot_transfer import SnapshotSender
+from parti_sidecar.running.links import Links
+from parti_sidecar.running.peers import PeerSidecar
 
 RENEW_EVERY_S = 0.05
 UNREACHED_S = 5.0  # warn if no peer has dialled back within this time
@@ -59,9 +59,9 @@ class MemberLinks(Links, Protocol):
 class PeerLinks:
     """The outgoing links to other members, over real network connections."""
 
-    def __init__(self, host: Host, router: Router, local: LocalPeer) -> None:
+    def __init__(self, sidecar: PeerSidecar, router: Router, local: LocalPeer) -> None:
         self.stats = LinkStats()
-        self._host = host
+        self._sidecar = sidecar
         self._router = router
         self._local = local
         self._frames: dict[MemberId, FramesLink] = {}
@@ -74,7 +74,7 @@ class PeerLinks:
         """Queue Raft and session messages; they are dropped if the queue is full."""
         link = self._frames.get(member)
         if link is None:
-            link = FramesLink(self._host, member, self.stats, self._local)
+            link = FramesLink(self._sidecar, member, self.stats, self._local)
             self._frames[member] = link
         link.send(raft, session)
 
@@ -94,7 +94,7 @@ class PeerLinks:
         for member in members:
             link = self._forwards.get(member)
             if link is None:
-                link = ForwardLink(self._host, member, self.stats, self._local, self._router)
+                link = ForwardLink(self._sidecar, member, self.stats, self._local, self._router)
                 self._forwards[member] = link
             link.ask()
 
@@ -146,7 +146,7 @@ class PeerLinks:
         connection is expected once this member has reached a peer, or has joined and awaits the
         table.
         """
-        member = self._host.member
+        member = self._sidecar.member
         owed = self.stats.opened or (member is not None and not member.table.partitions)
         then = self._warn_unreached if owed else self._expect_call
         self._unreached = asyncio.get_running_loop().call_later(UNREACHED_S, then)
@@ -161,15 +161,15 @@ class PeerLinks:
 
     async def _send_snapshot(self, member: MemberId, message: bytes, data: bytes) -> None:
         try:
-            sent = await SnapshotSender(self._host, self._local, member).send(message, data)
+            sent = await SnapshotSender(self._sidecar, self._local, member).send(message, data)
         except asyncio.CancelledError:
             raise
         except Exception as error:  # noqa: BLE001  # this task is never awaited: fail the process
-            self._host.fail(error)
+            self._sidecar.fail(error)
             return
         if self._snapshots.get(member) is asyncio.current_task():
             del self._snapshots[member]
         self.stats.snapshots_sent += sent
         self.stats.snapshots_failed += not sent
-        self._host.snapshot_sent(member, ok=sent)
-        self._host.settle()
+        self._sidecar.snapshot_sent(member, ok=sent)
+        self._sidecar.settle()

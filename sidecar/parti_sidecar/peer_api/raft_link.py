@@ -14,10 +14,10 @@ from parti_common.net.grpc_transport import MESSAGE_BYTES_MAX
 from parti_proto import peer_pb2
 from parti_shard.errors import MalformedFrameError
 from parti_shard.ids import MemberId
-from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.link import LinkStats, MemberLink
 from parti_sidecar.rpc.message_stream import Duplex
+from parti_sidecar.running.peers import PeerSidecar
 
 QUEUE_BYTES_MAX = 8 << 20
 QUEUE_MESSAGES_MAX = 8_192
@@ -30,13 +30,15 @@ class FramesLink(MemberLink):
 
     kind = peer_pb2.STREAM_KIND_FRAMES
 
-    def __init__(self, host: Host, member: MemberId, stats: LinkStats, local: LocalPeer) -> None:
+    def __init__(
+        self, sidecar: PeerSidecar, member: MemberId, stats: LinkStats, local: LocalPeer
+    ) -> None:
         self._raft: list[bytes] = []
         self._session: list[bytes] = []
         self._queued_bytes = 0
         self._filled = asyncio.Event()
         self._report_planned = False
-        super().__init__(host, member, stats, local)
+        super().__init__(sidecar, member, stats, local)
 
     def send(self, raft: list[bytes], session: list[bytes]) -> None:
         """Queue messages for sending to this link's member."""
@@ -67,8 +69,8 @@ class FramesLink(MemberLink):
 
     def _report(self) -> None:
         self._report_planned = False
-        self.host.peer_unreachable(self.member)
-        self.host.settle()
+        self.sidecar.peer_unreachable(self.member)
+        self.sidecar.settle()
 
     async def wanted(self) -> None:
         await self._filled.wait()
@@ -97,7 +99,9 @@ class FramesLink(MemberLink):
             self._queued_bytes = 0
         else:
             raft, session = self._take_part()
-        frame = peer_pb2.PeerFrame(raft=raft, session=session, able_for_ms=self.host.able_for_ms())
+        frame = peer_pb2.PeerFrame(
+            raft=raft, session=session, able_for_ms=self.sidecar.able_for_ms()
+        )
         return frame.SerializeToString()
 
     def _take_part(self) -> tuple[list[bytes], list[bytes]]:

@@ -22,7 +22,6 @@ from parti_shard.ids import MemberId
 from parti_shard.levels import FIRST_LEVEL
 from parti_shard.senders import SENDER_NAME_BYTES_MAX, given_name, is_sender
 from parti_sidecar.config.kinds import LABEL, BadValueError, DialAddress, Kind, Text
-from parti_sidecar.host.host import Applicant, Host, PeerHandshake
 from parti_sidecar.peer_api.duplicate_identity import DuplicateDetector
 from parti_sidecar.peer_api.handshake import (
     HasHandshake,
@@ -35,6 +34,8 @@ from parti_sidecar.peer_api.move_calls import prepare_worker, receive_memory
 from parti_sidecar.peer_api.snapshot_transfer import SnapshotKey, SnapshotReceiver
 from parti_sidecar.rpc.grpc_streams import first_frame, read_within, stop_tasks
 from parti_sidecar.rpc.meter import RpcMeter
+from parti_sidecar.running.peers import PeerHandshake, PeerSidecar
+from parti_sidecar.running.sidecar import Applicant
 
 SNAPSHOT = "Peer.Snapshot"
 ADDRESS_CHARS_MAX = 300
@@ -54,7 +55,7 @@ class PeerService:
 
     def __init__(
         self,
-        host: Host,
+        sidecar: PeerSidecar,
         meter: RpcMeter,
         leader_calls: LeaderCalls,
         stream_port: int,
@@ -62,13 +63,13 @@ class PeerService:
         *,
         grpc_streams: bool = False,
     ) -> None:
-        self._host = host
+        self._sidecar = sidecar
         self._meter = meter
         self._leader_calls = leader_calls
         self._stream_port = stream_port
         self._gateway_port = gateway_port
         self._grpc_streams = grpc_streams
-        self._duplicates = DuplicateDetector(host)
+        self._duplicates = DuplicateDetector(sidecar)
         self._unreachable_for: dict[MemberId, str] = {}
         self._snapshots = SnapshotReceiver()
         self._newest: dict[MemberId, asyncio.Task[None]] = {}
@@ -86,7 +87,7 @@ class PeerService:
         return peer_pb2.StreamPortReply(
             port=self._stream_port,
             run=this_run(),
-            level=self._host.newest_level,
+            level=self._sidecar.newest_level,
             gateway_port=self._gateway_port,
             grpc_streams=self._grpc_streams,
         )
@@ -96,16 +97,16 @@ class PeerService:
     ) -> peer_pb2.SnapshotOffsetReply:
         """Return how many bytes of this snapshot have already been received."""
         handshake = await self._check_peer(request)
-        self._host.peer_heard(handshake)
+        self._sidecar.peer_heard(handshake)
         sender = handshake.from_member
         key = SnapshotKey(request.index, request.term, request.size_bytes, request.crc32c)
         offset = self._snapshots.offset(sender, key)
-        return peer_pb2.SnapshotOffsetReply(offset=offset, level=self._host.newest_level)
+        return peer_pb2.SnapshotOffsetReply(offset=offset, level=self._sidecar.newest_level)
 
     async def snapshot(self, context: grpc.aio.ServicerContext) -> peer_pb2.SnapshotReply:
         """Receive one snapshot."""
         chunk = await first_frame(context)
-        sender = accept_handshake(self._host, chunk).from_member
+        sender = accept_handshake(self._sidecar, chunk).from_member
         await self._as_newest(sender, self._read_snapshot(context, sender, chunk))
         return peer_pb2.SnapshotReply()
 
@@ -114,7 +115,7 @@ class PeerService:
     ) -> peer_pb2.PushMemoryReply:
         """Receive one piece of the memory of a partition that is moving here."""
         await self._check_peer(request)
-        receive_memory(self._host, request)
+        receive_memory(self._sidecar, request)
         return peer_pb2.PushMemoryReply()
 
     async def prepare(
@@ -122,14 +123,14 @@ class PeerService:
     ) -> peer_pb2.PrepareReply:
         """Return when the worker has prepared a partition that is moving here."""
         await self._check_peer(request)
-        await prepare_worker(self._host, request)
+        await prepare_worker(self._sidecar, request)
         return peer_pb2.PrepareReply()
 
     async def join(
         self, request: peer_pb2.JoinRequest, context: grpc.aio.ServicerContext
     ) -> peer_pb2.JoinReply:
         """Admit a new member, or forward the request to the leader."""
-        member = self._host.member
+        member = self._sidecar.member
         # If this sidecar is in no cluster yet, `admit` refuses the request with the reason.
         if member is not None:
             _check_applicant(request)
@@ -141,7 +142,7 @@ class PeerService:
                 reply = peer_pb2.JoinReply
                 return await self._leader_calls.carry(JOIN_METHOD, request, reply, context)
         await self._duplicates.refuse(MemberId(request.member_id), request.address, request.run)
-        admission = await self._host.membership.admit(
+        admission = await self._sidecar.membership.admit(
             Applicant(
                 member=MemberId(request.member_id),
                 name=request.name,
@@ -176,7 +177,7 @@ class PeerService:
 
     async def _check_peer(self, frame: HasHandshake) -> PeerHandshake:
         """Check the handshake, and that no other process uses the sender's member id."""
-        handshake = check_handshake_frame(self._host, frame)
+        handshake = check_handshake_frame(self._sidecar, frame)
         await self._duplicates.refuse(handshake.from_member, handshake.from_address, handshake.run)
         return handshake
 
@@ -193,8 +194,8 @@ class PeerService:
                 refuse(Reason.CONNECTION_LOST, text)
             chunk = following
             self._meter.frame_in(SNAPSHOT, 1)
-        self._host.peer_snapshot(sender, first.message, self._snapshots.finish(sender))
-        self._host.settle()
+        self._sidecar.peer_snapshot(sender, first.message, self._snapshots.finish(sender))
+        self._sidecar.settle()
 
     async def _as_newest(self, sender: MemberId, work: Coroutine[Any, Any, None]) -> None:
         """Run `work` until it ends, or until a newer stream from the same sender cancels it."""

@@ -25,10 +25,10 @@ from parti_raft.codec import decode_message
 from parti_shard.errors import MalformedFrameError, PartiError, Reason, refuse
 from parti_shard.ids import MemberId
 from parti_shard.levels import FIRST_LEVEL
-from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.rpc.grpc_streams import StreamBrokenError, StreamWriter
 from parti_sidecar.rpc.status import failure_of, failure_of_call
+from parti_sidecar.running.peers import PeerSidecar
 
 log = logging.getLogger(__name__)
 
@@ -111,8 +111,8 @@ class SnapshotReceiver:
 class SnapshotSender:
     """Sends one snapshot to one member, with a bounded number of attempts."""
 
-    def __init__(self, host: Host, local: LocalPeer, to: MemberId) -> None:
-        self._host = host
+    def __init__(self, sidecar: PeerSidecar, local: LocalPeer, to: MemberId) -> None:
+        self._sidecar = sidecar
         self._local = local
         self._to = to
         self.attempts = 0
@@ -143,10 +143,10 @@ class SnapshotSender:
         return False
 
     async def _attempt(self, key: SnapshotKey, message: bytes, data: bytes) -> None:
-        address = self._host.address_of(self._to)
+        address = self._sidecar.address_of(self._to)
         if not address:
             raise StreamBrokenError("the address of the receiver is not known")
-        async with open_channel(address, Purpose.SNAPSHOT, self._host.credentials) as channel:
+        async with open_channel(address, Purpose.SNAPSHOT, self._sidecar.credentials) as channel:
             offset = await self._ask_offset(channel, key)
             call = channel.stream_unary(
                 SNAPSHOT_METHOD,
@@ -179,7 +179,7 @@ class SnapshotSender:
             reply = await ask(request, timeout=OFFSET_TIMEOUT_MS / 1000)
         except grpc.aio.AioRpcError as error:
             raise PartiError(failure_of(error)) from error
-        self._host.peer_answered(self._to, reply.level or FIRST_LEVEL)
+        self._sidecar.peer_answered(self._to, reply.level or FIRST_LEVEL)
         offset: int = reply.offset
         return offset
 

@@ -50,7 +50,6 @@ from parti_sidecar.app_api.unary_sends import UnarySends
 from parti_sidecar.app_api.worker_service import WorkerService
 from parti_sidecar.config.connections import Connections
 from parti_sidecar.config.settings import GrpcServer
-from parti_sidecar.host.host import Host
 from parti_sidecar.kv_api.service import KvService
 from parti_sidecar.kv_api.watches import history_id_of
 from parti_sidecar.peer_api.dialling import STREAM_LIMITS
@@ -64,6 +63,7 @@ from parti_sidecar.rpc.http2_server import Http2Server
 from parti_sidecar.rpc.large_requests import LargeRequests
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.socket_listener import StreamAcceptor, StreamListener
+from parti_sidecar.running.peers import PeerSidecar
 from parti_sidecar.tls.listeners import TlsListeners
 from parti_sidecar.traffic.survey import Survey
 
@@ -123,12 +123,12 @@ class ApiServers:
 
     @classmethod
     async def start(
-        cls, host: Host, addresses: ApiAddresses, settings: ApiSettings, meter: RpcMeter
+        cls, sidecar: PeerSidecar, addresses: ApiAddresses, settings: ApiSettings, meter: RpcMeter
     ) -> tuple[ApiServers, ApiAddresses]:
         """Bind and start all servers. Raises BindError; then none of them runs."""
         servers = cls(meter)
         try:
-            bound = await servers._start(host, addresses, settings, meter)
+            bound = await servers._start(sidecar, addresses, settings, meter)
         except BaseException:
             await servers.stop(grace_ms=0)
             raise
@@ -172,21 +172,21 @@ class ApiServers:
             self._socket.release()
 
     async def _start(
-        self, host: Host, addresses: ApiAddresses, settings: ApiSettings, meter: RpcMeter
+        self, sidecar: PeerSidecar, addresses: ApiAddresses, settings: ApiSettings, meter: RpcMeter
     ) -> ApiAddresses:
         self._tls_listeners = settings.tls_listeners
-        sends = UnarySends(host)
+        sends = UnarySends(sidecar)
         peer, streams, admin = await self._start_peer_and_admin(
-            host, addresses, settings, meter, sends
+            sidecar, addresses, settings, meter, sends
         )
-        app = await self._start_for_application(host, addresses, settings, meter, sends)
+        app = await self._start_for_application(sidecar, addresses, settings, meter, sends)
         for server in self._servers:
             await server.start()
         return ApiAddresses(app, peer, streams, admin, addresses.app_socket)
 
     async def _start_peer_and_admin(
         self,
-        host: Host,
+        sidecar: PeerSidecar,
         addresses: ApiAddresses,
         settings: ApiSettings,
         meter: RpcMeter,
@@ -195,9 +195,9 @@ class ApiServers:
         """Set up the peer API, its streams and the admin API; return their bound addresses."""
         who = self._tls_listeners.caller_of if self._tls_listeners is not None else None
         limits = settings.connections
-        calls = LeaderCalls(host, who)
+        calls = LeaderCalls(sidecar, who)
         admin = AdminService(
-            host,
+            sidecar,
             sends,
             calls,
             settings.version,
@@ -205,7 +205,7 @@ class ApiServers:
             settings.survey,
             lambda: meter.database_problem,
         )
-        self._members = Members(host, meter)
+        self._members = Members(sidecar, meter)
         listener = self._listener(self._members, meter, limits.peer_streams)
         streams = await self._listen_for_members(listener, addresses)
         stream_port = settings.advertise_stream_port or split_address(streams)[1]
@@ -215,7 +215,7 @@ class ApiServers:
             self._builtin_peer = peer_server
             add_peer_streams(peer_server, self._members, listener)
         peer = PeerService(
-            host, meter, calls, stream_port, settings.gateway_port, grpc_streams=builtin
+            sidecar, meter, calls, stream_port, settings.gateway_port, grpc_streams=builtin
         )
         streaming = [PEER_STREAMS.full_name] if builtin else []
         await self._serve(peer_server, {PEER: peer, ADMIN: admin}, who, streaming)
@@ -230,7 +230,7 @@ class ApiServers:
 
     async def _start_for_application(
         self,
-        host: Host,
+        sidecar: PeerSidecar,
         addresses: ApiAddresses,
         settings: ApiSettings,
         meter: RpcMeter,
@@ -238,12 +238,12 @@ class ApiServers:
     ) -> str:
         """Set up the app API and its streams; return its bound address."""
         worker = WorkerService(
-            host, meter, settings.limits, refused_because=settings.workers_refused_because
+            sidecar, meter, settings.limits, refused_because=settings.workers_refused_because
         )
-        kv = self._kv = KvService(host, meter, lambda: history_id_of(host))
+        kv = self._kv = KvService(sidecar, meter, lambda: history_id_of(sidecar))
         address = app_pb2.StreamAddressReply()
         router = self._router = RouterService(
-            host, meter, sends, settings.limits, address, list_workers
+            sidecar, meter, sends, settings.limits, address, list_workers
         )
         limits = settings.connections
         applications = Applications(router, worker, kv, settings.limits.worker_silence_ms)

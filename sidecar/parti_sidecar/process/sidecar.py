@@ -15,7 +15,6 @@ from parti_common.version import VERSION
 from parti_shard.member.observer import Observer
 from parti_sidecar.app_api.unary_sends import UnarySends
 from parti_sidecar.config.settings import Role, SidecarConfig
-from parti_sidecar.host.host import Host
 from parti_sidecar.http_api.data import DataPaths
 from parti_sidecar.http_api.drain_hook import DrainHook
 from parti_sidecar.http_api.entities.calls import EntityCalls
@@ -40,6 +39,7 @@ from parti_sidecar.process.open_files import (
     unauthenticated_for,
 )
 from parti_sidecar.process.supervisor import Supervisor
+from parti_sidecar.running.peers import PeerSidecar
 from parti_sidecar.tls.listeners import TlsListeners
 from parti_sidecar.tls.reloading import Tls
 from parti_sidecar.traffic.survey import Survey
@@ -51,7 +51,7 @@ SOCKETS = "sockets"  # subdirectory of the data directory for the TLS proxy's so
 STREAMS_END_MS = 1_000  # streams get this long to end by themselves
 
 
-class SidecarDriver(Host, SidecarView, Protocol):
+class SidecarDriver(PeerSidecar, SidecarView, Protocol):
     """The driver as the process needs it."""
 
     observers: list[Observer]

@@ -14,8 +14,8 @@ from parti_proto import admin_pb2
 from parti_shard.errors import PartiError
 from parti_shard.ids import MemberId
 from parti_sidecar.app_api.table_messages import member_name, table_of
-from parti_sidecar.host.host import Host
 from parti_sidecar.peer_api.member_calls import ASK_TIMEOUT_S, CALLS_AT_ONCE, call_member
+from parti_sidecar.running.sidecar import RunningSidecar
 from parti_sidecar.traffic.figures import of_members
 from parti_sidecar.traffic.meter import TrafficMeter
 
@@ -29,10 +29,10 @@ _METHOD: Final = "/parti.v1.Admin/GetTraffic"
 class Survey:
     """Polls and caches the members' traffic. `http_port` is set once the HTTP server listens."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, sidecar: RunningSidecar) -> None:
         self.http_port = 0
         self.gateway: admin_pb2.GatewayTraffic | None = None  # kept up to date by the gateway
-        self._host = host
+        self._sidecar = sidecar
         self._meter = TrafficMeter()
         self._polling = asyncio.Lock()
         self._calls = asyncio.Semaphore(CALLS_AT_ONCE)
@@ -69,7 +69,7 @@ class Survey:
             return self._last
 
     async def _round(self) -> admin_pb2.GetTrafficReply:
-        table = table_of(self._host)
+        table = table_of(self._sidecar)
         member_ids = sorted(table.members, key=lambda each: table.members[each].name)
         members = await asyncio.gather(*map(self._poll, member_ids[:MEMBERS_MAX]))
         members += map(self._unknown, member_ids[MEMBERS_MAX:])
@@ -85,13 +85,18 @@ class Survey:
         return admin_pb2.GetTrafficReply(members=members, total=total)
 
     async def _poll(self, member: MemberId) -> admin_pb2.MemberTraffic:
-        if member == self._host.me:
+        if member == self._sidecar.me:
             return self._own()
         request = admin_pb2.GetTrafficRequest(local=True, keys=True)
         try:
             async with self._calls:
                 reply = await call_member(
-                    self._host, member, _METHOD, request, admin_pb2.GetTrafficReply, ASK_TIMEOUT_S
+                    self._sidecar,
+                    member,
+                    _METHOD,
+                    request,
+                    admin_pb2.GetTrafficReply,
+                    ASK_TIMEOUT_S,
                 )
         except PartiError:
             return self._unknown(member)
@@ -100,16 +105,16 @@ class Survey:
         return next(own, self._unknown(member))
 
     def _unknown(self, member: MemberId) -> admin_pb2.MemberTraffic:
-        name = member_name(table_of(self._host), member)
+        name = member_name(table_of(self._sidecar), member)
         return admin_pb2.MemberTraffic(member_id=member, name=name)
 
     def _own(self) -> admin_pb2.MemberTraffic:
-        table, router = table_of(self._host), self._host.router
+        table, router = table_of(self._sidecar), self._sidecar.router
         assert router is not None, "there is a table"
         loads = self._meter.partition_rates.per_second()
         return admin_pb2.MemberTraffic(
-            member_id=self._host.me,
-            name=member_name(table, self._host.me),
+            member_id=self._sidecar.me,
+            name=member_name(table, self._sidecar.me),
             http_port=self.http_port,
             worker_attached=router.worker_attached,
             traffic=self._meter.read(router),

@@ -13,7 +13,7 @@ from parti._kv import sessions as _kv_sessions
 from parti._values import boottime_ms
 from parti.testing import FakeSidecar
 from parti_shard.errors import Executed, Failure, PartiError, Reason
-from parti_sidecar.host.outcomes import not_known
+from parti_sidecar.running.outcomes import not_known
 
 Eventually = Callable[[Callable[[], bool]], Awaitable[None]]
 

@@ -9,7 +9,7 @@ import pytest
 from parti_sidecar.process.grpc_servers import ApiSettings
 from tests.parti_sidecar.admin_api.real_member import PARTITIONS, real_member
 from tests.parti_sidecar.api_clients import Client
-from tests.parti_sidecar.fake_host import FakeCluster, FakeHost
+from tests.parti_sidecar.stub_sidecar import FakeCluster, StubSidecar
 
 
 @pytest.fixture
@@ -17,16 +17,16 @@ async def cluster() -> AsyncIterator[FakeCluster]:
     """Two members; the first leads and owns partition 3."""
     made = FakeCluster(count=2, partitions=PARTITIONS)
     await made.start(ApiSettings(version="9.9"))
-    made.grant(3, made.nodes[0].host)
+    made.grant(3, made.nodes[0].sidecar)
     for node in made.nodes:
-        node.host.member = real_member(node.host)
+        node.sidecar.member = real_member(node.sidecar)
     yield made
     await made.stop()
 
 
 @pytest.fixture
-def leader(cluster: FakeCluster) -> FakeHost:
-    return cluster.nodes[0].host
+def leader(cluster: FakeCluster) -> StubSidecar:
+    return cluster.nodes[0].sidecar
 
 
 @pytest.fixture(params=[0, 1], ids=["at the leader", "at another member"])

@@ -1,4 +1,4 @@
-"""A real member behind a fake host, for the views that read its table and its Raft state."""
+"""A real member behind a stub sidecar, for the views that read its table and its Raft state."""
 
 from __future__ import annotations
 
@@ -8,27 +8,27 @@ from parti_shard.ids import NO_MEMBER
 from parti_shard.leases.own_session import Profile
 from parti_shard.member.member import Member
 from parti_shard.member.settings import MemberSettings
-from tests.parti_sidecar.fake_host import FakeHost
+from tests.parti_sidecar.stub_sidecar import StubSidecar
 
 PARTITIONS = 8
 
 
-def real_member(host: FakeHost) -> Member:
-    """A member that has restored the host's table; the first one leads."""
-    assert host.table is not None
-    table = host.table
+def real_member(sidecar: StubSidecar) -> Member:
+    """A member that has restored the stub's table; the first one leads."""
+    assert sidecar.table is not None
+    table = sidecar.table
     members = tuple(table.members)
     index = table.applied_index
     snapshot = Snapshot(index, Term(1), ConfState(voters=members[:1]), table.snapshot())
     member = Member(
-        host.me,
-        MemberSettings(Profile(f"m{host.me}", "")),
+        sidecar.me,
+        MemberSettings(Profile(f"m{sidecar.me}", "")),
         RestoredState(HardState(Term(1), NO_MEMBER, index), snapshot, index, Term(1)),
         random_timeout=lambda low, _high: low,
         nonce=1,
         wall_unix_ms=lambda: 0,
     )
-    if host.leader_is == host.me:
+    if sidecar.leader_is == sidecar.me:
         _lead(member)
     return member
 

@@ -14,7 +14,7 @@ from parti_shard.ids import MemberId
 from parti_sidecar.admin_api import readiness, service
 from parti_sidecar.peer_api.member_calls import status_at
 from tests.parti_sidecar.api_clients import Client
-from tests.parti_sidecar.fake_host import FakeCluster, FakeHost
+from tests.parti_sidecar.stub_sidecar import FakeCluster, StubSidecar
 
 Answer = Callable[[int], Awaitable[Status | None]]
 HOST: Any = SimpleNamespace(me=0, router=None)
@@ -26,7 +26,7 @@ async def confirmed(
     answer: Answer,
     remaining_s: float | None = None,
 ) -> list[bool]:
-    monkeypatch.setattr(readiness, "status_at", lambda _host, member: answer(member))
+    monkeypatch.setattr(readiness, "status_at", lambda _sidecar, member: answer(member))
     rows = (Member(member_id=number, ready=ready) for number, ready in enumerate(heard, 1))
     reply = ListMembersReply(members=rows)
     async with asyncio.timeout(10):
@@ -75,7 +75,7 @@ async def test_members_are_asked_on_request_only_and_within_the_callers_time(
 ) -> None:
     allowed_s: list[float] = []
 
-    async def note(_host: object, _reply: object, remaining_s: float) -> None:
+    async def note(_sidecar: object, _reply: object, remaining_s: float) -> None:
         allowed_s.append(remaining_s)
 
     monkeypatch.setattr(service, "confirm_ready", note)
@@ -88,7 +88,7 @@ async def test_members_are_asked_on_request_only_and_within_the_callers_time(
 
 
 async def test_a_status_from_another_member_at_the_address_is_ignored(
-    cluster: FakeCluster, leader: FakeHost
+    cluster: FakeCluster, leader: StubSidecar
 ) -> None:
     address = cluster.nodes[1].bound.peer
     leader.addresses = {MemberId(2): address, MemberId(3): address}

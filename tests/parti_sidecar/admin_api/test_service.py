@@ -23,7 +23,7 @@ from parti_sidecar.tls.reloading import Tls
 from parti_sidecar.tls.stats import ListenerStats
 from tests.parti_sidecar.admin_api.real_member import PARTITIONS, real_member
 from tests.parti_sidecar.api_clients import Client
-from tests.parti_sidecar.fake_host import CLUSTER, FakeCluster, FakeHost, Node
+from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster, Node, StubSidecar
 from tests.support.certificates import authority, folder
 
 TWO = MemberId(2)
@@ -33,18 +33,18 @@ async def test_status_is_of_the_member_asked(cluster: FakeCluster) -> None:
     for node in cluster.nodes:
         async with Client(node.bound.admin) as client:
             status = await client.open("Admin.GetStatus", admin_pb2.GetStatusRequest())
-        assert (status.cluster_id, status.member_id) == (CLUSTER, node.host.me)
-        assert (status.name, status.version) == (f"m{node.host.me}", "9.9")
+        assert (status.cluster_id, status.member_id) == (CLUSTER, node.sidecar.me)
+        assert (status.name, status.version) == (f"m{node.sidecar.me}", "9.9")
         assert (status.state, status.mode) == ("ready", "strict")
-        assert status.raft_role == ("leader" if node.host.me == 1 else "learner")
-        assert (status.term, status.partitions) == (2 if node.host.me == 1 else 1, PARTITIONS)
-        assert status.partitions_owned == (1 if node.host.me == 1 else 0)
+        assert status.raft_role == ("leader" if node.sidecar.me == 1 else "learner")
+        assert (status.term, status.partitions) == (2 if node.sidecar.me == 1 else 1, PARTITIONS)
+        assert status.partitions_owned == (1 if node.sidecar.me == 1 else 0)
         assert status.partitions_free == PARTITIONS - 1
         assert status.policy.strategy == "balanced"
 
 
 async def test_before_bootstrap_a_member_waits_and_says_so() -> None:
-    node = Node(FakeHost(me=MemberId(1), table=None))
+    node = Node(StubSidecar(me=MemberId(1), table=None))
     await node.start()
     async with Client(node.bound.admin) as client:
         status = await client.open("Admin.GetStatus", admin_pb2.GetStatusRequest())
@@ -61,13 +61,13 @@ async def test_before_bootstrap_a_member_waits_and_says_so() -> None:
 
 
 async def test_bootstrap_happens_once_and_may_be_repeated() -> None:
-    node = Node(FakeHost(me=MemberId(1), table=None))
+    node = Node(StubSidecar(me=MemberId(1), table=None))
     await node.start()
     async with Client(node.bound.admin) as client:
         reply = await client.open("Admin.Bootstrap", admin_pb2.BootstrapRequest(partitions=4))
         assert len(reply.cluster_id) == 16
-        assert node.host.table is not None
-        assert (node.host.table.partitions, node.host.table.policy) == (4, Policy())
+        assert node.sidecar.table is not None
+        assert (node.sidecar.table.partitions, node.sidecar.table.policy) == (4, Policy())
         again = await client.open("Admin.Bootstrap", admin_pb2.BootstrapRequest(partitions=4))
         assert again.cluster_id == reply.cluster_id
         other = admin_pb2.BootstrapRequest(partitions=4, cluster_id="other")
@@ -146,7 +146,7 @@ async def test_bootstrap_happens_once_and_may_be_repeated() -> None:
     ],
 )
 async def test_a_bad_argument_is_refused_by_name(
-    client: Client, leader: FakeHost, name: str, request_: Any, reason: Reason, says: str
+    client: Client, leader: StubSidecar, name: str, request_: Any, reason: Reason, says: str
 ) -> None:
     failure = await client.fails(f"Admin.{name}", request_)
     assert (failure.reason, failure.executed) == (reason, Executed.NO), failure
@@ -154,7 +154,7 @@ async def test_a_bad_argument_is_refused_by_name(
     assert not leader.proposed
 
 
-async def test_changes_reach_the_leaders_log(client: Client, leader: FakeHost) -> None:
+async def test_changes_reach_the_leaders_log(client: Client, leader: StubSidecar) -> None:
     policy = Policy(strategy=Strategy.ROUND_ROBIN, rebalance=False, voters_max=3)
     await client.open(
         "Admin.SetIntent",
@@ -172,7 +172,7 @@ async def test_changes_reach_the_leaders_log(client: Client, leader: FakeHost) -
 
 
 async def test_the_last_remaining_member_cannot_be_removed(
-    client: Client, leader: FakeHost
+    client: Client, leader: StubSidecar
 ) -> None:
     def removal(member: int) -> admin_pb2.SetIntentRequest:
         return admin_pb2.SetIntentRequest(member_id=member, intent=admin_pb2.INTENT_REMOVE)
@@ -189,7 +189,7 @@ async def test_the_last_remaining_member_cannot_be_removed(
 
 
 async def test_of_two_removals_at_once_the_last_member_stays(
-    leader: FakeHost, monkeypatch: pytest.MonkeyPatch
+    leader: StubSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def commit(command: SetIntent, *, expected_config_index: int) -> int:
         await asyncio.sleep(0)  # let the other request run before this one is applied
@@ -212,7 +212,7 @@ async def test_of_two_removals_at_once_the_last_member_stays(
     assert refused.failure.reason is Reason.CONFLICT
 
 
-async def test_zone_and_capacity_reach_the_leaders_log(client: Client, leader: FakeHost) -> None:
+async def test_zone_and_capacity_reach_the_leaders_log(client: Client, leader: StubSidecar) -> None:
     await client.open(
         "Admin.SetMember", admin_pb2.SetMemberRequest(member_id=2, zone="b", capacity=300)
     )
@@ -220,7 +220,9 @@ async def test_zone_and_capacity_reach_the_leaders_log(client: Client, leader: F
     assert leader.proposed == [DescribeMember(TWO, "b", 300), DescribeMember(TWO, "", 0)]
 
 
-async def test_the_status_reports_the_certificate_in_use(leader: FakeHost, tmp_path: Path) -> None:
+async def test_the_status_reports_the_certificate_in_use(
+    leader: StubSidecar, tmp_path: Path
+) -> None:
     """The operator continues a mode change or CA rotation when all members report the new files."""
     files = folder(tmp_path / "tls", authority(), mode="prefer")
     tls_listeners = TlsListeners(Tls(files), tmp_path, ListenerStats())
@@ -250,7 +252,7 @@ CHANGES: list[tuple[str, Any]] = [
 
 @pytest.mark.parametrize(("name", "change"), CHANGES, ids=[name for name, _ in CHANGES])
 async def test_a_change_with_a_stale_config_index_is_refused(
-    client: Client, leader: FakeHost, name: str, change: Any
+    client: Client, leader: StubSidecar, name: str, change: Any
 ) -> None:
     reply = await client.open("Admin.ListMembers", admin_pb2.ListMembersRequest())
     assert leader.table is not None
@@ -267,7 +269,7 @@ async def test_a_change_with_a_stale_config_index_is_refused(
 
 
 async def test_a_new_quorum_is_for_the_member_asked(cluster: FakeCluster) -> None:
-    one, two = (node.host for node in cluster.nodes)
+    one, two = (node.sidecar for node in cluster.nodes)
     async with Client(cluster.nodes[1].bound.admin) as client:
         status = await client.open("Admin.GetStatus", admin_pb2.GetStatusRequest())
         request = admin_pb2.ForceNewQuorumRequest(
@@ -280,12 +282,12 @@ async def test_a_new_quorum_is_for_the_member_asked(cluster: FakeCluster) -> Non
 async def test_preparing_to_stop_answers_when_it_is_done(
     client: Client, cluster: FakeCluster
 ) -> None:
-    asked = [node.host for node in cluster.nodes]
+    asked = [node.sidecar for node in cluster.nodes]
     waiting = client.open("Admin.PrepareToStop", admin_pb2.PrepareToStopRequest())
-    for host in asked:
-        host.prepared.set()
+    for sidecar in asked:
+        sidecar.prepared.set()
     await waiting
-    assert sorted(host.preparing for host in asked) == [0, 1]  # only the one that was asked
+    assert sorted(sidecar.preparing for sidecar in asked) == [0, 1]  # only the one that was asked
 
 
 @pytest.mark.usefixtures("early_answers")
@@ -298,9 +300,9 @@ async def test_preparing_to_stop_says_in_time_what_remains(cluster: FakeCluster)
 
 
 async def test_preparing_to_stop_fails_when_no_member_takes_over(cluster: FakeCluster) -> None:
-    host = cluster.nodes[0].host
-    host.left = "it owns 3 partitions"
-    host.prepared.set()
+    sidecar = cluster.nodes[0].sidecar
+    sidecar.left = "it owns 3 partitions"
+    sidecar.prepared.set()
     async with Client(cluster.nodes[0].bound.admin) as client:
         request = admin_pb2.PrepareToStopRequest()
         failure = await client.fails("Admin.PrepareToStop", request)
@@ -308,7 +310,7 @@ async def test_preparing_to_stop_fails_when_no_member_takes_over(cluster: FakeCl
     assert "it owns 3 partitions" in failure.message
 
 
-async def test_a_rejection_by_the_table_is_returned(client: Client, leader: FakeHost) -> None:
+async def test_a_rejection_by_the_table_is_returned(client: Client, leader: StubSidecar) -> None:
     def refuse(_command: object) -> int:
         raise PartiError(Failure(Reason.CONFLICT, Executed.NO, "the table refuses"))
 
@@ -317,7 +319,7 @@ async def test_a_rejection_by_the_table_is_returned(client: Client, leader: Fake
     assert (failure.reason, failure.message) == (Reason.CONFLICT, "the table refuses")
 
 
-async def test_leadership_is_handed_over(client: Client, leader: FakeHost) -> None:
+async def test_leadership_is_handed_over(client: Client, leader: StubSidecar) -> None:
     reply = await client.open("Admin.TransferLeader", admin_pb2.TransferLeaderRequest(to_member=2))
     assert (reply.leader, leader.leader_is) == (2, TWO)
 
@@ -344,7 +346,7 @@ async def test_partitions_are_listed_and_explained(client: Client) -> None:
     assert "m1" in explained.explanation
 
 
-async def test_a_plan_is_only_a_view(client: Client, leader: FakeHost) -> None:
+async def test_a_plan_is_only_a_view(client: Client, leader: StubSidecar) -> None:
     reply = await client.open("Admin.Plan", admin_pb2.PlanRequest())
     assert reply.explanation
     assert not leader.proposed
@@ -361,8 +363,8 @@ async def test_without_a_leader_views_are_given_and_changes_are_refused(
     cluster: FakeCluster,
 ) -> None:
     for node in cluster.nodes:
-        node.host.leader_is = NO_MEMBER
-        node.host.member = real_member(node.host)
+        node.sidecar.leader_is = NO_MEMBER
+        node.sidecar.member = real_member(node.sidecar)
     async with Client(cluster.nodes[1].bound.admin) as client:
         listed = await client.open("Admin.ListMembers", admin_pb2.ListMembersRequest())
         assert len(listed.members) == 2
@@ -380,7 +382,7 @@ async def test_without_a_leader_views_are_given_and_changes_are_refused(
 async def test_a_change_sent_to_a_dead_leader_has_an_unknown_outcome(cluster: FakeCluster) -> None:
     """The leader may have applied the change before it died."""
     two = cluster.nodes[1]
-    two.host.addresses = {MemberId(1): "127.0.0.1:1"}
+    two.sidecar.addresses = {MemberId(1): "127.0.0.1:1"}
     async with Client(two.bound.admin) as client:
         failure = await client.fails("Admin.Move", admin_pb2.MoveRequest(partition=3))
         assert failure.reason is Reason.CONNECTION_LOST
@@ -414,7 +416,9 @@ def test_a_policy_survives_the_wire() -> None:
     assert policy_from(policy_message(policy)) == policy
 
 
-async def test_a_move_to_a_router_only_member_is_refused(client: Client, leader: FakeHost) -> None:
+async def test_a_move_to_a_router_only_member_is_refused(
+    client: Client, leader: StubSidecar
+) -> None:
     assert leader.member is not None
     members = leader.member.table.members
     members[TWO] = replace(members[TWO], router_only=True)

@@ -19,7 +19,7 @@ from parti_sidecar.app_api import router_service, send_stream, table_watch
 from parti_sidecar.rpc.deadlines import DEADLINE_MARGIN_MS, timeout_ms_of
 from parti_sidecar.rpc.status import failure_from
 from tests.parti_sidecar.api_clients import LIMIT_S, Client, EchoWorker, ends_with, until
-from tests.parti_sidecar.fake_host import CLUSTER, FakeCluster, FakeHost, Node
+from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster, Node, StubSidecar
 
 pytestmark = pytest.mark.usefixtures("either_app_server")
 
@@ -47,7 +47,7 @@ async def worker(cluster: FakeCluster, client: Client) -> AsyncIterator[EchoWork
     made = EchoWorker(client)
     await until(lambda: made.welcome, "the worker's welcome")
     for partition in range(PARTITIONS):
-        cluster.grant(partition, cluster.nodes[0].host)
+        cluster.grant(partition, cluster.nodes[0].sidecar)
     await until(lambda: len(made.started) == PARTITIONS, "the assignments")
     yield made
     await made.stop()
@@ -123,7 +123,7 @@ async def test_a_cancelled_send_frees_its_place_in_the_shared_stream(
     cluster: FakeCluster, client: Client
 ) -> None:
     """All such calls share one stream, and the message would stay in it until its deadline."""
-    router = cluster.nodes[0].host.router
+    router = cluster.nodes[0].sidecar.router
     assert router is not None
     call = client.open("Router.Send", app_pb2.SendRequest(partition=0))
     await until(lambda: router.stats.parked_messages == 1, "the message")
@@ -155,7 +155,7 @@ async def test_a_caller_that_gives_up_leaves_nothing_behind(
     call.cancel()
     errors = cluster.nodes[0].meter.errors
     await until(lambda: errors["Router.Send", "CANCELLED"] == 1, "the cancellation")
-    assert not cluster.nodes[0].host.failed
+    assert not cluster.nodes[0].sidecar.failed
 
 
 async def test_a_stream_welcomes_and_answers_in_batches(
@@ -328,18 +328,18 @@ async def test_a_frame_beyond_the_transport_limit_ends_its_stream_only(
 async def test_a_disconnected_clients_writer_is_removed(
     cluster: FakeCluster, client: Client
 ) -> None:
-    host = cluster.nodes[0].host
-    before = host.writers()
+    sidecar = cluster.nodes[0].sidecar
+    before = sidecar.writers()
     async with Client(cluster.nodes[0].bound.app) as other:
         call = await _open_stream(other)
         await call.write(app_pb2.SendFrame(id=[1], partition=[0], timeout_ms=[60_000]))
-        await until(lambda: len(host.writers()) == len(before) + 1, "the writer")
-    await until(lambda: host.writers() == before, "the end of the writer")
+        await until(lambda: len(sidecar.writers()) == len(before) + 1, "the writer")
+    await until(lambda: sidecar.writers() == before, "the end of the writer")
     assert cluster.nodes[0].meter.bugs == 0
 
 
 async def test_locate_returns_the_owner(cluster: FakeCluster, client: Client) -> None:
-    cluster.grant(2, cluster.nodes[0].host)
+    cluster.grant(2, cluster.nodes[0].sidecar)
     reply = await client.open("Router.Locate", app_pb2.LocateRequest(partition=2))
     state = reply.partition
     assert (state.owner, state.epoch, state.phase) == (1, 1, app_pb2.PHASE_OWNED)
@@ -357,30 +357,30 @@ async def test_a_watcher_gets_the_whole_table_and_then_changes(
     whole = await asyncio.wait_for(call.read(), LIMIT_S)
     assert (whole.whole, whole.partitions, len(whole.changed)) == (True, PARTITIONS, PARTITIONS)
     assert dict(whole.member_names) == {1: "m1"}
-    cluster.grant(5, cluster.nodes[0].host)
+    cluster.grant(5, cluster.nodes[0].sidecar)
     change = await asyncio.wait_for(call.read(), LIMIT_S)
     assert not change.whole
     assert [(each.partition, each.owner, each.epoch) for each in change.changed] == [(5, 1, 1)]
     assert change.table_index > whole.table_index
     assert dict(change.member_names) == {1: "m1"}
     call.cancel()
-    await until(lambda: not cluster.nodes[0].host._watchers, "the end of the watch")
+    await until(lambda: not cluster.nodes[0].sidecar._watchers, "the end of the watch")
 
 
 async def test_a_watcher_that_falls_behind_gets_a_whole_table(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(table_watch, "PENDING_PARTITIONS_MAX", 2)
-    host = cluster.nodes[0].host
-    assert host.table is not None
-    watch = table_watch.TableWatch(host, host.table)
+    sidecar = cluster.nodes[0].sidecar
+    assert sidecar.table is not None
+    watch = table_watch.TableWatch(sidecar, sidecar.table)
     assert (await watch.next_event()).whole
     for partition in (1, 2):
-        cluster.grant(partition, host)
+        cluster.grant(partition, sidecar)
     behind = await watch.next_event()
     assert [each.partition for each in behind.changed] == [1, 2]
     for partition in (3, 4, 5):
-        cluster.grant(partition, host)
+        cluster.grant(partition, sidecar)
     assert (await watch.next_event()).whole
     assert not watch._pending
     watch.close()
@@ -407,7 +407,7 @@ async def test_the_number_of_watchers_is_bounded(
 
 
 async def test_before_there_is_a_member_everything_says_not_ready() -> None:
-    node = Node(FakeHost(me=MemberId(1), table=None))
+    node = Node(StubSidecar(me=MemberId(1), table=None))
     await node.start()
     async with Client(node.bound.app) as client:
         failure = await client.fails("Router.Send", app_pb2.SendRequest(partition=0))
@@ -426,13 +426,13 @@ async def test_before_there_is_a_member_everything_says_not_ready() -> None:
 async def test_a_bug_in_routing_single_messages_fails_the_process(
     cluster: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    host = cluster.nodes[0].host
+    sidecar = cluster.nodes[0].sidecar
 
     def raise_bug(*_any: object) -> None:
         raise ZeroDivisionError
 
-    monkeypatch.setattr(host.router, "client_frame", raise_bug)
+    monkeypatch.setattr(sidecar.router, "client_frame", raise_bug)
     call = client.open("Router.Send", app_pb2.SendRequest(partition=0))
-    await until(lambda: host.failed, "the failure")
-    assert isinstance(host.failed[0], ZeroDivisionError)
+    await until(lambda: sidecar.failed, "the failure")
+    assert isinstance(sidecar.failed[0], ZeroDivisionError)
     call.cancel()

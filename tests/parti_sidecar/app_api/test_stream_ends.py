@@ -15,8 +15,8 @@ from tests.parti_sidecar.app_api.test_stream_transports import _address as addre
 from tests.parti_sidecar.app_api.test_stream_transports import _data as data
 from tests.parti_sidecar.app_api.test_stream_transports import _hello as hello
 from tests.parti_sidecar.driver_harness import drivers
-from tests.parti_sidecar.fake_host import ANY_PORTS
 from tests.parti_sidecar.raw_streams import RawStream
+from tests.parti_sidecar.stub_sidecar import ANY_PORTS
 
 pytestmark = pytest.mark.usefixtures("either_app_server")
 

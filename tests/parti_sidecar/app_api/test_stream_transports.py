@@ -27,7 +27,6 @@ from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.status import INTERNAL_TEXT
 from tests.parti_sidecar.api_clients import Client, EchoWorker, until
 from tests.parti_sidecar.driver_harness import drivers
-from tests.parti_sidecar.fake_host import ANY_PORTS, CLUSTER, FakeCluster, FakeHost, Node
 from tests.parti_sidecar.raw_streams import (
     ACCEPTED,
     DATA,
@@ -38,6 +37,7 @@ from tests.parti_sidecar.raw_streams import (
     RawStream,
     frame,
 )
+from tests.parti_sidecar.stub_sidecar import ANY_PORTS, CLUSTER, FakeCluster, Node, StubSidecar
 
 PARTITIONS = 4
 SEND = stream_pb2.APP_STREAM_KIND_SEND
@@ -83,7 +83,7 @@ async def worker(cluster: FakeCluster, client: Client) -> AsyncIterator[EchoWork
     made = EchoWorker(client)
     await until(lambda: made.welcome, "the worker's welcome")
     for partition in range(PARTITIONS):
-        cluster.grant(partition, cluster.nodes[0].host)
+        cluster.grant(partition, cluster.nodes[0].sidecar)
     await until(lambda: len(made.started) == PARTITIONS, "the assignments")
     yield made
     await made.stop()
@@ -178,7 +178,9 @@ async def test_a_frozen_worker_is_dropped_after_worker_silence_ms(
     try:
         async with Client(node.bound.app) as client, RawStream(await _address(client)) as stream:
             await stream.send(_hello(WORKER, _worker_hello()))
-            await until(lambda: node.host.router and node.host.router.worker_ready, "the worker")
+            await until(
+                lambda: node.sidecar.router and node.sidecar.router.worker_ready, "the worker"
+            )
             lost = ("Worker.Attach", "CONNECTION_LOST")
             await until(lambda: node.meter.errors[lost], "its end")
     finally:
@@ -224,7 +226,7 @@ async def test_more_streams_than_the_limit_are_refused() -> None:
 
 @pytest.mark.parametrize("kind", [SEND, WORKER, KV])
 async def test_before_there_is_a_member_streams_are_not_ready(kind: int) -> None:
-    node = Node(FakeHost(MemberId(1), None))
+    node = Node(StubSidecar(MemberId(1), None))
     await node.start()
     async with Client(node.bound.app) as client, RawStream(await _address(client)) as stream:
         await stream.send(_hello(kind, _worker_hello() if kind == WORKER else None))
@@ -263,9 +265,9 @@ async def test_a_bug_is_counted_and_its_text_is_not_sent(
     def raise_bug(*_any: object) -> None:
         raise ValueError("secret words")
 
-    assert node.host.router is not None
+    assert node.sidecar.router is not None
     await _accepted(stream, _hello(SEND))
-    monkeypatch.setattr(node.host.router, "client_frame", raise_bug)
+    monkeypatch.setattr(node.sidecar.router, "client_frame", raise_bug)
     await stream.send(_data(app_pb2.SendFrame(id=[1])))
     failure = await stream.ends_with()
     assert (failure.reason, failure.message) == (Reason.INTERNAL, INTERNAL_TEXT)
@@ -341,12 +343,12 @@ async def test_answers_go_to_a_client_that_is_done_for_a_bounded_time(
 async def test_a_disconnected_clients_writer_is_removed(
     node: Node, address: str, client: Client
 ) -> None:
-    before = node.host.writers()
+    before = node.sidecar.writers()
     async with RawStream(address) as stream:
         await _accepted(stream, _hello(SEND))
-        assert len(node.host.writers()) == len(before) + 1
+        assert len(node.sidecar.writers()) == len(before) + 1
         stream.reset()
-    await until(lambda: node.host.writers() == before, "the end of the writer")
+    await until(lambda: node.sidecar.writers() == before, "the end of the writer")
 
 
 async def test_a_draining_sidecar_notifies_clients_and_answers_accepted_messages(
@@ -409,7 +411,7 @@ async def test_a_worker_is_served_and_detached_after_done(
 ) -> None:
     greeting = await _accepted(stream, _hello(WORKER, _worker_hello()))
     assert app_pb2.SidecarFrame.FromString(greeting).welcome.cluster_id == CLUSTER
-    cluster.grant(3, node.host)
+    cluster.grant(3, node.sidecar)
     told = app_pb2.SidecarFrame()
     while not told.assign:
         told.MergeFrom(app_pb2.SidecarFrame.FromString((await stream.read())[1]))
@@ -421,10 +423,10 @@ async def test_a_worker_is_served_and_detached_after_done(
     results = app_pb2.Results(id=told.deliver.id, payload=[b"answer"])
     await stream.send(_data(app_pb2.WorkerFrame(results=results)))
     assert (await sending).payload == b"answer"
-    (writer,) = (each for each in node.host.writers() if each.kind == outboxes.WORKER)
+    (writer,) = (each for each in node.sidecar.writers() if each.kind == outboxes.WORKER)
     await stream.send(frame(DONE))
     await stream.ends()
-    await until(lambda: writer not in node.host.writers(), "the end")
+    await until(lambda: writer not in node.sidecar.writers(), "the end")
     await until(lambda: node.meter.seconds["Worker.Attach"].sum_seconds, "the end of the stream")
     assert not node.meter.errors
 

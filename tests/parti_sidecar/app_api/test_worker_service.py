@@ -16,7 +16,7 @@ from parti_sidecar.app_api.worker_service import CREDITS_MAX
 from parti_sidecar.process.grpc_servers import ApiSettings
 from parti_sidecar.rpc import grpc_streams
 from tests.parti_sidecar.api_clients import Client, EchoWorker, ends_with, until
-from tests.parti_sidecar.fake_host import CLUSTER, FakeCluster
+from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster
 
 pytestmark = pytest.mark.usefixtures("either_app_server")
 
@@ -47,18 +47,18 @@ def _hello(
 async def test_a_worker_gets_a_welcome_a_lease_and_assignments(
     cluster: FakeCluster, client: Client
 ) -> None:
-    host = cluster.nodes[0].host
+    sidecar = cluster.nodes[0].sidecar
     call = client.open("Worker.Attach")
     await call.write(_hello())
     welcome = (await call.read()).welcome
     assert (welcome.cluster_id, welcome.protocol_version) == (CLUSTER, 1)
-    assert host.router is not None
-    await until(lambda: host.router and host.router.worker_ready, "the worker")
-    cluster.grant(3, host)
+    assert sidecar.router is not None
+    await until(lambda: sidecar.router and sidecar.router.worker_ready, "the worker")
+    cluster.grant(3, sidecar)
     told = app_pb2.SidecarFrame()
     while not told.assign:
         told.MergeFrom(await asyncio.wait_for(call.read(), 5))
-    assert told.lease.until_boottime_ms > host.now_ms()
+    assert told.lease.until_boottime_ms > sidecar.now_ms()
     assert (told.assign[0].partition, told.assign[0].epoch) == (3, 1)
     call.cancel()
 
@@ -105,7 +105,7 @@ async def test_an_oversized_reply_fails_only_its_own_message(
     cluster: FakeCluster, client: Client
 ) -> None:
     worker = EchoWorker(client, answers=False)
-    cluster.grant(0, cluster.nodes[0].host)
+    cluster.grant(0, cluster.nodes[0].sidecar)
     first = client.open("Router.Send", app_pb2.SendRequest(partition=0, payload=b"large"))
     await until(lambda: worker.delivered, "the message")
     worker._unanswered.payload[0] = bytes(17 << 20)
@@ -133,13 +133,13 @@ async def test_a_newer_worker_takes_the_place_of_the_older(
 
 
 async def test_a_worker_that_goes_away_is_detached(cluster: FakeCluster, client: Client) -> None:
-    host = cluster.nodes[0].host
+    sidecar = cluster.nodes[0].sidecar
     worker = EchoWorker(client)
-    await until(host.writers, "the worker's writer")
+    await until(sidecar.writers, "the worker's writer")
     await worker.stop()
-    await until(lambda: not host.writers(), "the end of the writer")
-    assert host.router is not None
-    assert host.router.stats.workers_lost == 1
+    await until(lambda: not sidecar.writers(), "the end of the writer")
+    assert sidecar.router is not None
+    assert sidecar.router.stats.workers_lost == 1
 
 
 async def test_attaching_and_leaving_workers_are_logged_with_the_reason(

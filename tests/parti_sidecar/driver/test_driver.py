@@ -18,9 +18,9 @@ from parti_shard.kv.access import KvAccess
 from parti_shard.limits import PROTOCOL_VERSION, LeaseTimes
 from parti_shard.state_machine.commands import Intent, SetIntent
 from parti_shard.state_machine.policy import Policy
-from parti_sidecar.host import outcomes as outcomes_module
-from parti_sidecar.host.host import PeerHandshake
 from parti_sidecar.membership import leader_transfer
+from parti_sidecar.running import outcomes as outcomes_module
+from parti_sidecar.running.peers import PeerHandshake
 from tests.parti_sidecar.driver_harness import (
     DirectLinks,
     DriverHarness,

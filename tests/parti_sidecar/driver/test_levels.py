@@ -15,7 +15,7 @@ from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.limits import PROTOCOL_VERSION
 from parti_sidecar.admin_api.levels import level_reply, raise_ordered
 from parti_sidecar.config.settings import SidecarConfig
-from parti_sidecar.host.host import PeerHandshake
+from parti_sidecar.running.peers import PeerHandshake
 from tests.parti_sidecar.driver_harness import DriverHarness, Run, applicant, drivers, until
 from tests.support.memory_storage import MemoryStorage
 

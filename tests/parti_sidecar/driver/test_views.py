@@ -14,10 +14,10 @@ from parti_shard.state_machine.commands import Intent, SetIntent
 from parti_shard.state_machine.policy import Policy
 from parti_sidecar.admin_api.replies import members_view
 from parti_sidecar.driver.views import cluster_page, reading
-from parti_sidecar.host.host import Host
-from parti_sidecar.host.member_states import member_state, raft_role, ready_missing
 from parti_sidecar.http_api.pages import ClusterPage
 from parti_sidecar.metrics.meters import TableMeter
+from parti_sidecar.running.member_states import member_state, raft_role, ready_missing
+from parti_sidecar.running.sidecar import RunningSidecar
 from tests.parti_kv.kv_commands import put, writes
 from tests.parti_shard.member_harness import PARTITIONS, TTL_MS, A, B, C, Harness
 
@@ -73,8 +73,8 @@ def test_raft_roles_are_named() -> None:
 def test_a_killed_member_is_not_ready_until_it_reports_again(harness: Harness) -> None:
     def ready() -> list[bool]:
         leader = harness.up(A)
-        host = SimpleNamespace(leader=lambda: A, now_ms=lambda: harness.clock(A))
-        return [row.ready for row in members_view(cast("Host", host), leader).members]
+        sidecar = SimpleNamespace(leader=lambda: A, now_ms=lambda: harness.clock(A))
+        return [row.ready for row in members_view(cast("RunningSidecar", sidecar), leader).members]
 
     assert ready() == [True, True, True]
     harness.crash(C)

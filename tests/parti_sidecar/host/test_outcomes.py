@@ -8,8 +8,8 @@ import pytest
 
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.member.effects import Effects
-from parti_sidecar.host import outcomes as outcomes_module
-from parti_sidecar.host.outcomes import Outcomes
+from parti_sidecar.running import outcomes as outcomes_module
+from parti_sidecar.running.outcomes import Outcomes
 
 Tag = asyncio.Future[object]
 

@@ -22,7 +22,7 @@ from parti_sidecar.http_api.live.routes import VIEWERS_MAX, LivePage
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 from parti_sidecar.traffic.survey import Survey
 from tests.parti_shard.leader.test_announcements import draining
-from tests.parti_sidecar.fake_host import FakeCluster
+from tests.parti_sidecar.stub_sidecar import FakeCluster
 
 WAITING = ClusterPage("", "m1", "waiting", 0, 0, 0, 0, 0, ())
 OWN = {"origin": "http://localhost:5103", "content-type": "application/json"}
@@ -41,8 +41,8 @@ def leader(monkeypatch: pytest.MonkeyPatch) -> AsyncMock:
 
 
 async def ask(given: dict[str, str], body: bytes = b"", *, controls: bool = True) -> HttpResponse:
-    host = Mock(member=None, me=1)
-    routes = LivePage(host, lambda: WAITING, Survey(host), controls=controls).routes
+    sidecar = Mock(member=None, me=1)
+    routes = LivePage(sidecar, lambda: WAITING, Survey(sidecar), controls=controls).routes
     method, path = ("POST", "/live/order") if body else ("GET", "/live/events")
     headers, peer = {"host": "localhost:5103"} | given, given.get("peer", "::1")
     return await routes[path][method](HttpRequest(method, path, "", headers, body, peer))
@@ -60,10 +60,10 @@ async def test_non_local_clients_get_no_events(given: dict[str, str]) -> None:
 
 
 async def test_viewers_are_limited() -> None:
-    host = Mock(member=None)
-    watch = LivePage(host, lambda: WAITING, Survey(host), controls=False).routes["/live/events"][
-        "GET"
-    ]
+    sidecar = Mock(member=None)
+    watch = LivePage(sidecar, lambda: WAITING, Survey(sidecar), controls=False).routes[
+        "/live/events"
+    ]["GET"]
     request = HttpRequest("GET", "/live/events", "", {"host": "localhost"}, b"", "::1")
     late, *streams = [await opened(await watch(request)) for _ in range(VIEWERS_MAX + 1)]
     async with AsyncExitStack() as stack:
@@ -126,7 +126,7 @@ async def test_a_command_that_may_have_run_reports_an_unknown_outcome(leader: As
 
 
 async def test_the_newest_moves_of_a_large_table_come_first() -> None:
-    table, last = FakeCluster(2, partitions=3_000).nodes[0].host.table, LastMoves()
+    table, last = FakeCluster(2, partitions=3_000).nodes[0].sidecar.table, LastMoves()
 
     def grant(partition: int, member: int, index: int) -> None:
         table.epoch[partition] += 1

@@ -19,7 +19,7 @@ async def test_a_move_waits_for_a_long_request_and_the_next_runs_after_it() -> N
         request = await rig.app.next()
         rig.revoke(0)
         await rig.app.gets_nothing()
-        assert rig.host.take_released() == []
+        assert rig.sidecar.take_released() == []
         request.answer()
         await rig.grant_again()
         (await rig.app.next()).answer()
@@ -80,7 +80,7 @@ async def test_after_a_timeout_no_request_starts_and_running_ones_may_finish() -
         rig.passes(1_000)
         await failure_of(hanging)
         await rig.app.gets_nothing()
-        assert rig.host.take_released() == []
+        assert rig.sidecar.take_released() == []
         request.answer()
         assert await other == Outcome(1, b"")
         await rig.grant_again()
@@ -96,7 +96,7 @@ async def test_put_comes_before_the_messages_and_delete_after_them() -> None:
             if line.startswith("POST"):
                 rig.revoke(0)
             await rig.app.gets_nothing()
-            assert rig.host.take_released() == []
+            assert rig.sidecar.take_released() == []
             request.answer()
         assert await rig.grant_again() == [0]
 
@@ -121,7 +121,7 @@ async def test_a_cut_off_epoch_aborts_its_requests_and_sends_no_delete() -> None
         sent = rig.send(0)
         request = await rig.app.next()
         rig.revoke(0)
-        rig.passes(rig.host.limits.handover_ms)
+        rig.passes(rig.sidecar.limits.handover_ms)
         assert (await failure_of(sent))[1] is Executed.UNKNOWN
         await until(request.writer.is_closing)
         await rig.app.gets_nothing()
@@ -135,7 +135,7 @@ async def test_children_of_a_split_receive_their_ancestors() -> None:
         for count in (2, 4):
             rig.cluster.apply(Split(count))
             for parent in range(count // 2):
-                rig.cluster.grant(parent, rig.host)
+                rig.cluster.grant(parent, rig.sidecar)
         puts = {each.line: each for each in [await rig.app.next() for _ in range(4)]}
         assert {each.headers["parti-partition-count"] for each in puts.values()} == {"4"}
         assert "parti-ancestors" not in puts["PUT /p/0"].headers

@@ -48,8 +48,8 @@ async def test_the_workers_exit_is_detected_without_traffic() -> None:
     async with running() as rig:
         await rig.app.aclose()
         await until(lambda: rig.router.stats.workers_lost)
-        rig.passes(rig.host.limits.worker_grace_ms)
-        assert rig.host.take_released() == [(0, 1), (1, 1)]
+        rig.passes(rig.sidecar.limits.worker_grace_ms)
+        assert rig.sidecar.take_released() == [(0, 1), (1, 1)]
 
 
 async def test_a_server_that_shuts_down_has_some_time_to_answer() -> None:

@@ -98,7 +98,7 @@ async def test_any_answer_ends_a_request_to_prepare(*, prepares: bool) -> None:
         rig.app.health = 404  # the answer to every request without an epoch
         done = asyncio.Event()
         rig.router.warm.prepare(PartitionId(0), 0, done.set)
-        rig.host.settle()
+        rig.sidecar.settle()
         await asyncio.wait_for(done.wait(), DEADLINE_S)
         assert rig.app.probes == ["POST /partitions/0/prepare"] * prepares
 

@@ -11,8 +11,8 @@ from typing import Any
 
 from parti_kv.commands import Op
 from parti_shard.errors import PartiError
-from parti_sidecar.host.host import NOT_READY
 from parti_sidecar.kv_api.calls import KvCalls, Write
+from parti_sidecar.running.sidecar import NOT_READY
 
 
 async def test_a_write_that_failed_is_freed_without_the_garbage_collector() -> None:
@@ -23,11 +23,11 @@ async def test_a_write_that_failed_is_freed_without_the_garbage_collector() -> N
         outcome.set_exception(PartiError(NOT_READY))
 
     member = SimpleNamespace(kv=SimpleNamespace(write=fail))
-    host: Any = SimpleNamespace(member=member, now_ms=lambda: 0, touch=lambda: None)
+    sidecar: Any = SimpleNamespace(member=member, now_ms=lambda: 0, touch=lambda: None)
     gc.disable()
     try:
         with suppress(PartiError):
-            await KvCalls(host).write(Write(Op.PUT, b"key"), 0)
+            await KvCalls(sidecar).write(Write(Op.PUT, b"key"), 0)
         assert outcomes[0]() is None
     finally:
         gc.enable()

@@ -19,7 +19,7 @@ from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.status import failure_of
 from tests.parti_sidecar.api_clients import Client
 from tests.parti_sidecar.driver_harness import drivers, until
-from tests.parti_sidecar.fake_host import ANY_PORTS
+from tests.parti_sidecar.stub_sidecar import ANY_PORTS
 
 pytestmark = pytest.mark.usefixtures("either_app_server")
 

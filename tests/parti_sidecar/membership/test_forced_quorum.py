@@ -14,7 +14,6 @@ from parti_shard.ids import NO_MEMBER, NO_SESSION, LogIndex, MemberId, WorkerId
 from parti_shard.state_machine.command_codec import encode_batch
 from parti_shard.state_machine.commands import Intent, SetIntent
 from parti_shard.state_machine.forced_quorum import EPOCHS_SKIPPED
-from parti_sidecar.host.host import PeerHandshake
 from parti_sidecar.membership import forced_quorum
 from parti_sidecar.membership.forced_quorum import (
     NewQuorumOrderedError,
@@ -28,6 +27,7 @@ from parti_sidecar.membership.forced_quorum import (
 )
 from parti_sidecar.membership.removal import RemovedError
 from parti_sidecar.peer_api.handshake import LocalPeer, handshake_failure
+from parti_sidecar.running.peers import PeerHandshake
 from parti_sidecar.storage.base import Identity, WriteFailed
 from tests.parti_sidecar.driver_harness import DriverHarness, Run, drivers, until
 from tests.support.memory_storage import MemoryDisk, MemoryStorage

@@ -14,7 +14,6 @@ from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.ids import MemberId
 from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.limits import PROTOCOL_VERSION
-from parti_sidecar.host.host import Admission, Applicant
 from parti_sidecar.membership import join as joining
 from parti_sidecar.membership.join import (
     CannotJoinError,
@@ -24,7 +23,8 @@ from parti_sidecar.membership.join import (
     refuse_without_cluster,
 )
 from parti_sidecar.membership.resolver import Resolver
-from tests.parti_sidecar.fake_host import CLUSTER, FakeCluster, FakeHost, Node
+from parti_sidecar.running.sidecar import Admission, Applicant
+from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster, Node, StubSidecar
 
 MINE = "10.0.0.9:5101"
 REQUEST = join_request(MemberId(9), name="nine", address=MINE, zone="z", cluster_id="c")
@@ -285,7 +285,7 @@ async def test_a_real_member_receives_every_field_of_the_request(
         heard.append(applicant)
         return Admission(CLUSTER, {MemberId(1): "10.0.0.1:5101"}, 2)
 
-    monkeypatch.setattr(node.host, "admit", admit)
+    monkeypatch.setattr(node.sidecar, "admit", admit)
     assert await ask(node.bound.peer, request) == Admission(
         CLUSTER, {MemberId(1): "10.0.0.1:5101"}, 2
     )
@@ -321,7 +321,7 @@ async def test_a_peer_that_accepts_and_stays_silent_may_belong_to_a_cluster(
 
 
 async def test_a_member_without_a_cluster_says_so_at_once() -> None:
-    node = Node(FakeHost(me=MemberId(1), table=None))
+    node = Node(StubSidecar(me=MemberId(1), table=None))
     await node.start()
     failure = await failure_of_asking(node.bound.peer)
     await node.stop()
@@ -331,14 +331,14 @@ async def test_a_member_without_a_cluster_says_so_at_once() -> None:
 async def test_a_member_about_to_bootstrap_answers_conflict(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    node = Node(FakeHost(me=MemberId(1), table=None))
+    node = Node(StubSidecar(me=MemberId(1), table=None))
     founder = joiner("a")
     founder.may_bootstrap = True
 
     async def admit(_applicant: Applicant) -> Admission:
         refuse_without_cluster(founder, MemberId(8))
 
-    monkeypatch.setattr(node.host, "admit", admit)
+    monkeypatch.setattr(node.sidecar, "admit", admit)
     await node.start()
     failure = await failure_of_asking(node.bound.peer)
     await node.stop()
@@ -346,7 +346,7 @@ async def test_a_member_about_to_bootstrap_answers_conflict(
 
 
 async def test_a_follower_without_a_leader_knows_its_cluster(cluster: FakeCluster) -> None:
-    cluster.nodes[0].host.leader_is = MemberId(0)
+    cluster.nodes[0].sidecar.leader_is = MemberId(0)
     failure = await failure_of_asking(cluster.nodes[0].bound.peer)
     assert (failure.reason, failure.message) == (
         Reason.WRONG_CLUSTER,

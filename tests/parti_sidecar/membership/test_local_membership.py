@@ -11,9 +11,9 @@ from parti_raft.types import MemberId
 from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
 from parti_shard.limits import LeaseTimes
 from parti_shard.state_machine.policy import Policy
-from parti_sidecar.host.host import Admission
 from parti_sidecar.membership import join, rejoin
 from parti_sidecar.process.supervisor import TaskFailedError
+from parti_sidecar.running.sidecar import Admission
 from parti_sidecar.storage.base import Identity, WriteFailed
 from tests.parti_sidecar.driver_harness import (
     DriverHarness,

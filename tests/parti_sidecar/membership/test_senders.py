@@ -14,8 +14,8 @@ from parti_shard.state_machine.policy import Policy
 from parti_sidecar.admin_api.service import _check_others_stay
 from parti_sidecar.config.kinds import LABEL, BadValueError
 from parti_sidecar.config.settings import Role
-from parti_sidecar.host.host import Applicant
 from parti_sidecar.membership import admission, initial_state
+from parti_sidecar.running.sidecar import Applicant
 from tests.parti_sidecar.driver_harness import DriverHarness, applicant, drivers, until
 
 

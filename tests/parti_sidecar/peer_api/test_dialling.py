@@ -17,8 +17,8 @@ from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.link import LinkStats
 from parti_sidecar.peer_api.raft_link import FramesLink
 from tests.parti_sidecar.api_clients import until
-from tests.parti_sidecar.fake_host import CLUSTER, FakeCluster, FakeHost
 from tests.parti_sidecar.raw_streams import ACCEPTED, DATA, RawStream, frame
+from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster, StubSidecar
 
 ONE, TWO = MemberId(1), MemberId(2)
 
@@ -26,7 +26,7 @@ ONE, TWO = MemberId(1), MemberId(2)
 @asynccontextmanager
 async def _link(
     monkeypatch: pytest.MonkeyPatch, told: list[Failure], *says: bytes, level: int = 0
-) -> AsyncIterator[tuple[FramesLink, FakeHost]]:
+) -> AsyncIterator[tuple[FramesLink, StubSidecar]]:
     """Yield a link to a fake member that answers HELLO with these bytes."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -43,11 +43,11 @@ async def _link(
         return peer_pb2.StreamPortReply(port=port, level=level)
 
     monkeypatch.setattr(dialling, "ask_port", ask_port)
-    host = FakeHost(ONE, None, addresses={TWO: "127.0.0.1:1"}, level=2 if level else 1)
-    link = FramesLink(host, TWO, LinkStats(), LocalPeer(CLUSTER, ONE, ""))
+    sidecar = StubSidecar(ONE, None, addresses={TWO: "127.0.0.1:1"}, level=2 if level else 1)
+    link = FramesLink(sidecar, TWO, LinkStats(), LocalPeer(CLUSTER, ONE, ""))
     link.send([b"r"], [])
     try:
-        yield link, host
+        yield link, sidecar
     finally:
         await link.close()
         await stop_listening(server)
@@ -63,21 +63,21 @@ async def test_a_protocol_violation_ends_the_link(
     monkeypatch: pytest.MonkeyPatch, says: tuple[bytes, ...]
 ) -> None:
     told: list[Failure] = []
-    async with _link(monkeypatch, told, *says) as (link, host):
+    async with _link(monkeypatch, told, *says) as (link, sidecar):
         await until(lambda: told, "the end")
         assert told[0].reason is Reason.MALFORMED_FRAME
         await until(lambda: link.stats.failed, "the failure")
-    assert not host.failed
+    assert not sidecar.failed
 
 
 async def test_the_refusal_of_the_peer_api_is_raised() -> None:
     cluster = FakeCluster()
     await cluster.start()
     said = Failure(Reason.UNKNOWN_MEMBER, Executed.NO, "who are you")
-    cluster.nodes[0].host.refusal = said
+    cluster.nodes[0].sidecar.refusal = said
     hello = peer_pb2.StreamHello(handshake=LocalPeer(CLUSTER, ONE, "").handshake(TWO))
-    host = FakeHost(ONE, None)
-    link = FramesLink(host, TWO, LinkStats(), LocalPeer(CLUSTER, ONE, ""))
+    sidecar = StubSidecar(ONE, None)
+    link = FramesLink(sidecar, TWO, LinkStats(), LocalPeer(CLUSTER, ONE, ""))
     with pytest.raises(PartiError) as caught:
         await dialling.run_stream(link, hello, cluster.nodes[0].bound.peer, dialling.Route())
     assert caught.value.failure == said
@@ -90,8 +90,8 @@ async def test_nothing_is_sent_to_a_program_that_cannot_read_it(
 ) -> None:
     """An old member accepts any stream, and would exit on the first entry in a new format."""
     told: list[Failure] = []
-    async with _link(monkeypatch, told, frame(ACCEPTED), level=1) as (link, host):
+    async with _link(monkeypatch, told, frame(ACCEPTED), level=1) as (link, sidecar):
         await until(lambda: link.stats.refused, "the refusal")
         assert not told, "it was dialled"
         assert not link.stats.opened
-    assert not host.failed
+    assert not sidecar.failed

@@ -11,7 +11,7 @@ from parti_shard.ids import MemberId
 from parti_sidecar.peer_api import duplicate_identity
 from parti_sidecar.peer_api.duplicate_identity import DuplicateDetector
 from parti_sidecar.peer_api.handshake import this_run
-from tests.parti_sidecar.fake_host import FakeCluster
+from tests.parti_sidecar.stub_sidecar import FakeCluster
 
 TWO = MemberId(2)
 ELSEWHERE = "127.0.0.1:1"
@@ -28,7 +28,7 @@ async def cluster() -> AsyncIterator[FakeCluster]:
 
 @pytest.fixture
 def detector(cluster: FakeCluster) -> DuplicateDetector:
-    return DuplicateDetector(cluster.nodes[0].host)
+    return DuplicateDetector(cluster.nodes[0].sidecar)
 
 
 async def refused(detector: DuplicateDetector, run: int, member: MemberId = TWO) -> bool:
@@ -76,13 +76,13 @@ async def test_a_copy_stays_refused_while_the_original_restarts(
 async def test_another_process_with_this_members_id_is_refused(
     cluster: FakeCluster, detector: DuplicateDetector
 ) -> None:
-    assert await refused(detector, COPY, cluster.nodes[0].host.me)
+    assert await refused(detector, COPY, cluster.nodes[0].sidecar.me)
 
 
 async def test_a_copy_that_advertises_the_address_of_the_original_is_refused_for_good(
     cluster: FakeCluster, detector: DuplicateDetector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    address = cluster.nodes[0].host.address_of(TWO)
+    address = cluster.nodes[0].sidecar.address_of(TWO)
     with pytest.raises(PartiError, match="copied"):
         await detector.refuse(TWO, address, COPY)
     await cluster.nodes[1].stop()

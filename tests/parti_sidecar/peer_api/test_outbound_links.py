@@ -23,8 +23,8 @@ from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.outbound_links import PeerLinks
 from parti_sidecar.rpc.grpc_streams import StreamBrokenError
 from tests.parti_sidecar.api_clients import Client, EchoWorker, until
-from tests.parti_sidecar.fake_host import ANY_PORTS, CLUSTER, FakeCluster, FakeHost, Node
 from tests.parti_sidecar.raw_streams import RawStream, hello
+from tests.parti_sidecar.stub_sidecar import ANY_PORTS, CLUSTER, FakeCluster, Node, StubSidecar
 from tests.support.certificates import authority, folder
 
 TWO = MemberId(2)
@@ -40,18 +40,18 @@ async def cluster(either_peer_server: None) -> AsyncIterator[FakeCluster]:
 
 
 @pytest.fixture
-def one(cluster: FakeCluster) -> FakeHost:
-    return cluster.nodes[0].host
+def one(cluster: FakeCluster) -> StubSidecar:
+    return cluster.nodes[0].sidecar
 
 
 @pytest.fixture
-def two(cluster: FakeCluster) -> FakeHost:
-    return cluster.nodes[1].host
+def two(cluster: FakeCluster) -> StubSidecar:
+    return cluster.nodes[1].sidecar
 
 
-def _links(host: FakeHost) -> PeerLinks:
-    assert host.links is not None
-    return host.links
+def _links(sidecar: StubSidecar) -> PeerLinks:
+    assert sidecar.links is not None
+    return sidecar.links
 
 
 async def _restart(node: Node) -> None:
@@ -61,7 +61,9 @@ async def _restart(node: Node) -> None:
     await node.start(replace(ANY_PORTS, peer=node.bound.peer))
 
 
-async def test_what_is_sent_arrives_in_order_and_batched(one: FakeHost, two: FakeHost) -> None:
+async def test_what_is_sent_arrives_in_order_and_batched(
+    one: StubSidecar, two: StubSidecar
+) -> None:
     for number in range(100):
         _links(one).send(TWO, [b"r%d" % number], [b"s"] if number == 7 else [])
     await until(lambda: sum(len(raft) for _, raft, _ in two.peer_frames) == 100, "the messages")
@@ -72,7 +74,7 @@ async def test_what_is_sent_arrives_in_order_and_batched(one: FakeHost, two: Fak
 
 
 async def test_large_queues_leave_in_frames_of_bounded_size(
-    one: FakeHost, two: FakeHost, monkeypatch: pytest.MonkeyPatch
+    one: StubSidecar, two: StubSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(raft_link, "FRAME_BYTES_TARGET", 1_000)
     _links(one).send(TWO, [bytes(300)] * 20, [b"lease"] * 3)
@@ -82,7 +84,7 @@ async def test_large_queues_leave_in_frames_of_bounded_size(
 
 
 async def test_a_full_queue_drops_counts_and_reports_outside_of_send(
-    one: FakeHost, monkeypatch: pytest.MonkeyPatch
+    one: StubSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(raft_link, "QUEUE_MESSAGES_MAX", 2)
     one.addresses = {}
@@ -94,7 +96,7 @@ async def test_a_full_queue_drops_counts_and_reports_outside_of_send(
 
 
 async def test_a_message_no_frame_can_carry_is_dropped(
-    one: FakeHost, monkeypatch: pytest.MonkeyPatch
+    one: StubSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(raft_link, "RAFT_MESSAGE_BYTES_MAX", 10)
     _links(one).send(TWO, [bytes(11)], [])
@@ -102,7 +104,7 @@ async def test_a_message_no_frame_can_carry_is_dropped(
 
 
 async def test_a_link_comes_back_after_its_peer_did(
-    cluster: FakeCluster, one: FakeHost, two: FakeHost
+    cluster: FakeCluster, one: StubSidecar, two: StubSidecar
 ) -> None:
     _links(one).send(TWO, [b"before"], [])
     await until(lambda: two.peer_frames, "the first message")
@@ -114,7 +116,9 @@ async def test_a_link_comes_back_after_its_peer_did(
     assert _links(one).stats.failed >= 1
 
 
-async def test_the_address_is_asked_for_at_every_attempt(one: FakeHost, two: FakeHost) -> None:
+async def test_the_address_is_asked_for_at_every_attempt(
+    one: StubSidecar, two: StubSidecar
+) -> None:
     right, one.addresses = one.addresses, {TWO: "127.0.0.1:1"}
     _links(one).send(TWO, [b"lost"], [])
     await until(lambda: one.unreachable, "the failure")
@@ -125,7 +129,10 @@ async def test_the_address_is_asked_for_at_every_attempt(one: FakeHost, two: Fak
 
 
 async def test_a_refusing_peer_is_logged_once_and_retried(
-    one: FakeHost, two: FakeHost, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    one: StubSidecar,
+    two: StubSidecar,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
 ) -> None:
     monkeypatch.setattr(link, "REFUSED_FIRST_MS", 10)
     two.refusal = Failure(Reason.UNKNOWN_MEMBER, message="who are you")
@@ -141,7 +148,10 @@ async def test_a_refusing_peer_is_logged_once_and_retried(
 
 
 async def test_a_left_behind_refusal_is_reported_and_logged(
-    one: FakeHost, two: FakeHost, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    one: StubSidecar,
+    two: StubSidecar,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
 ) -> None:
     monkeypatch.setattr(link, "REFUSED_FIRST_MS", 10)
     two.refusal = Failure(Reason.LEFT_BEHIND, message="incarnation 1, not 0")
@@ -153,7 +163,7 @@ async def test_a_left_behind_refusal_is_reported_and_logged(
 
 
 async def test_a_peer_that_accepts_and_stays_silent_is_reported_unreachable(
-    one: FakeHost, monkeypatch: pytest.MonkeyPatch
+    one: StubSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(dialling, "HANDSHAKE_MS", 100)
     release = asyncio.Event()
@@ -182,7 +192,7 @@ def test_the_waits_grow_up_to_their_limit() -> None:
 
 
 @pytest.fixture
-async def worker(cluster: FakeCluster, two: FakeHost) -> AsyncIterator[EchoWorker]:
+async def worker(cluster: FakeCluster, two: StubSidecar) -> AsyncIterator[EchoWorker]:
     """A worker at the second member, which owns everything."""
     async with Client(cluster.nodes[1].bound.app) as client:
         made = EchoWorker(client)
@@ -210,7 +220,7 @@ async def test_messages_go_to_their_owner_and_answers_come_back(
 
 
 async def test_a_forward_link_that_broke_is_opened_again_when_it_is_wanted(
-    cluster: FakeCluster, one: FakeHost, worker: EchoWorker
+    cluster: FakeCluster, one: StubSidecar, worker: EchoWorker
 ) -> None:
     async with Client(cluster.nodes[0].bound.app) as client:
         assert await _send(client, b"first") == b"first"
@@ -221,7 +231,7 @@ async def test_a_forward_link_that_broke_is_opened_again_when_it_is_wanted(
 
 
 async def test_a_stream_with_old_credentials_is_redialled_after_its_answers_arrive(
-    cluster: FakeCluster, one: FakeHost, worker: EchoWorker, monkeypatch: pytest.MonkeyPatch
+    cluster: FakeCluster, one: StubSidecar, worker: EchoWorker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The redial waits for a slow handler, and holds other messages back only once meanwhile."""
     monkeypatch.setattr(link, "HOLD_FIRST_S", 0.002)
@@ -249,7 +259,7 @@ async def test_a_stream_with_old_credentials_is_redialled_after_its_answers_arri
 
 
 async def test_a_renewed_certificate_leaves_the_stream_and_so_all_its_traffic_alone(
-    cluster: FakeCluster, one: FakeHost, worker: EchoWorker, tmp_path
+    cluster: FakeCluster, one: StubSidecar, worker: EchoWorker, tmp_path
 ) -> None:
     links, ca = _links(one), authority()
     async with Client(cluster.nodes[0].bound.app) as client:
@@ -262,7 +272,11 @@ async def test_a_renewed_certificate_leaves_the_stream_and_so_all_its_traffic_al
 
 
 async def test_a_link_that_was_up_for_long_does_not_warn_at_its_first_failure(
-    cluster: FakeCluster, one: FakeHost, worker: EchoWorker, monkeypatch: pytest.MonkeyPatch, caplog
+    cluster: FakeCluster,
+    one: StubSidecar,
+    worker: EchoWorker,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog,
 ) -> None:
     loop = asyncio.get_running_loop()
     async with Client(cluster.nodes[0].bound.app) as client:
@@ -279,12 +293,12 @@ async def test_a_link_that_was_up_for_long_does_not_warn_at_its_first_failure(
 
 async def _open_newer_stream(node: Node) -> None:
     """Open a newer stream in the name of the first member, which breaks the one that is open."""
-    handshake = LocalPeer(CLUSTER, MemberId(1), "").handshake(node.host.me)
+    handshake = LocalPeer(CLUSTER, MemberId(1), "").handshake(node.sidecar.me)
     async with RawStream(node.bound.peer_streams) as stream:
         await stream.introduce(hello(handshake, peer_pb2.STREAM_KIND_FORWARD))
 
 
-async def test_close_leaves_no_tasks(one: FakeHost, two: FakeHost) -> None:
+async def test_close_leaves_no_tasks(one: StubSidecar, two: StubSidecar) -> None:
     links = _links(one)
     links.send(TWO, [b"x"], [])
     links.hold_forwards({TWO})
@@ -295,7 +309,7 @@ async def test_close_leaves_no_tasks(one: FakeHost, two: FakeHost) -> None:
     assert not one.failed
 
 
-async def test_a_forgotten_member_gets_nothing_more(one: FakeHost, two: FakeHost) -> None:
+async def test_a_forgotten_member_gets_nothing_more(one: StubSidecar, two: StubSidecar) -> None:
     links = _links(one)
     links.send(TWO, [b"x"], [])
     await until(lambda: two.peer_frames, "the message")
@@ -305,7 +319,7 @@ async def test_a_forgotten_member_gets_nothing_more(one: FakeHost, two: FakeHost
 
 
 async def test_a_bug_in_a_link_ends_the_process(
-    one: FakeHost, monkeypatch: pytest.MonkeyPatch
+    one: StubSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def raise_bug(_member: MemberId) -> str:
         raise ZeroDivisionError
@@ -316,7 +330,7 @@ async def test_a_bug_in_a_link_ends_the_process(
     assert isinstance(one.failed[0], ZeroDivisionError)
 
 
-async def test_a_bug_in_a_snapshot_transfer_ends_the_process(one: FakeHost) -> None:
+async def test_a_bug_in_a_snapshot_transfer_ends_the_process(one: StubSidecar) -> None:
     _links(one).send_snapshot(TWO, b"not a raft message", b"")
     await until(lambda: one.failed, "the failure")
 
@@ -327,8 +341,8 @@ async def test_a_peer_that_is_heard_is_tried_again_at_once(
     monkeypatch.setattr(link, "RETRY_FIRST_MS", 60_000)
     monkeypatch.setattr(link, "RETRY_LAST_MS", 60_000)
     async with asyncio.timeout(10):
-        host = FakeHost(MemberId(1), None)  # no address of the peer is known: attempts fail
-        links = PeerLinks(host, cast("Router", None), LocalPeer("c", MemberId(1), "127.0.0.1:1"))
+        sidecar = StubSidecar(MemberId(1), None)  # no address of the peer is known: attempts fail
+        links = PeerLinks(sidecar, cast("Router", None), LocalPeer("c", MemberId(1), "127.0.0.1:1"))
         links.send(MemberId(2), [b"x"], [])
         await until(lambda: links.stats.failed == 1)
         links.heard(MemberId(2))
@@ -338,7 +352,7 @@ async def test_a_peer_that_is_heard_is_tried_again_at_once(
 
 
 async def test_members_with_blocked_stream_ports_do_not_reset_each_others_backoff(
-    cluster: FakeCluster, one: FakeHost, two: FakeHost, monkeypatch: pytest.MonkeyPatch
+    cluster: FakeCluster, one: StubSidecar, two: StubSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If a firewall passes only the peer API, each dial would otherwise trigger the other's."""
 

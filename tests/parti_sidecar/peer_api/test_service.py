@@ -13,14 +13,14 @@ from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.ids import NO_MEMBER, MemberId
 from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.limits import PROTOCOL_VERSION
-from parti_sidecar.host.host import Applicant
 from parti_sidecar.membership.join import join_request
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 from parti_sidecar.peer_api.service import PeerService
 from parti_sidecar.rpc import grpc_streams
 from parti_sidecar.rpc.meter import RpcMeter
+from parti_sidecar.running.sidecar import Applicant
 from tests.parti_sidecar.api_clients import Client, ends_with
-from tests.parti_sidecar.fake_host import CLUSTER, FakeCluster, FakeHost
+from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster, StubSidecar
 
 TWO = MemberId(2)
 
@@ -34,8 +34,8 @@ async def cluster() -> AsyncIterator[FakeCluster]:
 
 
 @pytest.fixture
-def host(cluster: FakeCluster) -> FakeHost:
-    return cluster.nodes[0].host
+def sidecar(cluster: FakeCluster) -> StubSidecar:
+    return cluster.nodes[0].sidecar
 
 
 @pytest.fixture
@@ -62,7 +62,7 @@ def _handshake(*, version: int = 1, cluster_id: str = CLUSTER) -> peer_pb2.Hands
     ],
 )
 async def test_a_wrong_handshake_is_refused_before_anything_is_used(
-    client: Client, host: FakeHost, handshake: peer_pb2.Handshake, reason: Reason
+    client: Client, sidecar: StubSidecar, handshake: peer_pb2.Handshake, reason: Reason
 ) -> None:
     request = peer_pb2.StreamPortRequest(handshake=handshake)
     failure = await client.fails("Peer.StreamPort", request)
@@ -70,7 +70,7 @@ async def test_a_wrong_handshake_is_refused_before_anything_is_used(
     call = client.open("Peer.Snapshot")
     await call.write(peer_pb2.SnapshotChunk(handshake=handshake))
     assert (await ends_with(call)).reason is reason
-    assert not host.heard
+    assert not sidecar.heard
 
 
 async def test_a_call_without_a_handshake_is_refused(client: Client) -> None:
@@ -90,12 +90,12 @@ async def test_a_stream_without_a_first_frame_is_closed(
 
 
 async def test_stream_port_returns_the_port(
-    cluster: FakeCluster, client: Client, host: FakeHost
+    cluster: FakeCluster, client: Client, sidecar: StubSidecar
 ) -> None:
     request = peer_pb2.StreamPortRequest(handshake=_handshake())
     reply = await client.open("Peer.StreamPort", request)
     assert f"127.0.0.1:{reply.port}" == cluster.nodes[0].bound.peer_streams
-    assert not host.heard, "the stream that follows tells that the member is back"
+    assert not sidecar.heard, "the stream that follows tells that the member is back"
 
 
 _JOIN = peer_pb2.JoinRequest(
@@ -110,7 +110,7 @@ async def test_a_join_at_the_leader_is_answered(client: Client) -> None:
 
 
 async def test_the_leader_receives_every_field_of_a_join_request(
-    client: Client, host: FakeHost
+    client: Client, sidecar: StubSidecar
 ) -> None:
     address = "10.0.0.7:5101"
     said = join_request(
@@ -120,7 +120,7 @@ async def test_the_leader_receives_every_field_of_a_join_request(
     heard = Applicant(
         MemberId(7), "m7", address, "z", CLUSTER, PROTOCOL_VERSION, True, NEWEST_LEVEL
     )
-    assert host.applicants == [heard]
+    assert sidecar.applicants == [heard]
 
 
 async def test_a_join_at_a_follower_is_forwarded_to_the_leader(cluster: FakeCluster) -> None:
@@ -129,17 +129,17 @@ async def test_a_join_at_a_follower_is_forwarded_to_the_leader(cluster: FakeClus
     assert {each.member_id for each in reply.peers} == {1, 7}
 
 
-async def test_a_join_without_a_leader_says_so(client: Client, host: FakeHost) -> None:
-    host.leader_is = NO_MEMBER
+async def test_a_join_without_a_leader_says_so(client: Client, sidecar: StubSidecar) -> None:
+    sidecar.leader_is = NO_MEMBER
     failure = await client.fails("Peer.Join", _JOIN)
     assert (failure.reason, failure.executed) == (Reason.NO_LEADER, Executed.NO)
     assert failure.retry_after_ms > 0
 
 
 async def test_a_leader_that_has_not_caught_up_does_not_forward_to_itself(
-    cluster: FakeCluster, client: Client, host: FakeHost
+    cluster: FakeCluster, client: Client, sidecar: StubSidecar
 ) -> None:
-    host.complete = False
+    sidecar.complete = False
     failure = await client.fails("Peer.Join", _JOIN)
     assert failure.reason is Reason.NO_LEADER
     assert "has not caught up" in failure.message
@@ -148,7 +148,7 @@ async def test_a_leader_that_has_not_caught_up_does_not_forward_to_itself(
 
 async def test_a_call_is_never_forwarded_twice(cluster: FakeCluster) -> None:
     """Both believe that the other leads."""
-    one, two = (node.host for node in cluster.nodes)
+    one, two = (node.sidecar for node in cluster.nodes)
     one.leader_is, two.leader_is = TWO, MemberId(1)
     async with Client(cluster.nodes[0].bound.peer) as client:
         failure = await client.fails("Peer.Join", _JOIN)
@@ -160,7 +160,7 @@ async def test_another_member_at_the_leaders_address_refuses_a_forwarded_call(
     cluster: FakeCluster,
 ) -> None:
     """It leads, but perhaps another cluster, because addresses are reused."""
-    asked = cluster.nodes[1].host
+    asked = cluster.nodes[1].sidecar
     asked.leader_is = MemberId(9)
     asked.addresses = {asked.leader_is: cluster.nodes[0].bound.peer}
     async with Client(cluster.nodes[1].bound.peer) as client:
@@ -176,14 +176,16 @@ async def test_the_leaders_error_is_returned_unchanged(
     async def refuse(_applicant: object) -> None:
         raise PartiError(said)
 
-    monkeypatch.setattr(cluster.nodes[0].host, "admit", refuse)
+    monkeypatch.setattr(cluster.nodes[0].sidecar, "admit", refuse)
     async with Client(cluster.nodes[1].bound.peer) as client:
         assert await client.fails("Peer.Join", _JOIN) == said
 
 
-async def test_a_snapshot_stream_may_outlast_the_one_that_took_its_place(host: FakeHost) -> None:
+async def test_a_snapshot_stream_may_outlast_the_one_that_took_its_place(
+    sidecar: StubSidecar,
+) -> None:
     """It is cancelled and needs a while to end; the newer one has come and gone by then."""
-    service = PeerService(host, RpcMeter(), cast("LeaderCalls", None), 0)
+    service = PeerService(sidecar, RpcMeter(), cast("LeaderCalls", None), 0)
     begun, newer_ended = asyncio.Event(), asyncio.Event()
 
     async def older() -> None:

@@ -28,7 +28,7 @@ from parti_sidecar.peer_api.snapshot_transfer import (
     SnapshotReceiver,
 )
 from tests.parti_sidecar.api_clients import Client, ends_with, until
-from tests.parti_sidecar.fake_host import CLUSTER, FakeCluster, FakeHost, Node
+from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster, Node, StubSidecar
 
 ONE, TWO = MemberId(1), MemberId(2)
 
@@ -55,7 +55,7 @@ def _key(data: bytes, index: int = 9) -> SnapshotKey:
     return SnapshotKey(index, 2, len(data), google_crc32c.value(data))
 
 
-async def _sent(sender: FakeHost, data: bytes) -> bool:
+async def _sent(sender: StubSidecar, data: bytes) -> bool:
     assert sender.links is not None
     sender.links.send_snapshot(TWO, _message(), data)
     await until(lambda: sender.snapshots_sent, "the end of the transfer")
@@ -66,7 +66,7 @@ async def _sent(sender: FakeHost, data: bytes) -> bool:
 
 @pytest.mark.parametrize("size_bytes", [0, 1, CHUNK_BYTES, CHUNK_BYTES + 1, 5 * CHUNK_BYTES])
 async def test_a_snapshot_arrives_whole(cluster: FakeCluster, size_bytes: int) -> None:
-    one, two = (node.host for node in cluster.nodes)
+    one, two = (node.sidecar for node in cluster.nodes)
     data = _data(size_bytes)
     assert await _sent(one, data)
     assert two.peer_snapshots == [(ONE, _message(), data)]
@@ -103,8 +103,8 @@ async def test_an_interrupted_transfer_is_resumed(cluster: FakeCluster) -> None:
     data = _data(3 * CHUNK_BYTES)
     await _cut_after(two, data, 2 * CHUNK_BYTES)
     before = two.meter.frames["Peer.Snapshot", "in"]
-    assert await _sent(one.host, data)
-    assert two.host.peer_snapshots == [(ONE, _message(), data)]
+    assert await _sent(one.sidecar, data)
+    assert two.sidecar.peer_snapshots == [(ONE, _message(), data)]
     assert two.meter.frames["Peer.Snapshot", "in"] - before == 1, "only the rest was sent"
 
 
@@ -131,12 +131,12 @@ async def test_a_damaged_beginning_is_noticed_and_sent_again(cluster: FakeCluste
         )
         await call.done_writing()
         await ends_with(call)
-    assert await _sent(one.host, data), "the second attempt starts over"
-    assert two.host.peer_snapshots == [(ONE, _message(), data)]
+    assert await _sent(one.sidecar, data), "the second attempt starts over"
+    assert two.sidecar.peer_snapshots == [(ONE, _message(), data)]
 
 
 async def test_a_receiver_that_is_away_uses_up_the_attempts(cluster: FakeCluster) -> None:
-    one = cluster.nodes[0].host
+    one = cluster.nodes[0].sidecar
     one.addresses = {}
     assert not await _sent(one, b"data")
     assert one.links is not None
@@ -147,7 +147,7 @@ async def test_the_rate_is_bounded(cluster: FakeCluster, monkeypatch: pytest.Mon
     monkeypatch.setattr(snapshot_transfer, "BYTES_PER_SECOND_MAX", 20 * CHUNK_BYTES)
     loop = asyncio.get_running_loop()
     started = loop.time()
-    assert await _sent(cluster.nodes[0].host, _data(4 * CHUNK_BYTES))
+    assert await _sent(cluster.nodes[0].sidecar, _data(4 * CHUNK_BYTES))
     assert loop.time() - started >= 0.19
 
 
@@ -155,7 +155,7 @@ async def test_a_newer_snapshot_takes_the_place_of_the_older(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(snapshot_transfer, "BYTES_PER_SECOND_MAX", 10 * CHUNK_BYTES)
-    one, two = (node.host for node in cluster.nodes)
+    one, two = (node.sidecar for node in cluster.nodes)
     assert one.links is not None
     one.links.send_snapshot(TWO, _message(8), _data(50 * CHUNK_BYTES))
     one.links.send_snapshot(TWO, _message(9), b"newer")
@@ -208,7 +208,7 @@ async def test_a_stream_that_breaks_in_the_middle_is_resumed(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The receiver fails the first attempt after some chunks; the second resumes there."""
-    one, two = (node.host for node in cluster.nodes)
+    one, two = (node.sidecar for node in cluster.nodes)
     add = SnapshotReceiver.add
     seen: list[int] = []
 
@@ -241,7 +241,7 @@ async def test_a_stream_that_breaks_at_its_very_end_is_tried_again(
         await done_writing(self)
 
     monkeypatch.setattr(_call.StreamUnaryCall, "done_writing", failing_once)
-    one, two = (node.host for node in cluster.nodes)
+    one, two = (node.sidecar for node in cluster.nodes)
     assert await _sent(one, b"data")
     assert len(ends) == 2
     # It may arrive twice, if the first attempt delivered everything. Raft ignores the repeat.
@@ -259,14 +259,14 @@ async def test_a_receiver_that_never_replies_is_given_up(
         await never.wait()
 
     monkeypatch.setattr(PeerService, "_read_snapshot", stuck)
-    assert not await _sent(cluster.nodes[0].host, b"data")
+    assert not await _sent(cluster.nodes[0].sidecar, b"data")
 
 
 async def test_a_member_that_is_forgotten_gets_no_more_of_its_snapshot(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(snapshot_transfer, "BYTES_PER_SECOND_MAX", CHUNK_BYTES)
-    one, two = (node.host for node in cluster.nodes)
+    one, two = (node.sidecar for node in cluster.nodes)
     assert one.links is not None
     one.links.send_snapshot(TWO, _message(), _data(50 * CHUNK_BYTES))
     meter = cluster.nodes[1].meter
@@ -280,7 +280,7 @@ async def test_a_member_that_is_forgotten_gets_no_more_of_its_snapshot(
 async def test_no_snapshot_is_sent_to_a_program_that_cannot_read_it(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    one, two = (node.host for node in cluster.nodes)
+    one, two = (node.sidecar for node in cluster.nodes)
     monkeypatch.setattr(snapshot_transfer, "ATTEMPTS_MAX", 1)
     one.level, two.newest_level = 2, 1
     assert not await _sent(one, _data(1))

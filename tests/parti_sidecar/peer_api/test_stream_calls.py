@@ -37,7 +37,7 @@ from tests.parti_common.streams.stream_harness import on_uvloop
 from tests.parti_http2.caller import RESPONSE, headers
 from tests.parti_http2.echo import OPENING, data, frame
 from tests.parti_sidecar.api_clients import LIMIT_S, ends_with, until
-from tests.parti_sidecar.fake_host import CLUSTER, FakeCluster
+from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster
 from tests.support.certificates import authority, folder
 
 pytestmark = pytest.mark.usefixtures("patient_dials")
@@ -57,7 +57,7 @@ class Rig:
     def __init__(self, cluster, stack):
         self.cluster, self.stack = cluster, stack
         self.node = cluster.nodes[0]
-        self.host, self.meter = self.node.host, self.node.meter
+        self.sidecar, self.meter = self.node.sidecar, self.node.meter
 
     async def call(self, method, body=None, credentials=None):
         channel = open_channel(self.node.bound.peer, Purpose.CALLS, credentials)
@@ -74,7 +74,7 @@ class Rig:
         path = b"/parti.v1.PeerStreams/Forward"
         head = request_head(path, b"a", tls=False, binary=[(HELLO_KEY, hello())])
         writer.write(OPENING + frame(frames.HEADERS, frames.END_HEADERS, 1, head))
-        await until(self.host.writers)
+        await until(self.sidecar.writers)
         return writer
 
     def tick(self, count):
@@ -92,8 +92,8 @@ async def start(monkeypatch):
             cluster = FakeCluster(count=2)
             stack.push_async_callback(cluster.stop)
             await cluster.nodes[0].start(settings=ApiSettings(**settings))
-            cluster.open_session(cluster.nodes[1].host)
-            cluster.grant(0, cluster.nodes[1].host)  # so the first member refuses FORWARDED
+            cluster.open_session(cluster.nodes[1].sidecar)
+            cluster.grant(0, cluster.nodes[1].sidecar)  # so the first member refuses FORWARDED
             return Rig(cluster, stack)
 
         yield started
@@ -106,12 +106,12 @@ async def test_a_stock_client_with_a_members_certificate_opens_the_raft_stream(s
     reader = load_credentials(folder(tmp_path / "reader", ca, role="reader"))
     for refused in (reader, None):
         assert await (await rig.call("Raft", None, refused)).code() is grpc.StatusCode.UNAVAILABLE
-    assert (set(stats.refused), rig.host.heard) == ({"role", "plain"}, [])
+    assert (set(stats.refused), rig.sidecar.heard) == ({"role", "plain"}, [])
     call = await rig.call("Raft", None, load_credentials(folder(tmp_path / "member", ca)))
     await call.write(peer_pb2.PeerFrame(raft=[b"r", bytes(6 << 20)], session=[b"s"]))
     await call.done_writing()
     assert await call.code() is grpc.StatusCode.OK
-    assert rig.host.peer_frames == [(TWO, [b"r", bytes(6 << 20)], [b"s"])]
+    assert rig.sidecar.peer_frames == [(TWO, [b"r", bytes(6 << 20)], [b"s"])]
     assert (rig.meter.requests["Peer.Frames"], rig.meter.errors) == (1, {})
 
 
@@ -129,7 +129,7 @@ async def test_a_wrong_handshake_is_refused(start, method, body, reason):
     rig = await start()
     failure = await ends_with(await rig.call(method, body))
     assert (failure.reason, failure.executed) == (reason, Executed.NO)
-    assert (rig.host.heard, rig.host.writers()) == ([], set())
+    assert (rig.sidecar.heard, rig.sidecar.writers()) == ([], set())
     assert [outcome for _, outcome in rig.meter.errors] == [reason.name]
 
 
@@ -141,7 +141,7 @@ async def test_a_bad_frame_after_a_served_one_leaves_the_outcome_unknown(start):
     await call.write(peer_pb2.ForwardFrame(id=[2, 3], payload=[b"only one"]))
     failure = await ends_with(call)
     assert (failure.reason, failure.executed) == (Reason.MALFORMED_FRAME, Executed.UNKNOWN)
-    assert not rig.host.writers()
+    assert not rig.sidecar.writers()
 
 
 async def test_an_oversized_message_ends_the_stream_by_its_prefix(start):
@@ -153,7 +153,7 @@ async def test_an_oversized_message_ends_the_stream_by_its_prefix(start):
 
 async def test_a_bug_is_counted_and_its_text_is_not_sent(start, monkeypatch):
     rig = await start()
-    monkeypatch.setattr(rig.host, "peer_frame", None)
+    monkeypatch.setattr(rig.sidecar, "peer_frame", None)
     call = await rig.call("Raft")
     await call.write(peer_pb2.PeerFrame())
     assert ((await ends_with(call)).message, rig.meter.bugs) == (INTERNAL_TEXT, 1)
@@ -178,9 +178,9 @@ async def test_a_frozen_origin_is_given_up_after_seven_seconds(start):
     rig = await start()
     await rig.frozen_origin()
     rig.tick(7)
-    assert rig.host.writers()
+    assert rig.sidecar.writers()
     rig.tick(1)
-    assert not rig.host.writers()
+    assert not rig.sidecar.writers()
     assert rig.meter.errors == {("Peer.Forward", "CONNECTION_LOST"): 1}
 
 
@@ -222,9 +222,9 @@ def test_members_need_the_second_port_only_with_grpcios_server(tmp_path, tls, se
                 files = Tls(folder(tmp_path / str(number), ca))
                 listeners = TlsListeners(files, files.directory / "sockets", ListenerStats())
                 settings = replace(settings, tls_listeners=listeners)
-                node.host.credentials = files.credentials
+                node.sidecar.credentials = files.credentials
             await node.start(settings=settings)
-        one, two = (node.host for node in cluster.nodes)
+        one, two = (node.sidecar for node in cluster.nodes)
         one.addresses = {TWO: cluster.nodes[1].bound.peer}
         try:
             for batch in range(1, 4):

@@ -19,7 +19,7 @@ from parti_sidecar.config.settings import GrpcServer, SidecarConfig
 from parti_sidecar.peer_api import link, outbound_links
 from parti_sidecar.process.grpc_servers import ApiAddresses, ApiSettings
 from tests.parti_sidecar.api_clients import until
-from tests.parti_sidecar.fake_host import ANY_PORTS, FakeCluster
+from tests.parti_sidecar.stub_sidecar import ANY_PORTS, FakeCluster
 
 TWO = MemberId(2)
 FRAMED = ApiSettings(peer_server=GrpcServer.GRPCIO)
@@ -79,7 +79,7 @@ async def test_streams_that_cannot_be_reached_are_named_at_both_ends(
 ) -> None:
     monkeypatch.setattr(link, "UNREACHABLE_AFTER_MS", 100)
     cluster, port = firewall
-    one = cluster.nodes[0].host
+    one = cluster.nodes[0].sidecar
     links = one.links
     assert links is not None
 
@@ -103,7 +103,7 @@ async def test_a_member_that_no_peer_dials_back_logs_a_warning(
     cluster = FakeCluster(count=2)
     await cluster.start()
     try:
-        links = cluster.nodes[0].host.links
+        links = cluster.nodes[0].sidecar.links
         assert links is not None
         links.send(TWO, [b"x"], [])
         await until(lambda: "no other member has reached" in caplog.text, "the warning")
@@ -126,7 +126,7 @@ async def test_a_port_that_is_mapped_outside_can_be_advertised() -> None:
     outside = await asyncio.start_server(forward, "127.0.0.1", 0)
     mapped: int = outside.sockets[0].getsockname()[1]
     await cluster.start(replace(FRAMED, advertise_stream_port=mapped))
-    one, two = (node.host for node in cluster.nodes)
+    one, two = (node.sidecar for node in cluster.nodes)
     inside.append(split_address(cluster.nodes[1].bound.peer_streams)[1])
     assert one.links is not None
     one.links.send(TWO, [b"x"], [])

@@ -26,7 +26,7 @@ from parti_sidecar.rpc.guard import snake_case
 from parti_sidecar.rpc.meter import BUCKET_BOUNDS_SECONDS, RpcMeter
 from parti_sidecar.rpc.status import INTERNAL_TEXT
 from tests.parti_sidecar.api_clients import Client, ends_with, until
-from tests.parti_sidecar.fake_host import ANY_PORTS, FakeCluster, Node
+from tests.parti_sidecar.stub_sidecar import ANY_PORTS, FakeCluster, Node
 
 pytestmark = pytest.mark.usefixtures("either_app_server")
 
@@ -126,7 +126,7 @@ async def test_a_port_that_is_taken_leaves_nothing_running(node: Node) -> None:
     taken = replace(ANY_PORTS, admin=node.bound.admin)
     before = len(asyncio.all_tasks())
     with pytest.raises(BindError, match=node.bound.admin):
-        await ApiServers.start(node.host, taken, ApiSettings(), RpcMeter())
+        await ApiServers.start(node.sidecar, taken, ApiSettings(), RpcMeter())
     await until(lambda: len(asyncio.all_tasks()) <= before, "the end of all tasks")
 
 
@@ -136,7 +136,7 @@ async def test_a_bug_is_counted_and_its_text_is_not_sent(
     def raise_bug(*_frame: object) -> None:
         raise ValueError("secret words")
 
-    monkeypatch.setattr(node.host, "check_handshake", raise_bug)
+    monkeypatch.setattr(node.sidecar, "check_handshake", raise_bug)
     async with Client(node.bound.peer) as client:
         handshake = peer_pb2.Handshake(protocol_version=1, cluster_id="test-cluster")
         call = client.open("Peer.StreamPort", peer_pb2.StreamPortRequest(handshake=handshake))
@@ -160,8 +160,8 @@ async def test_stop_waits_for_the_handlers_and_leaves_no_tasks() -> None:
     watch = client.open("Router.WatchTable", app_pb2.WatchTableRequest())
     await watch.read()
     await cluster.stop()
-    assert not node.host.writers()
-    assert not node.host._watchers
+    assert not node.sidecar.writers()
+    assert not node.sidecar._watchers
     assert node.meter.bugs == 0
     await client.channel.close()
     await until(lambda: asyncio.all_tasks() <= before, "the end of all tasks")
@@ -181,7 +181,7 @@ async def test_a_handler_that_does_not_end_is_cancelled(
             await never.wait()
 
     cancelled: list[str] = []
-    monkeypatch.setattr(node.host, "admit", stuck)
+    monkeypatch.setattr(node.sidecar, "admit", stuck)
     async with Client(node.bound.peer) as client:
         request = peer_pb2.JoinRequest(member_id=7, name="seven", address="10.0.0.7:5101")
         call = client.open("Peer.Join", request)

@@ -18,7 +18,7 @@ from parti_sidecar.process.grpc_servers import ApiSettings
 from parti_sidecar.rpc import http2_server
 from parti_sidecar.rpc.http2_call import Call
 from parti_sidecar.rpc.http2_server import Http2Server
-from tests.parti_sidecar.fake_host import FakeCluster
+from tests.parti_sidecar.stub_sidecar import FakeCluster
 from tests.programs import program
 from tests.support.grpc_interop import CASES, INITIAL, SERVICE, TRAILING, handlers, run
 

@@ -29,7 +29,7 @@ from parti_sidecar.process.grpc_servers import ApiSettings
 from parti_sidecar.rpc import http2_server
 from parti_sidecar.rpc.status import INTERNAL_TEXT
 from tests.parti_sidecar.api_clients import LIMIT_S, Client, EchoWorker, until
-from tests.parti_sidecar.fake_host import FakeCluster
+from tests.parti_sidecar.stub_sidecar import FakeCluster
 from tests.support.raw_http2 import connect, message
 
 GZIP = ("grpc-encoding", "gzip")
@@ -95,7 +95,7 @@ class Rig:
         worker = EchoWorker(await self.client(), answers=answers)
         self.stack.push_async_callback(worker.stop)
         await until(lambda: worker.welcome)
-        self.cluster.grant(0, self.node.host)
+        self.cluster.grant(0, self.node.sidecar)
         await until(lambda: worker.started)
         return worker
 
@@ -127,10 +127,10 @@ async def test_a_frozen_worker_is_given_up_after_its_silence(start, silence_ms, 
     await raw.field(attach, b":status")
     await raw.field(raw.call("/none"))  # the server has read everything before this call
     rig.tick(seconds)
-    assert rig.node.host.writers()
+    assert rig.node.sidecar.writers()
     assert not rig.node.meter.limits_reached
     rig.tick(1)
-    await until(lambda: not rig.node.host.writers(), "the worker's detachment")
+    await until(lambda: not rig.node.sidecar.writers(), "the worker's detachment")
     assert rig.node.meter.limits_reached == {"silence": 1}
 
 
@@ -162,7 +162,7 @@ async def test_an_unread_stream_is_ended_and_then_reset(start):
     stream = raw.call("/parti.v1.Router/SendStream", end=False)
     await until(lambda: rig.node.meter.errors, "the end of the handler")
     assert rig.node.meter.errors == {("Router.SendStream", "CONNECTION_LOST"): 1}
-    assert not rig.node.host.writers()
+    assert not rig.node.sidecar.writers()
     rig.tick(11)
     await raw.until(lambda: raw.resets)
     assert raw.resets == {stream: errors.CANCEL}
@@ -175,14 +175,14 @@ async def test_frames_that_arrive_together_are_routed_together_and_a_partial_one
     worker, raw, settled = await rig.worker(), await rig.raw(), []
     stream = raw.call("/parti.v1.Router/SendStream", end=False)
     await raw.field(stream, b":status")
-    counts, settle = rig.node.meter.frames, rig.node.host.settle
+    counts, settle = rig.node.meter.frames, rig.node.sidecar.settle
 
     def recording():
         settled.append(counts["Router.SendStream", "in"])
         settle()
 
     rig.node._ticker.cancel()  # it settles too
-    monkeypatch.setattr(rig.node.host, "settle", recording)
+    monkeypatch.setattr(rig.node.sidecar, "settle", recording)
     sent = [app_pb2.SendFrame(id=[n], partition=[0], payload=[b"%d" % n]) for n in (1, 2, 3, 4)]
     raw.h2.send_data(stream, b"".join(prefixed(each.SerializeToString()) for each in sent)[:-1])
     raw.flush()
@@ -220,7 +220,7 @@ async def test_the_server_ends_a_call_at_its_deadline(start):
     raw = await rig.raw()
     watch = raw.call("/parti.v1.Router/WatchTable", SEND, ("grpc-timeout", "50m"))
     assert await raw.field(watch) == b"4"
-    await until(lambda: not rig.node.host._watchers, "the end of the handler")
+    await until(lambda: not rig.node.sidecar._watchers, "the end of the handler")
 
 
 async def test_bad_requests_get_a_status_and_the_connection_continues(start):
@@ -275,7 +275,7 @@ async def test_a_health_watch_reports_the_drain(start):
 @pytest.mark.parametrize("heads_first", [False, True])
 async def test_calls_are_routed_in_the_order_in_which_their_requests_end(start, heads_first):
     rig = await start()
-    rig.node.host.table.level = NEWEST_LEVEL
+    rig.node.sidecar.table.level = NEWEST_LEVEL
     worker = await rig.worker()
     kinds = [("Send", 1, False), ("Send", 500, True), ("Send", 40_000, False), ("Stream", 1, False)]
     for pair in itertools.product(kinds, repeat=2):

@@ -19,7 +19,6 @@ from parti_sidecar.process.grpc_servers import ApiServers, ApiSettings
 from parti_sidecar.rpc import socket_listener
 from parti_sidecar.rpc.status import INTERNAL_TEXT, failure_from
 from tests.parti_sidecar.api_clients import until
-from tests.parti_sidecar.fake_host import ANY_PORTS, CLUSTER, FakeCluster, FakeHost, Node
 from tests.parti_sidecar.raw_streams import (
     ACCEPTED,
     DATA,
@@ -32,6 +31,7 @@ from tests.parti_sidecar.raw_streams import (
     frame,
     hello,
 )
+from tests.parti_sidecar.stub_sidecar import ANY_PORTS, CLUSTER, FakeCluster, Node, StubSidecar
 
 TWO = MemberId(2)
 FRAMES, FORWARD = peer_pb2.STREAM_KIND_FRAMES, peer_pb2.STREAM_KIND_FORWARD
@@ -53,8 +53,8 @@ def node(cluster: FakeCluster) -> Node:
 
 
 @pytest.fixture
-def host(node: Node) -> FakeHost:
-    return node.host
+def sidecar(node: Node) -> StubSidecar:
+    return node.sidecar
 
 
 @pytest.fixture
@@ -89,7 +89,7 @@ def _data(message: peer_pb2.PeerFrame | peer_pb2.ForwardFrame) -> bytes:
 )
 async def test_a_wrong_handshake_is_refused_before_anything_is_used(
     node: Node,
-    host: FakeHost,
+    sidecar: StubSidecar,
     stream: RawStream,
     kind: peer_pb2.StreamKind,
     handshake: peer_pb2.Handshake | None,
@@ -98,9 +98,9 @@ async def test_a_wrong_handshake_is_refused_before_anything_is_used(
     await stream.send(hello(handshake, kind), _data(peer_pb2.PeerFrame(raft=[b"r"])))
     failure = await stream.ends_with()
     assert (failure.reason, failure.executed) == (reason, Executed.NO)
-    assert not host.heard
-    assert not host.peer_frames
-    assert not host.writers()
+    assert not sidecar.heard
+    assert not sidecar.peer_frames
+    assert not sidecar.writers()
     assert node.meter.requests[NAMES[kind]] == 1
     assert node.meter.errors[NAMES[kind], reason.name] == 1
 
@@ -209,7 +209,7 @@ async def test_only_a_few_refused_streams_keep_their_files(monkeypatch: pytest.M
     cluster = FakeCluster()
     await cluster.start()
     node = cluster.nodes[0]
-    listener = socket_listener.StreamListener(Members(node.host, node.meter), node.meter, 0)
+    listener = socket_listener.StreamListener(Members(node.sidecar, node.meter), node.meter, 0)
     address = await listener.start("127.0.0.1:0")
     async with AsyncExitStack() as opened:
         opened.push_async_callback(cluster.stop)
@@ -221,14 +221,14 @@ async def test_only_a_few_refused_streams_keep_their_files(monkeypatch: pytest.M
 
 
 async def test_frames_reach_the_host_in_order(
-    node: Node, host: FakeHost, stream: RawStream
+    node: Node, sidecar: StubSidecar, stream: RawStream
 ) -> None:
     await stream.introduce(hello(_handshake(), FRAMES))
     for number in range(3):
         await stream.send(_data(peer_pb2.PeerFrame(raft=[b"r%d" % number], session=[b"s", b"t"])))
-    await until(lambda: len(host.peer_frames) == 3, "the frames")
-    assert host.peer_frames == [(TWO, [b"r%d" % n], [b"s", b"t"]) for n in range(3)]
-    assert host.heard[0].from_address == "10.0.0.2:5101"
+    await until(lambda: len(sidecar.peer_frames) == 3, "the frames")
+    assert sidecar.peer_frames == [(TWO, [b"r%d" % n], [b"s", b"t"]) for n in range(3)]
+    assert sidecar.heard[0].from_address == "10.0.0.2:5101"
     assert node.meter.frames["Peer.Frames", "in"] == 3
     assert node.meter.messages["Peer.Frames", "in"] == 9
     stream.stop_sending()
@@ -238,10 +238,10 @@ async def test_frames_reach_the_host_in_order(
 
 
 async def test_frames_in_the_packet_of_the_hello_are_taken(
-    host: FakeHost, stream: RawStream
+    sidecar: StubSidecar, stream: RawStream
 ) -> None:
     await stream.send(hello(_handshake(), FRAMES), _data(peer_pb2.PeerFrame(raft=[bytes(1 << 20)])))
-    await until(lambda: host.peer_frames, "the frame")
+    await until(lambda: sidecar.peer_frames, "the frame")
 
 
 @pytest.mark.parametrize("late", [hello(_handshake(), FRAMES), frame(DONE)], ids=["hello", "done"])
@@ -267,12 +267,12 @@ async def test_garbage_in_a_frame_ends_the_stream(
 
 
 async def test_a_malformed_peer_frame_ends_the_stream_and_the_listener_continues(
-    node: Node, host: FakeHost, stream: RawStream, monkeypatch: pytest.MonkeyPatch
+    node: Node, sidecar: StubSidecar, stream: RawStream, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(*_frame: object) -> None:
         raise MalformedFrameError("not a raft message")
 
-    monkeypatch.setattr(host, "peer_frame", refuse)
+    monkeypatch.setattr(sidecar, "peer_frame", refuse)
     await stream.introduce(hello(_handshake(), FRAMES))
     await stream.send(_data(peer_pb2.PeerFrame(raft=[b"junk"])))
     failure = await stream.ends_with()
@@ -281,12 +281,12 @@ async def test_a_malformed_peer_frame_ends_the_stream_and_the_listener_continues
     async with RawStream(node.bound.peer_streams) as again:
         await again.introduce(hello(_handshake(), FRAMES))
         await again.send(_data(peer_pb2.PeerFrame(raft=[b"good"])))
-        await until(lambda: host.peer_frames, "a frame after the bad one")
+        await until(lambda: sidecar.peer_frames, "a frame after the bad one")
 
 
 @BOTH_KINDS
 async def test_a_second_stream_of_a_member_replaces_the_first(
-    node: Node, host: FakeHost, stream: RawStream, kind: peer_pb2.StreamKind
+    node: Node, sidecar: StubSidecar, stream: RawStream, kind: peer_pb2.StreamKind
 ) -> None:
     await stream.introduce(hello(_handshake(), kind))
     async with RawStream(node.bound.peer_streams) as second:
@@ -294,7 +294,7 @@ async def test_a_second_stream_of_a_member_replaces_the_first(
         failure = await stream.ends_with()
         assert failure.reason is Reason.CONFLICT
         assert "newer stream" in failure.message
-        assert len(host.writers()) == (kind == FORWARD)
+        assert len(sidecar.writers()) == (kind == FORWARD)
         await second.send(frame(PING))
         assert (await second.read())[0] == PONG
         async with RawStream(node.bound.peer_streams) as third:
@@ -314,7 +314,7 @@ async def test_a_forward_stream_answers_what_it_cannot_admit(
     cluster: FakeCluster, node: Node, stream: RawStream
 ) -> None:
     """Another member owns the partition: the gate refuses."""
-    cluster.grant(3, cluster.nodes[1].host)
+    cluster.grant(3, cluster.nodes[1].sidecar)
     await stream.introduce(hello(_handshake(), FORWARD))
     await stream.send(
         _data(peer_pb2.ForwardFrame(id=[1], partition=[3], epoch=[1], payload=[b"p"]))
@@ -337,17 +337,17 @@ async def test_a_malformed_forward_frame_ends_the_stream(stream: RawStream) -> N
 
 
 async def test_an_ended_streams_writer_is_removed(
-    node: Node, host: FakeHost, stream: RawStream
+    node: Node, sidecar: StubSidecar, stream: RawStream
 ) -> None:
     await stream.introduce(hello(_handshake(), FORWARD))
-    assert host.writers()
+    assert sidecar.writers()
     stream.reset()
-    await until(lambda: not host.writers(), "the end of the writer")
+    await until(lambda: not sidecar.writers(), "the end of the writer")
     assert node.meter.errors["Peer.Forward", "CONNECTION_LOST"] == 1
 
 
 async def test_before_there_is_a_member_streams_are_not_ready() -> None:
-    node = Node(FakeHost(MemberId(1), None))
+    node = Node(StubSidecar(MemberId(1), None))
     await node.start()
     async with RawStream(node.bound.peer_streams) as stream:
         await stream.send(hello(_handshake(), FORWARD))
@@ -357,7 +357,7 @@ async def test_before_there_is_a_member_streams_are_not_ready() -> None:
 
 async def test_a_bug_is_counted_and_its_text_is_not_sent(
     node: Node,
-    host: FakeHost,
+    sidecar: StubSidecar,
     stream: RawStream,
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
@@ -365,7 +365,7 @@ async def test_a_bug_is_counted_and_its_text_is_not_sent(
     def raise_bug(*_frame: object) -> None:
         raise ValueError("secret words")
 
-    monkeypatch.setattr(host, "peer_frame", raise_bug)
+    monkeypatch.setattr(sidecar, "peer_frame", raise_bug)
     await stream.introduce(hello(_handshake(), FRAMES))
     await stream.send(_data(peer_pb2.PeerFrame(raft=[b"r"])))
     failure = await stream.ends_with()
@@ -377,7 +377,7 @@ async def test_a_bug_is_counted_and_its_text_is_not_sent(
 
 async def test_a_bug_in_the_end_of_a_stream_is_counted_too(
     node: Node,
-    host: FakeHost,
+    sidecar: StubSidecar,
     stream: RawStream,
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
@@ -387,7 +387,7 @@ async def test_a_bug_in_the_end_of_a_stream_is_counted_too(
     def raise_bug(*_any: object) -> None:
         raise ZeroDivisionError
 
-    monkeypatch.setattr(host, "remove_writer", raise_bug)
+    monkeypatch.setattr(sidecar, "remove_writer", raise_bug)
     stream.stop_sending()
     await stream.ends()
     await until(lambda: node.meter.bugs, "the bug")
@@ -419,10 +419,12 @@ async def test_a_peer_that_does_not_close_does_not_block_shutdown(
 async def test_a_taken_port_is_named_and_leaves_nothing_running(node: Node) -> None:
     taken = replace(ANY_PORTS, peer_streams=node.bound.peer_streams)
     with pytest.raises(BindError, match=node.bound.peer_streams):
-        await ApiServers.start(node.host, taken, ApiSettings(), node.meter)
+        await ApiServers.start(node.sidecar, taken, ApiSettings(), node.meter)
 
 
-async def test_the_hosts_refusal_is_sent_to_the_peer(host: FakeHost, stream: RawStream) -> None:
-    host.refusal = Failure(Reason.UNKNOWN_MEMBER, message="who are you")
+async def test_the_hosts_refusal_is_sent_to_the_peer(
+    sidecar: StubSidecar, stream: RawStream
+) -> None:
+    sidecar.refusal = Failure(Reason.UNKNOWN_MEMBER, message="who are you")
     await stream.send(hello(_handshake(), FRAMES))
-    assert await stream.ends_with() == host.refusal
+    assert await stream.ends_with() == sidecar.refusal

@@ -18,7 +18,7 @@ from parti_sidecar.traffic.figures import of_members, of_periods
 from parti_sidecar.traffic.partition_load import PartitionRates
 from parti_sidecar.traffic.sampler import SAMPLES_PER_SECOND, Period, Sampler
 from tests.parti_shard import router_fakes as fakes
-from tests.parti_sidecar.fake_host import FakeCluster
+from tests.parti_sidecar.stub_sidecar import FakeCluster
 from tests.process.harness import eventually
 
 
@@ -100,9 +100,9 @@ async def test_a_reply_from_another_member_at_the_address_is_ignored(
     cluster = FakeCluster(4)
     await cluster.start()
     try:
-        host = cluster.nodes[0].host
-        host.addresses[cluster.members[2]] = host.addresses[cluster.members[1]]
-        asking = survey.Survey(host)
+        sidecar = cluster.nodes[0].sidecar
+        sidecar.addresses[cluster.members[2]] = sidecar.addresses[cluster.members[1]]
+        asking = survey.Survey(sidecar)
         reply = await asking.answer(admin_pb2.GetTrafficRequest())
         assert await asking.cluster() is await asking.cluster()
     finally:

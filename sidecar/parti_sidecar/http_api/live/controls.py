@@ -16,10 +16,10 @@ from google.protobuf.message import Message
 from parti_common.logs import event
 from parti_proto import admin_pb2
 from parti_shard.errors import Executed, PartiError
-from parti_sidecar.host.host import Host
 from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse, json_response
 from parti_sidecar.http_api.local_callers import why_not_local
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
+from parti_sidecar.running.sidecar import RunningSidecar
 
 CONTROLS_OFF: Final = "the controls are off: see the setting page_controls"
 _INTENTS: Final = {"drain": admin_pb2.INTENT_DRAIN, "uncordon": admin_pb2.INTENT_NONE}
@@ -42,10 +42,10 @@ class Order(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class Controls:
     """Executes the page's commands if `enabled`. Each is logged here and at the leader."""
 
-    def __init__(self, host: Host, *, enabled: bool) -> None:
+    def __init__(self, sidecar: RunningSidecar, *, enabled: bool) -> None:
         self.enabled = enabled
-        self._host = host
-        self._leader = LeaderCalls(host)
+        self._sidecar = sidecar
+        self._leader = LeaderCalls(sidecar)
 
     async def answer(self, request: HttpRequest) -> HttpResponse:
         why = why_not_own_page(request) or ("" if self.enabled else CONTROLS_OFF)
@@ -56,7 +56,7 @@ class Controls:
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             return _message_response(HTTPStatus.BAD_REQUEST, str(error))
         try:
-            await self._execute(order, f"page of member {self._host.me:016x} ({request.peer})")
+            await self._execute(order, f"page of member {self._sidecar.me:016x} ({request.peer})")
         except PartiError as error:
             if error.failure.executed is Executed.NO:
                 return _message_response(HTTPStatus.CONFLICT, f"refused: {error.failure.message}")

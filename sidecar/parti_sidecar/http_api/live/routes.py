@@ -17,7 +17,6 @@ from parti_common.clocks import wall_clock_unix_ms
 from parti_proto import admin_pb2
 from parti_shard.errors import PartiError
 from parti_sidecar.app_api.table_messages import table_of
-from parti_sidecar.host.host import Host
 from parti_sidecar.http_api.events import opening
 from parti_sidecar.http_api.exchange import Handler, HttpRequest, HttpResponse, Pieces, Routes
 from parti_sidecar.http_api.live.cluster_page import ClusterPage
@@ -26,6 +25,7 @@ from parti_sidecar.http_api.live.markup import asset, parts
 from parti_sidecar.http_api.live.moves import LastMoves
 from parti_sidecar.http_api.live.partition_map import partition_map
 from parti_sidecar.http_api.local_callers import why_not_local
+from parti_sidecar.running.sidecar import RunningSidecar
 from parti_sidecar.traffic.survey import Survey
 
 EVERY_S: Final = 1.0
@@ -37,12 +37,17 @@ class LivePage:
     """Serves the live page's routes. One event per second is built and shared by all viewers."""
 
     def __init__(
-        self, host: Host, page: Callable[[], ClusterPage], survey: Survey, *, controls: bool
+        self,
+        sidecar: RunningSidecar,
+        page: Callable[[], ClusterPage],
+        survey: Survey,
+        *,
+        controls: bool,
     ) -> None:
-        self._host = host
+        self._sidecar = sidecar
         self._page = page
         self._survey = survey
-        self._controls = Controls(host, enabled=controls)
+        self._controls = Controls(sidecar, enabled=controls)
         self._moves = LastMoves()
         self._building = asyncio.Lock()
         self._event = b""
@@ -90,8 +95,8 @@ class LivePage:
         traffic, moves, cells = admin_pb2.GetTrafficReply(), [], None
         with suppress(PartiError):  # not in a cluster yet; the page shows that
             traffic = await self._survey.cluster()
-            moves = await self._moves.of(table_of(self._host))
-            cells = partition_map(table_of(self._host), traffic)
+            moves = await self._moves.of(table_of(self._sidecar))
+            cells = partition_map(table_of(self._sidecar), traffic)
         total = traffic.total
         rates = {"sent": total.sent_per_s, "failed": sum(total.failed_per_s.values())}
         data = {

@@ -15,5 +15,5 @@ class Links(Protocol):
         ...
 
     def send_snapshot(self, member: MemberId, message: bytes, data: bytes) -> None:
-        """Start a snapshot transfer; its result is reported through `Host.snapshot_sent`."""
+        """Start a snapshot transfer; its result is reported through `snapshot_sent`."""
         ...

@@ -1,4 +1,4 @@
-"""`Host`: the interface between the API services and the running member.
+"""`RunningSidecar`: the interface between the API services and the running member.
 
 The driver implements it; tests may fake it. Everything runs on one event loop. A service feeds
 received input to the router or the member and then calls `settle()` once per frame; the driver
@@ -20,24 +20,11 @@ from parti_shard.member.member import Member
 from parti_shard.member.router import Destination, Router
 from parti_shard.state_machine.commands import Command
 from parti_shard.state_machine.policy import Policy
-from parti_sidecar.host.store_watchers import StoreWatchers
+from parti_sidecar.running.store_watchers import StoreWatchers
 
 NOT_READY = Failure(
     Reason.NOT_READY, message="this member has no table yet: it waits to bootstrap or to join"
 )
-
-
-class PeerHandshake(msgspec.Struct, frozen=True):
-    """The handshake that opens every stream between members."""
-
-    protocol_version: int
-    cluster_id: str
-    from_member: MemberId
-    to_member: MemberId
-    from_address: str
-    incarnation: int = 0
-    run: int = 0  # identifies the sending process; 0 from an old version
-    level: int = FIRST_LEVEL  # the newest level that the sender supports
 
 
 class Applicant(msgspec.Struct, frozen=True):
@@ -114,7 +101,7 @@ class Membership(Protocol):
         """
 
 
-class Host(Protocol):
+class RunningSidecar(Protocol):
     """The running sidecar as its API adapters see it."""
 
     @property
@@ -168,39 +155,9 @@ class Host(Protocol):
     def remove_writer(self, destination: Destination) -> None:
         """Stop waking the writer of `destination`."""
 
-    def check_handshake(self, handshake: PeerHandshake) -> Failure | None:
-        """Return the reason to refuse a peer's handshake, or None to accept it."""
-
-    def peer_heard(self, handshake: PeerHandshake) -> None:
-        """Record that a peer has connected, and the address that it advertises."""
-
     @property
     def newest_level(self) -> int:
         """The newest level that this version supports."""
-
-    def peer_answered(self, member: MemberId, level: int) -> None:
-        """Record the newest level that a dialled member supports.
-
-        Raises PartiError if the cluster's level is higher; nothing may then be sent to it.
-        """
-
-    def peer_able_for(self, sender: MemberId, able_for_ms: int) -> None:
-        """Record a peer's report of how long all members have supported the next level."""
-
-    def able_for_ms(self) -> int:
-        """Return how long all members have supported the next level; 0 unless this member leads."""
-
-    def peer_frame(self, sender: MemberId, raft: Sequence[bytes], session: Sequence[bytes]) -> None:
-        """Handle one frame of Raft and session messages. Raises MalformedFrameError."""
-
-    def peer_snapshot(self, sender: MemberId, message: bytes, data: bytes) -> None:
-        """Handle a complete, verified snapshot."""
-
-    def peer_unreachable(self, member: MemberId) -> None:
-        """Report that a frame to this member may have been lost."""
-
-    def snapshot_sent(self, member: MemberId, *, ok: bool) -> None:
-        """Report the result of a snapshot transfer to this member."""
 
     def leader(self) -> MemberId:
         """Return the leader known to this member, or 0."""

@@ -1,4 +1,4 @@
-"""The part of `Host` that the key-value API needs.
+"""The part of `RunningSidecar` that the key-value API needs.
 
 The driver implements it around the member, and `parti.testing` around a bare store, so that
 application tests see the same limits, answers and errors.
@@ -13,7 +13,7 @@ from parti_kv.commands import Writes
 from parti_kv.store import KvStore
 from parti_kv.values import SessionId
 from parti_shard.kv.stats import KvStats
-from parti_sidecar.host.store_watchers import StoreWatchers
+from parti_sidecar.running.store_watchers import StoreWatchers
 
 
 class StoreAccess(Protocol):
@@ -57,7 +57,7 @@ class StoreMember(Protocol):
         """The interface for submitting requests."""
 
 
-class StoreHost(Protocol):
+class StoreSidecar(Protocol):
     """The sidecar as the key-value API sees it."""
 
     @property

@@ -1,4 +1,4 @@
-"""A host for tests of the adapters: the real router and table, no Raft, no disk.
+"""A sidecar for tests of the adapters: the real router and table, no Raft, no disk.
 
 `FakeCluster` gives several hosts one table: a command is applied to all of them at once, so that
 ownership is whatever the test says.
@@ -39,13 +39,14 @@ from parti_shard.state_machine.commands import (
 )
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Table
-from parti_sidecar.host.host import Admission, Applicant, PeerHandshake
-from parti_sidecar.host.store_watchers import StoreWatchers
 from parti_sidecar.membership.join import refuse_without_cluster
 from parti_sidecar.peer_api.handshake import LocalPeer, cannot_follow
 from parti_sidecar.peer_api.outbound_links import PeerLinks
 from parti_sidecar.process.grpc_servers import ApiAddresses, ApiServers, ApiSettings
 from parti_sidecar.rpc.meter import RpcMeter
+from parti_sidecar.running.peers import PeerHandshake
+from parti_sidecar.running.sidecar import Admission, Applicant
+from parti_sidecar.running.store_watchers import StoreWatchers
 
 CLUSTER = "test-cluster"
 FOR_EVER_MS = 1 << 60
@@ -60,16 +61,16 @@ class FakeMember:
     me: MemberId
     table: Table
     router: Router
-    host: FakeHost
+    sidecar: StubSidecar
 
     @property
     def is_leader(self) -> bool:
-        return self.host.complete and self.host.leader_is == self.me
+        return self.sidecar.complete and self.sidecar.leader_is == self.me
 
 
 @dataclass
-class FakeHost:
-    """A complete `Host` that records every call for the test to inspect."""
+class StubSidecar:
+    """A complete `RunningSidecar` that records every call for the test to inspect."""
 
     me: MemberId
     table: Table | None
@@ -197,7 +198,7 @@ class FakeHost:
         return self.addresses.get(member, "")
 
     @property
-    def membership(self) -> FakeHost:
+    def membership(self) -> StubSidecar:
         return self
 
     @property
@@ -273,10 +274,10 @@ class FakeHost:
 
 
 class Node:
-    """A host with servers and links, as a running sidecar has them."""
+    """A sidecar with servers and links, as a running sidecar has them."""
 
-    def __init__(self, host: FakeHost) -> None:
-        self.host = host
+    def __init__(self, sidecar: StubSidecar) -> None:
+        self.sidecar = sidecar
         self.meter = RpcMeter()
         self.servers: ApiServers | None = None
         self.bound = ANY_PORTS
@@ -286,27 +287,27 @@ class Node:
         self, addresses: ApiAddresses = ANY_PORTS, settings: ApiSettings | None = None
     ) -> None:
         self.servers, self.bound = await ApiServers.start(
-            self.host, addresses, settings or ApiSettings(self.host.limits), self.meter
+            self.sidecar, addresses, settings or ApiSettings(self.sidecar.limits), self.meter
         )
-        if self.host.router is not None:
-            local = LocalPeer(CLUSTER, self.host.me, self.bound.peer)
-            self.host.links = PeerLinks(self.host, self.host.router, local)
+        if self.sidecar.router is not None:
+            local = LocalPeer(CLUSTER, self.sidecar.me, self.bound.peer)
+            self.sidecar.links = PeerLinks(self.sidecar, self.sidecar.router, local)
         self._ticker = asyncio.create_task(self._tick())
 
     async def stop(self, *, grace_ms: int = 0) -> None:
         if self._ticker is not None:
             self._ticker.cancel()
-        if self.host.links is not None:
-            await self.host.links.close()
+        if self.sidecar.links is not None:
+            await self.sidecar.links.close()
         if self.servers is not None:
             await self.servers.stop(grace_ms=grace_ms)
 
     async def _tick(self) -> None:
         while True:
             await asyncio.sleep(0.02)
-            if self.host.router is not None:
-                self.host.router.tick(self.host.now_ms())
-                self.host.settle()
+            if self.sidecar.router is not None:
+                self.sidecar.router.tick(self.sidecar.now_ms())
+                self.sidecar.settle()
 
 
 class FakeCluster:
@@ -318,7 +319,7 @@ class FakeCluster:
         self.members = [MemberId(n + 1) for n in range(count)]
         self._index = 0
         self.nodes = [
-            Node(FakeHost(me, self._new_table(partitions), limits=limits or RouterLimits()))
+            Node(StubSidecar(me, self._new_table(partitions), limits=limits or RouterLimits()))
             for me in self.members
         ]
 
@@ -333,10 +334,10 @@ class FakeCluster:
         for node in self.nodes:
             await node.start(settings=settings)
         for node in self.nodes:
-            addresses = {each.host.me: each.bound.peer for each in self.nodes}
-            node.host.addresses = addresses
-            node.host.leader_is = self.members[0]
-            self.open_session(node.host)
+            addresses = {each.sidecar.me: each.bound.peer for each in self.nodes}
+            node.sidecar.addresses = addresses
+            node.sidecar.leader_is = self.members[0]
+            self.open_session(node.sidecar)
 
     async def stop(self) -> None:
         for node in self.nodes:
@@ -346,19 +347,19 @@ class FakeCluster:
         self._index += 1
         outcome = Outcome()
         for node in self.nodes:
-            table = node.host.table
+            table = node.sidecar.table
             assert table is not None
             outcome = table.apply(LogIndex(self._index), 0, command)
             assert outcome.ok, outcome
-            node.host.table_changed(table.take_changed())
+            node.sidecar.table_changed(table.take_changed())
         return outcome
 
-    def open_session(self, host: FakeHost) -> None:
-        outcome = self.apply(OpenSession(host.me, NO_SESSION, 1, f"m{host.me}", ""))
-        assert host.router is not None
-        host.router.set_lease(type(NO_SESSION)(outcome.value), FOR_EVER_MS, host.now_ms())
+    def open_session(self, sidecar: StubSidecar) -> None:
+        outcome = self.apply(OpenSession(sidecar.me, NO_SESSION, 1, f"m{sidecar.me}", ""))
+        assert sidecar.router is not None
+        sidecar.router.set_lease(type(NO_SESSION)(outcome.value), FOR_EVER_MS, sidecar.now_ms())
 
-    def grant(self, partition: int, to: FakeHost) -> None:
+    def grant(self, partition: int, to: StubSidecar) -> None:
         table = to.table
         assert table is not None
         self.apply(
