@@ -13,7 +13,7 @@ from parti.feeds import Feed, SourceError
 from parti.feeds._start import first_checkpoint, store_error
 from parti.testing import FakeSidecar
 from parti_common.formats.checkpoints import Checkpoint, Slot
-from parti_sidecar.metrics.catalog.feeds import FEEDS
+from parti_sidecar.metrics.catalog import FEEDS
 from parti_sidecar.metrics.feeds import owned_checkpoints
 from tests.feeds.commands import parti_command
 from tests.feeds.memory import Memory, Seen, checkpoints, stored

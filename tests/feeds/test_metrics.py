@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import parti
 from parti.testing import FakeSidecar
 from parti_common.formats.checkpoints import PREFIX, Checkpoint
-from parti_sidecar.metrics.catalog.feeds import FEEDS
+from parti_sidecar.metrics.catalog import FEEDS
 from parti_sidecar.metrics.feeds import owned_checkpoints
 
 

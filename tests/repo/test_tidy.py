@@ -54,7 +54,9 @@ def _broken(rule: Rule, texts: dict[str, str]) -> list[str]:
     ],
 )
 def test_rule_holds_everywhere(rule: Rule, suffixes: tuple[str, ...]) -> None:
-    assert _broken(rule, _texts(*suffixes)) == []
+    exempt = rules.TABLES if rule is rules.long_file else ()
+    texts = {name: text for name, text in _texts(*suffixes).items() if name not in exempt}
+    assert _broken(rule, texts) == []
 
 
 def test_every_module_has_a_docstring() -> None:

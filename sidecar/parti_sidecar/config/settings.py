@@ -18,6 +18,10 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
+from parti_common.formats import gateway_routes
+from parti_common.formats.gateway_routes import GatewayProtocol
 from parti_common.logs import LogFormat, LogLevel
 from parti_common.net.addresses import join_address, split_address
 from parti_common.timeouts import derive_timeouts
@@ -37,10 +41,10 @@ from parti_sidecar.config.collector_url import CollectorUrl
 from parti_sidecar.config.connections import Connections
 from parti_sidecar.config.definitions import setting as _setting
 from parti_sidecar.config.definitions import settings_of
-from parti_sidecar.config.gateway_settings import GatewaySettings
 from parti_sidecar.config.kinds import (
     CAPACITY,
     LABEL,
+    BadValueError,
     BindAddress,
     Choice,
     DialAddress,
@@ -53,7 +57,7 @@ from parti_sidecar.config.kinds import (
     SocketPath,
     Text,
 )
-from parti_sidecar.config.worker_url import UrlPath, WorkerUrl
+from parti_sidecar.config.worker_url import UrlPath, WorkerUrl, worker_endpoint
 
 PARTITIONS_DEFAULT = 64
 _LEASE = LeaseTimes()
@@ -125,6 +129,153 @@ def _count(default: int, help_text: str) -> Any:
 
 def _size(default: int, help_text: str) -> Any:
     return _setting(Number(1, _BYTES_MAX, "BYTES"), help_text, default=default)
+
+
+_WAIT_MS = 10_000
+_WAIT_MARGIN_MS = 4_500  # what the default wait leaves for a release and the next grant
+
+
+class Routes(msgspec.Struct, frozen=True):
+    """Routes: a JSON list of objects, or one or a list of `PATH[,header=NAME]`. Kept as JSON."""
+
+    label: str = "JSON"
+
+    def parse(self, raw: object) -> object:
+        try:
+            if isinstance(raw, list):
+                routes = gateway_routes.routes_from_flags(raw)
+            elif isinstance(raw, str) and raw.startswith("/"):
+                routes = gateway_routes.routes_from_flags([raw])
+            else:
+                routes = gateway_routes.routes_from_json(str(raw))
+        except ValueError as error:
+            raise BadValueError(f"is invalid: {error}") from None
+        return gateway_routes.routes_to_json(routes) if routes else ""
+
+    def show(self, value: object) -> object:
+        return value
+
+
+class ServerUrl(msgspec.Struct, frozen=True):
+    """The address of a local HTTP server, without a path; empty for none."""
+
+    label: str = "URL"
+
+    def parse(self, raw: object) -> object:
+        if not isinstance(raw, str):
+            raise BadValueError(f"must be a URL, not {raw!r}")
+        if not raw:
+            return ""
+        separator = ":/" if raw.lower().startswith("unix:") else "/"
+        endpoint = worker_endpoint(raw.removesuffix(separator) + separator)
+        if endpoint.path != "/":
+            raise BadValueError(f"must have no path, since requests keep their own: {raw!r}")
+        return endpoint.url.removesuffix(separator)
+
+    def show(self, value: object) -> object:
+        return value
+
+
+class EvictPath(msgspec.Struct, frozen=True):
+    """A path with the segment `{key}`, or a gRPC method; empty for none."""
+
+    label: str = "/PATH"
+
+    def parse(self, raw: object) -> object:
+        if gateway_routes.is_method(str(raw)):
+            return raw  # a rule compares it with the protocol
+        try:
+            return gateway_routes.check_evict_path(str(raw)) if raw != "" else ""
+        except ValueError as error:
+            raise BadValueError(f"is invalid: {error}") from None
+
+    def show(self, value: object) -> object:
+        return value
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GatewaySettings:
+    """The settings whose names begin with `gateway_`."""
+
+    gateway_routes: str = _setting(
+        Routes(),
+        "turns the gateway on: a JSON list of routes, each with a path and optionally header, "
+        "query, cookie, pattern, mint, local or timeout",
+        default="",
+    )
+    gateway_server_url: str = _setting(
+        ServerUrl(),
+        "the gateway's local server, such as http://127.0.0.1:8080 or unix:SOCKET; only with role "
+        "worker",
+        default="",
+    )
+    gateway_protocol: GatewayProtocol = _setting(
+        Choice(GatewayProtocol),
+        "what the gateway's clients and its server speak; HTTP/1.1 also passes with grpc",
+        default=GatewayProtocol.HTTP,
+    )
+    gateway_address: str = _setting(
+        BindAddress(), "the gateway, for clients", default="127.0.0.1:5106"
+    )
+    gateway_link_address: str = _setting(
+        BindAddress(),
+        "links between gateways; other members must reach it at the host of the peer API",
+        default="127.0.0.1:5105",
+    )
+    gateway_finish_ms: int = _setting(
+        Number(0, _HOUR_MS, "MS"),
+        "how long responses may continue once a move has begun",
+        default=5_000,
+    )
+    gateway_save_ms: int = _setting(
+        Number(0, _HOUR_MS, "MS"),
+        "how long the server needs to save and forget a key after its last connection has closed",
+        default=500,
+    )
+    gateway_wait_ms: int = _setting(
+        Number(1, _HOUR_MS, "MS"),
+        "how long a request waits for an owner; the default grows with gateway_finish_ms and "
+        "gateway_save_ms",
+        default=_WAIT_MS,
+    )
+    gateway_requests_per_key_max: int = _setting(
+        Number(0, 1_000_000),
+        "open requests, calls and WebSockets of one key at its owner; further ones get 503. 0 "
+        "means no limit",
+        default=0,
+    )
+    gateway_access_log: bool = _setting(
+        Flag(), "log one line for each request of a client", default=False
+    )
+    gateway_evict_path: str = _setting(
+        EvictPath(),
+        "such as /cache/{key}: the server gets a DELETE before a key's first request in each "
+        "epoch; with grpc, the method that is called instead",
+        default="",
+    )
+    gateway_partitions_path: str = _setting(
+        UrlPath(),
+        "the server gets PUT and DELETE of PATH/7 when it gains and loses partition 7",
+        default="",
+    )
+    gateway_health_path: str = _setting(
+        UrlPath(),
+        "the server must answer a GET with 2xx, or it gets no partitions; with grpc, this method "
+        "must answer SERVING",
+        default="",
+    )
+
+    @property
+    def gateway_closing_ms(self) -> int:
+        """How long a partition may admit no request in a graceful move, before its release."""
+        return self.gateway_finish_ms + self.gateway_save_ms
+
+    @property
+    def gateway_longest_wait_ms(self) -> int:
+        """How long a request waits for an owner. The default outlasts a graceful move."""
+        if self.gateway_wait_ms != _WAIT_MS:
+            return self.gateway_wait_ms
+        return max(_WAIT_MS, self.gateway_closing_ms + _WAIT_MARGIN_MS)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -17,7 +17,7 @@ from parti_shard.ids import PartitionId
 from parti_shard.messages.batches import WorkerInput
 from parti_shard.state_machine.history import Change
 from parti_shard.state_machine.table_state import TableState
-from parti_sidecar.config.gateway_settings import GatewaySettings
+from parti_sidecar.config.settings import GatewaySettings
 
 EXPIRY_MARGIN_MS: Final = 250  # added to `save_ms` after an owner that did not release
 CONFIRM_MS: Final = 500  # the least time for the gateway process to confirm a reset

@@ -17,7 +17,7 @@ from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.ids import NO_MEMBER, MemberId
 from parti_sidecar.peer_api.member_calls import call_member
 from parti_sidecar.rpc.access import CALLER_KEY, HOP_KEY, CallerLookup, named
-from parti_sidecar.running.peers import PeerSidecar
+from parti_sidecar.running.sidecar import RunningSidecar
 
 CALL_TIMEOUT_MS = 10_000  # The timeout of a call to the leader if the caller sets no deadline.
 # Subtracted from a forwarded call's deadline, so that the reply can travel back.
@@ -31,7 +31,7 @@ Reply = TypeVar("Reply", bound=Message)
 class LeaderCalls:
     """Forwards calls from this member to the leader."""
 
-    def __init__(self, sidecar: PeerSidecar, who: CallerLookup | None = None) -> None:
+    def __init__(self, sidecar: RunningSidecar, who: CallerLookup | None = None) -> None:
         self._sidecar = sidecar
         self._who = who
 

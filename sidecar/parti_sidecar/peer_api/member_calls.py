@@ -12,7 +12,7 @@ from parti_proto import admin_pb2
 from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.ids import MemberId
 from parti_sidecar.rpc.status import failure_of
-from parti_sidecar.running.peers import PeerSidecar
+from parti_sidecar.running.sidecar import RunningSidecar
 
 # Limits for admin requests that query every member.
 ASK_TIMEOUT_S: Final = 1.0
@@ -23,7 +23,7 @@ Reply = TypeVar("Reply", bound=Message)
 
 
 async def call_member(
-    sidecar: PeerSidecar,
+    sidecar: RunningSidecar,
     member: MemberId,
     method: str,
     request: Message,
@@ -49,7 +49,7 @@ async def call_member(
 
 
 async def status_at(
-    sidecar: PeerSidecar, member: MemberId, explain_partition: int | None = None
+    sidecar: RunningSidecar, member: MemberId, explain_partition: int | None = None
 ) -> admin_pb2.Status | None:
     """Ask another member for its status; None if it does not answer."""
     request = admin_pb2.GetStatusRequest(explain_partition=explain_partition)

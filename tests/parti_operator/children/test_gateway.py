@@ -21,8 +21,7 @@ from parti_operator.kube.api import EVENT, POD
 from parti_operator.plan.rollout.route_changes import key_change_warning
 from parti_operator.spec import InvalidSpecError, warnings
 from parti_operator.spec.gateway import sender_settings
-from parti_sidecar.config.gateway_settings import GatewaySettings
-from parti_sidecar.config.settings import shown
+from parti_sidecar.config.settings import GatewaySettings, shown
 from parti_sidecar.config.sources import load_config, parse_arguments
 from tests.parti_operator.children.test_application import two, variables
 from tests.parti_operator.defaults import cluster_spec

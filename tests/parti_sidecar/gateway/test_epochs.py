@@ -10,7 +10,7 @@ from parti_shard.state_machine.commands import Cause
 from parti_shard.state_machine.history import Change, PartitionChange
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table_state import Phase, TableState
-from parti_sidecar.config.gateway_settings import GatewaySettings
+from parti_sidecar.config.settings import GatewaySettings
 from parti_sidecar.gateway.epochs import EXPIRY_MARGIN_MS, Epochs, Stage, follows_a_release
 from parti_sidecar.gateway.service import table_rows
 

@@ -14,7 +14,7 @@ from parti_proto import admin_pb2
 from parti_sidecar.gateway.reports import Reports
 from parti_sidecar.http_api.live.cluster_page import ClusterPage
 from parti_sidecar.http_api.live.markup import parts
-from parti_sidecar.metrics.catalog.gateway import CUT_REASONS
+from parti_sidecar.metrics.catalog import CUT_REASONS
 from parti_sidecar.metrics.meters import Meters
 from parti_sidecar.tracing.otlp import encode
 
