@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 
 import pytest
 
 from parti.testing import FakeSidecar
+from tests.support.waiting import until
 
 WAIT_S = 10.0
 
@@ -22,9 +22,4 @@ async def sidecar() -> AsyncIterator[FakeSidecar]:
 def eventually() -> Callable[[Callable[[], bool]], Awaitable[None]]:
     """Return a function that polls a condition until it holds, with a deadline."""
 
-    async def wait(condition: Callable[[], bool]) -> None:
-        async with asyncio.timeout(WAIT_S):
-            while not condition():  # noqa: ASYNC110 - conditions of many objects
-                await asyncio.sleep(0.001)
-
-    return wait
+    return until

@@ -13,8 +13,8 @@ import pytest
 import parti
 from parti._limits import HANDLER_THREADS
 from parti._serving.lanes import Runners
-from tests.parti.entities.tapped import until
 from tests.parti.test_streaming import outcome, serving
+from tests.support.waiting import until
 
 WINDOW_FILLER = bytes(100_000)
 

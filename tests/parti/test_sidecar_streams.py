@@ -21,9 +21,9 @@ from parti_common.net.listening_sockets import stop_listening
 from parti_common.streams.sockets import Make, dial
 from parti_proto import app_pb2, errors_pb2, kv_pb2, stream_pb2
 from tests.parti.recording import echo
-from tests.parti_sidecar.api_clients import until
 from tests.parti_sidecar.raw_streams import ACCEPTED, DATA, DONE, END, HELLO, RawStream, frame
 from tests.parti_sidecar.stub_sidecar import ANY_PORTS, FakeCluster
+from tests.support.waiting import until
 
 Script = Callable[[RawStream], Coroutine[Any, Any, None]]
 

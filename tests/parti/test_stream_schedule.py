@@ -23,7 +23,7 @@ import parti
 from parti.entities import Cancelled
 from parti.entities.testing import Sandbox
 from parti.testing import FakeSidecar
-from tests.parti.entities.tapped import until
+from tests.support.waiting import until
 
 anyio = pytest.importorskip("anyio")
 pytestmark = pytest.mark.external

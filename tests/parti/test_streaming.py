@@ -22,9 +22,9 @@ from parti_proto import app_pb2
 from parti_shard import limits as shard_limits
 from parti_sidecar.app_api import send_stream
 from tests.parti_sidecar import api_clients
-from tests.parti_sidecar.api_clients import until
 from tests.parti_sidecar.conftest import either_app_server  # noqa: F401 - a fixture
 from tests.parti_sidecar.stub_sidecar import FakeCluster
+from tests.support.waiting import until
 
 KIB = bytes(1_024)
 PER_WINDOW = -(-STREAM_WINDOW_BYTES // (len(KIB) + CHUNK_OVERHEAD_BYTES))

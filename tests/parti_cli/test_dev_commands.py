@@ -12,7 +12,7 @@ import ssl
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from functools import partial
 from pathlib import Path
@@ -30,6 +30,7 @@ from parti_cli.dev.state import ClusterFiles
 from parti_cli.errors import DevClusterError
 from parti_cli.main import root
 from parti_cli.reloader import Outputs, scan
+from tests.support.waiting import wait_until
 
 _STUB = (sys.executable, str(Path(__file__).with_name("stub_sidecar.py")))
 _SLEEP = f"{sys.executable} -c 'import signal; signal.pause()'"
@@ -47,13 +48,6 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 def dev(*arguments: str) -> Result:
     return CliRunner().invoke(root, ["dev", *arguments])
-
-
-def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + _DEADLINE_S
-    while not condition():
-        assert time.monotonic() < deadline, "waited too long"
-        time.sleep(0.02)
 
 
 def processes(cluster: DevCluster) -> list[Process]:
@@ -102,7 +96,7 @@ root()
         closing(cluster),
         subprocess.Popen(command, cwd=tmp_path, stderr=subprocess.PIPE, text=True) as running,
     ):
-        until(lambda: cluster.files.exists() and len(processes(cluster)) == 4)
+        wait_until(lambda: cluster.files.exists() and len(processes(cluster)) == 4)
         started = processes(cluster)
         for _ in range(3):  # users press Ctrl-C repeatedly
             running.send_signal(number)
@@ -181,9 +175,9 @@ def test_an_edit_restarts_all_workers(project: Path) -> None:
     assert dev("up", "-n", "2", "--reload", "--worker", f"{sys.executable} app.py").exit_code == 0
     files = ClusterFiles(project / ".parti/dev")
     logs = [files.log(name, "worker") for name in ("m1", "m2")]
-    until(lambda: all("old\n" in log.read_text() for log in logs))
+    wait_until(lambda: all("old\n" in log.read_text() for log in logs))
     app.write_text("print('newer', flush=True); import signal; signal.pause()")
-    until(lambda: all("newer\n" in log.read_text() for log in logs))
+    wait_until(lambda: all("newer\n" in log.read_text() for log in logs))
     assert logs[0].read_text() == "old\nparti: app.py changed: restarting\nnewer\n"
     reloader = files.load().reloader
     assert reloader is not None
@@ -200,9 +194,9 @@ def test_a_file_that_the_worker_writes_stops_causing_restarts(project: Path) -> 
         "import signal, sys; open(sys.argv[1], 'a').write('x')\n"
         "print('wrote', flush=True); signal.pause()"
     )
-    until(lambda: "out.log keeps changing" in log.read_text())
+    wait_until(lambda: "out.log keeps changing" in log.read_text())
     (project / "app.py").write_text("print('edited', flush=True); import signal; signal.pause()")
-    until(lambda: "edited" in log.read_text())
+    wait_until(lambda: "edited" in log.read_text())
     assert log.read_text().count("out.log changed") == 3
 
 
@@ -307,7 +301,7 @@ def dev_run(*command: str) -> str:
 def test_run_skips_a_frozen_member() -> None:
     assert dev("up", "-n", "2").exit_code == 0
     assert dev("pause", "m1").exit_code == 0
-    until(lambda: "paused" in dev("status").stdout)
+    wait_until(lambda: "paused" in dev("status").stdout)
     assert dev_run("printenv", "PARTI_MEMBER") == "m2\n"
 
 
@@ -354,7 +348,7 @@ def test_worker_output_reaches_its_log_unbuffered(monkeypatch: pytest.MonkeyPatc
     monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
     worker = f"{sys.executable} -c 'import os; print(42); os._exit(1)'"  # as when it is killed
     dev("up", "-n", "1", "--worker", worker)
-    until(lambda: "ended" in dev("status").stdout)
+    wait_until(lambda: "ended" in dev("status").stdout)
     assert dev("logs", "m1", "--part", "worker").stdout == "42\n"
 
 

@@ -9,7 +9,6 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import AsyncExitStack
 from pathlib import Path
@@ -24,6 +23,7 @@ from parti_cli.lock.exec_child import CANNOT_RUN
 from parti_cli.main import root
 from tests.parti.real_sidecar import Sidecar, sidecar
 from tests.support.layout import SOURCE_FOLDERS
+from tests.support.waiting import wait_until
 
 ROOT = Path(__file__).parents[2]
 WAIT_S = 20.0
@@ -185,19 +185,12 @@ def finish(process: subprocess.Popen[str]) -> tuple[int, str, str]:
     return process.returncode, out, err
 
 
-def wait_for(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + WAIT_S
-    while not condition():
-        assert time.monotonic() < deadline, "in time"
-        time.sleep(0.01)
-
-
 def test_lock_runs_a_command_and_exits_with_its_code(served: Served) -> None:
     script = "echo $PARTI_LOCK_NAME $PARTI_LOCK_TOKEN; exit 7"
     code, out, _ = finish(start_lock(served, "l", "--", "sh", "-c", script))
     assert code == 7
     assert out.split() == ["l", "1"]
-    wait_for(lambda: not served.running.store.locks.queues)
+    wait_until(lambda: not served.running.store.locks.queues)
 
 
 @pytest.mark.parametrize("words", ["-sh x", "-h db", "-o out -o table", "-s --all x"])
@@ -223,14 +216,14 @@ def test_the_name_of_a_lock_may_be_any_bytes(served: Served) -> None:
 
 def test_lock_waits_for_the_holder_unless_limited_by_an_option(served: Served) -> None:
     first = start_lock(served, "l", "--", "sleep", "60")
-    wait_for(lambda: served.running.store.lock(b"l").session)
+    wait_until(lambda: served.running.store.lock(b"l").session)
     code, _, err = finish(start_lock(served, "l", "--no-wait", "--", "true"))
     assert code == 1
     assert "another client holds the lock l" in err
     code, _, err = finish(start_lock(served, "l", "--wait", "0.2", "--", "true"))
     assert code == 1
     second = start_lock(served, "l", "--", "true")
-    wait_for(lambda: served.running.store.lock(b"l").waiting)
+    wait_until(lambda: served.running.store.lock(b"l").waiting)
     first.send_signal(signal.SIGTERM)
     assert finish(first)[0] == 128 + signal.SIGTERM
     assert finish(second)[0] == 0
@@ -261,12 +254,12 @@ def test_a_signal_while_waiting_leaves_the_lock_queue(
     served: Served, number: signal.Signals
 ) -> None:
     first = start_lock(served, "l", "--", "sleep", "60")
-    wait_for(lambda: served.running.store.lock(b"l").session)
+    wait_until(lambda: served.running.store.lock(b"l").session)
     second = start_lock(served, "l", "--ttl", "3600", "--", "true")
-    wait_for(lambda: served.running.store.lock(b"l").waiting)
+    wait_until(lambda: served.running.store.lock(b"l").waiting)
     second.send_signal(number)
     assert finish(second) == (128 + number, "", "")
-    wait_for(lambda: not served.running.store.lock(b"l").waiting)
+    wait_until(lambda: not served.running.store.lock(b"l").waiting)
     first.send_signal(signal.SIGTERM)
     finish(first)
 
@@ -298,9 +291,9 @@ def test_a_command_dies_when_parti_lock_is_killed(served: Served) -> None:
             return True
 
     process.kill()
-    wait_for(gone)
+    wait_until(gone)
     finish(process)
-    wait_for(lambda: not served.running.store.locks.queues)
+    wait_until(lambda: not served.running.store.locks.queues)
 
 
 def test_an_exec_failure_is_reported(served: Served, tmp_path: Path) -> None:
@@ -310,7 +303,7 @@ def test_an_exec_failure_is_reported(served: Served, tmp_path: Path) -> None:
     code, _, err = finish(start_lock(served, "l", "--", str(program)))
     assert code == CANNOT_RUN
     assert f"cannot run {program}: Exec format error" in err
-    wait_for(lambda: not served.running.store.locks.queues)
+    wait_until(lambda: not served.running.store.locks.queues)
 
 
 def test_a_command_does_not_start_if_its_parent_is_already_dead(tmp_path: Path) -> None:

@@ -18,8 +18,8 @@ from parti_sidecar.app_api.unary_sends import Outcome, SendRequest
 from parti_sidecar.http_api.data import DataPaths
 from parti_sidecar.http_api.entities.calls import EntityCalls
 from parti_sidecar.http_api.server import HttpServer
-from tests.parti.entities.tapped import until
 from tests.parti_host.application import Application
+from tests.support.waiting import until
 
 
 class Hosted(Sandbox):

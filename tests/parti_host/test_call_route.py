@@ -10,9 +10,9 @@ import pytest
 from parti_shard.errors import Executed, Failure, Reason
 from parti_sidecar.app_api.unary_sends import Outcome
 from tests.parti.entities.kinds import GATES, Log, lines_of
-from tests.parti.entities.tapped import until
 from tests.parti_host.application import call, http
 from tests.parti_host.hosted import call_route
+from tests.support.waiting import until
 
 LOST = Failure(Reason.OWNER_LOST, Executed.UNKNOWN)
 BUSY = Outcome(1, b'{"busy":"full"}')

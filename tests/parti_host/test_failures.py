@@ -15,9 +15,9 @@ from parti_host.manifest import read_manifest
 from parti_host.settings import read_settings
 from parti_http1.dialling import Endpoint
 from tests.parti.entities.kinds import GATES, Log, lines_of
-from tests.parti.entities.tapped import until
 from tests.parti_host.application import call, plain
 from tests.parti_host.hosted import Hosted
+from tests.support.waiting import until
 
 KEYS = [f"k{number}" for number in range(20)]
 batched_or_not = pytest.mark.parametrize("app", [1, 64], indirect=True)

@@ -17,8 +17,8 @@ from parti.entities.testing import Sandbox
 from tests.parti.entities import test_traps
 from tests.parti.entities.kinds import GATES, Log
 from tests.parti.entities.ledger import Ledger, entry_rows
-from tests.parti.entities.tapped import until
 from tests.parti_host.test_inspection import either_language, rows, run
+from tests.support.waiting import until
 
 RUNS: list[str] = []
 

@@ -14,9 +14,9 @@ import pytest
 import parti
 from tests.parti.entities import kinds
 from tests.parti.entities.kinds import GATES
-from tests.parti.entities.tapped import until
 from tests.parti_host.application import Application, Line, call, http, read_head
 from tests.parti_host.hosted import Hosted
+from tests.support.waiting import until
 
 END = ("end", {})
 

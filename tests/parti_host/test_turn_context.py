@@ -8,9 +8,9 @@ from contextlib import aclosing
 import pytest
 
 from tests.parti.entities.kinds import GATES
-from tests.parti.entities.tapped import until
 from tests.parti_host.application import Application, call, http
 from tests.parti_host.test_streams import END, events, rest, speak
+from tests.support.waiting import until
 
 TRACE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
 from typing import Any, Self
 
 import grpc
@@ -71,15 +70,6 @@ async def ends_with(call: Any) -> Failure:
         return await failure_of_call(call)
 
     return await asyncio.wait_for(drained(), LIMIT_S)
-
-
-async def until(condition: Callable[[], object], what: str = "condition") -> None:
-    """Let the loop run until the condition holds."""
-    loop = asyncio.get_running_loop()
-    deadline = loop.time() + LIMIT_S
-    while not condition():
-        assert loop.time() < deadline, f"{what} did not come about in {LIMIT_S} s"
-        await asyncio.sleep(0.005)
 
 
 class EchoWorker:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -28,6 +28,7 @@ from parti_sidecar.metrics.meters import Meters
 from parti_sidecar.process.supervisor import Supervisor
 from parti_sidecar.running.sidecar import Admission, Applicant
 from tests.support.memory_storage import MemoryDisk, MemoryStorage
+from tests.support.waiting import until
 
 DEADLINE_S = 10.0
 FAST = SidecarConfig(
@@ -39,13 +40,6 @@ FAST = SidecarConfig(
     election_ms=100,
     initial_level=1,  # the direct links have no handshake that announces a level
 )
-
-
-async def until(condition: Callable[[], object]) -> None:
-    """Run the loop until the condition holds; fail after DEADLINE_S."""
-    async with asyncio.timeout(DEADLINE_S):
-        while not condition():  # noqa: ASYNC110  # polls an arbitrary condition
-            await asyncio.sleep(0.002)
 
 
 @dataclass

@@ -27,9 +27,10 @@ from parti_sidecar.http_api.data import DataPaths
 from parti_sidecar.http_api.server import HttpServer
 from parti_sidecar.http_worker.attachment import TICK_S
 from parti_sidecar.http_worker.bridge import Bridge
-from tests.parti_sidecar.driver_harness import DEADLINE_S, until
+from tests.parti_sidecar.driver_harness import DEADLINE_S
 from tests.parti_sidecar.stub_sidecar import FakeCluster
 from tests.process.ports import claimed_base_port
+from tests.support.waiting import until
 
 Sent = asyncio.Future[Outcome | Failure]
 

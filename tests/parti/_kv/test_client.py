@@ -13,7 +13,7 @@ from parti import _limits as limits
 from parti import kv
 from parti._kv.sessions import Session
 from tests.parti.real_sidecar import Sidecar, sidecar
-from tests.parti_sidecar.driver_harness import until
+from tests.support.waiting import until
 
 
 @pytest.fixture

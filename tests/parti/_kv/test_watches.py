@@ -11,7 +11,7 @@ import parti
 from parti.testing import FakeSidecar
 from parti_sidecar.kv_api import service
 from tests.parti import real_sidecar
-from tests.parti_sidecar.driver_harness import until
+from tests.support.waiting import until
 
 WAIT_S = 10.0
 

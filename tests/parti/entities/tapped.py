@@ -81,9 +81,3 @@ async def execute(url: str, statement: str) -> None:
         await link.execute(statement)
     finally:
         await link.close()
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(60):
-        while not condition():  # noqa: ASYNC110 - polls an arbitrary condition
-            await asyncio.sleep(0.001)

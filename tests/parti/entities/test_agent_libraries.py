@@ -11,8 +11,8 @@ import pytest
 import parti
 from parti.entities import Cancelled
 from parti.entities.testing import Sandbox
-from tests.parti.entities.tapped import until
 from tests.parti.test_streaming import serving
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.external
 

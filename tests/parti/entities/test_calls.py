@@ -17,7 +17,8 @@ from parti.entities.testing import Sandbox
 from parti.testing import FakeSidecar
 from parti_common.net.backoff import Schedule
 from tests.parti.entities.kinds import GATES, FullError, Log, lines_of
-from tests.parti.entities.tapped import Tapped, until
+from tests.parti.entities.tapped import Tapped
+from tests.support.waiting import until
 
 MISTAKES: dict[str, Any] = {
     "cannot wait for Log.read: use self.tell": lambda me: me.entity(Log, "b").read(),

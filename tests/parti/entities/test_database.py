@@ -14,7 +14,7 @@ from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
 from parti.testing import FakeSidecar
 from tests.parti.entities.kinds import Log
-from tests.parti.entities.tapped import until
+from tests.support.waiting import until
 
 DATABASES = ["sqlite", pytest.param("postgres", marks=pytest.mark.process)]
 

@@ -13,8 +13,8 @@ from parti.entities.stores import store_at, store_from_file
 from parti.entities.testing import Sandbox
 from parti.testing import FakeSidecar
 from tests.parti.entities.kinds import GATES, Log
-from tests.parti.entities.tapped import until
 from tests.support.postgres import running_postgres
+from tests.support.waiting import until
 
 
 @pytest.fixture(autouse=True)

@@ -12,8 +12,8 @@ import asyncpg
 import pytest
 
 from parti.entities.stores import Fence, Saved, Write, store_at
-from tests.parti.entities.tapped import until
 from tests.support.postgres import Postgres
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.process
 PAGE = (Path(__file__).parents[3] / "docs" / "fencing.md").read_text()

@@ -17,7 +17,8 @@ from parti.entities import Cancelled
 from parti.entities import _limits as limits
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import GATES, Log
-from tests.parti.entities.tapped import Tapped, until
+from tests.parti.entities.tapped import Tapped
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from decimal import Decimal

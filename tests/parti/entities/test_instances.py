@@ -11,7 +11,7 @@ import parti
 from parti.entities import _limits as limits
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import GATES, Log
-from tests.parti.entities.tapped import until
+from tests.support.waiting import until
 
 TASKS: list[asyncio.Task] = []
 

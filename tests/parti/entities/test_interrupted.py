@@ -8,7 +8,8 @@ import pytest
 
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import GATES, Log
-from tests.parti.entities.tapped import Gate, until
+from tests.parti.entities.tapped import Gate
+from tests.support.waiting import until
 
 
 class Report(Log):

@@ -18,7 +18,8 @@ from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import GATES
 from tests.parti.entities.ledger import Ledger, entry_rows
-from tests.parti.entities.tapped import Tapped, until
+from tests.parti.entities.tapped import Tapped
+from tests.support.waiting import until
 
 both_databases = pytest.mark.parametrize(
     "url", ["sqlite", pytest.param("postgres", marks=pytest.mark.process)], indirect=True

@@ -14,8 +14,9 @@ from parti.entities.stores import Fence, Saved, Window, Write, store_at
 from parti.entities.stores.postgres import PostgresStore
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import Log
-from tests.parti.entities.tapped import execute, until
+from tests.parti.entities.tapped import execute
 from tests.support.postgres import running_postgres, running_replicated, through_pgbouncer
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 FENCE = Fence(1, 0, 1, 10)

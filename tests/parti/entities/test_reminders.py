@@ -13,7 +13,8 @@ from parti.entities._runtime.records import due_row
 from parti.entities.stores import Page
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import Diary, Log, lines_of
-from tests.parti.entities.tapped import Tapped, until
+from tests.parti.entities.tapped import Tapped
+from tests.support.waiting import until
 
 
 class Ticker(Log):

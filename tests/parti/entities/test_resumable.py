@@ -17,7 +17,8 @@ from parti.entities import _limits as limits
 from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import GATES, Log
-from tests.parti.entities.tapped import Tapped, until
+from tests.parti.entities.tapped import Tapped
+from tests.support.waiting import until
 
 RUNS: Counter[str] = Counter()
 SCRIPTS: list[str] = []  # the words of each run; the last entry serves all later runs

@@ -11,7 +11,8 @@ import pytest
 import parti
 from parti.entities.testing import Sandbox
 from parti_common.formats.entity_calls import ROUTE_HEADER
-from tests.parti.entities.tapped import Tapped, until
+from tests.parti.entities.tapped import Tapped
+from tests.support.waiting import until
 
 
 class Lot(parti.Entity):

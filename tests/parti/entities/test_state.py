@@ -17,7 +17,8 @@ import parti
 from parti.entities.stores import store_at
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import Log
-from tests.parti.entities.tapped import Tapped, until
+from tests.parti.entities.tapped import Tapped
+from tests.support.waiting import until
 
 
 class Address(pydantic.BaseModel):

@@ -11,7 +11,8 @@ import parti
 from parti.entities.stores import Fence
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import GATES, Log, lines_of
-from tests.parti.entities.tapped import Real, Tapped, execute, until
+from tests.parti.entities.tapped import Real, Tapped, execute
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.parametrize(
     "url", ["sqlite", pytest.param("postgres", marks=pytest.mark.process)], indirect=True

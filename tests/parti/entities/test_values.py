@@ -21,7 +21,7 @@ import parti
 from parti.entities._model.kinds import kind_for
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import Log
-from tests.parti.entities.tapped import until
+from tests.support.waiting import until
 
 pack, unpack = msgspec.msgpack.encode, msgspec.msgpack.decode
 

@@ -11,7 +11,8 @@ from parti._values import boottime_ms
 from parti.entities import _limits as limits
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import GATES, Log
-from tests.parti.entities.tapped import Tapped, until
+from tests.parti.entities.tapped import Tapped
+from tests.support.waiting import until
 
 
 async def test_a_queued_turn_does_not_begin_without_the_lease(box: Sandbox) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import signal
 import sys
-import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -21,16 +20,9 @@ from parti_cli.dev.processes import (
     spawn,
     wait_ended,
 )
+from tests.support.waiting import wait_until
 
 _SLEEPER = (sys.executable, "-c", "import signal; signal.pause()")
-
-
-def wait_for(condition: object) -> None:
-    assert callable(condition)
-    deadline = time.monotonic() + 10
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.005)
 
 
 @pytest.fixture
@@ -55,10 +47,10 @@ def test_a_reused_pid_is_not_signalled(sleeper: Process) -> None:
 
 def test_pause_and_resume_are_seen(sleeper: Process) -> None:
     send_signal(sleeper, signal.SIGSTOP)
-    wait_for(lambda: is_paused(sleeper))
+    wait_until(lambda: is_paused(sleeper))
     assert is_running(sleeper)
     send_signal(sleeper, signal.SIGCONT)
-    wait_for(lambda: not is_paused(sleeper))
+    wait_until(lambda: not is_paused(sleeper))
 
 
 def test_wait_ended_times_out(sleeper: Process) -> None:
@@ -73,7 +65,7 @@ def test_a_signal_reaches_the_children_of_the_process(tmp_path: Path) -> None:
     log = tmp_path / "log"
     script = f"{sys.executable} -c 'import signal; signal.pause()' & echo $!; wait"
     process = spawn(("sh", "-c", script), log=log, environment=os.environ)
-    wait_for(lambda: log.read_text().endswith("\n"))
+    wait_until(lambda: log.read_text().endswith("\n"))
     grandchild = identify(int(log.read_text()))
     assert grandchild is not None
     send_signal(process, signal.SIGKILL)

@@ -16,8 +16,8 @@ from parti_common.streams.framing import FrameKind
 from parti_common.streams.sockets import dial
 from parti_shard.errors import Failure, PartiError
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS
-from tests.parti_sidecar.api_clients import until
 from tests.parti_sidecar.raw_streams import RawStream
+from tests.support.waiting import until
 
 BYTES_MAX = 4 << 20
 

@@ -18,8 +18,8 @@ from parti_proto import errors_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS
 from parti_sidecar.rpc.status import detail_of
-from tests.parti_sidecar.api_clients import until
 from tests.parti_sidecar.raw_streams import ACCEPTED, DATA, END, HELLO, RawStream, frame
+from tests.support.waiting import until
 
 LIMIT_S = 5.0
 

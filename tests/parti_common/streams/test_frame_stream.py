@@ -15,8 +15,8 @@ from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiErro
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS
 from parti_sidecar.rpc.status import INTERNAL_TEXT
 from tests.parti_common.streams.stream_harness import User, listening, on_uvloop, pair, raw_stream
-from tests.parti_sidecar.api_clients import until
 from tests.parti_sidecar.raw_streams import DATA, END, PING, PONG, RawStream, frame
+from tests.support.waiting import until
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1:0", "[::1]:0"])

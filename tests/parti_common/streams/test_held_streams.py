@@ -14,8 +14,8 @@ from parti_common.streams import frame_stream
 from parti_shard.errors import Failure, PartiError, Reason
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS
 from tests.parti_common.streams.stream_harness import on_uvloop, raw_stream
-from tests.parti_sidecar.api_clients import until
 from tests.parti_sidecar.raw_streams import DATA, END, frame
+from tests.support.waiting import until
 
 
 @pytest.mark.parametrize("on", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])

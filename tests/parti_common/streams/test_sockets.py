@@ -13,7 +13,7 @@ from parti_common.net.grpc_transport import listen_for_streams
 from parti_common.streams import sockets
 from parti_common.streams.sockets import dial, dial_unix, tune
 from tests.parti_common.streams.stream_harness import on_uvloop
-from tests.parti_sidecar.api_clients import until
+from tests.support.waiting import until
 
 
 class _Tuned(asyncio.Protocol):

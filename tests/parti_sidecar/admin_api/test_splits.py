@@ -7,7 +7,8 @@ import pytest
 from parti_shard.errors import PartiError
 from parti_sidecar.admin_api import splits
 from tests.parti_shard.state_machine.test_splits import regrant, splitting
-from tests.parti_sidecar.driver_harness import drivers, until
+from tests.parti_sidecar.driver_harness import drivers
+from tests.support.waiting import until
 
 
 def test_a_second_split_is_refused_with_the_progress_of_the_first() -> None:

@@ -18,8 +18,9 @@ from parti_shard.limits import RouterLimits
 from parti_sidecar.app_api import router_service, send_stream, table_watch
 from parti_sidecar.rpc.deadlines import DEADLINE_MARGIN_MS, timeout_ms_of
 from parti_sidecar.rpc.status import failure_from
-from tests.parti_sidecar.api_clients import LIMIT_S, Client, EchoWorker, ends_with, until
+from tests.parti_sidecar.api_clients import LIMIT_S, Client, EchoWorker, ends_with
 from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster, Node, StubSidecar
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.usefixtures("either_app_server")
 

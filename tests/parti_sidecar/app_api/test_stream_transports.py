@@ -25,7 +25,7 @@ from parti_sidecar.process.grpc_servers import ApiServers, ApiSettings
 from parti_sidecar.rpc import socket_listener
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.status import INTERNAL_TEXT
-from tests.parti_sidecar.api_clients import Client, EchoWorker, until
+from tests.parti_sidecar.api_clients import Client, EchoWorker
 from tests.parti_sidecar.driver_harness import drivers
 from tests.parti_sidecar.raw_streams import (
     ACCEPTED,
@@ -38,6 +38,7 @@ from tests.parti_sidecar.raw_streams import (
     frame,
 )
 from tests.parti_sidecar.stub_sidecar import ANY_PORTS, CLUSTER, FakeCluster, Node, StubSidecar
+from tests.support.waiting import until
 
 PARTITIONS = 4
 SEND = stream_pb2.APP_STREAM_KIND_SEND

@@ -15,8 +15,9 @@ from parti_shard.errors import Executed, Reason
 from parti_sidecar.app_api.worker_service import CREDITS_MAX
 from parti_sidecar.process.grpc_servers import ApiSettings
 from parti_sidecar.rpc import grpc_streams
-from tests.parti_sidecar.api_clients import Client, EchoWorker, ends_with, until
+from tests.parti_sidecar.api_clients import Client, EchoWorker, ends_with
 from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.usefixtures("either_app_server")
 

@@ -27,8 +27,8 @@ from tests.parti_sidecar.driver_harness import (
     applicant,
     drivers,
     refusal,
-    until,
 )
+from tests.support.waiting import until
 
 ME = MemberId(1)
 TTL_MS = LeaseTimes().ttl_ms

@@ -17,7 +17,8 @@ from parti_sidecar.driver.driver import Driver
 from parti_sidecar.membership import drain, leader_transfer
 from parti_sidecar.membership.removal import RemovedError
 from parti_sidecar.storage.base import WriteFailed
-from tests.parti_sidecar.driver_harness import DirectLinks, DriverHarness, drivers, until
+from tests.parti_sidecar.driver_harness import DirectLinks, DriverHarness, drivers
+from tests.support.waiting import until
 
 ME = MemberId(1)
 TTL_MS = LeaseTimes().ttl_ms

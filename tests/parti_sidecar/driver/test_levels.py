@@ -16,8 +16,9 @@ from parti_shard.limits import PROTOCOL_VERSION
 from parti_sidecar.admin_api.levels import level_reply, raise_ordered
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.running.peers import PeerHandshake
-from tests.parti_sidecar.driver_harness import DriverHarness, Run, applicant, drivers, until
+from tests.parti_sidecar.driver_harness import DriverHarness, Run, applicant, drivers
 from tests.support.memory_storage import MemoryStorage
+from tests.support.waiting import until
 
 ME, TWO = MemberId(1), MemberId(2)
 WORDS = "this cluster is at level 2: run parti 0.2 or later here"

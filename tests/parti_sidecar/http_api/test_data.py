@@ -22,7 +22,8 @@ from parti_sidecar.http_api.exchange import HttpRequest, failure_response
 from parti_sidecar.http_api.local_callers import why_not_local
 from parti_sidecar.http_api.server import CONNECTIONS_MAX, HttpServer
 from parti_sidecar.kv_api.calls import KvCalls
-from tests.parti_sidecar.driver_harness import drivers, until
+from tests.parti_sidecar.driver_harness import drivers
+from tests.support.waiting import until
 
 CONNECTIONS_HELD_MAX = 48
 

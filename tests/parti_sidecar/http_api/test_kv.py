@@ -18,7 +18,8 @@ from parti_sidecar.http_api.server import HttpServer
 from parti_sidecar.kv_api import watches as watches_module
 from parti_sidecar.kv_api.calls import KvCalls
 from parti_sidecar.kv_api.watches import Watches
-from tests.parti_sidecar.driver_harness import drivers, until
+from tests.parti_sidecar.driver_harness import drivers
+from tests.support.waiting import until
 
 
 @dataclass

@@ -14,8 +14,8 @@ from parti_sidecar.http_api import batches, connection
 from parti_sidecar.http_api.message_headers import to_http
 from parti_sidecar.http_api.server import CONNECTIONS_MAX, LOCAL_CONNECTIONS_MAX, HttpServer
 from parti_sidecar.process.open_files import connections_for, http_connections_for
-from tests.parti_sidecar.driver_harness import until
 from tests.parti_sidecar.http_rig import running
+from tests.support.waiting import until
 
 POST = b"POST /v1/send?key=a HTTP/1.1\r\nHost: localhost\r\n"
 TRACE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"

@@ -9,8 +9,8 @@ from parti_shard.errors import Executed, Reason
 from parti_shard.state_machine.commands import Raise, Split
 from parti_sidecar.app_api.unary_sends import Outcome
 from parti_sidecar.config.settings import WorkerOrder
-from tests.parti_sidecar.driver_harness import until
 from tests.parti_sidecar.http_rig import failure_of, running
+from tests.support.waiting import until
 
 
 async def test_a_move_waits_for_a_long_request_and_the_next_runs_after_it() -> None:

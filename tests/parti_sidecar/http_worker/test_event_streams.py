@@ -21,8 +21,8 @@ from parti_sidecar.app_api.reply_stream import ReplyStream
 from parti_sidecar.app_api.unary_sends import SendRequest
 from parti_sidecar.config.settings import WorkerOrder
 from parti_sidecar.http_worker.event_stream import EventStream
-from tests.parti_sidecar.driver_harness import until
 from tests.parti_sidecar.http_rig import Received, Rig, running
+from tests.support.waiting import until
 
 HEAD = b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream; charset=utf-8\r\n"
 CHUNKED = HEAD + b"Transfer-Encoding: chunked\r\n\r\n"

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from parti_shard.state_machine.policy import LoadBy, Policy
-from tests.parti_sidecar.driver_harness import until
 from tests.parti_sidecar.http_rig import Rig, running
+from tests.support.waiting import until
 
 
 async def reported(rig: Rig, after_ms: int) -> dict[int, int]:

@@ -15,8 +15,8 @@ from parti_sidecar.app_api.unary_sends import Outcome
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.http_worker import bridge
 from parti_sidecar.http_worker.attachment import FINISH_MS
-from tests.parti_sidecar.driver_harness import until
 from tests.parti_sidecar.http_rig import failure_of, running
+from tests.support.waiting import until
 
 SILENT, HEALTHY = Response(), Response()
 HEALTHY.status = 200

@@ -13,8 +13,8 @@ from parti_shard.errors import Executed, Reason
 from parti_sidecar.app_api.unary_sends import Outcome
 from parti_sidecar.config.settings import BusyRule
 from parti_sidecar.http_worker.answers import retry_after_ms
-from tests.parti_sidecar.driver_harness import until
 from tests.parti_sidecar.http_rig import failure_of, running
+from tests.support.waiting import until
 
 UNKNOWN = (Reason.WORKER_LOST, Executed.UNKNOWN)
 

@@ -18,8 +18,9 @@ from parti_sidecar.process.grpc_servers import ApiServers, ApiSettings
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.status import failure_of
 from tests.parti_sidecar.api_clients import Client
-from tests.parti_sidecar.driver_harness import drivers, until
+from tests.parti_sidecar.driver_harness import drivers
 from tests.parti_sidecar.stub_sidecar import ANY_PORTS
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.usefixtures("either_app_server")
 

@@ -29,8 +29,9 @@ from parti_sidecar.membership.removal import RemovedError
 from parti_sidecar.peer_api.handshake import LocalPeer, handshake_failure
 from parti_sidecar.running.peers import PeerHandshake
 from parti_sidecar.storage.base import Identity, WriteFailed
-from tests.parti_sidecar.driver_harness import DriverHarness, Run, drivers, until
+from tests.parti_sidecar.driver_harness import DriverHarness, Run, drivers
 from tests.support.memory_storage import MemoryDisk, MemoryStorage
+from tests.support.waiting import until
 
 ONE, TWO, THREE = MemberId(1), MemberId(2), MemberId(3)
 FIRST = Order("c", 1)

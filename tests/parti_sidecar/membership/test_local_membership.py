@@ -21,9 +21,9 @@ from tests.parti_sidecar.driver_harness import (
     applicant_of,
     drivers,
     refusal,
-    until,
 )
 from tests.support.memory_storage import MemoryStorage
+from tests.support.waiting import until
 
 ME = MemberId(1)
 TTL_MS = LeaseTimes().ttl_ms

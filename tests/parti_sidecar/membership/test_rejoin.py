@@ -16,7 +16,8 @@ from parti_sidecar.membership import forced_quorum, rejoin
 from parti_sidecar.membership.join import Joiner
 from parti_sidecar.membership.rejoin import rediscover_leader
 from parti_sidecar.membership.removal import RemovedError
-from tests.parti_sidecar.driver_harness import DriverHarness, drivers, until
+from tests.parti_sidecar.driver_harness import DriverHarness, drivers
+from tests.support.waiting import until
 
 TWO = MemberId(2)
 

@@ -33,8 +33,9 @@ from parti_sidecar.kv_api.calls import KvCalls, Once, Write
 from parti_sidecar.membership.forced_quorum import Order, execute_order
 from parti_sidecar.membership.initial_state import resumed
 from parti_sidecar.membership.restore import RestoreRefusedError
-from tests.parti_sidecar.driver_harness import DriverHarness, Run, drivers, refusal, until
+from tests.parti_sidecar.driver_harness import DriverHarness, Run, drivers, refusal
 from tests.support.memory_storage import MemoryStorage
+from tests.support.waiting import until
 
 
 @pytest.fixture

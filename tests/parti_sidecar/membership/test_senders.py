@@ -16,7 +16,8 @@ from parti_sidecar.config.kinds import LABEL, BadValueError
 from parti_sidecar.config.settings import Role
 from parti_sidecar.membership import admission, initial_state
 from parti_sidecar.running.sidecar import Applicant
-from tests.parti_sidecar.driver_harness import DriverHarness, applicant, drivers, until
+from tests.parti_sidecar.driver_harness import DriverHarness, applicant, drivers
+from tests.support.waiting import until
 
 
 @pytest.fixture

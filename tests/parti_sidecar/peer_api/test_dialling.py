@@ -16,9 +16,9 @@ from parti_sidecar.peer_api import dialling
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.link import LinkStats
 from parti_sidecar.peer_api.raft_link import FramesLink
-from tests.parti_sidecar.api_clients import until
 from tests.parti_sidecar.raw_streams import ACCEPTED, DATA, RawStream, frame
 from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster, StubSidecar
+from tests.support.waiting import until
 
 ONE, TWO = MemberId(1), MemberId(2)
 

@@ -22,10 +22,11 @@ from parti_sidecar.peer_api import dialling, link, raft_link
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.outbound_links import PeerLinks
 from parti_sidecar.rpc.grpc_streams import StreamBrokenError
-from tests.parti_sidecar.api_clients import Client, EchoWorker, until
+from tests.parti_sidecar.api_clients import Client, EchoWorker
 from tests.parti_sidecar.raw_streams import RawStream, hello
 from tests.parti_sidecar.stub_sidecar import ANY_PORTS, CLUSTER, FakeCluster, Node, StubSidecar
 from tests.support.certificates import authority, folder
+from tests.support.waiting import until
 
 TWO = MemberId(2)
 PARTITIONS = 4

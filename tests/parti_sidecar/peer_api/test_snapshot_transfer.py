@@ -27,8 +27,9 @@ from parti_sidecar.peer_api.snapshot_transfer import (
     SnapshotKey,
     SnapshotReceiver,
 )
-from tests.parti_sidecar.api_clients import Client, ends_with, until
+from tests.parti_sidecar.api_clients import Client, ends_with
 from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster, Node, StubSidecar
+from tests.support.waiting import until
 
 ONE, TWO = MemberId(1), MemberId(2)
 

@@ -36,9 +36,10 @@ from parti_sidecar.tls.stats import ListenerStats
 from tests.parti_common.streams.stream_harness import on_uvloop
 from tests.parti_http2.caller import RESPONSE, headers
 from tests.parti_http2.echo import OPENING, data, frame
-from tests.parti_sidecar.api_clients import LIMIT_S, ends_with, until
+from tests.parti_sidecar.api_clients import LIMIT_S, ends_with
 from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster
 from tests.support.certificates import authority, folder
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.usefixtures("patient_dials")
 

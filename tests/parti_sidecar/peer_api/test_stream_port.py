@@ -18,8 +18,8 @@ from parti_shard.ids import MemberId
 from parti_sidecar.config.settings import GrpcServer, SidecarConfig
 from parti_sidecar.peer_api import link, outbound_links
 from parti_sidecar.process.grpc_servers import ApiAddresses, ApiSettings
-from tests.parti_sidecar.api_clients import until
 from tests.parti_sidecar.stub_sidecar import ANY_PORTS, FakeCluster
+from tests.support.waiting import until
 
 TWO = MemberId(2)
 FRAMED = ApiSettings(peer_server=GrpcServer.GRPCIO)

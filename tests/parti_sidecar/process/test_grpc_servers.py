@@ -25,8 +25,9 @@ from parti_sidecar.rpc import http2_server
 from parti_sidecar.rpc.guard import snake_case
 from parti_sidecar.rpc.meter import BUCKET_BOUNDS_SECONDS, RpcMeter
 from parti_sidecar.rpc.status import INTERNAL_TEXT
-from tests.parti_sidecar.api_clients import Client, ends_with, until
+from tests.parti_sidecar.api_clients import Client, ends_with
 from tests.parti_sidecar.stub_sidecar import ANY_PORTS, FakeCluster, Node
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.usefixtures("either_app_server")
 

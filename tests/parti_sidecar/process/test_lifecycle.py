@@ -11,7 +11,6 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -22,6 +21,7 @@ from parti_sidecar.process import lifecycle
 from parti_sidecar.process.address_file import ADDRESSES_NAME, BoundAddresses
 from parti_sidecar.process.lifecycle import live
 from parti_sidecar.process.supervisor import Supervisor, TaskFailedError
+from tests.support.waiting import wait_until
 
 DEADLINE_S = 10.0
 BOUND = BoundAddresses(app="127.0.0.1:1", peer="127.0.0.1:2", admin="[::1]:3", http="127.0.0.1:4")
@@ -220,7 +220,7 @@ def test_a_second_signal_leaves_at_once(tmp_path: Path, second: signal.Signals) 
         env=environ,
     )
     try:
-        wait_for((tmp_path / ADDRESSES_NAME).exists)
+        wait_until((tmp_path / ADDRESSES_NAME).exists)
         process.send_signal(signal.SIGTERM)
         assert process.stdout is not None
         assert process.stdout.readline() == "draining\n"
@@ -235,10 +235,3 @@ def test_a_second_signal_leaves_at_once(tmp_path: Path, second: signal.Signals) 
 
 def names_in(directory: Path) -> set[str]:
     return {path.name for path in directory.iterdir()}
-
-
-def wait_for(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + DEADLINE_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)

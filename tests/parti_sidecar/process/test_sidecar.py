@@ -12,7 +12,8 @@ from parti_sidecar.membership import drain
 from parti_sidecar.metrics.meters import Meters
 from parti_sidecar.process.grpc_servers import ApiServers
 from parti_sidecar.process.sidecar import Sidecar
-from tests.parti_sidecar.driver_harness import FAST, drivers, until
+from tests.parti_sidecar.driver_harness import FAST, drivers
+from tests.support.waiting import until
 
 ANY_PORT = "127.0.0.1:0"
 CONFIG = replace(

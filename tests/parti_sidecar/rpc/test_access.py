@@ -22,8 +22,8 @@ from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.tls.listeners import TlsListeners
 from parti_sidecar.tls.reloading import Tls
 from parti_sidecar.tls.stats import ListenerStats
-from tests.parti_sidecar.api_clients import until
 from tests.support.certificates import authority, folder
+from tests.support.waiting import until
 
 ADMIN = admin_pb2.DESCRIPTOR.services_by_name["Admin"]
 PEER = peer_pb2.DESCRIPTOR.services_by_name["Peer"]

@@ -28,9 +28,10 @@ from parti_sidecar.config.settings import GrpcServer
 from parti_sidecar.process.grpc_servers import ApiSettings
 from parti_sidecar.rpc import http2_server
 from parti_sidecar.rpc.status import INTERNAL_TEXT
-from tests.parti_sidecar.api_clients import LIMIT_S, Client, EchoWorker, until
+from tests.parti_sidecar.api_clients import LIMIT_S, Client, EchoWorker
 from tests.parti_sidecar.stub_sidecar import FakeCluster
 from tests.support.raw_http2 import connect, message
+from tests.support.waiting import until
 
 GZIP = ("grpc-encoding", "gzip")
 SEND = app_pb2.SendRequest(partition=0, payload=b"hello")

@@ -18,7 +18,6 @@ from parti_sidecar.peer_api.inbound_streams import Members
 from parti_sidecar.process.grpc_servers import ApiServers, ApiSettings
 from parti_sidecar.rpc import socket_listener
 from parti_sidecar.rpc.status import INTERNAL_TEXT, failure_from
-from tests.parti_sidecar.api_clients import until
 from tests.parti_sidecar.raw_streams import (
     ACCEPTED,
     DATA,
@@ -32,6 +31,7 @@ from tests.parti_sidecar.raw_streams import (
     hello,
 )
 from tests.parti_sidecar.stub_sidecar import ANY_PORTS, CLUSTER, FakeCluster, Node, StubSidecar
+from tests.support.waiting import until
 
 TWO = MemberId(2)
 FRAMES, FORWARD = peer_pb2.STREAM_KIND_FRAMES, peer_pb2.STREAM_KIND_FORWARD

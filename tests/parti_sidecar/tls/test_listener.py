@@ -31,8 +31,8 @@ from parti_sidecar.tls.listeners import TlsListeners
 from parti_sidecar.tls.reloading import Tls
 from parti_sidecar.tls.stats import ListenerStats
 from tests.parti_common.streams.stream_harness import on_uvloop
-from tests.parti_sidecar.api_clients import until
 from tests.support.certificates import CLUSTER, authority, folder, servers_only
+from tests.support.waiting import until
 
 METHOD = "/t.T/WhoAmI"
 HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes((0, 0, 0, 4, 0, 0, 0, 0, 0))
