@@ -11,6 +11,8 @@ from parti_cli.dev.launching import import_path_environment
 from parti_sidecar.config.kinds import BadValueError
 from parti_sidecar.config.settings import EvictPath, GatewaySettings, Routes, ServerUrl
 from parti_sidecar.config.sources import ConfigError, load_config, parse_arguments
+from parti_sidecar.gateway.service import GatewayService
+from parti_sidecar.metrics.meters import Meters
 
 GRPC = "--gateway-protocol=gRPC"
 ROUTE = '[{"path":"/a","header":"X"}]'
@@ -79,6 +81,19 @@ def test_paths_and_routes_must_fit_the_protocol(flags, named):
 )
 def test_the_default_wait_for_an_owner_outlasts_a_graceful_move(given, wait_ms):
     assert GatewaySettings(**given).gateway_longest_wait_ms == wait_ms
+
+
+@pytest.mark.parametrize(("wait", "warns"), [("5500ms", True), ("6s", False)])
+def test_a_wait_that_a_graceful_move_can_outlast_gives_a_warning(caplog, wait, warns):
+    flags = [
+        "--data-dir=d",
+        "--role=router",
+        "--gateway-routes=/{key}",
+        f"--gateway-wait-ms={wait}",
+    ]
+    config = load_config(parse_arguments([*flags, "--gateway-address=127.0.0.1:0"], ""), {})
+    GatewayService(config, None, Meters()).close()
+    assert ("gateway_wait_ms" in caplog.text) == warns
 
 
 def test_the_gateway_process_does_not_import_grpc():
