@@ -21,7 +21,8 @@ from parti_cli.dev import launching
 from parti_cli.dev.cluster import DevCluster
 from parti_cli.dev.processes import Process, identify, is_running, send_signal, spawn, wait_ended
 from parti_cli.dev.state import DEFAULT_DIRECTORY, ClusterFiles, ClusterState
-from tests.parti_cli.test_dev_commands import dev, processes, until
+from tests.parti_cli.test_dev_commands import dev, processes
+from tests.support.waiting import wait_until
 
 _STUB = (sys.executable, str(Path(__file__).with_name("stub_sidecar.py")))
 _SLEEP = ("sleep", "600")
@@ -52,7 +53,7 @@ def test_status_finds_the_ports_after_an_interrupted_add(
     cluster.up(1)
     monkeypatch.setattr(launching, "wait_for_addresses", interrupt)
     assert dev("add").exit_code == 130
-    until((cluster.files.data_directory("m2") / "addresses.json").exists)
+    wait_until((cluster.files.data_directory("m2") / "addresses.json").exists)
     assert dev("status").stdout.count("http://127.0.0.1:3") == 2
 
 
@@ -72,7 +73,7 @@ def orphan(cluster: DevCluster, first: str = "pass") -> Process:
     program = f"import os, signal, time; os.fork() and os._exit(0); {first}; "
     cluster.up(1, worker=(sys.executable, "-c", program + "print(os.getpid()); time.sleep(600)"))
     log = cluster.files.log("m1", "worker")
-    until(lambda: log.read_text().endswith("\n"))
+    wait_until(lambda: log.read_text().endswith("\n"))
     assert wait_ended(processes(cluster)[1], _DEADLINE_S)
     child = identify(int(log.read_text()))
     assert child is not None
@@ -125,7 +126,7 @@ def test_a_missing_quorum_is_reported_before_the_wait(
     cluster.kill("m2")
     assert "quorum" not in dev("restart", "m1").stderr
     cluster.pause("m3")
-    until(lambda: cluster.answering() == ["m1"])
+    wait_until(lambda: cluster.answering() == ["m1"])
     assert "quorum" not in dev("restart", "m2").stderr
     for line in ("restart m1", "add", "stop m1", "remove m1"):
         stderr = dev(*line.split()).stderr
