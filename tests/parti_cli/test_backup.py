@@ -219,6 +219,13 @@ def test_a_newest_backup_that_does_not_continue_another_cluster_is_reported(
         assert (up.exit_code, names[0] in up.stderr) == (1, True)
 
 
+def test_a_file_that_is_named_gz_is_written_compressed(run: Run, tmp_path: Path) -> None:
+    saved, copied = tmp_path / "saved.backup.gz", tmp_path / "copied.gz"
+    assert run("backup", "save", str(saved)).exit_code == 0
+    assert CliRunner().invoke(root, ["backup", "copy", str(saved), str(copied)]).exit_code == 0
+    assert [gzip.decompress(path.read_bytes()) for path in (saved, copied)] == [FILE, FILE]
+
+
 def test_a_gzipped_backup_is_read_from_a_file_a_directory_and_standard_input(
     tmp_path: Path,
 ) -> None:

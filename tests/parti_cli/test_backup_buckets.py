@@ -6,11 +6,14 @@ import gzip
 import json
 import os
 import secrets
+import ssl
 import subprocess
 import sys
 import threading
+from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from socketserver import StreamRequestHandler
 
 import pytest
 
@@ -69,7 +72,8 @@ def test_a_backup_is_saved_shown_and_pruned_beside_another_clusters(run, s3):
     saved = run("backup", "save", "--keep", "2", s3.url, "-o", "json")
     assert json.loads(saved.stdout)["file"] == f"{s3.url}/{NAME}"
     assert s3.objects() == {**stay, NAME: FILE}
-    for url in (s3.url, f"{s3.url}/", f"{s3.url}/{NAME}", s3.url.replace("s3:", "S3:")):
+    doubled = s3.url.replace("/shop", "//shop")
+    for url in (s3.url, f"{s3.url}/", f"{s3.url}/{NAME}", s3.url.replace("s3:", "S3:"), doubled):
         assert run("backup", "show", url, "-o", "json").stdout == saved.stdout
     assert "cluster lost" in run("backup", "show", s3.url).stderr
 
@@ -162,17 +166,85 @@ class Refusing(BaseHTTPRequestHandler):
         pass
 
 
+@contextmanager
+def serving(handler, tls=None):
+    """Run an HTTP server on loopback, and yield its URL."""
+    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as http:
+        if tls is not None:
+            http.socket = tls.wrap_socket(http.socket, server_side=True)
+        threading.Thread(target=http.serve_forever, args=(0.01,), daemon=True).start()
+        try:
+            yield f"{'https' if tls else 'http'}://127.0.0.1:{http.server_port}"
+        finally:
+            http.shutdown()
+
+
 @pytest.mark.parametrize("scheme", ["s3", "gs", "az"])
 def test_a_refusal_names_its_cause_without_credentials(run, monkeypatch, scheme):
-    with ThreadingHTTPServer(("127.0.0.1", 0), Refusing) as refusing:
-        threading.Thread(target=refusing.serve_forever, args=(0.01,), daemon=True).start()
-        point_clients_at(f"http://127.0.0.1:{refusing.server_port}", monkeypatch)
+    with serving(Refusing) as endpoint:
+        point_clients_at(endpoint, monkeypatch)
         results = [run("backup", verb, f"{scheme}://bucket/orders") for verb in ("save", "show")]
-        refusing.shutdown()
     for result in results:
         assert (result.exit_code, "403 Forbidden: (Denied)" in result.stderr) == (1, True)
         for secret in (SECRET_KEY, "Signature", "SharedKey", "?"):
             assert secret not in result.stderr
+
+
+class WithoutRanges(BaseHTTPRequestHandler):
+    """Answers every GET with status 200 and a whole backup, even if it asks for a range."""
+
+    data = b"".join(encode_backup(SUMMARY, [bytes(100_000)]))
+
+    def do_GET(self):
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(self.data)))
+        self.end_headers()
+        self.wfile.write(self.data)
+
+    def log_message(self, *_):
+        pass
+
+
+def test_the_beginning_of_a_backup_is_read_from_a_server_that_ignores_ranges(monkeypatch):
+    with serving(WithoutRanges) as endpoint:
+        point_clients_at(endpoint, monkeypatch)
+        beginning = locations.locate("s3://bucket/a").directory.open(NAME, 20_000).read()
+    assert beginning == WithoutRanges.data[:20_000]
+
+
+def test_a_private_ca_is_trusted_only_if_a_variable_names_it(run, monkeypatch, tmp_path):
+    certificate, key = tmp_path / "tls.crt", tmp_path / "tls.key"
+    request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=s3"
+    request += " -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
+    command = [*request.split(), "-out", certificate, "-keyout", key]
+    subprocess.run(command, check=True, capture_output=True, timeout=60)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(certificate, key)
+
+    def show(**variables):
+        with monkeypatch.context() as patch:
+            for name, path in variables.items():
+                patch.setenv(name, str(path))
+            return run("backup", "show", f"s3://bucket/{NAME}")
+
+    monkeypatch.delenv("SSL_CERT_DIR", raising=False)
+    with serving(WithoutRanges, tls) as endpoint:
+        point_clients_at(endpoint, monkeypatch)
+        assert "name its file in AWS_CA_BUNDLE" in show().stderr
+        assert show(AWS_CA_BUNDLE=certificate).exit_code == 0
+        assert show(SSL_CERT_FILE=certificate).exit_code == 0
+        assert "check SSL_CERT_FILE" in show(SSL_CERT_FILE=tmp_path / "missing").stderr
+
+
+def test_https_to_a_server_without_tls_is_explained(run, monkeypatch):
+    class Plain(StreamRequestHandler):
+        def handle(self):
+            self.request.recv(1 << 16)
+            self.wfile.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+
+    with serving(Plain) as endpoint:
+        point_clients_at(endpoint.replace("http:", "https:"), monkeypatch)
+        assert "does not speak TLS" in run("backup", "show", "s3://bucket/a").stderr
 
 
 @pytest.mark.parametrize(
@@ -185,6 +257,8 @@ def test_a_refusal_names_its_cause_without_credentials(run, monkeypatch, scheme)
             "AWS_SECRET_ACCESS_KEY begins or",
         ),
         ("s3://bucket/a", {"AWS_ENDPOINT_URL": "127.0.0.1:1"}, "AWS_ENDPOINT_URL must begin"),
+        ("s3://bucket/a", {"AWS_CA_BUNDLE": "/no/ca.crt"}, "AWS_CA_BUNDLE names /no/ca.crt"),
+        ("s3://bucket/a", {"AWS_ACCESS_KEY_ID": "bucket"}, f"{CLOSED}/bucket"),
         ("s3://key:hunter2@bucket/a", {}, "s3://BUCKET/PATH"),
         ("az://bucket/a?sig=hunter2", {}, "az://BUCKET/PATH"),
         ("https://127.0.0.1:1/a?sig=hunter2", {}, "not with https://"),

@@ -14,19 +14,33 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
 from io import BytesIO
-from typing import BinaryIO, Final
+from pathlib import Path
+from typing import TYPE_CHECKING, BinaryIO, Final
 
-from obstore.exceptions import BaseError, PermissionDeniedError
+from obstore.exceptions import BaseError, GenericError, PermissionDeniedError
 from obstore.store import ObjectStore, from_url
 
 from parti_common.formats.backups import SAVE_S_MAX
+
+if TYPE_CHECKING:
+    from obstore.store import ClientConfig
 
 REQUEST_S_MAX: Final = 30  # for a request that transfers no whole backup
 RETRIES_MAX: Final = 3
 _CAUSE_CHARS_MAX: Final = 500
 _VARIABLE_PREFIXES: Final = {"s3": "AWS_", "gs": "GOOGLE_", "az": "AZURE_"}
-_SECRET_VARIABLE: Final = re.compile(r"(AWS|GOOGLE|AZURE)_\w*(SECRET|KEY|TOKEN|SAS)\w*(?<!_FILE)")
+# A key's id is no secret, and is often a word that also names the server or the bucket.
+_SECRET_VARIABLE: Final = re.compile(
+    r"(AWS|GOOGLE|AZURE)_\w*(SECRET|KEY|TOKEN|SAS)\w*(?<!_FILE)(?<!_KEY_ID)"
+)
 _ENDPOINT_VARIABLE: Final = re.compile(r"\w+_(ENDPOINT|ENDPOINT_URL|ENDPOINT_URL_S3|BASE_URL)")
+# Explanations of failures of TLS, by the words that obstore's errors have for them.
+_TLS_FAILURES: Final = {
+    "UnknownIssuer": "the server's CA is not trusted: name its file in AWS_CA_BUNDLE (S3 only) or"
+    " SSL_CERT_FILE",
+    "InvalidContentType": "the server does not speak TLS: its URL may need http://",
+    "No CA certificates": "no CA certificate was found: check SSL_CERT_FILE",
+}
 
 
 class BucketDirectory:
@@ -54,7 +68,7 @@ class BucketDirectory:
     def open(self, name: str, bytes_max: int | None = None) -> BinaryIO:
         if bytes_max is not None:
             with self._store(REQUEST_S_MAX) as store:
-                return BytesIO(store.get_range(self._prefix + name, start=0, end=bytes_max))
+                return BytesIO(_beginning(store, self._prefix + name, bytes_max))
         with self._store(SAVE_S_MAX) as store:
             return BytesIO(store.get(self._prefix + name).bytes())
 
@@ -71,12 +85,12 @@ class BucketDirectory:
     def _store(self, timeout_s: int) -> Iterator[ObjectStore]:
         """Yield a client whose requests have this timeout, and convert its errors to OSError."""
         _check_variables(_VARIABLE_PREFIXES[self._scheme])
+        options = _client_options(self._scheme, timeout_s)
         try:
             if timeout_s not in self._stores:
                 self._stores[timeout_s] = from_url(
                     self._bucket_url,
-                    # The providers' own endpoints use HTTPS; only a user's variable names HTTP.
-                    client_options={"allow_http": True, "timeout": timedelta(seconds=timeout_s)},
+                    client_options=options,
                     retry_config={
                         "max_retries": RETRIES_MAX,
                         "retry_timeout": timedelta(seconds=REQUEST_S_MAX),
@@ -89,6 +103,34 @@ class BucketDirectory:
             raise OSError(errno.EACCES, _cause(error)) from None
         except (BaseError, OSError, ValueError) as error:
             raise OSError(errno.EIO, _cause(error)) from None
+
+
+def _beginning(store: ObjectStore, key: str, bytes_max: int) -> bytes:
+    """Return the first bytes of an object.
+
+    HTTP lets a server answer a request for a range with status 200, as rclone does. obstore refuses
+    that answer, so the object is then requested whole, and the download is abandoned early.
+    """
+    try:
+        return bytes(store.get_range(key, start=0, end=bytes_max))
+    except GenericError as error:
+        if "non-partial response" not in str(error):
+            raise
+    return bytes(next(store.get(key).stream(min_chunk_size=bytes_max), b""))[:bytes_max]
+
+
+def _client_options(scheme: str, timeout_s: int) -> ClientConfig:
+    """Return the options of obstore's HTTP client. Raises OSError."""
+    # The providers' own endpoints use HTTPS; only a user's variable names HTTP.
+    options: ClientConfig = {"allow_http": True, "timeout": timedelta(seconds=timeout_s)}
+    # obstore ignores this variable of Amazon's own clients.
+    if scheme == "s3" and (path := os.environ.get("AWS_CA_BUNDLE")):
+        try:
+            options["root_certificate"] = Path(path).read_bytes()
+        except OSError as error:
+            # Not ENOENT or EACCES, which callers take for a missing or forbidden backup.
+            raise OSError(errno.EINVAL, f"AWS_CA_BUNDLE names {path}: {error.strerror}") from None
+    return options
 
 
 def _check_variables(prefix: str) -> None:
@@ -114,6 +156,7 @@ def _cause(error: Exception) -> str:
     reasons = reasons or re.findall(
         r'(?:message|error): "([^"]+)"|(InvalidCertificate\(\s*\w+|TimedOut)', details
     )
+    reasons = [why for words, why in _TLS_FAILURES.items() if words in details] or reasons
     text = " ".join([text, *(f"({''.join(reason)})" for reason in reasons[:2])])
     text = re.sub(r"(?<=://)[^/\s]*@|\?\S+", "", text)  # a URL's user and query
     for name, value in os.environ.items():

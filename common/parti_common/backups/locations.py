@@ -9,6 +9,7 @@ All functions raise BackupError.
 
 from __future__ import annotations
 
+import gzip
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -92,7 +93,7 @@ def locate(text: str) -> Location:
     except ImportError as error:
         raise BackupError(f"{scheme}:// {why_not_imported('object-storage', error)}") from None
     prefix, _, name = key.rpartition("/") if key.endswith(_FILE_ENDINGS) else (key, "", "")
-    return Location(BucketDirectory(scheme, bucket, prefix.strip("/")), name)
+    return Location(BucketDirectory(scheme, bucket, re.sub("/+", "/", prefix).strip("/")), name)
 
 
 def is_empty(text: str) -> bool:
@@ -128,8 +129,13 @@ def read(text: str) -> Found:
 
 
 def save(location: Location, summary: Summary, data: bytes | bytearray) -> Location:
-    """Write a backup, and return where it is. In a directory, it is named after its time."""
+    """Write a backup, and return where it is. In a directory, it is named after its time.
+
+    A file whose name ends in .gz is compressed, so that gunzip accepts it.
+    """
     directory, name = location
+    if name.endswith(".gz"):
+        data = gzip.compress(data, compresslevel=1)
     if not name:
         location = Location(directory, backups.file_name(summary))
         present = _summary(location)
