@@ -44,6 +44,12 @@ def _is_pod(name: str) -> bool:
     }
 
 
+def _is_secret(name: str) -> bool:
+    """Return whether the cart's manifest or that of the page on backups uses this Secret."""
+    in_cart = f"secretKeyRef: {{name: {name}," in _text(_CART)
+    return in_cart or f"secretName: {name}\n" in _text("docs/backup.md")
+
+
 def _is_call(name: str) -> bool:
     kind, _, method = name.partition(".")
     return hasattr(getattr(twin, kind, None), method)
@@ -86,7 +92,7 @@ _MENTIONS: dict[str, tuple[str, Callable[[str], bool]]] = {
     "CRD": (r"^kubectl \w+ crd (\S+)", _in("manifests/crd.yaml", "name: {}\n")),
     "condition": (r"--for=condition=(\w+)", lambda name: f"\n{name}\n" in product_strings()),
     "log line": (r"^grep (.+)", lambda text: text in product_strings()),
-    "Secret": (r"create secret generic (\S+)", _in(_CART, "secretKeyRef: {{name: {},")),
+    "Secret": (r"create secret generic (\S+)", _is_secret),
     "key of the Secret": (r"--from-literal=(\w+)=", _in(_CART, ", key: {}}}")),
     "Service": (r"port-forward service/(\S+)", _in(_CART, "metadata:\n  name: {}\n")),
     "port of the Service": (r" service/\S+ (\d+)", _in(_CART, "containerPort: {}}}")),
