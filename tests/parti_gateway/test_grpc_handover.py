@@ -87,6 +87,7 @@ async def test_a_running_call_ends_the_finish_time_after_its_own_start(calls):
     await calls.until_waiting()
     await calls.advance(1_000)
     assert await ending(old) == (UNAVAILABLE, "unknown")
+    assert "finishTime" in old.fields["grpc-message"]
     assert (await old_served.over()).reset == CANCEL
     assert not calls.owner.noticed(control.Closed)
     young_served.answer()

@@ -67,3 +67,28 @@ async def test_the_limit_of_a_key_holds_across_origins_and_recovers_after_a_canc
         call.cancel()
         await served.over()
         await rig.round_trip()
+
+
+@pytest.mark.parametrize("has_begun", [False, True])
+async def test_oversized_metadata_of_the_server_is_named_and_fails_only_its_call(calls, has_begun):
+    neighbour, beside = await calls.begun()
+    call = calls.client.call(ADD, TENANT)
+    served = await calls.arrival(calls.server)
+    if has_begun:
+        served.headers(*RESPONSE)
+    status = ("grpc-status", "9"), ("grpc-message", "x" * 70_000)
+    served.headers(*(() if has_begun else RESPONSE), *status, end=True)
+    assert await ending(call) == (statuses.INTERNAL, "unknown")
+    assert "65536 bytes" in call.fields["grpc-message"]
+    assert call.fields["parti-reason"] == "HANDLER_FAILED"
+    assert calls.owner.cuts() == {"bad_response": 1}
+    beside.answer()
+    assert (await neighbour.over()).status == 0
+
+
+async def test_a_call_that_the_server_resets_is_not_blamed_on_a_move(calls):
+    call, served = await calls.begun()
+    served.cancel()
+    assert await ending(call) == (statuses.UNAVAILABLE, "unknown")
+    assert call.fields["parti-reason"] == "WORKER_LOST"
+    assert "server has reset" in call.fields["grpc-message"]

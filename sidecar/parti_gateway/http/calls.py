@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from parti_gateway.http.refusals import RefusalError, invalid, no_route
+from parti_gateway.http.refusals import BAD_RESPONSE, RefusalError, invalid, no_route
 from parti_gateway.http.routing import BoundRoute, check_key, decoded_text
 from parti_http2 import statuses
 from parti_http2.errors import StatusError
@@ -129,6 +129,8 @@ def relayed(fields: list[Field], http_status: int = 0) -> bytes:
 
 def status_of(refusal: RefusalError) -> int:
     """Return the gRPC status for the gateway's own error."""
+    if refusal.outcome == "lost" and refusal.reason == BAD_RESPONSE:
+        return statuses.INTERNAL  # a retry policy would repeat UNAVAILABLE, with the same result
     return _STATUS_OF_HTTP.get(refusal.status, statuses.UNAVAILABLE)
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from http import HTTPStatus
 from typing import Final
 
+BAD_RESPONSE: Final = "HANDLER_FAILED"  # the reason in a RESET after which a repeat would not help
+
 # The label `outcome` of the requests' metric, by status.
 _OUTCOMES: Final = {
     400: "invalid",

@@ -22,7 +22,9 @@ ALL_FEATURES: Final = WITH_GRPC
 DATA: Final = 0  # `number` is 0, or `RESPONSE_ENDS`
 END: Final = 1  # the last data in this direction
 WINDOW: Final = 2  # allows `number` more bytes; the owner's first one also confirms admission
-RESET: Final = 3  # aborts the stream; the owner's `data` is a reason, the request may have run
+# Aborts the stream; the request may have run. The owner's `data` is a reason, for a call with a
+# text after it.
+RESET: Final = 3
 HEAD: Final = 4  # the response's head with status `number`, and the start of its body
 RESPONSE: Final = 5  # HEAD and END in one frame
 # The server has received nothing. With `number` 0, the origin tries again; any other is the status
@@ -36,7 +38,6 @@ TRAILERS: Final = 8
 # The response is complete, but the server still takes the request's body. The origin may end the
 # stream with its END. An origin of 0.3 ignores the number, and waits for the owner's END.
 RESPONSE_ENDS: Final = 1
-BAD_RESPONSE: Final = "HANDLER_FAILED"  # the reason in a RESET after which a repeat would not help
 
 Frame = tuple[int, int, int, bytes]
 

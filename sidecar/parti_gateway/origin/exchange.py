@@ -12,7 +12,7 @@ from parti_gateway import spans
 from parti_gateway.access_log import Entry
 from parti_gateway.context import Context
 from parti_gateway.deadlines import Deadlines
-from parti_gateway.http.refusals import RefusalError, lost, timed_out, unavailable
+from parti_gateway.http.refusals import BAD_RESPONSE, RefusalError, lost, timed_out, unavailable
 from parti_gateway.http.requests import Request
 from parti_gateway.http.responses import FOR_HEAD, FOR_HTTP10, FOR_UPGRADE, SWITCHING_PROTOCOLS
 from parti_gateway.http.routing import encoded_key
@@ -342,7 +342,7 @@ class Exchange:
     def _on_loss(self, reason: str) -> None:
         request = self._request
         is_safe = request is not None and request.method in _SAFE_METHODS and not request.length
-        if reason == frames.BAD_RESPONSE:
+        if reason == BAD_RESPONSE:
             text = "the server's response is invalid HTTP/1.1; the log of its sidecar says why"
             self.fail(lost(reason, text))
         elif is_safe and self._repeats < REPEATS_MAX:

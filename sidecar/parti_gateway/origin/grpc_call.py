@@ -193,10 +193,11 @@ class GrpcCall:
         elif kind == frames.REFUSE:
             self._on_refusal(number, data.decode())
         elif kind == frames.RESET:
-            self._on_loss(data.decode())
+            reason, _, text = data.decode().partition(" ")
+            self._on_loss(reason, text)
 
     def on_link_lost(self) -> None:
-        self._on_loss("OWNER_LOST")
+        self._on_loss("OWNER_LOST", "the connection to the key's owner was lost")
 
     def on_link_drained(self) -> None:
         self._is_blocked = False
@@ -227,10 +228,10 @@ class GrpcCall:
             self._attempts += 1
             self._route(now_ms)
 
-    def _on_loss(self, reason: str) -> None:
+    def _on_loss(self, reason: str, text: str) -> None:
         if self._is_answered:
             self._context.counts.cuts["upstream"] += 1
-        self.fail(lost(reason, "the owner or its server was lost, or the key has moved"))
+        self.fail(lost(reason, text))
 
     # -- ending
 

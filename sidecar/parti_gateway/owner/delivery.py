@@ -14,7 +14,7 @@ from typing import Protocol
 from parti_gateway import spans
 from parti_gateway.deadlines import Deadlines
 from parti_gateway.http.fields import MalformedError
-from parti_gateway.http.refusals import RefusalError
+from parti_gateway.http.refusals import BAD_RESPONSE, RefusalError
 from parti_gateway.http.responses import ERROR_STATUS_MIN, SWITCHING_PROTOCOLS, ResponseReader
 from parti_gateway.limits import HELD_BYTES, SMALL_BYTES, WINDOW_BYTES, WINDOW_UPDATE_BYTES
 from parti_gateway.links import frames
@@ -176,7 +176,7 @@ class Delivery(OwnerEnd):
                 body = self._reader.feed(data)
             except MalformedError as error:
                 self._owner.log_bad_response(str(error))
-                self.cut("bad_response", frames.BAD_RESPONSE)
+                self.cut("bad_response", BAD_RESPONSE)
             else:
                 self._relay(server, body)
 

@@ -10,8 +10,14 @@ from typing import Final
 
 from parti_gateway import spans
 from parti_gateway.http import calls
-from parti_gateway.http.refusals import RefusalError
-from parti_gateway.limits import SMALL_BYTES, WINDOW_BYTES, WINDOW_LOW_BYTES, WINDOW_UPDATE_BYTES
+from parti_gateway.http.refusals import BAD_RESPONSE, RefusalError
+from parti_gateway.limits import (
+    RESPONSE_HEAD_BYTES_MAX,
+    SMALL_BYTES,
+    WINDOW_BYTES,
+    WINDOW_LOW_BYTES,
+    WINDOW_UPDATE_BYTES,
+)
 from parti_gateway.links import frames
 from parti_gateway.links.link import Link
 from parti_gateway.owner.ends import EndsOwner, OwnerEnd, send_refusal
@@ -32,6 +38,15 @@ from parti_http2.stream import (
 FLUSH_MS: Final = 200  # for the reset of an overdue call to leave; then its connection is reset
 # The first WINDOW lets the origin drop its copy of the request, so it is sent only when needed.
 _FIRST_WINDOW_AFTER_BYTES: Final = INITIAL_WINDOW_BYTES // 2
+# The message for the client, by the reason under which a cut is counted.
+_CAUSES: Final = {
+    "move": "the key is moving to another owner, and the call had not ended within finishTime",
+    "lease_ended": "the owner has lost its lease",
+    "server_lost": "the server has reset the call, or closed its connection",
+    "bad_response": (
+        f"the server's response is invalid, or its metadata exceeds {RESPONSE_HEAD_BYTES_MAX} bytes"
+    ),
+}
 
 
 class GrpcDelivery(OwnerEnd):
@@ -164,8 +179,11 @@ class GrpcDelivery(OwnerEnd):
         elif event.stream.reset_code == errors.REFUSED_STREAM and not self._is_answered:
             send_refusal(link, self._link_stream)
             self._close("NOT_OWNER")
-        else:
+        elif event.stream.reset_code >= 0:
             self.cut("server_lost", "WORKER_LOST")
+        else:  # the gateway has rejected this response, or closed the connection that calls share
+            is_alone = self._connection is not None and not self._connection.http2.closed
+            self.cut("bad_response", BAD_RESPONSE if is_alone else "WORKER_LOST")
 
     def _answered(self, http_status: int) -> None:
         self._is_answered = True
@@ -216,7 +234,8 @@ class GrpcDelivery(OwnerEnd):
             self.refuse()
         elif self.is_open:
             self._context.counts.cuts[reason] += 1
-            self._link.send(self._link_stream, frames.RESET, 0, for_client.encode())
+            text = _CAUSES.get(reason, f"the owner has ended the call: {reason}")
+            self._link.send(self._link_stream, frames.RESET, 0, f"{for_client} {text}".encode())
             self._close(for_client)
         else:
             self._connection.reset(reason)
