@@ -279,6 +279,21 @@ async def test_a_request_without_an_owner_gets_503_but_an_event_source_an_empty_
     assert stream.failure == (200, "DEADLINE_EXCEEDED", "no")
     assert stream.headers["content-type"].startswith("text/event-stream")
     assert re.fullmatch(rb": 503 .*\nretry: 1000\n\n", stream.body)
+    assert "access-control-allow-origin" not in stream.headers
+
+
+async def test_a_page_of_another_origin_may_read_only_the_empty_stream(rig):
+    rig.publish(None)
+    origin = "Origin: http://localhost:5173\r\n"
+    plain = await rig.origin.send("/docs/a", headers=origin)
+    events = await rig.origin.send("/docs/a", headers=origin + "Accept: text/event-stream\r\n")
+    await rig.until_waiting(2)
+    await rig.advance(10_000)
+    assert "access-control-allow-origin" not in (await plain.read_response()).headers
+    stream = await events.read_response()
+    assert stream.headers["access-control-allow-origin"] == "http://localhost:5173"
+    assert stream.headers["access-control-allow-credentials"] == "true"
+    assert stream.body == b": 503\nretry: 1000\n\n"
 
 
 async def test_a_server_that_refuses_connections_is_reported_and_its_requests_wait(rig):

@@ -39,13 +39,20 @@ class RefusalError(Exception):
         head = self._head(self.status, "text/plain", len(body), maybe_executed=maybe_executed)
         return head + (body if with_body else b"")
 
-    def event_stream(self, *, maybe_executed: bool) -> bytes:
+    def event_stream(self, origin: str, *, maybe_executed: bool) -> bytes:
         """Return the response for an `EventSource`: a stream without events, with status 200.
 
         A browser connects again when a stream ends, but never after an error status. A connection
         that closes without a response would become such a status in a proxy.
+
+        A browser also gives up when a CORS check fails. So the page's `origin`, if there is one,
+        may read the stream, which then omits the error's text.
         """
-        body = f": {self.status} {self.text}\nretry: 1000\n\n".encode()
+        comment = f"{self.status}" if origin else f"{self.status} {self.text}"
+        if origin:
+            self.headers += f"Access-Control-Allow-Origin: {origin}\r\n"
+            self.headers += "Access-Control-Allow-Credentials: true\r\n"
+        body = f": {comment}\nretry: 1000\n\n".encode()
         return self._head(200, "text/event-stream", len(body), maybe_executed=maybe_executed) + body
 
     def _head(self, status: int, media_type: str, length: int, *, maybe_executed: bool) -> bytes:

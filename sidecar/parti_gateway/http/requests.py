@@ -143,6 +143,12 @@ class Request:
         return self.method == b"GET" and accepted == [b"text/event-stream"]
 
     @property
+    def origin(self) -> str:
+        """The value of the `Origin` header; empty unless there is exactly one, in ASCII."""
+        values = self.values_of(b"origin")
+        return values[0].decode() if len(values) == 1 and values[0].isascii() else ""
+
+    @property
     def came_by_https(self) -> bool:
         """Whether the first proxy says that its client has used TLS."""
         return list_items(self.values_of(b"x-forwarded-proto"))[:1] == [b"https"]

@@ -218,7 +218,7 @@ class Exchange:
             refusal = lost("OWNER_LOST", f"the first owner was lost, and {refusal.text}")
         self._count(refusal.outcome, refusal.status, refusal.reason)
         if refusal.status >= 500 and request.is_event_source:
-            response = refusal.event_stream(maybe_executed=maybe_executed)
+            response = refusal.event_stream(request.origin, maybe_executed=maybe_executed)
         else:
             with_body = request.method != b"HEAD"
             response = refusal.response(maybe_executed=maybe_executed, with_body=with_body)
