@@ -32,7 +32,7 @@ class HealthCheck:
         self._endpoint = endpoint
         self._timeout_s = timeout_s
         self._url = url
-        self._logged_status: int | None = None
+        self._logged_cause: tuple[int, str] | None = None
 
     async def probe(self, *, asks: bool = False) -> Response:
         """Connect, and request the path. Without a path, `asks` sends `OPTIONS *`.
@@ -52,10 +52,11 @@ class HealthCheck:
         """Return whether one probe passes; if not, log a new cause and pause first."""
         response = await self.probe(asks=asks)
         if self.passes(response):
-            self._logged_status = None
+            self._logged_cause = None
             return True
-        if response.status != self._logged_status:
-            self._logged_status = response.status
+        cause = response.status, response.failure  # not the body, which may change every time
+        if cause != self._logged_cause:
+            self._logged_cause = cause
             event(_log, "waiting for the application", worker=self._url, why=response.text)
         await asyncio.sleep(REPROBE_S if response.status else POLL_S)
         return False
