@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from urllib.parse import unquote
+
 import grpc
 import pytest
 
@@ -92,3 +94,10 @@ async def test_a_call_that_the_server_resets_is_not_blamed_on_a_move(calls):
     assert await ending(call) == (statuses.UNAVAILABLE, "unknown")
     assert call.fields["parti-reason"] == "WORKER_LOST"
     assert "server has reset" in call.fields["grpc-message"]
+
+
+async def test_a_key_with_a_comma_is_refused_with_its_encoding(calls):
+    call = await calls.client.call(ADD, ("x-tenant", "Acme, Inc.")).over()
+    assert "%2C" in unquote(call.fields["grpc-message"])
+    over_http1 = await calls.origin.send(ADD, headers="X-Tenant: Acme, Inc.\r\n")
+    assert b"%2C" in (await over_http1.read_response()).body

@@ -58,7 +58,9 @@ def key_of_call(bound: BoundRoute, request: Request, from_path: bytes) -> bytes:
         name = bound.name.lower()
         values = [_authority(request)] if name == b"host" else values_of(request, name)
         if len(values) > 1 or (values and b"," in values[0]):  # proxies join repeated fields
-            raise invalid(f"the metadata {name.decode()} is repeated")
+            raise invalid(
+                f"the metadata {name.decode()} is repeated, or has a comma instead of %2C"
+            )
         key = decoded_text(values[0].strip(b" \t")) if values else b""
         if not key and (values or not route.mint):
             raise invalid(f"the metadata {name.decode()} is missing or empty")

@@ -173,7 +173,8 @@ def key_of(bound: BoundRoute, request: Request, from_path: bytes) -> bytes:
 
 def _only_key(bound: BoundRoute, values: list[bytes]) -> bytes:
     if len(values) > 1:
-        raise invalid(f"{_source(bound)} is repeated")
+        comma = ", or has a comma instead of %2C" if bound.route.header else ""
+        raise invalid(f"{_source(bound)} is repeated{comma}")
     if not values or not values[0]:
         return b""
     check_key(bound, values[0])
