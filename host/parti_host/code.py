@@ -179,7 +179,7 @@ class RemoteCode:
             return line
         if line.failed is not None:
             raise _failure(cell, title, line.failed)
-        why = line.busy if line.refused is None else line.refused
+        why = (line.refused or line.busy or "").removeprefix(f"{title}: ")  # the SDKs name it too
         if job.was_lost:
             raise InterruptedCallError(f"{title} was interrupted; then: {why}")
         raise (BusyError if line.refused is None else RefusedError)(f"{title}: {why}")

@@ -223,6 +223,12 @@ async def test_a_failed_method_is_logged_in_one_line_with_its_key(box, app, capl
     assert (record.exc_info, "'k7', Log.answer" in record.message) == (None, True)
 
 
+@pytest.mark.parametrize("why", ["not a number", "Log.answer: not a number"])
+async def test_a_refusal_names_its_method_once(box, app, why):
+    refusal = await call(app.url, "Log.answer", "a", {"refused": why})
+    assert (refusal.status, refusal.body["message"]) == (400, "Log.answer: not a number")
+
+
 async def test_a_lost_shared_call_is_never_reported_as_not_executed(box, app):
     chain = ensure_future(call(app.url, "Log.chain", "a", ["b"], "g"))
     await GATES["g"].reached.wait()

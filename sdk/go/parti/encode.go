@@ -113,7 +113,7 @@ func checkValue(v reflect.Value, use purpose, depth int) *lossError {
 		}
 	case reflect.Interface:
 		if !v.IsNil() && !mayHold(v.Elem().Type(), use) {
-			return lossy("an interface that holds a "+v.Elem().Type().String(), "declare its type")
+			return lossy("an interface with a value of the type "+v.Elem().Type().String(), "declare its type")
 		}
 	}
 	return eachPart(v, func(part reflect.Value) *lossError { return checkValue(part, use, depth+1) })

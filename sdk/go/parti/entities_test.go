@@ -110,7 +110,7 @@ func TestEntitiesRefuseEachLossyValueByName(t *testing.T) {
 		}
 		of(keep.Call(ctx, via, key, create())).fails(t, "executed: NO", words)
 	}
-	of(lose.Call(ctx, via, key, loss{Place: "interface"})).fails(t, "state.Kept.Any[0]", "holds a int")
+	of(lose.Call(ctx, via, key, loss{Place: "interface"})).fails(t, "state.Kept.Any[0]", "the type int")
 	of(add.Call(ctx, via, key, 0)).is(t, 0)
 }
 

@@ -282,6 +282,7 @@ func TestASliceBecomesALogThatSurvivesItsRemoval(t *testing.T) {
 	deploy(without(2)).fails(t, "executed: NO", "the log Gauge.ticks")
 	deploy(without(3)).is(t, nil)
 	equal(t, len(deploy(withLog(4)).ok(t)), 3)
+	deploy(withLog(3)).fails(t, "saved as version 4", "this code has version 3")
 }
 
 func TestALogCannotBeAFieldOrBelongToAnotherKind(t *testing.T) {

@@ -29,7 +29,8 @@ type savedLog struct {
 func (r *savedEntity) prepare(kind *code) *answer {
 	for name, log := range r.logs {
 		if log.version > kind.version {
-			return &answer{Busy: fmt.Sprintf("the log %s.%s was saved as version %d", kind.name, name, log.version)}
+			const format = "the log %s.%s was saved as version %d, and this code has version %d"
+			return &answer{Busy: fmt.Sprintf(format, kind.name, name, log.version, kind.version)}
 		}
 		if log.version == kind.version && !slices.Contains(kind.logs, name) {
 			const format = "this code does not declare the log %s.%s: raise the version to remove it"

@@ -91,7 +91,7 @@ export class Dispatcher implements Environment {
       if (suspect) checkParsed(line.args, `${title}: args`);
       line.args = validatedArguments(method.schemas, line.args, `${title}: args`);
     } catch (error) {
-      return failure("refused", String(error));
+      return failure("refused", error instanceof TypeError ? error.message : String(error));
     }
     invocation.running = true;
     try {

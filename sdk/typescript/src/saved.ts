@@ -20,7 +20,10 @@ export interface Saved extends Pick<Line, "state" | "version"> {
 /** Returns why code must not run on an entity with these logs, if there is a reason. */
 export function obstacleOf({ logs }: Saved, kind: string, code: Code): string | undefined {
   for (const [name, { version }] of logs) {
-    if (version > code.version) return `the log ${kind}.${name} was saved as version ${version}`;
+    if (version > code.version) {
+      const own = `this code has version ${code.version}`;
+      return `the log ${kind}.${name} was saved as version ${version}, and ${own}`;
+    }
     if (version === code.version && !code.logs.has(name)) {
       return `this code does not declare the log ${kind}.${name}: raise version to remove it`;
     }

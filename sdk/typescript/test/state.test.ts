@@ -268,3 +268,31 @@ test("an upgrade cannot return the entries of a log, which a schema would drop",
   sandbox.restart(New);
   await assert.rejects(sandbox.entity(New, "a").run(), /returns lines, which is a log/);
 });
+
+test("a refusal of an argument begins with the name of its method", async () => {
+  const turns = { pay: (_: unknown, cents: number) => cents };
+  const Till = entity("Till", { state: {}, turns, args: { pay: [z.number().positive()] } });
+  await assert.rejects(new Sandbox(Till).entity(Till, "a").pay(-1), {
+    message: /^Till\.pay: args\[0\] /,
+  });
+});
+
+test("upgrade does not get an array that has become a log, and older code names both versions", async () => {
+  const Old = entity("Ticket", {
+    state: { status: "new", notes: [] as string[] },
+    turns: { note: (c) => c.state.notes.push("hi") },
+  });
+  const New = entity("Ticket", {
+    state: { seen: [] as string[] },
+    logs: { notes: declareLog<string>() },
+    version: 2,
+    upgrade: (saved) => ({ seen: Object.keys(saved) }),
+    turns: { look: (c) => [c.state.seen, c.logs.notes.end] },
+  });
+  const sandbox = new Sandbox(Old);
+  await sandbox.entity(Old, "a").note();
+  sandbox.restart(New);
+  assert.deepEqual(await sandbox.entity(New, "a").look(), [["status"], 1]);
+  sandbox.restart(Old);
+  await assert.rejects(sandbox.entity(Old, "a").note(), /version 2.*version 1/);
+});
