@@ -857,7 +857,8 @@ spec:
                     type: string
                     maxLength: 16
                     pattern: ^([0-9]+(ms|s|m|h))+$
-                    description: How long a request waits for an owner; not set means 10s.
+                    description: 'How long a request waits for an owner. Not set: 10s, plus what finishTime
+                      and saveTime together have beyond their defaults.'
                     x-kubernetes-validations:
                     - rule: duration(self) >= duration('1ms') && duration(self) <= duration('1h')
                       message: gateway.waitTime must lie between 1ms and 1h
