@@ -12,7 +12,6 @@ from parti_operator.kube import parsing as facts
 from parti_operator.kube.api import CONFIG_MAP, KINDS, SERVICE, Object
 from parti_operator.observed import ChildKey, NodeState, PodProblem
 from parti_operator.spec import parse
-from parti_operator.spec.values import Backup
 from tests.parti_operator.defaults import SIDECAR_IMAGE, particluster
 
 
@@ -349,8 +348,9 @@ def test_children_are_the_objects_controlled_by_the_clusters_uid() -> None:
 
 
 def test_possible_children_lists_every_child() -> None:
-    spec = parse(particluster(networkPolicy={"enabled": True}), SIDECAR_IMAGE)
+    backup = {"schedule": "@daily", "claimName": "backups"}
+    spec = parse(particluster(networkPolicy={"enabled": True}, backup=backup), SIDECAR_IMAGE)
     made = children(spec, replicas=3, optional_kinds={"PodMonitor"}, tls_mode="require")
     possible = set(facts.possible_children("orders", spec.child_names))
-    made.append(backup_job(spec, Backup(schedule="@daily", claim="backups", keep=1), ""))
+    made.append(backup_job(spec, spec.backup, ""))
     assert {(KINDS[child["kind"]], child["metadata"]["name"]) for child in made} == possible
