@@ -16,8 +16,8 @@ import yaml
 from parti_common.backups import locations
 from tests.kube.scenarios.clients import DEADLINE_S, PATIENT
 from tests.kube.scenarios.console import Pasted
+from tests.kube.scenarios.counters import url_secret
 from tests.kube.scenarios.objects import NAME, SIDECAR, container, parti_cluster
-from tests.kube.scenarios.test_entities import counter_image, database_url  # noqa: F401 - fixtures
 from tests.kube.scenarios.test_manual import paste
 from tests.kube.testbed import layout
 from tests.manual.pages import DOCS, blocks
@@ -49,7 +49,7 @@ def secret(name, values):
 
 
 @pytest.fixture
-def manifests(harness, endpoint, counter_image, database_url):  # noqa: F811
+def manifests(harness, endpoint, counter_image, database):
     """What a user keeps in Git, with the page's `backup` and `restore`."""
     documented = yaml.safe_load(blocks(DOCS / "backup.md", "yaml")[0])["spec"]
     documented["backup"]["schedule"] = "* * * * *"
@@ -63,7 +63,7 @@ def manifests(harness, endpoint, counter_image, database_url):  # noqa: F811
     metadata = {"name": harness.kubectl.namespace, "labels": labels}
     return [
         {"apiVersion": "v1", "kind": "Namespace", "metadata": metadata},
-        secret("shop-db", {"url": database_url}),
+        url_secret("shop-db"),
         secret(documented["backup"]["secretName"], s3_variables(endpoint)),
         parti_cluster("", spec | PATIENT | documented),
     ]
