@@ -36,7 +36,8 @@ class RefusalError(Exception):
     def response(self, *, maybe_executed: bool = False, with_body: bool = True) -> bytes:
         """Return the encoded response."""
         body = f"{self.text}\n".encode()
-        head = self._head(self.status, "text/plain", len(body), maybe_executed=maybe_executed)
+        lines = "Content-Type: text/plain; charset=utf-8\r\n"
+        head = self._head(self.status, lines, len(body), maybe_executed=maybe_executed)
         return head + (body if with_body else b"")
 
     def event_stream(self, origin: str, *, maybe_executed: bool) -> bytes:
@@ -49,19 +50,20 @@ class RefusalError(Exception):
         may read the stream, which then omits the error's text.
         """
         comment = f"{self.status}" if origin else f"{self.status} {self.text}"
+        lines = "Content-Type: text/event-stream; charset=utf-8\r\n"
         if origin:
-            self.headers += f"Access-Control-Allow-Origin: {origin}\r\n"
-            self.headers += "Access-Control-Allow-Credentials: true\r\n"
+            lines += f"Access-Control-Allow-Origin: {origin}\r\n"
+            lines += "Access-Control-Allow-Credentials: true\r\n"
         body = f": {comment}\nretry: 1000\n\n".encode()
-        return self._head(200, "text/event-stream", len(body), maybe_executed=maybe_executed) + body
+        return self._head(200, lines, len(body), maybe_executed=maybe_executed) + body
 
-    def _head(self, status: int, media_type: str, length: int, *, maybe_executed: bool) -> bytes:
+    def _head(self, status: int, lines: str, length: int, *, maybe_executed: bool) -> bytes:
         retry = "Retry-After: 1\r\n" if status == HTTPStatus.SERVICE_UNAVAILABLE else ""
         return (
             f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\n"
             f"Parti-Reason: {self.reason}\r\n"
             f"Parti-Executed: {'unknown' if maybe_executed else 'no'}\r\n{retry}{self.headers}"
-            f"Content-Type: {media_type}; charset=utf-8\r\nCache-Control: no-store\r\n"
+            f"{lines}Cache-Control: no-store\r\n"
             f"Content-Length: {length}\r\nConnection: close\r\n\r\n"
         ).encode()
 
