@@ -145,6 +145,7 @@ def test_settings_and_fields_named_on_pages_exist() -> None:
     named = {
         word
         for page in PAGES
+        if page.name != "ARCHITECTURE.md"  # it names functions, which test_architecture.py checks
         for word in words(page)
         if re.fullmatch(r"[a-z]+(?:_[a-z0-9]+)+", word)
     }
