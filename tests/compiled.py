@@ -59,11 +59,18 @@ def _source(module: str) -> str:
     return path.with_name(f"{path.name.partition('.')[0]}.py").read_text()
 
 
+def _may_use(module: str, other: str) -> bool:
+    """Return whether a module belongs to the package of another one, or names that package."""
+    package = other.partition(".")[0]
+    return module.partition(".")[0] == package or package in _source(module)
+
+
 def _is_bound_early(target: object, name: str) -> bool:
     value = getattr(target, name, None)
     if inspect.ismodule(target) and target.__name__.startswith("parti"):
         if f"\n{name}: Final" in _source(target.__name__):
-            return any(re.search(rf"\b{name}\b", _source(module)) for module in MODULES)
+            users = (module for module in MODULES if _may_use(module, target.__name__))
+            return any(re.search(rf"\b{name}\b", _source(module)) for module in users)
         return target.__name__ in MODULES and inspect.isbuiltin(value)
     kind = target if isinstance(target, type) else type(target)
     return kind.__module__ in MODULES and callable(value)
