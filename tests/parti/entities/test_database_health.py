@@ -129,6 +129,7 @@ def guarded():
 
 
 @pytest.mark.process
+@pytest.mark.external
 @pytest.mark.parametrize("holds", ["url", "password"])
 async def test_each_connection_reads_the_secret_from_its_file(guarded, tmp_path, holds):
     file, url = tmp_path / "secret", guarded.fresh_url()
@@ -152,6 +153,7 @@ async def test_each_connection_reads_the_secret_from_its_file(guarded, tmp_path,
 
 
 @pytest.mark.process
+@pytest.mark.external
 async def test_a_changed_url_must_lead_to_the_same_database(guarded, tmp_path):
     file = tmp_path / "url"
     file.write_text(guarded.fresh_url())
