@@ -69,6 +69,8 @@ class GatewayHarness(PatientHarness):
 
     async def key_at(self, member: str) -> tuple[str, int]:
         """Return a key that the member owns, and its partition."""
+        # A follower's table learns of the grants a moment after the leader's.
+        await eventually(lambda: self.owned(member, member), f"{member} owns a partition")
         partition = (await self.owned(member, member))[0]
         keys = (f"k{number}" for number in count())
         return next(k for k in keys if partition_of(k.encode(), PARTITIONS) == partition), partition
