@@ -198,7 +198,7 @@ def test_another_clusters_backup_of_the_same_second_is_not_replaced(
         ),
         ([backup_of("live", 2021), backup_of("drill", 2022, revision=16 * 10**14)], 0, False),
     ],
-    ids=["came back empty", "started anew", "restored", "came back twice", "drill beside it"],
+    ids=["recreated empty", "recreated", "restored", "recreated twice", "second restore"],
 )
 def test_a_newest_backup_that_does_not_continue_another_cluster_is_reported(
     run: Run,
