@@ -13,14 +13,18 @@ import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from tests.process.ports import HOST, claimed_base_port
 from tests.programs import program
 
 WAIT_S: Final = 90.0
-# Both programs refuse to run as root.
-_AS_USER: Final[dict[str, Any]] = {"user": "nobody"} if os.geteuid() == 0 else {}
+# Both programs refuse to run as root. With `user=`, `subprocess` would call fork instead of vfork,
+# and gRPC's fork handlers can crash the child before it starts the program.
+_USER: Final = "nobody"
+_AS_USER: Final = (
+    ["setpriv", f"--reuid={_USER}", "--regid=65534", "--clear-groups"] if os.geteuid() == 0 else []
+)
 _SCHEMA_NUMBERS: Final = itertools.count()
 
 
@@ -64,7 +68,7 @@ class Postgres:
             if self._process is None or self._process.poll() is not None:
                 with (self.folder / "log").open("a") as log:
                     self._process = subprocess.Popen(
-                        command, stdout=log, stderr=log, cwd=self.folder, **_AS_USER
+                        [*_AS_USER, *command], stdout=log, stderr=log, cwd=self.folder
                     )
             with suppress(subprocess.CalledProcessError):
                 self.sql("SELECT 1")
@@ -80,9 +84,9 @@ class Postgres:
 
     def run(self, name: str, *arguments: str) -> str:
         """Run one of PostgreSQL's programs and return its output."""
-        command = [str(self._programs / name), *arguments]
+        command = [*_AS_USER, str(self._programs / name), *arguments]
         return subprocess.check_output(
-            command, stderr=subprocess.PIPE, text=True, timeout=WAIT_S, cwd=self.folder, **_AS_USER
+            command, stderr=subprocess.PIPE, text=True, timeout=WAIT_S, cwd=self.folder
         ).strip()
 
 
@@ -151,8 +155,8 @@ def _pgbouncer(server_port: int, pool_size: int) -> Iterator[int]:
             f"auth_type = any\npool_mode = transaction\ndefault_pool_size = {pool_size}\n"
             "server_round_robin = 1\nserver_login_retry = 1\nlogfile = log\n"
         )
-        command = [program("pgbouncer"), "--quiet", "pool.ini"]
-        with subprocess.Popen(command, cwd=folder, **_AS_USER) as process:
+        command = [*_AS_USER, program("pgbouncer"), "--quiet", "pool.ini"]
+        with subprocess.Popen(command, cwd=folder) as process:
             try:
                 log, deadline = folder / "log", time.monotonic() + WAIT_S
                 while not (log.exists() and "process up" in log.read_text()):
@@ -168,5 +172,5 @@ def _pgbouncer(server_port: int, pool_size: int) -> Iterator[int]:
 def _server_folder() -> Iterator[Path]:
     with tempfile.TemporaryDirectory(prefix="parti-pg-") as folder:
         if _AS_USER:
-            shutil.chown(folder, _AS_USER["user"])
+            shutil.chown(folder, _USER)
         yield Path(folder)
