@@ -18,7 +18,7 @@ from parti_sidecar.peer_api.duplicate_identity import is_refusal_of_copy
 ALONE_S = 3.0  # Interval between checks for a missing leader; longer than an election takes.
 
 
-class RejoinHost(Protocol):
+class RejoiningSidecar(Protocol):
     """The part of the driver that `rediscover_leader` uses."""
 
     def now_ms(self) -> int: ...
@@ -26,17 +26,17 @@ class RejoinHost(Protocol):
     def refused_as_copy(self, message: str) -> None: ...
 
 
-async def rediscover_leader(host: RejoinHost, member: Member, joiner: Joiner) -> None:
+async def rediscover_leader(sidecar: RejoiningSidecar, member: Member, joiner: Joiner) -> None:
     """Announce this member's address periodically while it sees no leader; runs until cancelled."""
     try:
         while True:
             await asyncio.sleep(ALONE_S)
-            if quorum_seen(member, host.now_ms()):
+            if quorum_seen(member, sidecar.now_ms()):
                 continue
             for address, failure in (await joiner.announce_address()).items():
                 if failure.reason is Reason.UNKNOWN_MEMBER:
-                    host.left_behind(address)
+                    sidecar.left_behind(address)
                 elif is_refusal_of_copy(failure):
-                    host.refused_as_copy(failure.message)
+                    sidecar.refused_as_copy(failure.message)
     finally:
         await joiner.close()
