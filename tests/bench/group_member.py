@@ -93,12 +93,12 @@ class ReplicaAdapter:
     def persisted(self, job: PersistJob) -> None:
         self.replica.persisted(job)
 
-    def turn(self, now_ms: int) -> Effects:
-        turn = self.replica.turn()
-        effects = Effects(jobs=turn.jobs, applied=turn.applied)
-        for message in turn.messages:
+    def poll(self, now_ms: int) -> Effects:
+        output = self.replica.poll()
+        effects = Effects(jobs=output.jobs, applied=output.applied)
+        for message in output.messages:
             effects.frame(message.to).raft.append(encode_message(message))
-        assert not turn.dropped, f"commands were dropped: {turn.dropped[:3]}"
+        assert not output.dropped, f"commands were dropped: {output.dropped[:3]}"
         return effects
 
 

@@ -119,7 +119,7 @@ class Cluster:
             member.receive(sender, frame.raft, frame.session, now_ms)
         if ticks:
             member.tick(now_ms)
-        effects = member.turn(now_ms)
+        effects = member.poll(now_ms)
         assert not effects.snapshots, "no member lags here"
         node.frames, node.jobs = [], effects.jobs
         renews = isinstance(member, Member) and self._serve_worker(member, effects)

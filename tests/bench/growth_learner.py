@@ -67,7 +67,7 @@ class LightMember:
         self._followed_index = 0
 
     def tick(self, now_ms: int) -> None:
-        """Do nothing: `turn` checks the session's timers, and the leader never fails here."""
+        """Do nothing: `poll` checks the session's timers, and the leader never fails here."""
 
     def persisted(self, job: PersistJob) -> None:
         self._replica.persisted(job)
@@ -80,11 +80,11 @@ class LightMember:
             if isinstance(frame, RenewAck | RenewRefused):
                 self.session.answered(frame, now_ms)
 
-    def turn(self, now_ms: int) -> Effects:
+    def poll(self, now_ms: int) -> Effects:
         replica, table = self._replica, self._rows.table
-        turn = replica.turn()
-        effects = Effects(jobs=turn.jobs)
-        for message in turn.messages:
+        output = replica.poll()
+        effects = Effects(jobs=output.jobs)
+        for message in output.messages:
             effects.frame(message.to).raft.append(encode_message(message))
         if self._followed_index != table.applied_index <= replica.applied_index:
             self._followed_index = table.applied_index

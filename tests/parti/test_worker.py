@@ -286,18 +286,18 @@ async def test_more_messages_than_credits_are_refused(
 
 
 async def test_handlers_that_never_suspend_still_yield_to_the_loop(sidecar: FakeSidecar) -> None:
-    turns = 0
+    iterations = 0
 
-    async def count_turns() -> None:
-        nonlocal turns
+    async def count_iterations() -> None:
+        nonlocal iterations
         while True:
-            turns += 1
+            iterations += 1
             await asyncio.sleep(0)
 
     seen: list[int] = []
 
     async def busy(message: Message) -> None:
-        seen.append(turns)
+        seen.append(iterations)
         until = time.monotonic() + 0.002
         while time.monotonic() < until:
             pass
@@ -307,7 +307,7 @@ async def test_handlers_that_never_suspend_still_yield_to_the_loop(sidecar: Fake
         await sidecar.wait_started()
         sends = [asyncio.create_task(client.send(partition=0)) for _ in range(40)]
         await sidecar.wait_until(lambda: sidecar.parked_count == 40, 5)
-        counting = asyncio.create_task(count_turns())
+        counting = asyncio.create_task(count_iterations())
         sidecar.resume()
         await asyncio.gather(*sends)
         counting.cancel()

@@ -45,8 +45,8 @@ from tests.parti_raft.cluster import create_snapshot
 BOOT_INDEX = LogIndex(2)
 _ELECTION_TICKS = 5
 _NETWORK_MAX = 400
-_RECOVERY_TURNS = 2_000
-_PATIENCE_TURNS = 50
+_RECOVERY_ROUNDS = 2_000
+_PATIENCE_ROUNDS = 50
 
 
 @dataclass(slots=True)
@@ -327,7 +327,7 @@ class Simulation:
     def recover(self) -> None:
         """Heal everything and require that the group elects a leader and commits."""
         self.cut = set()
-        for turn in range(_RECOVERY_TURNS):
+        for number in range(_RECOVERY_ROUNDS):
             for member in list(self.members.values()):
                 self._tick(member)
                 self._drain(member)
@@ -338,7 +338,7 @@ class Simulation:
             if not leaders:
                 continue
             leader = max(leaders, key=lambda member: member.raw.term)
-            if turn % _PATIENCE_TURNS == 0:
+            if number % _PATIENCE_ROUNDS == 0:
                 self._encourage(leader)
             if self._recovered(leader):
                 self._check_log_matching()

@@ -2,7 +2,7 @@
 
 Each member has a clock with its own offset, a disk that checks every batch, and by default a worker
 that starts what it is assigned, hands over at once and answers every message. Frames and writes
-take `HOP_MS`. A member's invariants are checked after each `turn`, and G1 after every step: at most
+take `HOP_MS`. A member's invariants are checked after each `poll`, and G1 after every step: at most
 one member's gate admits a partition. Nothing is random: the lowest id always campaigns first.
 """
 
@@ -119,7 +119,7 @@ class Harness:
         node.answers.clear()
         self.attach(member)
         self._at(TICK_MS, partial(self._tick, node, node.runs))
-        self.turn(node)
+        self.poll(node)
         return node.member
 
     def crash(self, member: MemberId) -> None:
@@ -136,7 +136,7 @@ class Harness:
         """Have the leader admit a member, then start it on a new machine."""
         new = NewMember(member, f"m{member}", f"host-{member}")
         self.nodes[via].up.admit(("admit", member), new)
-        self.turn(self.nodes[via])
+        self.poll(self.nodes[via])
         self.wait(lambda: ("admit", member) in dict(self.nodes[via].effects.applied))
         if member not in self.nodes:
             self.add(member)
@@ -212,14 +212,14 @@ class Harness:
         self._at(TICK_MS, partial(self._tick, node, run))
         if not node.frozen:
             node.member.tick(self.clock(node.me))
-            self.turn(node)
+            self.poll(node)
 
     # --- effects
 
-    def turn(self, node: Node) -> None:
-        """Run `Member.turn`, carry out its effects in order, and let the worker respond."""
+    def poll(self, node: Node) -> None:
+        """Run `Member.poll`, carry out its effects in order, and let the worker respond."""
         while node.member is not None:
-            effects = node.member.turn(self.clock(node.me))
+            effects = node.member.poll(self.clock(node.me))
             self._keep(node, effects)
             for job in effects.jobs:
                 self._at(node.disk_ms, partial(self._write, node, node.runs, job))
@@ -244,7 +244,7 @@ class Harness:
         node.writes += 1
         node.storage.write(WriteBatch(job.hard_state, job.entries, job.snapshot, job.compact_to))
         node.member.persisted(job)
-        self.turn(node)
+        self.poll(node)
 
     def _send(self, me: MemberId, to: MemberId, raft: list[bytes], session: list[bytes]) -> None:
         kept = []
@@ -264,7 +264,7 @@ class Harness:
                 sender.replica.report_unreachable(to)
             return
         node.member.receive(me, raft, session, self.clock(to))
-        self.turn(node)
+        self.poll(node)
 
     def _send_snapshot(self, node: Node, message: Message) -> None:
         data = encode_message(message)
@@ -275,10 +275,10 @@ class Harness:
             reached = reached and not {node.me, message.to} & self.cut
             if target is not None and target.member is not None and reached:
                 target.member.receive_snapshot(decode_message(data))
-                self.turn(target)
+                self.poll(target)
             if node.member is not None:
                 node.member.replica.report_snapshot(message.to, ok=reached)
-                self.turn(node)
+                self.poll(node)
 
         self._at(self.snapshot_ms, arrive)
 
@@ -310,7 +310,7 @@ class Harness:
         self._requests += 1
         batch = SendBatch([self._requests], [partition], [b""], [b"x"], [])
         node.up.router.client_frame(CLIENT, batch, self.clock(member))
-        self.turn(node)
+        self.poll(node)
         return node.answers.get(self._requests, "")
 
     # --- what tests ask
@@ -318,7 +318,7 @@ class Harness:
     def propose(self, member: MemberId, tag: str, *commands: Command) -> None:
         up = self.nodes[member].up
         up.propose(tag, encode_batch(self.now_ms, commands, up.table.level))
-        self.turn(self.nodes[member])
+        self.poll(self.nodes[member])
 
     @property
     def leader(self) -> MemberId | None:

@@ -113,13 +113,13 @@ def test_a_repeated_release_is_answered_once() -> None:
     partition = scene.table.owner.index(2)  # type: ignore[arg-type]
     released = ((partition, scene.table.epoch[partition]),)
     scene.renew(2, released)
-    (grant,) = scene.turn()
+    (grant,) = scene.poll()
     assert isinstance(grant, Grant)
     scene.renew(2, released)
-    assert scene.turn() == []
+    assert scene.poll() == []
     scene.apply([grant])
     scene.renew(2, released)
-    assert scene.turn() == []
+    assert scene.poll() == []
 
 
 def kv_harness() -> Harness:
@@ -135,7 +135,7 @@ def test_a_read_waits_until_its_index_is_applied() -> None:
     read(harness, B, "r")
     kv, behind = harness.up(B).kv, harness.up(B).replica.applied_index
     kv.read_confirmed(KvReadTag(kv._requests), LogIndex(behind + 1))
-    harness.turn(harness.nodes[B])
+    harness.poll(harness.nodes[B])
     assert outcome(harness, B, "r") is None
     harness.cut.clear()
     write(harness, A, "w", put(b"k", b"v"))

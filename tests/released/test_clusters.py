@@ -64,7 +64,7 @@ def restarted(data: Path) -> tuple[bytes, StoredState]:
         machine = ClusterMachine(Table.empty(), KvStore(), 0)
         member = stored.identity.member_id
         replica = Replica(member, machine, ReplicaLimits(), resumed(storage, stored), max)
-        replica.turn()
+        replica.poll()
     finally:
         storage.close()
     assert replica.applied_index == stored.hard_state.commit

@@ -13,12 +13,12 @@ if TYPE_CHECKING:
 
 
 class LevelChecks:
-    """Checks the output of every `Member.turn`."""
+    """Checks the output of every `Member.poll`."""
 
     def __init__(self) -> None:
         self._proposed: dict[Process, int] = {}
 
-    def turn_ended(self, process: Process, member: Member, effects: Effects) -> None:
+    def poll_ended(self, process: Process, member: Member, effects: Effects) -> None:
         """Check that no frame exceeds the level, and no raise is proposed despite an old member."""
         level, level_upgrade = member.table.level, member.leadership.level_upgrade
         if level == FIRST_LEVEL and effects.level == FIRST_LEVEL:

@@ -263,7 +263,7 @@ def _answered_early(original: Callable[..., None]) -> Callable[..., None]:
 
 
 def _retry_at_once(original: Callable[..., None]) -> Callable[..., None]:
-    """A dropped proposal is decided again within the same `Member.turn`."""
+    """A dropped proposal is decided again within the same `Member.poll`."""
 
     def not_applied(self: Leadership, tag: OwnTag, failure: Failure) -> None:
         original(self, tag, failure)

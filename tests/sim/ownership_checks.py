@@ -73,7 +73,7 @@ class OwnershipChecks:
             return False
         return process.now_ms() >= self.live[process].router._gate.overtime_from_ms
 
-    def turn_ended(self, process: Process, member: Member, changed: Iterable[PartitionId]) -> None:
+    def poll_ended(self, process: Process, member: Member, changed: Iterable[PartitionId]) -> None:
         """Check every partition over which this member may have gained authority."""
         own = member.session
         record = member.table.members.get(member.me)

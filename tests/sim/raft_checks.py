@@ -159,7 +159,7 @@ class RaftChecks:
         """Record the term that is now durable."""
         self._durable_terms[process.me] = term
 
-    def turn_ended(self, process: Process, member: Member) -> None:
+    def poll_ended(self, process: Process, member: Member) -> None:
         core = member.replica.raw._core
         term = core.term
         before_term = self._terms.get(process.name, 0)

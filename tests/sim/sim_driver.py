@@ -135,7 +135,7 @@ class SimDriver(Driver):
         assert member is not None
         for event in effects.events:
             process.sim.note_for(process, f"{event.name} {event.details}")
-        process.sim.turn_ended(process, member, effects)
+        process.sim.poll_ended(process, member, effects)
         super()._deliver(effects)
 
     def end_engine(self) -> None:

@@ -53,7 +53,7 @@ ZONES: Final = ("a", "b", "c")
 EVENT_LOG_LINES_MAX: Final = 2_000
 RESTART_US: Final = (20 * MS, 3_000 * MS)
 REMOVAL_GRACE_MS: Final = 1_000  # as the default
-CHECK_EVERY_TURNS: Final = 8  # how often a member's own invariants are checked
+CHECK_EVERY_POLLS: Final = 8  # how often a member's own invariants are checked
 
 
 class Simulation:
@@ -82,7 +82,7 @@ class Simulation:
         self.machines: list[Machine] = []
         self.loops: list[ActorLoop] = []
         self._workers = 0
-        self._turns = 0
+        self._polls = 0
         for _ in range(plan.members):
             self._new_machine()
         self.raft_checks = RaftChecks(self._found(), self._first_applied)
@@ -214,12 +214,12 @@ class Simulation:
         self.raft_checks.begins(process, member)
         self.ownership_checks.live[process] = member
 
-    def turn_ended(self, process: Process, member: Member, effects: Effects) -> None:
-        self.raft_checks.turn_ended(process, member)
-        self.ownership_checks.turn_ended(process, member, effects.changed)
-        self.level_checks.turn_ended(process, member, effects)
-        self._turns += 1
-        if self._turns % CHECK_EVERY_TURNS == 0:
+    def poll_ended(self, process: Process, member: Member, effects: Effects) -> None:
+        self.raft_checks.poll_ended(process, member)
+        self.ownership_checks.poll_ended(process, member, effects.changed)
+        self.level_checks.poll_ended(process, member, effects)
+        self._polls += 1
+        if self._polls % CHECK_EVERY_POLLS == 0:
             member.check_invariants(process.now_ms())
 
     def _first_applied(self, table: Table, index: int) -> None:

@@ -8,7 +8,7 @@
   that promise durability are sent only after `persisted(job)`.
 
 To drive it, feed events (`tick`, `receive`, `propose`, `read`, `persisted`, ...), then call
-`turn()` and execute its result in this order: pass `jobs` to the disk (in order), send `messages`,
+`poll()` and execute its result in this order: pass `jobs` to the disk (in order), send `messages`,
 deliver outcomes. Nothing here does I/O, reads a clock or draws a random number.
 
 A command's outcome is `applied` (with the machine's value), `dropped` (certainly never executed) or
@@ -38,10 +38,10 @@ from parti_raft.replica.values import (
     Drop,
     PersistJob,
     ReplicaLimits,
+    ReplicaOutput,
     RestoredState,
     StateMachine,
     Tag,
-    Turn,
 )
 from parti_raft.types import (
     APPEND_THREAD,
@@ -61,7 +61,7 @@ from parti_raft.types import (
 
 
 class Replica:
-    """Drives a `RawNode` and a `StateMachine`. Methods take events; `turn` returns the work."""
+    """Drives a `RawNode` and a `StateMachine`. Methods take events; `poll` returns the work."""
 
     def __init__(
         self,
@@ -74,7 +74,7 @@ class Replica:
         self.member = member
         self.limits = limits
         self._machine = machine
-        self._out = Turn()
+        self._out = ReplicaOutput()
         self._waiting: deque[tuple[Tag, bytes]] = deque()
         self._waiting_bytes = 0
         self._pending: dict[LogIndex, tuple[Term, list[Tag]]] = {}
@@ -158,7 +158,7 @@ class Replica:
             self.messages_refused += 1
 
     def propose(self, tag: Tag, command: bytes) -> None:
-        """Propose a command. A later `turn` returns its outcome under `tag`."""
+        """Propose a command. A later `poll` returns its outcome under `tag`."""
         limits = self.limits
         if len(command) > limits.command_bytes_max:
             self._out.dropped.append((tag, Drop.TOO_LARGE))
@@ -216,12 +216,12 @@ class Replica:
         assert job is expected, "jobs end in order"
         self._settle_job(job)
 
-    def turn(self) -> Turn:
+    def poll(self) -> ReplicaOutput:
         """Process all pending input and return the resulting work."""
         while self._propose_waiting() or self._begin_read_round() or self.raw.has_ready():
             self._handle_ready()
         self._snapshot_when_due()
-        out, self._out = self._out, Turn()
+        out, self._out = self._out, ReplicaOutput()
         return out
 
     # --- proposing and reading ----------------------------------------------------------------

@@ -93,8 +93,8 @@ class PersistJob:
 
 
 @dataclass(slots=True)
-class Turn:
-    """The output of `Replica.turn`: disk jobs, messages, and the outcomes of commands and reads."""
+class ReplicaOutput:
+    """The output of `Replica.poll`: disk jobs, messages, and the outcomes of commands and reads."""
 
     jobs: list[PersistJob] = field(default_factory=list)
     messages: list[Message] = field(default_factory=list)

@@ -1,7 +1,7 @@
 """The leader's ownership decisions: which sessions to expire, which partitions to grant or revoke.
 
 The coordinator runs only on a leader that has applied an entry of its own term. It only proposes;
-the table validates each command when it is applied. `turn` returns batches, one log entry each, in
+the table validates each command when it is applied. `poll` returns batches, one log entry each, in
 this order: expiries with the grants that follow from them; grants of unowned and released
 partitions; announcements and revokes.
 
@@ -172,14 +172,14 @@ class Coordinator:
 
     # -- outputs
 
-    def turn(self, now_ms: int) -> list[list[Command]]:
+    def poll(self, now_ms: int) -> list[list[Command]]:
         """Return the batches to be proposed now, in this order, one entry each."""
         if not self._leading:
             return []
         self._judge_reports()
         self._proposals.expire(now_ms)
         self._cool_down(now_ms)
-        if self._load.turn(now_ms) and self._table.policy.load_aware:
+        if self._load.close_window(now_ms) and self._table.policy.load_aware:
             self._window.note(now_ms)
         if self._items.step(self._table.partitions):
             self._window.note(now_ms)

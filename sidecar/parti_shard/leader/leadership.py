@@ -97,7 +97,7 @@ class Leadership:
         """Track leadership changes and pass applied entries on to the coordinator.
 
         A dropped proposal is decided again at the next input or tick, never within the same
-        `Member.turn`: during a leadership transfer every proposal is dropped, so the loop would not
+        `Member.poll`: during a leadership transfer every proposal is dropped, so the loop would not
         end.
         """
         replica = self._replica
@@ -178,7 +178,7 @@ class Leadership:
         if not self._attention or not self._in_force():
             return
         self._attention = False
-        for commands in (*self.coordinator.turn(now_ms), *self.level_upgrade.turn(now_ms)):
+        for commands in (*self.coordinator.poll(now_ms), *self.level_upgrade.poll(now_ms)):
             tag = BatchTag(tuple(commands))
             self._replica.propose(
                 tag, encode_batch(self._wall_unix_ms(), commands, self._table.level)

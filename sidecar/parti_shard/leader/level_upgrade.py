@@ -82,7 +82,7 @@ class LevelUpgrade:
         found = ((member, self._why_not(member)) for member, _ in members)
         return [Blocker(member, why) for member, why in found if why]
 
-    def turn(self, now_ms: int) -> list[list[Command]]:
+    def poll(self, now_ms: int) -> list[list[Command]]:
         """Return the batch that raises the level if it is due, else nothing. Call it every tick."""
         self._update_wait(now_ms)
         if self.newest_level < self.next_level or now_ms < self._proposed_until_ms:

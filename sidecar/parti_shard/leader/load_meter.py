@@ -38,7 +38,7 @@ class LoadMeter:
             if partition < len(self._counts):
                 self._counts[partition] += count
 
-    def turn(self, now_ms: int) -> bool:
+    def close_window(self, now_ms: int) -> bool:
         """Close the current window if it has ended; return whether the loads were updated."""
         if now_ms - self._began_ms < LOAD_WINDOW_MS:
             return False

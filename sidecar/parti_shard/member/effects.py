@@ -21,7 +21,7 @@ from parti_shard.levels import FIRST_LEVEL
 
 @dataclass(slots=True)
 class PeerFrame:
-    """The encoded messages for one peer from one call of `Member.turn`."""
+    """The encoded messages for one peer from one call of `Member.poll`."""
 
     raft: list[bytes] = field(default_factory=list)
     session: list[bytes] = field(default_factory=list)
@@ -42,7 +42,7 @@ class Event(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True)
 class Effects:
-    """The output of one `Member.turn`: disk jobs, frames, request outcomes and notifications."""
+    """The output of one `Member.poll`: disk jobs, frames, request outcomes and notifications."""
 
     jobs: list[PersistJob] = field(default_factory=list)
     frames: dict[MemberId, PeerFrame] = field(default_factory=dict)

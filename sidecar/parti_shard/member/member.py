@@ -1,6 +1,6 @@
 """The core of a sidecar: Raft replica, table, session, leadership and router as one pure object.
 
-The asyncio driver and the simulator run this same object. Events go in as method calls, `turn`
+The asyncio driver and the simulator run this same object. Events go in as method calls, `poll`
 returns the effects. It processes, in this order: the leader's duties; the replica; applied entries
 (the router sees table changes before any other input, and a lease counts only once its read index
 is applied); and last the frame for the leader, which therefore reflects all of the above.
@@ -13,7 +13,7 @@ without leaving the process. A driver is this loop (`parti_sidecar/driver` adds 
             member.receive(sender, raft, session, now_ms())
         if tick_is_due():                            # every TICK_MS
             member.tick(now_ms())
-        effects = member.turn(now_ms())
+        effects = member.poll(now_ms())
         for job in effects.jobs:                     # in order; the disk may be another thread
             write(job)
             member.persisted(job)
@@ -30,7 +30,7 @@ from parti_kv.store import KvStore
 from parti_raft.codec import MalformedMessageError, decode_message, encode_message
 from parti_raft.confchange import ChangeType, ConfChangeV2, SingleChange
 from parti_raft.replica.replica import Replica
-from parti_raft.replica.values import Drop, PersistJob, RestoredState, Turn
+from parti_raft.replica.values import Drop, PersistJob, ReplicaOutput, RestoredState
 from parti_raft.types import Message, MessageType
 from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason
 from parti_shard.ids import NO_MEMBER, MemberId
@@ -62,7 +62,7 @@ from parti_shard.state_machine.command_codec import encode_member
 from parti_shard.state_machine.commands import NewMember, Rejection
 from parti_shard.state_machine.table import Table
 
-# `turn` repeats until no step produces input for another. This bound is far above any real case, so
+# `poll` repeats until no step produces input for another. This bound is far above any real case, so
 # that a cycle fails an assertion instead of hanging.
 TURN_ROUNDS_MAX = 1_000
 
@@ -79,7 +79,7 @@ _OUTDATED = (Rejection.WRONG_SESSION, Rejection.OWNS_PARTITIONS, Rejection.WRONG
 
 
 class Member:
-    """The state machine of one sidecar. Methods take events; `turn` returns their effects."""
+    """The state machine of one sidecar. Methods take events; `poll` returns their effects."""
 
     def __init__(
         self,
@@ -218,11 +218,11 @@ class Member:
         self.replica.persisted(job)
 
     def propose(self, tag: Hashable, batch: bytes) -> None:
-        """Propose an encoded batch of commands. A later `turn` returns the outcome under `tag`."""
+        """Propose an encoded batch of commands. A later `poll` returns the outcome under `tag`."""
         self.replica.propose(tag, batch)
 
     def admit(self, tag: Hashable, new: NewMember) -> None:
-        """Propose adding a member as a learner. A later `turn` returns the outcome under `tag`."""
+        """Propose adding a member as a learner. A later `poll` returns the outcome under `tag`."""
         change = SingleChange(ChangeType.ADD_LEARNER, new.member)
         context = encode_member(new, self.table.level)
         self.replica.propose_conf_change(tag, ConfChangeV2(changes=(change,), context=context))
@@ -246,27 +246,27 @@ class Member:
         if released := self.router.take_released():
             self.session.released(released)
 
-    # --- turns ------------------------------------------------------------------------------------
+    # --- polls ------------------------------------------------------------------------------------
 
-    def turn(self, now_ms: int) -> Effects:
+    def poll(self, now_ms: int) -> Effects:
         """Process all pending input and return the resulting effects."""
         for _ in range(TURN_ROUNDS_MAX):
             self._collect_releases()
             self.leadership.act(now_ms)
-            moved = self._take(self.replica.turn(), now_ms)
+            moved = self._take(self.replica.poll(), now_ms)
             self._send_due(now_ms)
             moved |= self._receive_own(now_ms)
             if not moved:
                 break
         else:
-            raise AssertionError("a turn does not end")
+            raise AssertionError("a poll does not end")
         effects, self._effects = self._effects, Effects()
         effects.level = max(effects.level, self.table.level)
         self._collect_store_effects(effects)
         return effects
 
     def check_invariants(self, now_ms: int) -> None:
-        """Assert what must hold between calls of `turn`; for tests and the simulator."""
+        """Assert what must hold between calls of `poll`; for tests and the simulator."""
         self.table.check_invariants()
         self.session.holder.check_invariants()
         self.coordinator.check_invariants()
@@ -361,16 +361,18 @@ class Member:
 
     # --- replica output ---
 
-    def _take(self, turn: Turn, now_ms: int) -> bool:
+    def _take(self, output: ReplicaOutput, now_ms: int) -> bool:
         """Dispatch the replica's output; return whether it may have caused more local work."""
         effects = self._effects
-        effects.jobs.extend(turn.jobs)
-        for job in turn.jobs:
+        effects.jobs.extend(output.jobs)
+        for job in output.jobs:
             if job.installed and job.snapshot is not None:
                 effects.level = max(effects.level, level_of_snapshot(job.snapshot.data))
         # No other member waits for the commit of this member's own writes to the store.
-        own_writes = bool(turn.applied) and all(isinstance(tag, KvTag) for tag, _ in turn.applied)
-        for message in turn.messages:
+        own_writes = bool(output.applied) and all(
+            isinstance(tag, KvTag) for tag, _ in output.applied
+        )
+        for message in output.messages:
             if message.sender != self.me:
                 # Do not relay another member's read request; it retries at the new leader.
                 continue
@@ -382,32 +384,32 @@ class Member:
                 if own_writes and message.type is MessageType.APP and not message.entries:
                     frame.notices += 1
         moved = self._follow(now_ms)
-        for tag, index in turn.reads:
+        for tag, index in output.reads:
             moved = True
             if isinstance(tag, RoundTag):
                 self.leadership.round_confirmed(tag, index, now_ms)
             else:
                 assert isinstance(tag, KvRoundTag), tag
                 self.kv.read_confirmed(tag, index)
-        moved |= self._take_outcomes(turn, now_ms)
+        moved |= self._take_outcomes(output, now_ms)
         self.kv.follow(now_ms)
         return moved
 
-    def _take_outcomes(self, turn: Turn, now_ms: int) -> bool:
+    def _take_outcomes(self, output: ReplicaOutput, now_ms: int) -> bool:
         own = False
-        for tag, value in turn.applied:
+        for tag, value in output.applied:
             if isinstance(tag, OwnTag):
                 own = True
                 self.leadership.applied(tag, value)
             # `ClusterMachine` collects the results of key-value commands.
             elif not isinstance(tag, KvCommandTag):
                 self._effects.applied.append((tag, value))
-        for tag, why in turn.dropped:
+        for tag, why in output.dropped:
             own |= self._fail(tag, Failure(_DROPS[why], Executed.NO, why.value), now_ms)
-        for tag in turn.unknown:
+        for tag in output.unknown:
             failure = Failure(Reason.CONNECTION_LOST, Executed.UNKNOWN, "the outcome is not known")
             own |= self._fail(tag, failure, now_ms)
-        for tag in turn.reads_dropped:
+        for tag in output.reads_dropped:
             if isinstance(tag, RoundTag):
                 self.leadership.round_lost(tag)
             else:

@@ -43,7 +43,7 @@ def _replay(me: MemberId, machine: ClusterMachine, restored: RestoredState) -> L
     replica = Replica(
         me, machine, ReplicaLimits(), restored, random_timeout=lambda _low, high: high
     )
-    replica.turn()
+    replica.poll()
     return replica.applied_index
 
 

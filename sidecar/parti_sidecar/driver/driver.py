@@ -177,7 +177,7 @@ class Driver:
     # --- RunningSidecar: the message path
 
     def settle(self) -> None:
-        """Wake the writers that have output, and schedule an engine turn if the member needs
+        """Wake the writers that have output, and schedule an engine poll if the member needs
         one.
         """
         member = self.member
@@ -265,7 +265,7 @@ class Driver:
         return member.leadership.level_upgrade.able_for_ms(self.now_ms())
 
     def peer_frame(self, sender: MemberId, raft: Sequence[bytes], session: Sequence[bytes]) -> None:
-        """Feed a peer's frame to the member; the next engine turn processes it."""
+        """Feed a peer's frame to the member; the next engine poll processes it."""
         member, engine = self.member, self._engine
         if member is not None and engine is not None:
             engine.feed(lambda: member.receive(sender, raft, session, self.now_ms()))
@@ -328,7 +328,7 @@ class Driver:
         self._watchers.append(callback)
         return lambda: self._watchers.remove(callback)
 
-    # --- engine turns
+    # --- engine polls
 
     def touch(self) -> None:
         """Schedule a run of the engine, which processes the member's pending input."""

@@ -1,10 +1,10 @@
 """Runs a pure member state machine on the event loop and executes its effects.
 
-A turn (one call of the member's `turn`) processes all input since the last one, so that it shares
+A poll (one call of the member's `poll`) processes all input since the last one, so that it shares
 one disk job and one frame per peer. Effects are executed in this order: jobs go to the storage
 thread, outcomes to callers, frames to the peer links. Frames wait until the callers have run, so
 that their next proposals share a frame with the commit notification; this halves the frames of a
-busy cluster. No frame depends on a disk job of its own turn.
+busy cluster. No frame depends on a disk job of its own poll.
 
 A frame with nothing but commit notices waits for the peer's next frame, or for NOTICE_WAIT_MS. A
 client that writes one value after the other thus causes one frame per write and peer, not two.
@@ -53,7 +53,7 @@ class DrivenMember(Protocol):
         """Record that a job is durable; jobs complete in order."""
         ...
 
-    def turn(self, now_ms: int) -> Effects:
+    def poll(self, now_ms: int) -> Effects:
         """Process all pending input and return the resulting effects."""
         ...
 
@@ -114,7 +114,7 @@ class OpenWriter(Protocol):
 
 
 class Engine:
-    """Drives a member's ticks and turns. Only the simulator overrides `loop` and `open_writer`."""
+    """Drives a member's ticks and polls. Only the simulator overrides `loop` and `open_writer`."""
 
     def __init__(  # noqa: PLR0913  # passed by keyword
         self,
@@ -166,13 +166,13 @@ class Engine:
         self._writer.close()
 
     def touch(self) -> None:
-        """Schedule a turn, which will process all input fed until then."""
+        """Schedule a poll, which will process all input fed until then."""
         if not self._due:
             self._due = True
-            self._loop.call_soon(self._turn)
+            self._loop.call_soon(self._poll)
 
     def feed(self, step: Callable[[], None]) -> None:
-        """Run `step`, which passes external input to the member, and schedule a turn.
+        """Run `step`, which passes external input to the member, and schedule a poll.
 
         PartiError means bad input and propagates; any other exception is a bug and fails the
         process.
@@ -197,22 +197,22 @@ class Engine:
             return
         self._timer = self._loop.call_later(self._tick_s, self._tick)
         self._guarded(lambda: self._member.tick(self._clock()))
-        self._turn()
+        self._poll()
 
     def _durable(self, jobs: list[PersistJob]) -> None:
         for job in jobs:
             if self._ended:
                 return
             self._guarded(partial(self._member.persisted, job))
-        self._turn()
+        self._poll()
 
     def _disk_failed(self, error: Exception) -> None:
         self._end(error)
 
-    def _turn(self) -> None:
+    def _poll(self) -> None:
         self._due = False
         if not self._ended:
-            self._guarded(self._run_turn)
+            self._guarded(self._run_poll)
 
     def _guarded(self, step: Callable[[], None]) -> None:
         """Run `step` and fail the process on any exception, because the state may be
@@ -224,12 +224,12 @@ class Engine:
             self._end(error)
 
     def _end(self, reason: Exception) -> None:
-        """Stop all turns, so that nothing more is sent, and fail the process."""
+        """Stop all polls, so that nothing more is sent, and fail the process."""
         self._ended = True
         self._fail(reason)
 
-    def _run_turn(self) -> None:
-        effects = self._member.turn(self._clock())
+    def _run_poll(self) -> None:
+        effects = self._member.poll(self._clock())
         for job in effects.jobs:
             batch = WriteBatch(
                 job.hard_state, job.entries, job.snapshot, job.compact_to, effects.level
@@ -252,9 +252,9 @@ class Engine:
             waiting.notices += frame.notices
 
     def _send_frames(self) -> None:
-        """Send the queued frames, after one more turn if callers have made new requests."""
+        """Send the queued frames, after one more poll if callers have made new requests."""
         if self._due:
-            self._turn()
+            self._poll()
         self._sending = False
         frames, self._frames = self._frames, {}
         if self._ended:

@@ -47,7 +47,7 @@ class FramesLink(MemberLink):
                 self._queue(queue, message)
         self._filled.set()
         if self._stream is not None:
-            self._stream.flush()  # the engine has already batched the messages of a turn
+            self._stream.flush()  # the engine has already batched the messages of a poll
 
     def _queue(self, queue: list[bytes], message: bytes) -> None:
         size_bytes = self._queued_bytes + len(message)

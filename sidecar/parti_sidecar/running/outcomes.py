@@ -25,7 +25,7 @@ class Caller(ABC):
 
 
 class Outcomes:
-    """Delivers outcomes to waiting callers; the driver calls `deliver` after every engine turn."""
+    """Delivers outcomes to waiting callers; the driver calls `deliver` after every engine poll."""
 
     def __init__(self) -> None:
         self._waiters: list[tuple[Callable[[], bool], asyncio.Future[None]]] = []
@@ -56,7 +56,7 @@ class Outcomes:
             raise not_known(f"not known to be applied within {OUTCOME_TIMEOUT_S:.0f} s") from None
 
     async def until(self, condition: Callable[[], bool]) -> None:
-        """Wait, without a timeout, until `condition` holds after an engine turn."""
+        """Wait, without a timeout, until `condition` holds after an engine poll."""
         if condition():
             return
         waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()

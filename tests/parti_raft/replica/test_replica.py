@@ -17,7 +17,14 @@ from parti_raft.confchange import (
 )
 from parti_raft.replica.entry_batch import MalformedEntryError, pack_commands, unpack_commands
 from parti_raft.replica.replica import Replica
-from parti_raft.replica.values import Drop, PersistJob, ReplicaLimits, RestoredState, Tag, Turn
+from parti_raft.replica.values import (
+    Drop,
+    PersistJob,
+    ReplicaLimits,
+    ReplicaOutput,
+    RestoredState,
+    Tag,
+)
 from parti_raft.types import (
     ConfState,
     Entry,
@@ -110,7 +117,7 @@ class Group:
         self.replicas: dict[MemberId, Replica] = {}
         self.cut: set[MemberId] = set()
         self.slow_disks: set[MemberId] = set()
-        self.outcomes: dict[MemberId, Turn] = {}
+        self.outcomes: dict[MemberId, ReplicaOutput] = {}
         self.sent: list[Message] = []
         for member in members:
             self.start(member)
@@ -119,7 +126,7 @@ class Group:
         """(Re)start a member from its disk; what was not written is lost."""
         self.disks.setdefault(member, Disk(RestoredState())).queue.clear()
         machine = self.machines[member] = Journal()
-        self.outcomes[member] = Turn()
+        self.outcomes[member] = ReplicaOutput()
         replica = self.replicas[member] = Replica(
             member, machine, self.limits, self.disks[member].state, lambda low, _: low + member
         )
@@ -131,17 +138,17 @@ class Group:
         while busy:
             busy = False
             for member, replica in list(self.replicas.items()):
-                turn = replica.turn()
-                self._collect(member, turn)
-                busy |= self._write(member, turn.jobs)
-                for message in turn.messages:
+                output = replica.poll()
+                self._collect(member, output)
+                busy |= self._write(member, output.jobs)
+                for message in output.messages:
                     busy = True
                     self._deliver(member, message)
 
-    def _collect(self, member: MemberId, turn: Turn) -> None:
+    def _collect(self, member: MemberId, output: ReplicaOutput) -> None:
         seen = self.outcomes[member]
         for name in ("applied", "dropped", "unknown", "reads", "reads_dropped"):
-            getattr(seen, name).extend(getattr(turn, name))
+            getattr(seen, name).extend(getattr(output, name))
 
     def _write(self, member: MemberId, jobs: list[PersistJob]) -> bool:
         disk = self.disks[member]
@@ -186,7 +193,7 @@ def values(pairs: list[tuple[Tag, object]]) -> dict[Tag, object]:
     return dict(pairs)
 
 
-def test_commands_of_one_turn_share_one_entry_and_are_applied_everywhere() -> None:
+def test_commands_of_one_poll_share_one_entry_and_are_applied_everywhere() -> None:
     group = Group(A, B, C)
     leader = group.elect(A)
     before = leader.raw.last_index
@@ -317,7 +324,7 @@ def test_an_entry_is_split_at_its_limits() -> None:
     assert replica.raw.last_index == before + 3, "two, two and one"
 
 
-def test_reads_of_one_turn_share_one_round_that_begins_after_them() -> None:
+def test_reads_of_one_poll_share_one_round_that_begins_after_them() -> None:
     group = Group(A, B, C)
     replica = group.elect(A)
     propose(group, A, "x")

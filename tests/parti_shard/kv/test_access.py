@@ -43,7 +43,7 @@ def write(
 ) -> None:
     batch = writes(*items, session=session, seqs=seqs)
     harness.up(at).kv.write(tag, batch, harness.clock(at), timeout_ms)
-    harness.turn(harness.nodes[at])
+    harness.poll(harness.nodes[at])
 
 
 def outcome(harness: Harness, at: MemberId, tag: Hashable) -> object:
@@ -71,13 +71,13 @@ def answers(harness: Harness, at: MemberId, tag: Hashable) -> Answers:
 
 def read(harness: Harness, at: MemberId, tag: Hashable, timeout_ms: int = 5_000) -> None:
     harness.up(at).kv.read(tag, harness.clock(at), timeout_ms)
-    harness.turn(harness.nodes[at])
+    harness.poll(harness.nodes[at])
 
 
 def open_session(harness: Harness, at: MemberId, nonce: int = 7) -> SessionId:
     tag = ("open", nonce)
     harness.up(at).kv.open_session(tag, nonce, TTL_MS, harness.clock(at), 5_000)
-    harness.turn(harness.nodes[at])
+    harness.poll(harness.nodes[at])
     opened = answers(harness, at, tag)
     assert opened.statuses == [Status.OK]
     return SessionId(opened.revisions[0])
@@ -111,7 +111,7 @@ def test_concurrent_reads_share_a_read_round(harness: Harness) -> None:
     before = harness.up(A).replica._read_rounds
     for number in range(50):
         harness.up(A).kv.read(number, harness.clock(A), 5_000)
-    harness.turn(harness.nodes[A])
+    harness.poll(harness.nodes[A])
     harness.wait(lambda: outcome(harness, A, 49) is not None)
     assert harness.up(A).replica._read_rounds <= before + 5
 
@@ -210,7 +210,7 @@ def test_a_write_that_never_left_was_not_executed(harness: Harness) -> None:
 def test_a_refused_write_without_a_session_is_tried_again(harness: Harness) -> None:
     """A member that has not heard of the election yet forwards the write to the old leader."""
     harness.up(A).transfer_leader(C)
-    harness.turn(harness.nodes[A])
+    harness.poll(harness.nodes[A])
     write(harness, B, "w", put(b"k", b"v"))
     harness.wait(lambda: harness.up(C).is_leader)
     assert answers(harness, B, "w").statuses == [Status.OK]
@@ -239,7 +239,7 @@ def test_every_operation_is_counted_once_where_it_entered(harness: Harness) -> N
     write(harness, B, "late", put(b"k", b"v"), session=SessionId(99), seqs=(1,))
     answers(harness, B, "late")
     harness.up(B).kv.read("r", harness.clock(B), 5_000, count=3)
-    harness.turn(harness.nodes[B])
+    harness.poll(harness.nodes[B])
     harness.wait(lambda: outcome(harness, B, "r") is not None)
     keep(harness, B, "keep", session, NO_SESSION)
     stats = harness.up(B).kv.stats
@@ -286,7 +286,7 @@ def test_a_command_too_large_for_the_leader_is_refused(harness: Harness) -> None
 
 def keep(harness: Harness, at: MemberId, tag: Hashable, *sessions: SessionId) -> None:
     harness.up(at).kv.keep_alive(tag, sessions, harness.clock(at))
-    harness.turn(harness.nodes[at])
+    harness.poll(harness.nodes[at])
     harness.wait(lambda: outcome(harness, at, tag) is not None)
 
 
@@ -311,10 +311,10 @@ def test_a_silent_session_expires_after_its_ttl_and_not_before(harness: Harness)
 @pytest.mark.parametrize("at", [A, B])
 def test_a_session_kept_alive_lives_on_and_writes_nothing(harness: Harness, at: MemberId) -> None:
     session = open_session(harness, at)
-    for turn in range(15):
-        keep(harness, at, turn, session)
-        assert outcome(harness, at, turn) == (True,)
-        if turn == 5:  # by then the partitions have their owners
+    for number in range(15):
+        keep(harness, at, number, session)
+        assert outcome(harness, at, number) == (True,)
+        if number == 5:  # by then the partitions have their owners
             last = harness.up(A).replica.raw.last_index
         harness.run(TTL_MS // 3)
     assert alive(harness, session)
@@ -353,7 +353,7 @@ def test_a_session_that_is_being_expired_is_not_kept_alive_any_more(harness: Har
 def test_a_session_that_is_closed_is_over(harness: Harness) -> None:
     session = open_session(harness, B)
     harness.up(B).kv.close_session("c", session, harness.clock(B), 5_000)
-    harness.turn(harness.nodes[B])
+    harness.poll(harness.nodes[B])
     assert answers(harness, B, "c").statuses == [Status.OK]
     assert not alive(harness, session)
 
@@ -463,11 +463,11 @@ def test_a_result_lost_to_a_snapshot_leaves_the_outcome_unknown(
     harness.cut = {B}
     if forgets == "close":
         harness.up(A).kv.close_session("forget", session, harness.clock(A), 5_000)
-        harness.turn(harness.nodes[A])
+        harness.poll(harness.nodes[A])
     else:
         batch = writes(put(b"o", b""), session=session, seqs=(2,), acknowledged_below=2)
         harness.up(A).kv.write("forget", batch, harness.clock(A), 5_000)
-        harness.turn(harness.nodes[A])
+        harness.poll(harness.nodes[A])
     assert answers(harness, A, "forget").statuses == [Status.OK]
     assert value(harness, A, b"k") == b"v"
     for number in range(40):

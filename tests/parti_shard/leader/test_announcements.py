@@ -51,11 +51,11 @@ def owned_by_a(partitions: int = 1, level: int = 3) -> Scene:
 
 def after(scene: Scene, for_ms: int) -> list[Command]:
     """Let time pass while all members renew, and return the commands proposed meanwhile."""
-    commands = scene.turn()
+    commands = scene.poll()
     for step_ms in (*[250] * (for_ms // 250), for_ms % 250):
         for member in scene.table.members:
             scene.renew(member)
-        commands += scene.turn(step_ms)
+        commands += scene.poll(step_ms)
     return commands
 
 
@@ -63,7 +63,7 @@ def draining() -> Scene:
     """Return a scene in which the move of A's only partition to B is announced."""
     scene = owned_by_a()
     scene.apply([SetIntent(A, Intent.DRAIN)])
-    commands = scene.turn()
+    commands = scene.poll()
     assert commands == [Announce(P, EPOCH, B, Cause.DRAIN)]
     scene.apply(commands)
     return scene
@@ -80,7 +80,7 @@ def test_an_announced_partition_stays_owned_and_is_granted_only_after_its_releas
     session, index = table.session[P], table.applied_index
     renew = Renew(session, A, 999, 998, index, True, False, ((P, EPOCH),), (), ((P, 40),))
     scene.coordinator.renewal(renew, scene.now_ms)
-    commands = scene.turn()
+    commands = scene.poll()
     assert commands == [Grant(P, EPOCH, B, table.members[B].session, Cause.DRAIN, 40)]
     scene.apply(commands)
     history = [(each.change, each.at_unix_ms) for each in table.history[P][-2:]]
@@ -99,29 +99,29 @@ def test_nothing_is_announced_below_level_3_or_without_patience(
 ) -> None:
     scene = owned_by_a(level=level)
     scene.apply([SetPolicy(replace(PATIENT, move_patience_ms=patience_ms)), Pin(P, B)])
-    assert scene.turn() == [Revoke(P, EPOCH, B, Cause.MANUAL)]
+    assert scene.poll() == [Revoke(P, EPOCH, B, Cause.MANUAL)]
 
 
 def test_a_split_and_a_move_without_a_target_are_not_announced() -> None:
     scene = owned_by_a()
     scene.apply([Split(2)])
-    assert scene.turn() == [Revoke(P, EPOCH, A, Cause.SPLIT)]
+    assert scene.poll() == [Revoke(P, EPOCH, A, Cause.SPLIT)]
     scene = owned_by_a()
     scene.apply([SetIntent(member, Intent.DRAIN) for member in (A, B, C)])
-    assert scene.turn() == [Revoke(P, EPOCH, NONE, Cause.DRAIN)]
+    assert scene.poll() == [Revoke(P, EPOCH, NONE, Cause.DRAIN)]
 
 
 def test_a_split_leaves_an_announced_move_alone() -> None:
     scene = draining()
     scene.apply([Split(2)])
-    assert scene.turn() == []
+    assert scene.poll() == []
 
 
 def test_a_drain_gets_another_target_without_new_patience() -> None:
     scene = draining()
     assert after(scene, 6_000) == []
     scene.apply([SetIntent(B, Intent.REMOVE), SetIntent(C, Intent.NONE)])
-    commands = scene.turn()
+    commands = scene.poll()
     assert commands == [Announce(P, EPOCH, C, Cause.DRAIN)]
     scene.apply(commands)
     assert after(scene, 4_000) == [Revoke(P, EPOCH, C, Cause.DRAIN)]
@@ -131,7 +131,7 @@ def test_a_release_goes_to_another_member_if_the_target_has_left_meanwhile() -> 
     scene = draining()
     scene.apply([SetIntent(B, Intent.REMOVE), SetIntent(C, Intent.NONE)])
     scene.renew(A, ((P, EPOCH),))
-    assert scene.turn() == [Grant(P, EPOCH, C, scene.table.members[C].session, Cause.DRAIN)]
+    assert scene.poll() == [Grant(P, EPOCH, C, scene.table.members[C].session, Cause.DRAIN)]
 
 
 def test_the_removal_of_the_target_ends_its_announcements() -> None:
@@ -156,9 +156,9 @@ def test_a_move_that_lost_its_reason_or_target_is_withdrawn(
 ) -> None:
     scene = owned_by_a()
     scene.apply([cause])
-    scene.apply(scene.turn())
+    scene.apply(scene.poll())
     scene.apply([change])
-    (withdrawal,) = scene.turn()
+    (withdrawal,) = scene.poll()
     assert isinstance(withdrawal, Announce)
     scene.apply([withdrawal])
     assert (scene.table.target[P], scene.table.announced) == (NONE, {})
@@ -172,14 +172,14 @@ def test_a_new_leader_keeps_an_announcement_of_a_snapshot_and_ends_its_patience(
     assert (copy.announced, copy.policy) == ({P: Cause.DRAIN}, PATIENT)
     scene.apply([SetIntent(A, Intent.NONE), Pin(P, B)])
     scene.coordinator.became_leader(scene.now_ms)
-    assert scene.turn() == [], "no member has reported yet"
+    assert scene.poll() == [], "no member has reported yet"
     assert after(scene, 10_000) == [Revoke(P, EPOCH, B, Cause.DRAIN)]
 
 
 def test_moves_that_wait_for_long_calls_do_not_delay_further_announcements() -> None:
     scene = owned_by_a(partitions=4)
     scene.apply([SetIntent(A, Intent.DRAIN)])
-    scene.apply(scene.turn())
-    assert scene.turn(QUICK_MOVE_MS - 1) == []
-    scene.apply(scene.turn(1))
+    scene.apply(scene.poll())
+    assert scene.poll(QUICK_MOVE_MS - 1) == []
+    scene.apply(scene.poll(1))
     assert len(scene.table.announced) == scene.coordinator._quick_moves(0) == 4

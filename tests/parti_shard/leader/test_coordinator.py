@@ -76,16 +76,16 @@ class Scene:
         renew = Renew(session, member, self.seq, self.seq - 1, index, ready, drain, released, load)
         assert self.coordinator.renewal(renew, self.now_ms) is None
 
-    def turn(self, after_ms: int = 0) -> list[Command]:
+    def poll(self, after_ms: int = 0) -> list[Command]:
         self.now_ms += after_ms
-        commands = [command for batch in self.coordinator.turn(self.now_ms) for command in batch]
+        commands = [command for batch in self.coordinator.poll(self.now_ms) for command in batch]
         self.coordinator.check_invariants()
         return commands
 
     def settle(self, after_ms: int = 0) -> list[Command]:
         """Apply what is proposed and let holders release, until nothing more comes."""
         done: list[Command] = []
-        commands = self.turn(after_ms)
+        commands = self.poll(after_ms)
         for _ in range(50):
             if not commands:
                 return done
@@ -95,7 +95,7 @@ class Scene:
                 if phase == Phase.REVOKING:
                     owner = self.table.owner[partition]
                     self.renew(owner, ((partition, self.table.epoch[partition]),))
-            commands = self.turn()
+            commands = self.poll()
         raise AssertionError(("placement does not converge", self.coordinator.event_log()))
 
 
@@ -113,16 +113,16 @@ def settled(partitions: int = 4) -> Scene:
 def test_the_first_ready_member_gets_everything_at_once_and_later_ones_their_share() -> None:
     scene = Scene()
     scene.renew(1, ready=False)
-    assert scene.turn() == []
+    assert scene.poll() == []
     scene.renew(1)
-    grants = scene.turn()
+    grants = scene.poll()
     assert [type(c) for c in grants] == [Grant] * 4
-    assert scene.turn() == [], "nothing is proposed twice"
+    assert scene.poll() == [], "nothing is proposed twice"
     scene.apply(grants)
     scene.now_ms += 300
     scene.renew(2)
-    assert scene.turn(after_ms=199) == []
-    revokes = scene.turn(after_ms=1)
+    assert scene.poll(after_ms=199) == []
+    revokes = scene.poll(after_ms=1)
     assert [type(c) for c in revokes] == [Revoke] * 2
     assert all(isinstance(c, Revoke) and c.cause is Cause.REBALANCE for c in revokes)
 
@@ -132,9 +132,9 @@ def test_expiry_and_the_grants_that_follow_share_an_entry() -> None:
     scene.renew(2)
     scene.now_ms += keeper_term_ms(TIMES.ttl_ms) - 1
     scene.renew(1)
-    assert not any(isinstance(c, ExpireSession) for c in scene.turn())
+    assert not any(isinstance(c, ExpireSession) for c in scene.poll())
     scene.now_ms += 1
-    (batch,) = scene.coordinator.turn(scene.now_ms)
+    (batch,) = scene.coordinator.poll(scene.now_ms)
     assert [type(c) for c in batch] == [ExpireSession, Grant, Grant]
     scene.apply(batch)
     assert scene.table.owner == [1, 1, 1, 1]
@@ -144,7 +144,7 @@ def test_a_drain_moves_everything_within_the_limit() -> None:
     scene = settled()
     drain: Any = SetIntent(2, Intent.DRAIN)  # type: ignore[arg-type]
     scene.apply([drain])
-    first = scene.turn()
+    first = scene.poll()
     assert [type(c) for c in first] == [Revoke] * 2
     assert all(isinstance(c, Revoke) and (c.target, c.cause) == (1, Cause.DRAIN) for c in first)
     scene.apply(first)
@@ -158,25 +158,25 @@ def test_a_move_that_waits_for_a_slow_handler_does_not_hold_up_the_others() -> N
     scene = settled(partitions=8)
     drain: Any = SetIntent(2, Intent.DRAIN)  # type: ignore[arg-type]
     scene.apply([drain])
-    scene.apply(scene.turn())
-    assert scene.turn(QUICK_MOVE_MS - 1) == []
-    assert [type(c) for c in scene.turn(1)] == [Revoke] * 2
+    scene.apply(scene.poll())
+    assert scene.poll(QUICK_MOVE_MS - 1) == []
+    assert [type(c) for c in scene.poll(1)] == [Revoke] * 2
 
 
 def test_the_last_members_release_at_once_without_a_successor() -> None:
     scene = settled()
     scene.renew(1, drain=True)
     scene.renew(2, drain=True)
-    revokes = scene.turn()
+    revokes = scene.poll()
     assert len(revokes) == 4
     scene.apply(revokes)
     for member in (1, 2):
         own = [p for p in range(4) if scene.table.owner[p] == member]
         scene.renew(member, tuple((p, scene.table.epoch[p]) for p in own), drain=True)
-    releases = scene.turn()
+    releases = scene.poll()
     assert [type(c) for c in releases] == [Release] * 4
     scene.apply(releases)
-    assert scene.turn() == []
+    assert scene.poll() == []
     partition: Any = 0
     assert "a-1 is shutting down" in explain(scene.table, scene.coordinator, partition)
 
@@ -186,7 +186,7 @@ def test_a_replaced_worker_gets_a_new_epoch_on_the_same_member() -> None:
     partition = scene.table.owner.index(2)  # type: ignore[arg-type]
     epoch = scene.table.epoch[partition]
     scene.renew(2, ((partition, epoch),))
-    (grant,) = scene.turn()
+    (grant,) = scene.poll()
     assert isinstance(grant, Grant)
     assert (grant.member, grant.expect_epoch, grant.cause) == (2, epoch, Cause.WORKER_REPLACED)
 
@@ -196,13 +196,13 @@ def test_an_owner_that_applies_a_revoke_before_the_leader_is_not_granted_it_agai
     scene.renew(1)
     scene.settle()
     scene.renew(2)
-    revokes = scene.turn(after_ms=500)
+    revokes = scene.poll(after_ms=500)
     assert [type(c) for c in revokes] == [Revoke] * 2
     released = tuple((c.partition, c.expect_epoch) for c in revokes if isinstance(c, Revoke))
     scene.renew(1, released)
-    assert scene.turn() == [], "the revokes are under way"
+    assert scene.poll() == [], "the revokes are under way"
     scene.apply(revokes)
-    grants = scene.turn()
+    grants = scene.poll()
     assert [(c.member, c.cause) for c in grants if isinstance(c, Grant)] == [
         (2, Cause.REBALANCE),
         (2, Cause.REBALANCE),
@@ -214,10 +214,10 @@ def test_an_abandoned_move_is_planned_again() -> None:
     scene.renew(1)
     scene.settle()
     scene.renew(1, tuple((p, scene.table.epoch[p]) for p in range(4)))
-    grants = scene.turn()
+    grants = scene.poll()
     assert {c.cause for c in grants if isinstance(c, Grant)} == {Cause.WORKER_REPLACED}
     scene.renew(2)
-    assert scene.turn(after_ms=500) == [], "nothing is taken from a worker that is just replaced"
+    assert scene.poll(after_ms=500) == [], "nothing is taken from a worker that is just replaced"
     scene.apply(grants)
     scene.settle(after_ms=500)
     assert sorted(scene.table.owner) == [1, 1, 2, 2]
@@ -227,16 +227,16 @@ def test_only_the_owners_session_can_release() -> None:
     scene = settled()
     partition = scene.table.owner.index(2)  # type: ignore[arg-type]
     scene.renew(1, ((partition, scene.table.epoch[partition]),))
-    assert scene.turn() == []
+    assert scene.poll() == []
     scene.renew(2, ((partition, scene.table.epoch[partition] - 1),))
-    assert scene.turn() == []
+    assert scene.poll() == []
 
 
 def test_an_owner_that_does_not_release_loses_its_session() -> None:
     scene = settled()
     pinned: Any = Pin(scene.table.owner.index(2), 1)  # type: ignore[arg-type]
     scene.apply([pinned])
-    (revoke,) = scene.turn()
+    (revoke,) = scene.poll()
     assert isinstance(revoke, Revoke)
     assert revoke.cause is Cause.MANUAL
     scene.apply([revoke])
@@ -245,19 +245,19 @@ def test_an_owner_that_does_not_release_loses_its_session() -> None:
         scene.now_ms += 500
         scene.renew(1)
         scene.renew(2)
-        assert not any(isinstance(c, ExpireSession) for c in scene.turn())
+        assert not any(isinstance(c, ExpireSession) for c in scene.poll())
     assert scene.keeper.is_stopped(session)
     assert scene.coordinator.stats.moves_overdue == 1
     scene.renew(1)
     scene.now_ms += 600
     scene.renew(1)
-    assert any(isinstance(c, ExpireSession) for c in scene.turn(after_ms=500))
+    assert any(isinstance(c, ExpireSession) for c in scene.poll(after_ms=500))
 
 
 def test_partitions_of_an_ended_session_are_granted_at_once() -> None:
     scene = settled()
     scene.apply([ExpireSession(scene.table.members[2].session)])  # type: ignore[index]
-    assert [type(c) for c in scene.turn()] == [Grant] * 2
+    assert [type(c) for c in scene.poll()] == [Grant] * 2
 
 
 def test_a_dropped_batch_is_proposed_again_and_the_dry_run_changes_nothing() -> None:
@@ -265,12 +265,12 @@ def test_a_dropped_batch_is_proposed_again_and_the_dry_run_changes_nothing() -> 
     scene.renew(1)
     planned = scene.coordinator.plan()
     assert [(m.source, m.target) for m in planned] == [(0, 1)] * 4
-    commands = scene.turn()
+    commands = scene.poll()
     scene.coordinator.dropped(commands)
-    assert scene.turn() == commands
+    assert scene.poll() == commands
     scene.coordinator.lost_leadership()
     scene.coordinator.check_invariants()
-    assert scene.turn() == []
+    assert scene.poll() == []
 
 
 def test_with_rebalancing_off_improvements_are_only_listed() -> None:
@@ -300,7 +300,7 @@ def test_a_new_leader_moves_nothing_for_the_load_before_it_has_measured_it() -> 
     for _ in range(100):  # the first partition is as busy as all others together
         scene.renew(1, load=((0, 500),))
         scene.renew(2, load=tuple((partition, 100) for partition in range(1, 6)))
-        revokes += scene.turn(200)
+        revokes += scene.poll(200)
     assert revokes == []
 
 
@@ -340,6 +340,6 @@ def test_reports_that_arrive_together_are_judged_once(monkeypatch) -> None:
     monkeypatch.setattr(standings, "reevaluate", lambda at: judged.append(at) or reevaluate(at))
     for member in range(1, 6):
         scene.renew(member)
-    scene.apply(scene.turn())
+    scene.apply(scene.poll())
     assert len(judged) == 1
     assert sorted(scene.table.owner) == [1, 2, 3, 4, 5]

@@ -228,7 +228,7 @@ class Harness:
         if not peer.started and (peer.applied >= peer.must_apply or self.mutant.early):
             peer.started = True
             peer.coordinator.became_leader(now_ms)
-        for batch in peer.coordinator.turn(now_ms):
+        for batch in peer.coordinator.poll(now_ms):
             if peer.term == self.term:
                 self.log.append(batch)
                 if isinstance(batch[0], ExpireSession) and self.rng.random() < 0.3:

@@ -63,8 +63,8 @@ def renewal(harness: Harness, member: MemberId, seq: int = 1_000) -> Renew:
 
 
 def answers(member: Member, to: MemberId, now_ms: int) -> list[Frame]:
-    """Return the frames that the member's next `turn` sends to `to`."""
-    frame = member.turn(now_ms).frames.get(to)
+    """Return the frames that the member's next `poll` sends to `to`."""
+    frame = member.poll(now_ms).frames.get(to)
     return [] if frame is None else [decode_frame(data) for data in frame.session]
 
 
@@ -109,7 +109,7 @@ def test_the_outcome_of_a_forwarded_command_is_returned_to_its_sender(harness: H
     before = len(harness.sent_frames)
     deliver(harness, A, B, Propose(71, batch(SetIntent(C, Intent.CORDON))))
     deliver(harness, A, B, Propose(72, batch(SetIntent(D, Intent.CORDON))))
-    harness.turn(harness.nodes[A])
+    harness.poll(harness.nodes[A])
     harness.run(20)
     replies = [
         f for _, _, to, f in harness.sent_frames[before:] if to == B and isinstance(f, Proposed)
@@ -153,7 +153,7 @@ def test_concurrent_renewals_share_a_read_round(harness: Harness) -> None:
     before, frames_before = keeper.stats.rounds, len(harness.sent_frames)
     deliver(harness, A, B, renewal(harness, B))
     deliver(harness, A, C, renewal(harness, C))
-    harness.turn(harness.nodes[A])
+    harness.poll(harness.nodes[A])
     harness.run(10)
     assert keeper.stats.rounds == before + 1
     acks = [
@@ -166,7 +166,7 @@ def test_no_renewal_is_answered_without_a_majority(harness: Harness) -> None:
     harness.cut = {B, C}
     before = len(harness.sent_frames)
     deliver(harness, A, B, renewal(harness, B))
-    harness.turn(harness.nodes[A])
+    harness.poll(harness.nodes[A])
     harness.run(900)
     assert not any(isinstance(frame, RenewAck) for _, _, _, frame in harness.sent_frames[before:])
 
@@ -188,7 +188,7 @@ def test_a_round_that_the_replica_gives_up_makes_room_for_another(harness: Harne
     assert keeper.begin_round(harness.clock(A)) is None
     lost = keeper.stats.rounds_lost
     member.replica._out.reads_dropped.extend(RoundTag(context) for context in contexts)
-    harness.turn(harness.nodes[A])
+    harness.poll(harness.nodes[A])
     assert keeper.stats.rounds_lost == lost + ROUNDS_IN_FLIGHT_MAX
     harness.run(TICK_MS)
     assert not keeper._waiting
@@ -198,7 +198,7 @@ def test_a_deposed_leader_forgets_all_that_only_a_leader_knows(harness: Harness)
     deposed = harness.up(A)
     assert deposed.coordinator.leading
     deposed.transfer_leader(B)
-    harness.turn(harness.nodes[A])
+    harness.poll(harness.nodes[A])
     harness.wait(lambda: harness.leader == B)
     harness.run(50)
     assert not deposed.coordinator.leading
@@ -216,7 +216,7 @@ def test_a_leader_that_just_stepped_down_starts_no_read_round(
     heartbeat = Message(MessageType.HEARTBEAT, A, B, Term(member.replica.raw.term + 1))
     member.receive(B, [encode_message(heartbeat)], [], harness.clock(A))
     rounds = member.leadership.keeper.stats.rounds
-    effects = member.turn(harness.clock(A))
+    effects = member.poll(harness.clock(A))
     assert member.replica.leader == B
     assert member.leadership.keeper.stats.rounds == rounds
     asked = [decode_message(data).type for data in effects.frames[B].raft]
@@ -227,11 +227,11 @@ def test_a_round_that_is_under_way_when_leadership_ends_gives_no_lease(harness: 
     member = harness.up(A)
     harness.run(3_000)
     deliver(harness, A, B, renewal(harness, B, seq=77))
-    harness.turn(harness.nodes[A])
+    harness.poll(harness.nodes[A])
     (context,) = member.leadership.keeper._rounds
     heartbeat = Message(MessageType.HEARTBEAT, A, C, Term(member.replica.raw.term + 1))
     member.receive(C, [encode_message(heartbeat)], [], harness.clock(A))
-    member.turn(harness.clock(A))
+    member.poll(harness.clock(A))
     member.leadership.round_confirmed(RoundTag(context), LogIndex(1), harness.clock(A))
     assert answers(member, B, harness.clock(A)) == []
 

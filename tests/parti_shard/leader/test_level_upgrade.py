@@ -35,7 +35,7 @@ def leader(table: Table, *able: MemberId, after_ms: int = HOUR_MS) -> LevelUpgra
 
 
 def proposed(level_upgrade: LevelUpgrade, now_ms: int) -> bool:
-    return level_upgrade.turn(now_ms) == [[Raise(2)]]
+    return level_upgrade.poll(now_ms) == [[Raise(2)]]
 
 
 def test_the_level_rises_when_all_have_supported_it_for_long_enough(table: Table) -> None:
@@ -50,7 +50,7 @@ def test_the_level_rises_when_all_have_supported_it_for_long_enough(table: Table
 
 def test_an_old_version_blocks_the_level_and_restarts_the_wait(table: Table) -> None:
     level_upgrade = leader(table, B, C, after_ms=1_000)
-    level_upgrade.turn(0)
+    level_upgrade.poll(0)
     level_upgrade.record_level(C, 1)  # went back to the version before
     assert not proposed(level_upgrade, 5_000)
     assert level_upgrade.blockers() == [Blocker(C, OLD)]
@@ -63,7 +63,7 @@ def test_an_absent_or_silent_member_blocks_the_level_without_restarting_the_wait
     table: Table,
 ) -> None:
     level_upgrade = leader(table, B, after_ms=1_000)
-    level_upgrade.turn(0)
+    level_upgrade.poll(0)
     assert level_upgrade.blockers() == [Blocker(C, "has not announced its level yet")]
     assert not proposed(level_upgrade, 2_000)
     level_upgrade.record_level(C, 2)
@@ -77,7 +77,7 @@ def test_an_absent_or_silent_member_blocks_the_level_without_restarting_the_wait
 
 def test_a_new_leader_continues_the_wait(table: Table) -> None:
     before, after = leader(table, B, C), leader(table, A, B, C)
-    before.turn(0)
+    before.poll(0)
     after.sync_from_leader(before.able_for_ms(HOUR_MS - 500), 70_000)
     assert not proposed(after, 70_400)
     assert proposed(after, 70_500)
@@ -87,16 +87,16 @@ def test_each_level_has_its_own_wait(table: Table) -> None:
     level_upgrade = LevelUpgrade(A, table, 3, 1_000)
     for member in (B, C):
         level_upgrade.record_level(member, 3)
-    level_upgrade.turn(0)
+    level_upgrade.poll(0)
     assert proposed(level_upgrade, 1_000)
     table.apply(LogIndex(2), 0, Raise(2))
     later_ms = 1_000 + PROPOSAL_DEADLINE_MS
-    assert level_upgrade.turn(later_ms) == []
-    assert level_upgrade.turn(later_ms + 1_000) == [[Raise(3)]]
+    assert level_upgrade.poll(later_ms) == []
+    assert level_upgrade.poll(later_ms + 1_000) == [[Raise(3)]]
 
 
 def test_a_program_proposes_no_level_that_it_does_not_know(table: Table) -> None:
     level_upgrade = LevelUpgrade(A, table, 1, 0)
     for member in (B, C):
         level_upgrade.record_level(member, NEWEST_LEVEL)
-    assert level_upgrade.turn(0) == []
+    assert level_upgrade.poll(0) == []

@@ -29,7 +29,7 @@ def splitting(intent: Intent = Intent.NONE) -> Scene:
 
 def test_no_more_parents_pause_at_once_than_the_policy_allows() -> None:
     scene = splitting()
-    assert [type(each) for each in scene.turn()] == [Revoke] * POLICY.moves_in_flight_max
+    assert [type(each) for each in scene.poll()] == [Revoke] * POLICY.moves_in_flight_max
     assert "when partition 1 is split" in explain(scene.table, scene.coordinator, PartitionId(9))
 
 
@@ -54,7 +54,7 @@ def test_a_parent_that_another_grant_divided_does_not_pause_again() -> None:
 
 def test_a_new_leader_finishes_the_split() -> None:
     scene = splitting()
-    scene.apply(scene.turn())
+    scene.apply(scene.poll())
     scene.coordinator.became_leader(scene.now_ms)
     for member in (1, 2):
         scene.renew(member)
@@ -67,7 +67,7 @@ def test_a_new_leader_finishes_the_split() -> None:
 def test_a_large_factor_divides_fewer_parents_at_once() -> None:
     scene = settled()
     scene.apply([Raise(2), Split(4 * GRANTS_AT_ONCE)])
-    assert len(scene.turn()) == 1
+    assert len(scene.poll()) == 1
 
 
 @pytest.mark.parametrize(("parents", "factor"), [(32, 512), (4, GRANTS_AT_ONCE + 1)])
@@ -79,10 +79,10 @@ def test_a_failover_divides_parents_in_portions(parents: int, factor: int) -> No
     plans = set()
     left = parents // 2
     while left:
-        portion = scene.turn()
+        portion = scene.poll()
         grants = sum(isinstance(each, Grant) for each in portion)
         assert 0 < grants * factor <= max(factor, GRANTS_AT_ONCE)
-        assert scene.turn() == [], "the next portion waits until this one is applied"
+        assert scene.poll() == [], "the next portion waits until this one is applied"
         scene.apply(portion)
         plans.add(scene.coordinator.stats.plans)
         left -= grants
@@ -93,11 +93,11 @@ def test_divided_partitions_fail_over_together_while_other_parents_wait() -> Non
     scene = settled()
     scene.apply([Raise(2), Split(GRANTS_AT_ONCE)])
     scene.renew(2, tuple((p, scene.table.epoch[p]) for p in range(4) if scene.table.owner[p] == 2))
-    scene.apply(scene.turn())
+    scene.apply(scene.poll())
     scene.now_ms += 2 * TIMES.ttl_ms
     scene.renew(1)
     assert scene.table.splits.pending
-    assert sum(isinstance(each, Grant) for each in scene.turn()) == GRANTS_AT_ONCE // 2
+    assert sum(isinstance(each, Grant) for each in scene.poll()) == GRANTS_AT_ONCE // 2
 
 
 def test_parents_that_are_released_together_are_divided_in_portions() -> None:
@@ -108,6 +108,6 @@ def test_parents_that_are_released_together_are_divided_in_portions() -> None:
     own = [p for p in range(parents) if scene.table.owner[p] == 2]
     scene.renew(2, tuple((p, scene.table.epoch[p]) for p in own))
     while scene.table.splits.pending.intersection(own):
-        portion = scene.turn()
+        portion = scene.poll()
         assert 0 < sum(isinstance(each, Grant) for each in portion) * factor <= GRANTS_AT_ONCE
         scene.apply(portion)

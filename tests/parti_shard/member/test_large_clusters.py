@@ -73,15 +73,15 @@ def test_a_commit_notice_may_wait_only_for_the_leaders_own_write(at, waits, monk
     harness.wait(harness.settled)
     harness.run(3_000)
     leader, frames = harness.up(A), []
-    turn = leader.turn
+    poll = leader.poll
 
     def recorded(now_ms):
-        effects = turn(now_ms)
+        effects = poll(now_ms)
         frames.extend(effects.frames.values())
         return effects
 
-    monkeypatch.setattr(leader, "turn", recorded)
+    monkeypatch.setattr(leader, "poll", recorded)
     harness.up(at).kv.write("tag", writes(put(b"k", b"v")), harness.clock(at), 1_000)
-    harness.turn(harness.nodes[at])
+    harness.poll(harness.nodes[at])
     harness.wait(lambda: "tag" in harness.outcomes(at))
     assert sum(frame.notices for frame in frames) == (2 if waits else 0)

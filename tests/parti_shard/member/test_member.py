@@ -281,7 +281,7 @@ def test_a_frame_with_any_invalid_part_has_no_effect(
     with pytest.raises(MalformedFrameError):
         harness.up(A).receive(B, raft, session, harness.clock(A))
     assert (harness.up(A).replica.raw.term, harness.up(A).is_leader) == (term, True)
-    assert not harness.up(A).turn(harness.clock(A)).frames
+    assert not harness.up(A).poll(harness.clock(A)).frames
 
 
 def test_a_storage_message_from_the_network_is_refused() -> None:
@@ -302,7 +302,7 @@ def test_a_read_of_another_member_is_not_forwarded_in_its_name() -> None:
     follower, asking = (member for member in (A, B, C) if member != leader)
     read = Message(MessageType.READ_INDEX, follower, asking, context=b"r")
     harness.up(follower).receive(asking, [encode_message(read)], [], harness.clock(follower))
-    frames = harness.up(follower).turn(harness.clock(follower)).frames
+    frames = harness.up(follower).poll(harness.clock(follower)).frames
     messages = [decode_message(data) for frame in frames.values() for data in frame.raft]
     assert {message.sender for message in messages} <= {follower}
 
@@ -338,8 +338,8 @@ def test_a_proposal_that_vanished_behind_a_snapshot_is_unknown() -> None:
     harness.cut = {A}
     harness.propose(A, "lost", SetIntent(B, Intent.CORDON))
     harness.wait(lambda: harness.leader == C, 2 * ELECTION_MS_MAX)
-    for turn in range(20):
-        harness.propose(C, f"more {turn}", SetIntent(C, Intent.NONE))
+    for number in range(20):
+        harness.propose(C, f"more {number}", SetIntent(C, Intent.NONE))
         harness.run(5)
     harness.cut.clear()
     harness.wait(lambda: "lost" in harness.outcomes(A))
@@ -353,7 +353,7 @@ def test_admission_is_refused_while_another_change_is_under_way() -> None:
     harness.cut = {B, C}
     for tag in ("first", "second"):
         harness.up(A).admit(tag, NewMember(D, "m4", "host-4"))
-    harness.turn(harness.nodes[A])
+    harness.poll(harness.nodes[A])
     assert harness.outcomes(A)["second"] == (Reason.PROPOSAL_DROPPED, Executed.NO)
     assert "first" not in harness.outcomes(A)
 

@@ -34,11 +34,11 @@ def test_a_drained_member_hands_everything_over_without_a_gap_and_closes() -> No
     harness = settled()
     mine, session = owned(harness, C), harness.session(C)
     harness.up(C).session.draining = True
-    harness.turn(harness.nodes[C])
+    harness.poll(harness.nodes[C])
     harness.wait(lambda: not harness.up(C).owns_anything, 1_000)
     assert harness.live(C)
     harness.up(C).close_session(harness.clock(C))
-    harness.turn(harness.nodes[C])
+    harness.poll(harness.nodes[C])
     assert not harness.up(C).router.worker_ready  # the gate stays closed for any worker
     assert not harness.up(C).router.worker_attached
     harness.wait(lambda: harness.up(C).session.is_closed, 10)
@@ -60,7 +60,7 @@ def test_a_grant_that_crosses_a_close_is_handed_over_first() -> None:
     late = Grant(PartitionId(0), harness.up(A).table.epoch[0], B, harness.session(B), Cause.ORPHAN)
     harness.propose(A, "late", late)
     harness.up(B).close_session(harness.clock(B))
-    harness.turn(harness.nodes[B])
+    harness.poll(harness.nodes[B])
     took_ms = harness.wait(lambda: harness.up(B).session.is_closed, 1_000)
     assert took_ms < REQUEST_AGAIN_MS  # it reacts to the refusal instead of timing out
     table = harness.up(A).table
@@ -72,7 +72,7 @@ def test_a_grant_that_crosses_a_close_is_handed_over_first() -> None:
 def test_a_drained_member_releases_even_without_a_successor() -> None:
     harness = settled(A)
     harness.up(A).session.draining = True
-    harness.turn(harness.nodes[A])
+    harness.poll(harness.nodes[A])
     harness.wait(lambda: not harness.up(A).owns_anything, 1_000)
     assert harness.served_by() == [NO_MEMBER] * PARTITIONS
     assert harness.up(A).draining
@@ -81,7 +81,7 @@ def test_a_drained_member_releases_even_without_a_successor() -> None:
 def test_the_leader_closes_its_own_session_and_keeps_leading() -> None:
     harness = settled()
     harness.up(A).close_session(harness.clock(A))
-    harness.turn(harness.nodes[A])
+    harness.poll(harness.nodes[A])
     harness.wait(lambda: harness.up(A).session.is_closed, 100)
     harness.wait(lambda: A not in harness.served_by() and harness.all_served(), 1_000)
     assert harness.leader == A
@@ -97,7 +97,7 @@ def test_a_member_removed_while_cut_off_learns_of_it_when_it_reconnects(closing:
     harness.wait(lambda: B not in harness.up(A).table.members, 5_000)
     if closing:  # as by a drain
         harness.up(B).close_session(harness.clock(B))
-        harness.turn(harness.nodes[B])
+        harness.poll(harness.nodes[B])
     harness.run(REQUEST_AGAIN_MS)
     assert harness.session(B) != NO_SESSION or closing
     assert not harness.nodes[B].effects.removed
@@ -122,7 +122,7 @@ def test_a_member_removed_while_cut_off_asks_others_than_its_former_leader(
         harness.crash(A)
     elif change == "transfer":
         harness.up(A).transfer_leader(B)
-        harness.turn(harness.nodes[A])
+        harness.poll(harness.nodes[A])
     harness.wait(lambda: harness.leader != A if change != "none" else harness.leader == A, 10_000)
     harness.cut.clear()
     harness.wait(lambda: harness.nodes[gone].effects.removed, 10_000)
@@ -149,7 +149,7 @@ def test_only_an_up_to_date_leader_can_report_a_removal(ahead: int) -> None:
     index = LogIndex(leader.table.applied_index + ahead)
     unknown = Renew(SessionId(0), D, 0, 0, index, worker_ready=False, draining=False)
     leader.receive(D, [], [encode_frame(unknown, 1)], harness.clock(A))
-    harness.turn(harness.nodes[A])
+    harness.poll(harness.nodes[A])
     [refused] = [
         f for _, _, to, f in harness.sent_frames if to == D and isinstance(f, RenewRefused)
     ]
@@ -159,7 +159,7 @@ def test_only_an_up_to_date_leader_can_report_a_removal(ahead: int) -> None:
     known = LogIndex(member.table.applied_index - ahead)
     answer = Proposed(1, Reason.UNKNOWN_MEMBER, index=known)
     member.receive(A, [], [encode_frame(answer, 1)], harness.clock(B))
-    harness.turn(harness.nodes[B])
+    harness.poll(harness.nodes[B])
     assert harness.nodes[B].effects.removed == (not ahead)
 
 
@@ -173,7 +173,7 @@ def test_a_run_that_begins_outside_of_its_table_knows_that_it_was_removed() -> N
     harness.up(C)._members_seen = frozenset()  # as at the beginning of a run
     harness.up(C)._roster_seen = -1
     harness.up(C)._followed_index = -1
-    harness.turn(harness.nodes[C])
+    harness.poll(harness.nodes[C])
     assert harness.nodes[C].effects.removed
 
 

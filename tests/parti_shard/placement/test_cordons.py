@@ -104,7 +104,7 @@ def test_a_member_that_has_not_reported_to_a_new_leader_is_waited_for() -> None:
     intend(scene, Intent.NONE, 2)
     scene.coordinator.became_leader(scene.now_ms)
     scene.renew(1)
-    assert scene.turn() == [], "member 2 may receive"
+    assert scene.poll() == [], "member 2 may receive"
     scene.renew(2)
     assert {c.member for c in scene.settle() if isinstance(c, Grant)} == {2}
 

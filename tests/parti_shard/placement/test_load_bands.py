@@ -56,7 +56,7 @@ def test_the_meter_is_exact_in_its_first_window_and_damps_a_spike():
     loads = []
     for window, count in enumerate([100] * 30 + [1100], 1):
         meter.add([(0, count)])
-        meter.turn(window * LOAD_WINDOW_MS)
+        meter.close_window(window * LOAD_WINDOW_MS)
         loads += meter.loads
     assert loads[:30] == [100] * 30
     assert 200 < loads[30] < 220

@@ -39,6 +39,6 @@ def _lead(member: Member) -> None:
     now_ms = 0
     while not member.is_leader:
         assert now_ms < 10, "no leader"
-        for job in member.turn(now_ms).jobs:
+        for job in member.poll(now_ms).jobs:
             member.persisted(job)
         now_ms += 1

@@ -1,4 +1,4 @@
-"""The engine: the order of effects, what shares a turn, and how it ends."""
+"""The engine: the order of effects, what shares a poll, and how it ends."""
 
 from __future__ import annotations
 
@@ -119,8 +119,8 @@ class Bench:
         self._note("persisted", job.compact_to)
         self.on_persisted()
 
-    def turn(self, now_ms: int) -> Effects:
-        self._note("turn", now_ms)
+    def poll(self, now_ms: int) -> Effects:
+        self._note("poll", now_ms)
         return self.effects.pop(0) if self.effects else Effects()
 
     # Links, writer, callers.
@@ -181,16 +181,16 @@ def test_the_disk_comes_first_then_the_callers_then_the_peers(bench: Bench) -> N
     bench.engine.touch()
     bench.loop.run()
     log = bench.taken()
-    assert log[:4] == [("turn", 1_000), ("submit", 1), ("submit", 2), ("deliver", 1)]
+    assert log[:4] == [("poll", 1_000), ("submit", 1), ("submit", 2), ("deliver", 1)]
     assert log[5:] == [("send", (PEER, [b"r"], [b"s"]))]
 
 
-def test_everything_fed_before_a_turn_shares_it(bench: Bench) -> None:
+def test_everything_fed_before_a_poll_shares_it(bench: Bench) -> None:
     for _ in range(3):
         bench.engine.touch()
     bench.engine.feed(lambda: bench.receive(PEER, [], [], 1))
     bench.loop.run()
-    assert bench.names() == ["receive", "turn", "deliver"]
+    assert bench.names() == ["receive", "poll", "deliver"]
 
 
 def test_immediate_follow_up_proposals_share_the_same_frames(bench: Bench) -> None:
@@ -222,29 +222,29 @@ def test_snapshot_data_is_sent_separately_and_reattached(bench: Bench) -> None:
     assert whole.term == 2
 
 
-def test_a_tick_is_a_turn_and_a_pause_is_not_caught_up(bench: Bench) -> None:
+def test_a_tick_is_a_poll_and_a_pause_is_not_caught_up(bench: Bench) -> None:
     bench.engine.start()
     assert bench.loop.timers[0].delay_s == TICK_MS / 1000
     bench.loop.run()
     bench.taken()
     bench.now_ms += 100 * TICK_MS
     bench.loop.fire()
-    assert bench.taken() == [("tick", 6_000), ("turn", 6_000), ("deliver", 0)]
+    assert bench.taken() == [("tick", 6_000), ("poll", 6_000), ("deliver", 0)]
     assert [timer.delay_s for timer in bench.loop.timers] == [TICK_MS / 1000]
 
 
-def test_durable_jobs_are_reported_in_order_and_followed_by_a_turn(bench: Bench) -> None:
+def test_durable_jobs_are_reported_in_order_and_followed_by_a_poll(bench: Bench) -> None:
     bench.on_durable([job(1), job(2)])
     bench.loop.run()
     assert bench.taken() == [
         ("persisted", 1),
         ("persisted", 2),
-        ("turn", 1_000),
+        ("poll", 1_000),
         ("deliver", 0),
     ]
 
 
-@pytest.mark.parametrize("where", ["tick", "turn", "persisted", "receive", "submit", "deliver"])
+@pytest.mark.parametrize("where", ["tick", "poll", "persisted", "receive", "submit", "deliver"])
 def test_a_bug_fails_the_process_and_nothing_is_sent_after_it(bench: Bench, where: str) -> None:
     bug = AssertionError("a bug")
     bench.raises_in[where] = bug
@@ -273,10 +273,10 @@ def test_a_malformed_frame_is_raised_to_the_caller_of_feed(bench: Bench) -> None
     assert not bench.failures
     bench.engine.touch()
     bench.loop.run()
-    assert bench.names() == ["receive", "turn", "deliver"]
+    assert bench.names() == ["receive", "poll", "deliver"]
 
 
-def test_no_turn_runs_after_a_disk_failure(bench: Bench) -> None:
+def test_no_poll_runs_after_a_disk_failure(bench: Bench) -> None:
     bench.effects = [Effects(frames={PEER: frame(b"r")})]
     bench.engine.touch()
     failure = WriteFailed("no disk")
@@ -293,7 +293,7 @@ def test_queued_frames_are_not_sent_after_stop(bench: Bench) -> None:
     bench.loop.soon.pop(0)()
     bench.engine.stop()
     bench.loop.run()
-    assert bench.names() == ["turn", "deliver"]
+    assert bench.names() == ["poll", "deliver"]
 
 
 def test_no_ticks_run_after_stop(bench: Bench) -> None:

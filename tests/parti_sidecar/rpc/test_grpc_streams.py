@@ -31,7 +31,7 @@ class _Sink:
         return taken or None
 
 
-async def _turns(count: int = 5) -> None:
+async def _iterations(count: int = 5) -> None:
     for _ in range(count):
         await asyncio.sleep(0)
 
@@ -44,7 +44,7 @@ async def test_items_queued_during_a_write_become_one_frame() -> None:
     for number in range(5):
         sink.queue.append(number)
         writer.wake()
-        await _turns()
+        await _iterations()
     sink.open.set()
     writer.end()
     await running
@@ -55,7 +55,7 @@ async def test_a_woken_writer_writes_in_the_next_loop_iteration() -> None:
     sink = _Sink()
     writer = StreamWriter(sink.write, sink.take)
     running = asyncio.create_task(writer.run())
-    await _turns()
+    await _iterations()
     sink.queue.append(1)
     writer.wake()
     await asyncio.sleep(0)
@@ -134,7 +134,7 @@ async def test_the_write_under_way_ends_before_the_stream_does() -> None:
     sink.open.clear()
 
     async def fails_during_the_write() -> None:
-        await _turns()
+        await _iterations()
         assert sink.writing == 1
         sink.queue.append(2)
         asyncio.get_running_loop().call_later(0.01, sink.open.set)

@@ -44,7 +44,7 @@ async def test_an_outcome_after_the_timeout_is_ignored(monkeypatch: pytest.Monke
     outcomes.deliver(Effects(failed=[(tags[0], Failure(Reason.NO_LEADER))]))
 
 
-async def test_a_condition_is_checked_after_each_turn() -> None:
+async def test_a_condition_is_checked_after_each_poll() -> None:
     outcomes, holds = Outcomes(), asyncio.Event()
     waiting = [asyncio.ensure_future(outcomes.until(holds.is_set)) for _ in range(2)]
     never = asyncio.ensure_future(outcomes.until(lambda: False))

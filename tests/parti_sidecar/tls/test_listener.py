@@ -384,16 +384,16 @@ async def test_the_listener_pauses_when_out_of_files_and_accepts_again(
 @on_uvloop
 async def test_after_an_outage_one_handshake_starts_per_loop_iteration() -> None:
     """All members come back at once, and leases are renewed by the same loop."""
-    members, turn, turns = 60, 0, list[int]()
+    members, iteration, iterations = 60, 0, list[int]()
     loop = asyncio.get_running_loop()
 
     def count() -> None:
-        nonlocal turn
-        turn += 1
+        nonlocal iteration
+        iteration += 1
         loop.call_soon(count)
 
     def let_in(listener: TlsListener, sock: socket.socket, *, encrypted: bool) -> None:
-        turns.append(turn)
+        iterations.append(iteration)
         really(listener, sock, encrypted=encrypted)
 
     really = TlsListener._start_handshake
@@ -407,4 +407,4 @@ async def test_after_an_outage_one_handshake_starts_per_loop_iteration() -> None
             for _reader, writer in await asyncio.gather(*come):
                 writer.close()
             await until(lambda: here.stats.admitted["tls"] == members, "all are inside")
-    assert len(set(turns)) == len(turns) == members
+    assert len(set(iterations)) == len(iterations) == members
