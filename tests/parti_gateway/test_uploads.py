@@ -41,6 +41,24 @@ async def test_a_server_that_answers_early_gets_the_whole_body_and_the_client_ca
     assert [(line["status"], line["reason"]) for line in either_rig.origin.logged()] == [(202, "")]
 
 
+@pytest.mark.parametrize(
+    ("status", "sent", "connection"), [(307, b"", "close"), (307, b"a", None), (202, b"", None)]
+)
+async def test_a_redirect_closes_the_connection_of_a_client_that_still_awaits_100_continue(
+    rig, status, sent, connection
+):
+    head = "Expect: 100-continue\r\nContent-Length: 999\r\n"
+    client = await rig.origin.send("/docs/a", "PUT", head)
+    server = await rig.owner.accept()
+    await server.read_until(b"\r\n\r\n")
+    if sent:
+        client.send(sent)
+        await server.read(len(sent))
+    server.send(response(status=status))
+    answer = await client.read_response()
+    assert (answer.status, answer.headers.get("connection")) == (status, connection)
+
+
 @ON_BOTH_LOOPS
 @pytest.mark.parametrize("answers_first", [True, False])
 def test_the_rest_of_a_body_stays_in_its_epoch_after_the_client_has_left(run, answers_first):

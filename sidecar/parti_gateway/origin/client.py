@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from typing import cast
+from typing import Final, cast
 
 from parti_common.formats.gateway_routes import MINTED_KEY_BYTES, routes_from_json
 from parti_gateway import limits
@@ -18,6 +18,8 @@ from parti_gateway.http.routing import Routes, key_of
 from parti_gateway.origin.dispatch import Dispatcher
 from parti_gateway.origin.exchange import Exchange
 from parti_gateway.origin.grpc_client import PREFACE_START, GrpcClients
+
+_REDIRECT_STATUS_MIN: Final = 300
 
 
 class Clients:
@@ -78,6 +80,7 @@ class Client(asyncio.Protocol):
     __slots__ = (
         "_address",
         "_all",
+        "_awaits_continue",
         "_discards_until_ms",
         "_is_closing",
         "_is_read_paused",
@@ -96,6 +99,7 @@ class Client(asyncio.Protocol):
         self.exchange: Exchange | None = None
         self.is_write_paused = self._is_read_paused = self._is_closing = False
         self._keeps_alive = True
+        self._awaits_continue = False  # the request has `Expect`, and none of its body has come
         self._discards_until_ms = 0
 
     # -- called by the transport
@@ -170,6 +174,7 @@ class Client(asyncio.Protocol):
                 elif self._timer is not self._all.heads:
                     self._set_timer(self._all.heads)
             elif exchange is not None and reader.in_body:
+                self._awaits_continue = False
                 exchange.upload(reader.read_body(), last=not reader.in_body)
                 self.update_reading()
         except RefusalError as refusal:
@@ -200,6 +205,7 @@ class Client(asyncio.Protocol):
             extra_headers = b"" if is_keyless else bound.minted_headers(key, request)
         shared.requests_begun += 1
         self._keeps_alive = request.keeps_alive
+        self._awaits_continue = reader.in_body and not body and bool(request.values_of(b"expect"))
         self._set_timer(None)
         entry, timeout = self._log_entry(request), shared.timeouts.get(bound.timeout_ms)
         exchange = Exchange(shared.context, shared.dispatcher, self, request, entry, timeout)
@@ -267,7 +273,10 @@ class Client(asyncio.Protocol):
         in_body = self._reader.in_body
         if in_body:
             self._set_timer(None)
-        ends_upload = in_body and status >= ERROR_STATUS_MIN
+        # After a redirect, a client that awaits 100 Continue may omit the body. Its next request
+        # on this connection would then be taken for that body.
+        refused_from = _REDIRECT_STATUS_MIN if self._awaits_continue else ERROR_STATUS_MIN
+        ends_upload = in_body and status >= refused_from
         if ends_upload or not (self._keeps_alive and self._all.keeps_alive):
             self._keeps_alive = False
             if ends_upload or not in_body:  # a client stops its upload at this header
