@@ -212,6 +212,22 @@ def test_the_beginning_of_a_backup_is_read_from_a_server_that_ignores_ranges(mon
     assert beginning == WithoutRanges.data[:20_000]
 
 
+@pytest.mark.parametrize(
+    ("scheme", "name", "value"),
+    [
+        ("s3", "AWS_USE_DUALSTACK_ENDPOINT", "false"),
+        ("gs", "GOOGLE_API_USE_MTLS_ENDPOINT", "auto"),
+    ],
+)
+def test_a_switch_of_another_client_is_not_taken_for_an_endpoint(
+    run, monkeypatch, scheme, name, value
+):
+    with serving(Refusing) as endpoint:
+        point_clients_at(endpoint, monkeypatch)
+        monkeypatch.setenv(name, value)
+        assert "403 Forbidden" in run("backup", "show", f"{scheme}://bucket/{NAME}").stderr
+
+
 def test_a_private_ca_is_trusted_only_if_a_variable_names_it(run, monkeypatch, tmp_path):
     certificate, key = tmp_path / "tls.crt", tmp_path / "tls.key"
     request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=s3"

@@ -33,7 +33,10 @@ _VARIABLE_PREFIXES: Final = {"s3": "AWS_", "gs": "GOOGLE_", "az": "AZURE_"}
 _SECRET_VARIABLE: Final = re.compile(
     r"(AWS|GOOGLE|AZURE)_\w*(SECRET|KEY|TOKEN|SAS)\w*(?<!_FILE)(?<!_KEY_ID)"
 )
-_ENDPOINT_VARIABLE: Final = re.compile(r"\w+_(ENDPOINT|ENDPOINT_URL|ENDPOINT_URL_S3|BASE_URL)")
+# Variables such as AWS_USE_FIPS_ENDPOINT are switches, and hold no URL.
+_ENDPOINT_VARIABLE: Final = re.compile(
+    r"(?!\w+_USE_)\w+_(ENDPOINT|ENDPOINT_URL|ENDPOINT_URL_S3|BASE_URL)"
+)
 # Explanations of failures of TLS, by the words that obstore's errors have for them.
 _TLS_FAILURES: Final = {
     "UnknownIssuer": "the server's CA is not trusted: name its file in AWS_CA_BUNDLE (S3 only) or"
