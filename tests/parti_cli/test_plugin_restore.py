@@ -170,6 +170,16 @@ def test_the_sidecars_refusal_ends_the_wait(api):
     assert (result.exit_code, api.refusal in result.stderr) == (1, True)
 
 
+def test_a_refused_restore_can_be_repeated_with_the_saved_spec(api, tmp_path):
+    api.cluster["spec"]["restore"] = FROM_GIT
+    api.refusal = "restore: the backup is ahead of this machine's clock"
+    assert run("restore", "orders", "saved", "--yes").exit_code == 1
+    [copy] = tmp_path.glob("*.yaml")
+    api.refusal, api.uploads = "", []
+    assert run("restore", "orders", "saved", "--yes", "-f", str(copy)).exit_code == 0
+    assert api.patches == [{"spec": {"restore": {**FROM_GIT, "upload": None}}}]
+
+
 def test_the_spec_survives_a_failure_after_the_deletion(api, tmp_path, monkeypatch):
     delete = api.delete
 

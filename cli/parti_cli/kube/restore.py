@@ -58,11 +58,14 @@ def restore_cluster(
         )
         click.confirm(question, abort=True, err=True)
     deadline_s = time.monotonic() + timeout_s
-    _recreate(kubectl, original, wanted, claims, deadline_s)
+    copy = _save_copy(original)
+    output.note(f"creating particluster/{name}; if this fails, repeat it with -f {copy}")
+    _recreate(kubectl, wanted, claims, deadline_s)
     _upload(kubectl, name, found.data, deadline_s)
     own = _own_restore(original)
     patch = {"spec": {"restore": {**own, "upload": None} if own else None}}
     kubectl.text("patch", PARTI_CLUSTERS, name, "--type=merge", f"--patch={json.dumps(patch)}")
+    copy.unlink()
 
 
 def _read_manifest(path: Path, name: str) -> Any:
@@ -146,14 +149,16 @@ def _data_claims(kubectl: Kubectl, name: str) -> list[str]:
     return [one for one in claims if re.fullmatch(rf"parti-data-{re.escape(name)}-\d+", one)]
 
 
-def _recreate(
-    kubectl: Kubectl, original: Any, wanted: Any, claims: list[str], deadline_s: float
-) -> None:
-    name = wanted["metadata"]["name"]
-    # If this process ends after the deletion, the file is the only copy of the spec.
-    with tempfile.NamedTemporaryFile("w", prefix=f"{name}-", suffix=".yaml", delete=False) as copy:
+def _save_copy(original: Any) -> Path:
+    """Write the resource to a file, which may be the only whole spec until the restore ends."""
+    prefix = f"{original['metadata']['name']}-"
+    with tempfile.NamedTemporaryFile("w", prefix=prefix, suffix=".yaml", delete=False) as copy:
         yaml.safe_dump(_creatable(original), copy)
-    output.note(f"creating particluster/{name}; if this fails, repeat it with -f {copy.name}")
+    return Path(copy.name)
+
+
+def _recreate(kubectl: Kubectl, wanted: Any, claims: list[str], deadline_s: float) -> None:
+    name = wanted["metadata"]["name"]
     options = ("--ignore-not-found", "--wait=false")
     kubectl.text("delete", PARTI_CLUSTERS, name, "--cascade=foreground", *options)
     exists = "it still exists; if a GitOps tool creates it again, suspend that tool"
@@ -162,7 +167,6 @@ def _recreate(
         kubectl.text("delete", "persistentvolumeclaims", *claims, *options)
     _wait(lambda: "its disks still exist" if _data_claims(kubectl, name) else "", deadline_s)
     _create(kubectl, wanted)
-    Path(copy.name).unlink()
 
 
 def _upload(kubectl: Kubectl, name: str, data: bytes, deadline_s: float) -> None:
@@ -176,7 +180,7 @@ def _upload(kubectl: Kubectl, name: str, data: bytes, deadline_s: float) -> None
             return ""
         messages = {row["type"]: row.get("message", "") for row in status.get("conditions", ())}
         if refusal := _REFUSAL.search(messages.get("Degraded", "")):
-            raise CliError(refusal[0], hint="Correct that, and repeat this command.")
+            raise CliError(refusal[0], hint="Correct that, and repeat this command with -f.")
         pod = _find(kubectl, "pods", f"{name}-0")
         if pod and pod["metadata"]["uid"] != uploaded_to and _sidecar_runs(pod):
             output.note(f"uploading {len(data)} bytes to {name}-0")
