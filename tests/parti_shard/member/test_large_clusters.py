@@ -1,4 +1,4 @@
-"""What keeps a leader's work small: fewer heartbeats for learners, and notices that wait."""
+"""What keeps a leader's work small: fewer heartbeats, shared read rounds and delayed notices."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import pytest
 
 from parti_raft.types import MessageType
 from parti_shard.ids import NO_MEMBER
+from parti_shard.leases import lease
 from parti_shard.state_machine.commands import Intent, Raise, SetIntent
 from tests.parti_kv.kv_commands import put, writes
 from tests.parti_shard.member_harness import TICK_MS, A, B, C, D, Harness
@@ -38,8 +39,12 @@ def test_a_learner_gets_fewer_heartbeats_only_at_level_4(level: int, per_second:
     assert heartbeats_to(harness, B) >= 30
 
 
-def test_a_quiet_learner_keeps_its_leader_even_if_a_message_was_lost() -> None:
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_quiet_learner_keeps_its_leader_even_if_a_message_was_lost(restarts: bool) -> None:
     harness = with_learner(4)
+    if restarts:
+        harness.restart(D)
+        harness.wait(lambda: harness.live(D))
     learner = harness.up(D)
     learner.replica.raw._core.election_timeout = 10  # the shortest that it can draw
     changes = learner.leader_changes
@@ -65,6 +70,21 @@ def test_a_quiet_learner_replaces_a_voter_that_leaves() -> None:
     harness.run(3_000)
     harness.propose(A, "remove", SetIntent(C, Intent.REMOVE))
     harness.wait(lambda: harness.up(A).voters == (A, B, D), 1_000)
+
+
+def test_members_keep_their_leases_while_their_renewals_share_read_rounds(monkeypatch) -> None:
+    monkeypatch.setattr(lease, "ROUNDS_PER_INTERVAL", 2)  # so that four sessions are many
+    harness = with_learner(4)
+    sessions = [harness.session(member) for member in (A, B, C, D)]
+    stats = harness.up(A).leadership.keeper.stats
+    rounds, acknowledged = stats.rounds, stats.acknowledged
+    for _ in range(100):
+        harness.run(TICK_MS)
+        assert all(map(harness.live, (A, B, C, D)))
+    assert stats.rounds - rounds < stats.acknowledged - acknowledged
+    harness.cut.add(A)  # the harness checks in every step that no partition has two owners
+    harness.wait(lambda: harness.all_served() and A not in harness.served_by())
+    assert [harness.session(member) for member in (B, C, D)] == sessions[1:]
 
 
 @pytest.mark.parametrize(("at", "waits"), [(A, True), (B, False)])
