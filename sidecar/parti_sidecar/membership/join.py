@@ -85,11 +85,9 @@ class Joiner:
 
     async def admission(self) -> Admission | None:
         """Retry until admitted; return None after `stop_for_bootstrap`. Raises CannotJoinError."""
+        backoff = Backoff()
         # The jitter keeps members from retrying at the same time.
-        backoff, schedule = (
-            Backoff(),
-            Schedule(ROUND_AGAIN_FIRST_MS, ROUND_AGAIN_LAST_MS, (0.8, 1.2)),
-        )
+        schedule = Schedule(ROUND_AGAIN_FIRST_MS, ROUND_AGAIN_LAST_MS, (0.8, 1.2))
         try:
             while True:
                 async with self._round:
