@@ -40,7 +40,7 @@ def test_a_learner_gets_fewer_heartbeats_only_at_level_4(level: int, per_second:
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-def test_a_quiet_learner_keeps_its_leader_even_if_a_message_was_lost(restarts: bool) -> None:
+def test_a_quiet_learner_keeps_its_leader_even_if_a_message_was_lost(restarts) -> None:
     harness = with_learner(4)
     if restarts:
         harness.restart(D)
@@ -63,6 +63,22 @@ def test_a_learner_that_does_not_answer_gets_every_heartbeat_and_forgets_its_lea
     harness.run(500)
     assert heartbeats_to(harness, D) == 5
     assert harness.up(D).replica.leader == NO_MEMBER
+
+
+def test_a_learner_whose_entries_were_lost_unnoticed_gets_the_next_heartbeat(monkeypatch) -> None:
+    harness = with_learner(4)
+    leader, learner, arrive = harness.up(A), harness.up(D), harness._arrive
+    for attempt in range(5):  # at different times between two quorum checks
+        with monkeypatch.context() as patch:
+            patch.setattr(
+                harness, "_arrive", lambda me, to, *data: to == D or arrive(me, to, *data)
+            )
+            leader.kv.write(attempt, writes(put(b"k", b"v")), harness.clock(A), 1_000)
+            harness.turn(harness.nodes[A])
+            harness.run(30)
+        assert learner.table.applied_index < leader.table.applied_index
+        harness.run(170)
+        assert learner.table.applied_index == leader.table.applied_index
 
 
 def test_a_quiet_learner_replaces_a_voter_that_leaves() -> None:
