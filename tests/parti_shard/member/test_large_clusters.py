@@ -74,7 +74,7 @@ def test_a_learner_whose_entries_were_lost_unnoticed_gets_the_next_heartbeat(mon
                 harness, "_arrive", lambda me, to, *data: to == D or arrive(me, to, *data)
             )
             leader.kv.write(attempt, writes(put(b"k", b"v")), harness.clock(A), 1_000)
-            harness.turn(harness.nodes[A])
+            harness.poll(harness.nodes[A])
             harness.run(30)
         assert learner.table.applied_index < leader.table.applied_index
         harness.run(170)
