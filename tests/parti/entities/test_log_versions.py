@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 from collections import deque
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
@@ -140,6 +141,23 @@ async def test_a_list_converts_once_if_the_worker_dies_during_that_commit(
     assert await entry_rows(store) == 2
 
 
+async def test_an_entity_stays_in_memory_until_its_conversion_is_saved(store: Tapped) -> None:
+    class Broken(Logged, name="Device"):
+        async def fail(self) -> None:
+            raise KeyError("bug")
+
+    async with Sandbox(Listed, store=store, awake_max=0) as box:
+        await box.entity(Listed, "a").add(EVENTS[:1])
+        await box.restart(Broken)
+        gate = store.hold_call("commit")
+        with pytest.raises(parti.HandlerFailed, match="bug"):
+            await box.entity(Broken, "a").fail()
+        awake = box.worker.entity_counts.awake  # if evicted, its list would be converted again
+        gate.open.set()
+        await box.entity(Broken, "a").read()
+        assert (awake, await entry_rows(store)) == (1, 1)
+
+
 async def test_an_entity_without_entries_can_still_be_rolled_back(box: Sandbox) -> None:
     await box.entity(Listed, "a").add([])
     await box.restart(Logged)
@@ -255,8 +273,27 @@ async def test_code_that_lacks_a_log_refuses_the_entity(box: Sandbox) -> None:
     await box.restart(Logged)
     await box.entity(Logged, "a").add(EVENTS)
     await box.restart(Listed)
-    with pytest.raises(parti.NotExecuted, match="has the log events"):
-        await box.entity(Listed, "a", timeout=1).add([])
+    assert "has the log events" in await why_busy(box)
+
+
+async def test_older_code_refuses_an_entity_that_has_only_newer_entries(box: Sandbox) -> None:
+    class Newer(Logged, name="Device"):
+        version = 2
+
+        async def start_over(self) -> None:
+            self.delete_state()
+            self.events.extend(EVENTS)
+
+    await box.restart(Newer)
+    await box.entity(Newer, "a").start_over()
+    await box.restart(Logged)
+    assert "Device.events was saved as version 2" in await why_busy(box)
+
+
+async def why_busy(box: Sandbox) -> str:
+    """Make one attempt of a turn, and return why its worker answered that it is busy."""
+    reply = await box.client.send(key="a", payload=b'{"call":"Device.add","args":[[]]}')
+    return json.loads(reply.payload)["busy"]
 
 
 async def test_a_removed_log_survives_a_raised_version_until_the_entity_is_deleted(
