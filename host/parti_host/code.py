@@ -34,6 +34,7 @@ from parti.entities._hosting import (
     entity_limits,
     pack,
     receipt_id,
+    state_within_limit,
     to_json,
     within_limit,
 )
@@ -295,7 +296,7 @@ def _record_state(effect: Effect, kind: RemoteKind, data: bytes) -> None:
         raise ValueError(f"the state of {kind.name} must be a JSON object, not {data[:40]!r}")
     if kind.logs and not deleted and (both := _field_names(data).keys() & set(kind.logs)):
         raise ValueError(f"the state has the field {min(both)!r}, which is the name of a log")
-    cell, state = effect.cell, state_fields(kind.version, within_limit(data, "state"))
+    cell, state = effect.cell, state_fields(kind.version, state_within_limit(data))
     if state != cell.state:
         effect.states[cell.id] = None if deleted else Saved(kind.version, data)
         effect.size_bytes += len(data)

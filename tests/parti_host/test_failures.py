@@ -283,6 +283,7 @@ WRONG_LINES = {
     "exactly one of ok": b'"ok":1,"failed":"both"}',
     "must be a JSON object": b'"ok":1,"state":[]}',
     "state has 1048": b'"ok":1,"state":{"a":"%b"}}' % (b"x" * (1 << 20)),
+    "largest field is 'b'": b'"ok":1,"state":{"a":1,"b":"%b","c":2}}' % (b"x" * (1 << 20)),
     "answer has 1048": b'"ok":"%b"}' % (b"x" * (1 << 20)),
     "has more than": b'"ok":"%b"}' % (b"x" * (3 << 20)),
     "kind 'Nope'": b'"ok":1,"state":{},"tells":[{"kind":"Nope","method":"add","key":"b"}]}',

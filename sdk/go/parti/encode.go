@@ -62,7 +62,7 @@ func encode(pointer any, name string, use purpose) (json.RawMessage, error) {
 		return nil, readBack(v, use).in(name).or(fmt.Errorf("%s: %w", name, err))
 	}
 	if len(data) > valueBytesMax {
-		return nil, fmt.Errorf("%s has %d bytes, the limit is %d", name, len(data), valueBytesMax)
+		return nil, fmt.Errorf("%s has %d bytes, the limit is %d%s", name, len(data), valueBytesMax, largestField(data))
 	}
 	if !utf8.Valid(data) { // from a MarshalJSON method or a json.RawMessage
 		return nil, lossy("not UTF-8", "use []byte").in(name)
@@ -71,6 +71,17 @@ func encode(pointer any, name string, use purpose) (json.RawMessage, error) {
 		return data, nil
 	}
 	return data, compareDecoded(v, data, use).in(name).or(nil)
+}
+
+// largestField returns the end of an error that names the largest field, or "" if data has none.
+func largestField(data json.RawMessage) (text string) {
+	size := 0
+	for name, part := range objectOf(data) {
+		if len(part) > size {
+			size, text = len(part), fmt.Sprintf(": its largest field is %.80q, with %d bytes", name, len(part))
+		}
+	}
+	return text
 }
 
 // or returns e as an error, or other if e is nil.

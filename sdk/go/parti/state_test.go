@@ -131,3 +131,11 @@ func TestAWriteAfterTheEndOfATurnIsLogged(t *testing.T) {
 	}
 	contains(t, fmt.Sprint(logged), "after its turn had ended", "method=Gauge.change key=a", "field=Last")
 }
+
+func TestAStateThatIsTooLargeNamesItsLargestField(t *testing.T) {
+	type letter struct{ Title, Text, Footer string }
+	got := after(parti.NewKind[letter]("Gauge"), "null", func(l *letter) { l.Text = strings.Repeat("x", 1<<20) })
+	if !strings.Contains(got, `its largest field is \"Text\", with 1048578 bytes`) {
+		t.Fatalf("%.300s", got)
+	}
+}

@@ -17,6 +17,7 @@ import {
   checkParsed,
   isPlainObject,
   parseExactly,
+  stateWithinLimit,
   stringify,
   toJson,
   withinLimit,
@@ -132,7 +133,7 @@ export class Dispatcher implements Environment {
       if (toJson(c.state, "state") === before) return ok;
       throw new Error(`${c.title} is shared and changed the state: make the change in a turn`);
     }
-    const state = withinLimit(c.stateJson(), "state");
+    const state = stateWithinLimit(c.stateJson());
     this.#sample(c);
     const reminders = c.reminders.length ? `,"reminders":${stringify(c.reminders)}` : "";
     const tells = c.tells.length ? `,"tells":${stringify(c.tells)}` : "";

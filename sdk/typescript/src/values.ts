@@ -24,11 +24,24 @@ export function toJson(value: unknown, name: string, voids = false): string {
   return stringify(value);
 }
 
-/** Returns the JSON of a state, result, chunk or entry. Throws a RangeError if it is too large. */
+/** Returns the JSON of a result, chunk or entry. Throws a RangeError if it is too large. */
 export function withinLimit(json: string, what: string): string {
   const size = Buffer.byteLength(json);
   if (size <= VALUE_BYTES_MAX) return json;
   throw new RangeError(`the ${what} has ${size} bytes, the limit is ${VALUE_BYTES_MAX}`);
+}
+
+/** Returns the JSON of a state. Throws a RangeError that names a field if it is too large. */
+export function stateWithinLimit(json: string): string {
+  try {
+    return withinLimit(json, "state");
+  } catch (cause) {
+    const [name, size] = Object.entries(JSON.parse(json) as object)
+      .map(([key, value]) => [key, Buffer.byteLength(stringify(value))] as const)
+      .reduce((largest, each) => (each[1] > largest[1] ? each : largest));
+    const field = `its largest field is ${JSON.stringify(name.slice(0, 80))}, with ${size} bytes`;
+    throw new RangeError(`${(cause as Error).message}: ${field}`, { cause });
+  }
 }
 
 /** Returns JSON in which large numbers have an exponent, so that they are read as floats. */

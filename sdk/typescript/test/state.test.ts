@@ -36,6 +36,14 @@ test("old code that assigns a new state keeps newer fields", async (t) => {
   assert.equal(log.length, 1);
 });
 
+test("a state that is too large names its largest field", async () => {
+  const state = { visits: 0, text: "", tags: ["a"] };
+  await assert.rejects(
+    deployments()(state, (c) => (c.state.text = "x".repeat(1 << 20))),
+    /the limit is 1048576: its largest field is "text", with 1048578 bytes/,
+  );
+});
+
 test("code that knows an undeclared field can remove it", async (t) => {
   captureLog(t);
   type Cart = { n: number; coupon?: string };

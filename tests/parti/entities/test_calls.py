@@ -25,6 +25,7 @@ MISTAKES: dict[str, Any] = {
     "Clumsy.cuont is not a field": lambda me: setattr(me, "cuont", 1),
     "state of Clumsy is not as annotated": lambda me: setattr(me, "text", 1),
     "state has 1048": lambda me: setattr(me, "text", "x" * (1 << 20)),
+    "largest field is 'text'": lambda me: setattr(me, "text", "x" * (1 << 20)),
     "result of Clumsy.do is not as annotated": lambda me: 5,
     "answer has 1048": lambda me: "x" * (1 << 20),
     "type object cannot be sent": lambda me: object(),

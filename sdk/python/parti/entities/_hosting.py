@@ -31,6 +31,7 @@ from parti.entities._model.wire import (
     checked_name,
     entity_key,
     pack,
+    state_within_limit,
     to_json,
     within_limit,
 )
@@ -84,6 +85,7 @@ __all__ = [
     "resolve_address",
     "run_with_best_loop",
     "state_as_json",
+    "state_within_limit",
     "store_at",
     "store_from_file",
     "to_json",

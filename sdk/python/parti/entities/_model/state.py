@@ -25,7 +25,7 @@ from parti.entities._model.values.decoding import Reader, build
 from parti.entities._model.values.hints import mentioned
 from parti.entities._model.values.ordinary import check_of
 from parti.entities._model.values.plain import pack, unpack
-from parti.entities._model.wire import within_limit
+from parti.entities._model.wire import state_within_limit, within_limit
 
 Values = dict[str, Any]
 Upgrade = Callable[[dict[str, Any]], dict[str, Any]]
@@ -379,7 +379,7 @@ def _merged(stored: bytes, known: bytes, changed: bytes) -> bytes:
 
 def _joined(forms: dict[str, Forms]) -> bytes:
     fields: dict[str, Any] = {name: Raw(one.plain) for name, one in forms.items()}
-    state = within_limit(pack(fields), "state")
+    state = state_within_limit(pack(fields))
     exact = {name: (xxh3_64_digest(x.plain), x.exact) for name, x in forms.items() if x.exact}
     if not exact:
         return state

@@ -96,6 +96,7 @@ class Plan(msgspec.Struct, omit_defaults=True):
 ANY: Final = Reader(Any)
 PLANS: Final = Reader(Plan)
 _CALLS: Final = Reader(Call)
+_FIELDS: Final = Reader(dict[str, Raw])
 _CALL_FIELDS: Final = frozenset(Call.__struct_fields__)
 _json_object: Final = msgspec.json.Decoder(dict[str, Any]).decode
 
@@ -144,3 +145,14 @@ def within_limit(data: bytes, what: str, limit: int = limits.VALUE_BYTES_MAX) ->
     if len(data) > limit:
         raise ValueError(f"the {what} has {len(data)} bytes, the limit is {limit}")
     return data
+
+
+def state_within_limit(state: bytes) -> bytes:
+    """Return a state in MessagePack or JSON; if it is too large, raise ValueError with a field."""
+    try:
+        return within_limit(state, "state")
+    except ValueError as error:
+        fields: dict[str, Raw] = _FIELDS.read(state, msgpack=not state.startswith(b"{"))
+        size_bytes, name = max((len(data), name) for name, data in fields.items())
+        text = f"its largest field is {name[:80]!r}, with {size_bytes} bytes"
+        raise ValueError(f"{error}: {text}") from None
