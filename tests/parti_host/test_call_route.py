@@ -44,6 +44,17 @@ async def test_a_generated_id_is_returned_and_can_be_repeated(box, app):
     assert (await call(app.url, "Log.add", "a", id=name)).body == 1
 
 
+async def test_a_shared_call_is_remembered_unless_its_id_is_marked_as_generated(box, app):
+    async def read(_line, _page):
+        return {"ok": 1}
+
+    app.shared["read"], counts = read, box.worker.entity_counts
+    assert (await call(app.url, "Log.read", "a", 1, id="random", generated="true")).body == 1
+    assert counts.receipt_bytes == 0
+    assert (await call(app.url, "Log.read", "a", 1, id="chosen")).body == 1
+    assert counts.receipt_bytes > 0
+
+
 async def test_each_answer_of_an_application_has_its_status(box, app):
     error = await call(app.url, "Log.answer", "a", {"error": "SoldOut", "args": ["a"], "state": {}})
     assert (error.status, error.body) == (422, {"error": "SoldOut", "args": ["a"]})

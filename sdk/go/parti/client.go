@@ -99,10 +99,13 @@ func escape(text string) string { return strings.ReplaceAll(url.QueryEscape(text
 func (c *Client) route(ctx context.Context) (backend, *invocation) { return c, invocationOf(ctx) }
 
 func (c call) request(method string) request {
+	query := url.Values{"key": {c.key}, "id": {c.id}, "depth": {strconv.Itoa(c.depth)}}
+	if c.generated {
+		query.Set("generated", "true")
+	}
 	return request{
 		method: method, path: "/v1/entities/" + escape(c.kind) + "/" + escape(c.method), body: c.args,
-		query:  url.Values{"key": {c.key}, "id": {c.id}, "depth": {strconv.Itoa(c.depth)}},
-		header: httpHeader(c.headers), timeout: callTimeout, accept: []int{http.StatusUnprocessableEntity},
+		query: query, header: httpHeader(c.headers), timeout: callTimeout, accept: []int{http.StatusUnprocessableEntity},
 		repeatable: true, unqueued: c.depth > 0,
 	}
 }

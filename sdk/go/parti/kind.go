@@ -153,7 +153,9 @@ func (d *Declared[F, A, R]) Define(run F) *Method[A, R] {
 
 func declare[A, R, S, F any](kind *Kind[S], name string, mode mode, wrap func(*Kind[S], F) runner) *Declared[F, A, R] {
 	kind.add(name, mode, nil)
-	return &Declared[F, A, R]{local[A, R](kind.name, name), func(run F) {
+	declared := local[A, R](kind.name, name)
+	declared.shared = mode == modeShared
+	return &Declared[F, A, R]{declared, func(run F) {
 		if kind.methods[name].run != nil {
 			panic(fmt.Sprintf("parti: the method %q of %s is defined twice", name, kind.name))
 		}

@@ -37,6 +37,7 @@ func invocationOf(ctx context.Context) *invocation {
 type target struct {
 	kind, method string
 	use          purpose // of its argument
+	shared       bool    // it is known to be a shared method
 }
 
 type call struct {
@@ -48,6 +49,8 @@ type call struct {
 	watch   bool
 	resume  bool   // the reader can handle a reply that starts over
 	after   string // the id of the last event that it has seen
+	// generated is set for a shared method without a chosen id, whose arguments the host then does not save.
+	generated bool
 }
 
 // CallOption changes a call of an entity.
@@ -64,7 +67,7 @@ type Method[A, R any] struct{ target }
 func Remote[A, R any](kind, method string) *Method[A, R] {
 	mustKeep[A](kind + "." + method + ": argument")
 	mustKeep[R](kind + "." + method + ": result")
-	return &Method[A, R]{target{kind, method, sent}}
+	return &Method[A, R]{target{kind: kind, method: method, use: sent}}
 }
 
 // local names a method that is known to decode its argument as an A.
@@ -173,7 +176,7 @@ func newCall[A any](ctx context.Context, via Caller, t target, key string, arg A
 		return nil, c, invalid(err)
 	}
 	if c.id == "" {
-		c.id = rand.Text()
+		c.id, c.generated = rand.Text(), t.shared
 	}
 	return to, c, nil
 }

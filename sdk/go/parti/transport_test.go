@@ -53,6 +53,16 @@ func TestACallIsRepeatedUnderItsID(t *testing.T) {
 	equal(t, []string{(<-seen).URL.Query().Get("id"), (<-seen).URL.Query().Get("id")}, []string{id, id})
 }
 
+func TestOnlyTheGeneratedIDOfASharedMethodIsMarked(t *testing.T) {
+	client, seen := scripted(t, answer("[]"), answer("[]"), answer("1"))
+	of(page.Call(t.Context(), client, "a", span{})).ok(t)
+	of(page.Call(t.Context(), client, "a", span{}, parti.WithID("chosen"))).ok(t)
+	of(add.Call(t.Context(), client, "a", 1)).ok(t)
+	for _, want := range []string{"true", "", ""} {
+		equal(t, (<-seen).URL.Query().Get("generated"), want)
+	}
+}
+
 func TestARefusalAfterALostAttemptIsUnknown(t *testing.T) {
 	client, _ := scripted(t, drop, refuse("NOT_FOUND"))
 	of(add.Call(t.Context(), client, "a", 1)).fails(t, "NOT_FOUND (executed: UNKNOWN)")

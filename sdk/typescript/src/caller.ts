@@ -41,6 +41,8 @@ export interface Call {
   /** A JSON array. */
   args: string;
   id: string;
+  /** Set for a shared method without a chosen id, whose arguments the host then does not save. */
+  generated?: true;
   depth: number;
   timeoutMs: number;
   signal: AbortSignal | undefined;
@@ -67,7 +69,9 @@ export abstract class Caller {
     const keepsUndefined = kind.code !== undefined;
     return methodsOf((method, args) => {
       const mode = kind.modes.get(method);
-      const prepared = () => ({ ...prepare(kind.name, method, key, args, given), keepsUndefined });
+      const generated = (mode === "shared" && given.id === undefined) || undefined;
+      const more = { keepsUndefined, generated } as const;
+      const prepared = () => ({ ...prepare(kind.name, method, key, args, given), ...more });
       if (mode !== "stream" && mode !== "watch") return this.#call(prepared);
       const open = (after?: string) => this.#stream(() => ({ ...prepared(), after }), mode);
       return Object.defineProperty(valuesOf(open()), AS_EVENTS, { value: open });

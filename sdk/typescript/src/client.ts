@@ -208,11 +208,12 @@ function isInterruption(error: unknown): boolean {
 }
 
 function callRequest(call: Call): Request {
-  const { kind, method, key, id, depth, args, timeoutMs, signal } = call;
+  const { kind, method, key, id, generated, depth, args, timeoutMs, signal } = call;
   const headers = httpHeaders(call.headers);
   const path = `/v1/entities/${escape(kind, "kind")}/${escape(method, "method")}`;
   const retries = { timeoutMs, signal, repeatable: true, unqueued: depth > 0 };
-  return { method: "POST", path, query: { key, id, depth }, headers, body: args, ...retries };
+  const query = { key, id, generated, depth };
+  return { method: "POST", path, query, headers, body: args, ...retries };
 }
 
 function message(path: string, to: Target, body: Bytes, options: SendOptions): Request {

@@ -39,6 +39,17 @@ test("a call is repeated under its id", async (t) => {
   assert.equal(new Set(seen.map(({ query }) => query.get("id"))).size, 1);
 });
 
+test("only the generated id of a shared method is marked, so that a read saves nothing", async (t) => {
+  const { client, seen } = await scripted(t, answer("1"), answer("1"), answer("1"));
+  await client.entity(Probe, "a").read();
+  await client.entity(Probe, "a", "chosen").read();
+  await client.entity(Probe, "a").add(1);
+  assert.deepEqual(
+    seen.map(({ query }) => query.get("generated")),
+    ["true", null, null],
+  );
+});
+
 test("a refusal after a lost attempt is unknown", async (t) => {
   const { client } = await scripted(t, drop, refuse("NOT_FOUND"));
   await assert.rejects(client.entity(Probe, "a").add(1), {
