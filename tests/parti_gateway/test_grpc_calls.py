@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
-
 import pytest
 
 from parti_gateway import control, limits
+from parti_gateway.limits import PING_AFTER_MS
 from tests.parti_gateway.grpc_rig import (
     ADD,
     CANCEL,
@@ -137,9 +136,11 @@ async def test_other_http2_gets_415_and_http1_passes(calls):
 
 async def test_a_preface_may_arrive_in_pieces(calls):
     peer = await calls.origin.connect()
+    counts = calls.origin.gateway.context.counts
     for at in range(len(PREFACE)):
+        before = counts.bytes_in
         peer.send(PREFACE[at : at + 1])
-        await asyncio.sleep(0.001)
+        await calls.until(lambda before=before: counts.bytes_in > before)
     assert (await peer.read(9))[3] == 4  # SETTINGS
 
 
@@ -315,10 +316,11 @@ async def test_a_server_that_does_not_listen_or_speak_http2_gets_no_call(calls):
 async def test_a_silent_stream_survives_ten_minutes_and_its_server_is_never_pinged(calls):
     call, served = await calls.begun()
     served.headers(*RESPONSE)
-    for second in range(600):
+    (client,) = calls.origin.gateway.clients.grpc.open
+    for _ in range(600):
         await calls.advance(1_000)
-        if second % 30 == 0:
-            await asyncio.sleep(0.01)  # lets the client answer pings
+        # After this much silence the gateway has sent a ping, which the client must answer.
+        await calls.until(lambda: client._connection._silent_ms < PING_AFTER_MS)
     served.headers(("grpc-status", "0"), end=True)
     assert (await call.over()).status == 0
     assert (calls.server.pings, calls.client.pings > 0) == (0, True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
+import socket
 
 import pytest
 
@@ -23,13 +23,16 @@ def end_lease(rig):
 
 async def fill_the_socket(rig):
     """Return a call whose server has stopped reading, with data that the socket does not accept."""
+    # The kernel does not grow a buffer whose size has been set.
+    rig.owner.server.sockets[0].setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16 << 10)
     call, served = await rig.begun(settings={INITIAL_WINDOW: 1 << 30})
     rig.server.writer.transport.pause_reading()
-    call.write(bytes(12 << 20))
     (connection,) = rig.owner.gateway.owner._calls.connections
-    for _ in range(5):  # the kernel's buffers grow for a while
-        await rig.until(connection.unsent_bytes)
-        await asyncio.sleep(0.06)
+    connection._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 192 << 10)
+    call.write(bytes(12 << 20))
+    await rig.until(connection.unsent_bytes)
+    # The socket now holds far more than this, so late acknowledgements make no room.
+    connection._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4 << 10)
     return call, served, connection
 
 

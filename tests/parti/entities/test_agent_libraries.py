@@ -57,11 +57,17 @@ async def from_langchain() -> AsyncIterator[str]:
 MODELS = {"anyio": from_anyio, "pydantic-ai": from_pydantic_ai, "langchain": from_langchain}
 
 
+async def let_cancel_scopes_strike() -> None:
+    """Run loop iterations: anyio repeats the cancellation of an abandoned scope in each one."""
+    for _ in range(50):
+        await asyncio.sleep(0)
+
+
 class Chat(parti.Entity):
     replies: list[str] = []
 
     async def keep(self, tokens: list[str], _model: str, _pause: bool) -> None:  # noqa: FBT001
-        await asyncio.sleep(0.01)  # long enough for an abandoned cancel scope to strike
+        await let_cancel_scopes_strike()
         self.replies.append("".join(tokens))
 
     @parti.resumable(on_cancel=keep)
@@ -92,15 +98,20 @@ def model(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> st
 
 
 async def test_a_reader_that_leaves_a_model_s_tokens_disturbs_no_other_message(model: str) -> None:
-    produced = []
+    produced, has_ended = [], asyncio.Event()
 
     async def handle(message: parti.Message) -> AsyncIterator[str]:
         if message.payload == b"ping":
-            yield await asyncio.sleep(0.01, "pong")
+            await has_ended.wait()
+            await let_cancel_scopes_strike()
+            yield "pong"
             return
-        async for token in MODELS[model]():
-            produced.append(len(token))
-            yield token
+        try:
+            async for token in MODELS[model]():
+                produced.append(len(token))
+                yield token
+        finally:
+            has_ended.set()
 
     async with serving("fake", handle) as setup:
         async with setup.client.stream(key="k"):
