@@ -24,7 +24,7 @@ from statistics import median
 import uvloop
 
 import parti
-from parti_cli.dev.cluster import DevCluster
+from parti_cli.dev.cluster import START_TIMEOUT_S, DevCluster
 from parti_common.streams import framing
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -73,7 +73,11 @@ def serve(seconds: float) -> None:
             [sys.executable, "-m", "tests.bench.echo_worker"], env=environment
         )
         try:
-            cluster.wait_settled()
+            # The other commit's `tests` package is on the path, and may lack `wait_settled`.
+            deadline = time.monotonic() + START_TIMEOUT_S
+            while not all(row.owner for row in cluster.partitions("m1")):
+                assert time.monotonic() < deadline, "some partitions have no owner"
+                time.sleep(0.05)
             pids = [each.sidecar.pid for each in cluster.members() if each.sidecar]
             address, pids = cluster.addresses("m1").app, [*pids, worker.pid, os.getpid()]
             print(json.dumps(parti.__file__), flush=True)

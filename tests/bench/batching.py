@@ -12,6 +12,7 @@ from pathlib import Path
 
 from parti_cli.dev.cluster import DevCluster
 from tests.programs import program
+from tests.support.clusters import wait_settled
 
 
 @contextmanager
@@ -19,7 +20,7 @@ def echoing(folder: Path, members: int) -> Iterator[str]:
     """Start a cluster with echo workers and yield the app address of one member."""
     with DevCluster(folder) as cluster:
         cluster.up(members, partitions=64, worker=[sys.executable, "-m", "tests.bench.echo_worker"])
-        cluster.wait_settled()
+        wait_settled(cluster)
         yield cluster.addresses("m1").app
 
 

@@ -23,6 +23,7 @@ from parti_cli.dev.cluster import DevCluster, Part
 from parti_cli.dev.gateway import gateway_flags
 from parti_gateway import gateway
 from tests.programs import program
+from tests.support.clusters import wait_settled
 from tests.support.nginx import running_nginx
 
 IN_FLIGHT = 64
@@ -81,7 +82,7 @@ def add_router(cluster: DevCluster, *flags: str) -> str:
     """Add a member that owns nothing, and return its name."""
     name = cluster.add(sidecar_arguments=["--role", "router", *flags])
     cluster.kill(name, Part.WORKER)
-    cluster.wait_settled()
+    wait_settled(cluster)
     return name
 
 

@@ -28,6 +28,7 @@ from parti_http2 import connection
 from tests.bench.http_entry import go_echo
 from tests.bench.message_path import ECHO, PARTITIONS, through_sdk
 from tests.programs import program
+from tests.support.clusters import wait_settled
 
 
 @dataclass(frozen=True)
@@ -52,7 +53,7 @@ def pair(folder: Path, arguments: Sequence[str] = (), *, tls: bool = False) -> I
         cluster.up(1, partitions=PARTITIONS, worker=ECHO, sidecar_arguments=common, tls=tls)
         router = cluster.add(sidecar_arguments=["--role", "router"])
         cluster.kill(router, Part.WORKER)
-        cluster.wait_settled()
+        wait_settled(cluster)
         yield Pair(cluster.addresses(router), [each.sidecar.pid for each in cluster.members()])
 
 

@@ -22,6 +22,7 @@ from parti_cli.dev.state import Addresses
 from tests.process.http_workers.servers import PATIENT, ask
 from tests.programs import program
 from tests.released.programs import TODAY, Programs, released
+from tests.support.clusters import wait_settled
 
 _LONG_LEASE = ("--lease-ttl-ms", "10000")  # the load saturates every CPU
 ECHO = "plain Go gRPC echo, no parti"
@@ -42,7 +43,7 @@ def entry_cluster(
         no_server = ["--worker-url", ""] if server else []
         router = cluster.add(sidecar_arguments=["--role", "router", *no_server])
         cluster.kill(router, Part.WORKER)
-        cluster.wait_settled()
+        wait_settled(cluster)
         yield cluster.addresses(router)
 
 

@@ -25,6 +25,7 @@ from parti_proto import admin_pb2
 from tests.process.harness import eventually
 from tests.process.ports import claimed_base_port
 from tests.released.programs import RELEASES, TODAY, Programs, released
+from tests.support.clusters import wait_settled
 
 LONG_CALLS, PARTITIONS = 200, 2_048
 CALL_S = (0.5, 4.0)
@@ -144,7 +145,7 @@ def measure(programs: Programs, folder: Path, handover_ms: int = HANDOVER_MS) ->
             sidecar_arguments=sidecar_flags(settings),
             timeout_s=WAIT_S,
         )
-        cluster.wait_settled(timeout_s=WAIT_S)
+        wait_settled(cluster, timeout_s=WAIT_S)
         steps = asyncio.run(disturb(cluster))
     for call, runs in Counter(log.read_text().split()).items():
         steps[int(call.partition(".")[0])].ran_twice += runs > 1

@@ -25,6 +25,7 @@ import parti
 from parti_cli.dev.cluster import DevCluster
 from tests.bench.against import cpu_s
 from tests.released.programs import RELEASE_0_3, TODAY, Programs, released
+from tests.support.clusters import wait_settled
 
 PARTITIONS = 1_024
 ENTRIES = 4  # the members at which the load enters
@@ -53,7 +54,7 @@ def cluster_of(members: int, programs: Programs = TODAY) -> Iterator[DevCluster]
     ):
         cluster.up(members, partitions=PARTITIONS, worker=worker, timeout_s=timeout_s)
         assert not cluster.workers_ended(timeout_s=timeout_s), "a worker has exited"
-        cluster.wait_settled(timeout_s=timeout_s)
+        wait_settled(cluster, timeout_s=timeout_s)
         yield cluster
 
 

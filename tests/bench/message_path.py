@@ -18,6 +18,7 @@ import parti
 from parti_cli.dev.cluster import DevCluster
 from parti_proto import app_pb2, app_pb2_grpc
 from tests.bench.stats import Load
+from tests.support.clusters import wait_settled
 
 PARTITIONS = 64
 PAYLOAD = b"x" * 256
@@ -36,7 +37,7 @@ def one_worker_cluster(*, tls: bool = False) -> Iterator[str]:
         first, second = (cluster.addresses(member.name) for member in cluster.members()[:2])
         worker = subprocess.Popen(ECHO, env={**os.environ, "PARTI_ADDRESS": second.app})
         try:
-            cluster.wait_settled()
+            wait_settled(cluster)
             yield first.app
         finally:
             worker.kill()

@@ -23,6 +23,7 @@ import parti
 from parti_cli.dev.cluster import DevCluster
 from parti_proto import admin_pb2
 from tests.bench.stats import Pauses
+from tests.support.clusters import wait_settled
 
 PARTITIONS = 96
 _STEADY_S = 0.004  # from a reply to the next message, for watched partitions
@@ -139,7 +140,7 @@ def crash_pauses(cluster: DevCluster, least: int, *, leader: bool) -> Pauses:
         pauses += more
         failed += lost
         cluster.restart(victim)
-        cluster.wait_settled()
+        wait_settled(cluster)
     return Pauses.of(pauses, failed)
 
 
@@ -151,5 +152,5 @@ def moving_cluster() -> Iterator[DevCluster]:
         DevCluster(Path(scratch)) as cluster,
     ):
         cluster.up(3, partitions=PARTITIONS, worker=ECHO)
-        cluster.wait_settled()
+        wait_settled(cluster)
         yield cluster

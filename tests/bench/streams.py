@@ -19,6 +19,7 @@ import uvloop
 
 import parti
 from parti_cli.dev.cluster import DevCluster
+from tests.support.clusters import wait_settled
 
 STREAMS = 500
 TOKEN = b"x" * 16
@@ -101,7 +102,7 @@ def main() -> None:
         command = [sys.executable, "-m", "tests.bench.streams", "worker"]
         with subprocess.Popen(command, env=environment) as worker:
             try:
-                cluster.wait_settled()
+                wait_settled(cluster)
                 sidecars = [member.sidecar.pid for member in cluster.members() if member.sidecar]
                 print(f"two sidecars and the worker, {STREAMS} callers; load {os.getloadavg()[0]}")
                 uvloop.run(measure(cluster.addresses("m1").app, [*sidecars, worker.pid]))

@@ -23,6 +23,7 @@ from parti_cli.dev.cluster import DevCluster
 from parti_proto import admin_pb2
 from tests.bench.stats import Pauses
 from tests.process.partitions.cache_load import CACHE_WORKER, CacheLoad
+from tests.support.clusters import wait_settled
 
 KEYS = 20_000
 MOVES = 9
@@ -36,7 +37,7 @@ def cache_cluster(members: int, partitions: int, *options: str) -> Iterator[DevC
     ):
         worker, flags = [*CACHE_WORKER, *options], ["--lease-ttl-ms=10000"]
         cluster.up(members, partitions=partitions, worker=worker, sidecar_arguments=flags)
-        cluster.wait_settled()
+        wait_settled(cluster)
         yield cluster
 
 

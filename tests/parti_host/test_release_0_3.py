@@ -10,8 +10,10 @@ import pytest
 from parti_cli.dev import entity_host
 from parti_cli.dev.cluster import DevCluster, Part
 from tests.parti_host.application import call
+from tests.process.harness import eventually
 from tests.process.ports import claimed_base_port
 from tests.released.programs import RELEASE_0_3, TODAY, released
+from tests.support.clusters import wait_settled
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(900)]
 
@@ -20,12 +22,6 @@ KEYS = [str(number) for number in range(8)]
 WITH_LIST, WITH_LOG = (
     [sys.executable, "-m", f"tests.parti_host.{name}"] for name in ("application", "with_log")
 )
-
-
-async def eventually(condition) -> None:
-    async with asyncio.timeout(WAIT_S):
-        while not await asyncio.to_thread(condition):  # noqa: ASYNC110 - asks other processes
-            await asyncio.sleep(0.2)
 
 
 async def test_a_released_host_never_serves_or_changes_a_log(tmp_path, monkeypatch):
@@ -40,8 +36,9 @@ async def test_a_released_host_never_serves_or_changes_a_log(tmp_path, monkeypat
             state.worker_command = worker
         cluster.restart(name, timeout_s=WAIT_S)
 
-    def owners():
-        return {row.owner for row in cluster.partitions("m1")}
+    async def both_own():
+        rows = await asyncio.to_thread(cluster.partitions, "m1")
+        return len({row.owner for row in rows} - {0}) == 2
 
     async def add_to_all(line):
         for key in KEYS:
@@ -57,20 +54,21 @@ async def test_a_released_host_never_serves_or_changes_a_log(tmp_path, monkeypat
         url = f"http://{cluster.addresses('m1').http}"
         await add_to_all("released")
         await asyncio.to_thread(restart, "m2", TODAY, WITH_LOG)
-        await eventually(lambda: len(owners() - {0}) == 2)
+        await eventually(both_own, "both members own partitions", WAIT_S)
         await add_to_all("mixed")
 
         # The released host refuses the updated application, so today's host gets all entities.
         await asyncio.to_thread(restart, "m1", old, WITH_LOG)
         host_log = cluster.files.log("m1", Part.HOST)
-        await eventually(lambda: "the manifest has protocol 2" in host_log.read_text())
+        refusal = "the manifest has protocol 2"
+        await eventually(lambda: refusal in host_log.read_text(), refusal, WAIT_S)
         await add_to_all("refused")
         assert not cluster.status("m1", WAIT_S).worker_attached
 
         # After a rollback it owns entities with logs, and runs no method on them.
         await asyncio.to_thread(restart, "m1", old, WITH_LIST)
-        await eventually(lambda: len(owners() - {0}) == 2)
-        cluster.wait_settled(timeout_s=WAIT_S)
+        await eventually(both_own, "both members own partitions", WAIT_S)
+        wait_settled(cluster, timeout_s=WAIT_S)
         tries = (call(url, "Log.read", key, timeout_ms=3_000) for key in KEYS)
         answers = dict(zip(KEYS, await asyncio.gather(*tries), strict=True))
         refused = {key: got for key, got in answers.items() if got.status != 200}

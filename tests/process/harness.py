@@ -22,6 +22,7 @@ from tests.process.load import PARTITIONS, Sender
 from tests.process.ports import claimed_base_port
 from tests.process.recorder import boottime_ns, read_executions
 from tests.released.programs import TODAY, Programs
+from tests.support.clusters import wait_settled
 
 POLL_S = 0.02
 WAIT_S = 30.0
@@ -155,8 +156,8 @@ class Harness:
         """Wait until a member's table shows a partition in a phase."""
         await self._wait_row(partition, asked, lambda row: row.phase == phase, f"be in {phase}")
 
-    async def metric(self, member: str, name: str) -> float:
-        """Return the sum of a metric's samples at one member."""
+    async def metric(self, member: str, name: str, **labels: str) -> float:
+        """Return the sum of a metric's samples with these labels at one member."""
 
         def ask() -> str:
             url = f"http://{self.cluster.addresses(member).http}/metrics"
@@ -167,7 +168,7 @@ class Harness:
         families = text_string_to_metric_families(await asyncio.to_thread(ask))
         samples = [each for family in families for each in family.samples if each.name == name]
         assert samples, f"there is no metric {name}"
-        return sum(each.value for each in samples)
+        return sum(each.value for each in samples if labels.items() <= each.labels.items())
 
     async def move(self, partition: int, member: str, asked: str) -> None:
         """Request a move, as `parti move` does, without waiting for it."""
@@ -255,7 +256,7 @@ class Harness:
             await asyncio.sleep(POLL_S)
 
     async def wait_settled(self, timeout_s: float = WAIT_S) -> None:
-        await asyncio.to_thread(self.cluster.wait_settled, timeout_s=timeout_s)
+        await asyncio.to_thread(wait_settled, self.cluster, timeout_s=timeout_s)
 
     def executions_count(self) -> int:
         return len(read_executions(self.notes))

@@ -12,6 +12,7 @@ import pytest
 
 from tests.sdks.deployment import WAIT_S, Deployment, wait_until
 from tests.sdks.suites import run_go, run_typescript
+from tests.support.clusters import wait_settled
 from tests.support.layout import ROOT
 from tests.support.sdks import go_app, go_tests, typescript_app, typescript_sdk
 
@@ -35,7 +36,7 @@ def test_the_entities_of_go_behave_as_in_its_sandbox(hosted):
 def test_every_call_of_the_client(plain, run, tests):
     plain.deploy([sys.executable, Path(__file__).with_name("echo.py")])
     assert not plain.cluster.workers_ended(timeout_s=WAIT_S)
-    plain.cluster.wait_settled(timeout_s=WAIT_S)
+    wait_settled(plain.cluster, timeout_s=WAIT_S)
     run(tests, plain.url)
 
 

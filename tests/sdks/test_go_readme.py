@@ -15,6 +15,7 @@ import pytest
 from tests.manual.pages import blocks
 from tests.sdks.deployment import WAIT_S, wait_until
 from tests.sdks.suites import output
+from tests.support.clusters import wait_settled
 from tests.support.layout import ROOT
 from tests.support.optional import require_external
 from tools.sdk_packages import GO_MODULE, SEMVER
@@ -88,7 +89,7 @@ def test_the_tests_and_examples_pass(project, variables):
 
 def test_the_tour_of_the_client_runs(plain, project, variables):
     plain.deploy([sys.executable, Path(__file__).with_name("echo.py")])
-    plain.cluster.wait_settled(timeout_s=WAIT_S)
+    wait_settled(plain.cluster, timeout_s=WAIT_S)
     printed = output(["go", "run", "./tour"], project, PARTI_URL=plain.url, **variables)
     store = ["true blue", "settings/colour blue <nil>"]
     assert printed.splitlines() == [*store, "true <nil>", "pod-1 <nil>", "hello", "again <nil>"]

@@ -13,6 +13,7 @@ from tests.manual.pages import blocks
 from tests.programs import program
 from tests.sdks.deployment import WAIT_S
 from tests.sdks.suites import output
+from tests.support.clusters import wait_settled
 from tests.support.layout import ROOT
 from tests.support.sdks import TYPESCRIPT, node_tool
 
@@ -129,6 +130,6 @@ def test_the_examples_of_the_readme_print_what_it_shows(examples, hosted):
 
 def test_the_readme_sends_messages(examples, plain):
     plain.deploy([sys.executable, Path(__file__).with_name("echo.py")])
-    plain.cluster.wait_settled(timeout_s=WAIT_S)
+    wait_settled(plain.cluster, timeout_s=WAIT_S)
     printed = output(["node", "send.mjs"], examples, PARTI_URL=plain.url)
     assert printed.splitlines() == shown(examples)["send"]

@@ -348,12 +348,6 @@ class DevCluster:
             self._poll(deadline, lambda: self._is_ready(name), lambda: f"{name} is not ready")  # noqa: B023 - called at once
             self._on_progress(f"{name} is ready")
 
-    def wait_settled(self, *, timeout_s: float = START_TIMEOUT_S) -> None:
-        """Wait until every running member knows an owner for every partition."""
-        deadline = time.monotonic() + timeout_s
-        for name in self.running():
-            self._poll(deadline, lambda: self._unsettled(name) == 0, lambda: self._missing(name))  # noqa: B023 - called at once
-
     def workers_ended(
         self, among: Sequence[str] = (), *, timeout_s: float = _WORKER_TIMEOUT_S
     ) -> list[str]:
@@ -484,9 +478,6 @@ class DevCluster:
         except CliError:
             return -1
         return sum(item.phase != app_pb2.PHASE_OWNED for item in partitions)
-
-    def _missing(self, name: str) -> str:
-        return f"{name} still sees {self._unsettled(name)} partitions without an owner"
 
     def _reported(self, helper: str, name: str) -> admin_pb2.Member | None:
         """Return member `name` as listed by member `helper`, or None if it is not listed."""

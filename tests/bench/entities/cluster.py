@@ -12,6 +12,7 @@ from typing import Final, TypeVar
 from parti_cli.dev.cluster import DevCluster
 from tests.process.ports import claimed_base_port
 from tests.released.programs import TODAY, Programs
+from tests.support.clusters import wait_settled
 
 T = TypeVar("T")
 
@@ -45,7 +46,7 @@ def cluster_on(
             timeout_s=WAIT_S,
         )
         assert not cluster.workers_ended(timeout_s=WAIT_S)
-        cluster.wait_settled(timeout_s=WAIT_S)
+        wait_settled(cluster, timeout_s=WAIT_S)
         yield cluster
 
 

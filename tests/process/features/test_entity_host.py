@@ -19,6 +19,7 @@ from parti_cli.dev.launching import import_path_environment
 from tests.parti_host.application import call, http
 from tests.process.ports import claimed_base_port
 from tests.programs import program
+from tests.support.clusters import wait_settled
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 WAIT_S = 120
@@ -42,7 +43,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
         assert done.returncode == 0, done.stderr
         assert "HOST" in done.stdout
         assert not cluster.workers_ended(timeout_s=WAIT_S)
-        cluster.wait_settled(timeout_s=WAIT_S)
+        wait_settled(cluster, timeout_s=WAIT_S)
         yield cluster
 
 

@@ -13,6 +13,7 @@ from parti_proto import app_pb2, peer_pb2
 from parti_shard.errors import Executed, Failure, Reason
 from tests.parti_sidecar.api_clients import Client
 from tests.process.harness import Harness
+from tests.support.clusters import wait_settled
 
 PARTITIONS = 16
 UNKNOWN_ID = 0xBAD  # the id of an unknown member
@@ -37,7 +38,7 @@ def serving_cluster(folder: Path) -> Iterator[DevCluster]:
     harness = Harness(folder)
     with harness.cluster as running:
         running.up(2, partitions=PARTITIONS, worker=harness.worker_command)
-        running.wait_settled()
+        wait_settled(running)
         yield running
         for name in running.running():
             log = running.files.log(name, "sidecar").read_text(encoding="utf-8")

@@ -13,6 +13,7 @@ from examples.cart.cart import Cart
 from parti_cli.dev.cluster import DevCluster
 from tests.process.ports import claimed_base_port
 from tests.released.programs import RELEASE_0_2, TODAY, released, released_tree
+from tests.support.clusters import wait_settled
 from tests.support.postgres import running_postgres
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(400)]
@@ -67,7 +68,7 @@ def replace(cluster, name, programs, worker):
         state.worker_command = worker
     cluster.restart(name, timeout_s=WAIT_S)
     assert not cluster.workers_ended(timeout_s=WAIT_S)
-    cluster.wait_settled(timeout_s=WAIT_S)
+    wait_settled(cluster, timeout_s=WAIT_S)
     assert cluster.status(name, WAIT_S).version == programs.version
 
 
