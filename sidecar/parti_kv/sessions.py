@@ -41,10 +41,6 @@ class Sessions:
         self.answers_kept = 0
         self._by_nonce: dict[int, SessionId] = {}
 
-    def knows(self, nonce: int) -> bool:
-        """Return whether a session with this nonce is open."""
-        return nonce in self._by_nonce
-
     def begin(self, nonce: int, ttl_ms: int) -> SessionId | None:
         """Return the session with this nonce, opening it if needed; None if the limit is
         reached.

@@ -41,7 +41,6 @@ from parti_raft.errors import (
     ReadDropped,
     UnknownPeerError,
 )
-from parti_raft.invariants import check_invariants
 from parti_raft.roles.elections import start_election
 from parti_raft.roles.leader import report_snapshot, report_unreachable
 from parti_raft.roles.membership import apply_conf_change
@@ -366,7 +365,3 @@ class RawNode:
     def basic_status(self) -> BasicStatus:
         """Return this member's own state, without configuration and progress."""
         return basic_status(self._core)
-
-    def check_invariants(self) -> None:
-        """Assert what must always hold; for tests and the simulator."""
-        check_invariants(self._core)

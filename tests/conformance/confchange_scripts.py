@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from parti_raft import NO_LIMIT, ConfChangeError, ConfChangeReason
 from parti_raft.changer import Changed, Changer
+from parti_raft.errors import ConfChangeError, ConfChangeReason
+from parti_raft.sizes import NO_LIMIT
 from parti_raft.status import progress_status
 from parti_raft.tracker import Tracker
 from tests.conformance.datadriven import Step

@@ -6,27 +6,18 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from parti_raft import (
-    Config,
-    EntryType,
-    HardState,
-    MemberId,
-    MemoryLog,
-    Message,
-    MessageType,
-    RaftError,
-    RawNode,
-    Snapshot,
-)
 from parti_raft.confchange import decode_conf_change
-from parti_raft.config import LOCAL_TARGETS
+from parti_raft.config import LOCAL_TARGETS, Config
 from parti_raft.errors import (
     LocalMessageError,
     ProposalDropped,
+    RaftError,
     SnapshotOutdatedError,
     UnknownPeerError,
 )
-from parti_raft.types import Entry
+from parti_raft.raw_node import RawNode
+from parti_raft.storage import MemoryLog
+from parti_raft.types import Entry, EntryType, HardState, MemberId, Message, MessageType, Snapshot
 from tests.conformance.printing import entries_text, message_text, ready_text
 
 _ERROR_TEXTS: dict[type[RaftError], str] = {

@@ -6,23 +6,11 @@ from collections.abc import Callable
 from dataclasses import replace
 from random import Random
 
-from parti_raft import (
-    NO_LIMIT,
-    ConfChange,
-    ConfChangeV1,
-    ConfChangeV2,
-    Config,
-    ConfState,
-    LogIndex,
-    MemberId,
-    Message,
-    MessageType,
-    RaftError,
-    ReadOnlyOption,
-    Snapshot,
-    Term,
-    Transition,
-)
+from parti_raft.confchange import ConfChange, ConfChangeV1, ConfChangeV2, Transition
+from parti_raft.config import Config, ReadOnlyOption
+from parti_raft.errors import RaftError
+from parti_raft.sizes import NO_LIMIT
+from parti_raft.types import ConfState, LogIndex, MemberId, Message, MessageType, Snapshot, Term
 from tests.conformance.datadriven import ScriptError, Step
 from tests.conformance.group import Group, error_text
 from tests.conformance.printing import (
@@ -32,6 +20,7 @@ from tests.conformance.printing import (
     progress_text,
     role_text,
 )
+from tests.parti_raft.invariants import check_raft
 
 _ELECTION_TICKS = 3
 _HEARTBEAT_TICKS = 1
@@ -65,7 +54,7 @@ class InteractionScript:
             failure = error_text(error)
         output = self._group.take_output() + failure
         for node in self._group.nodes:
-            node.raw.check_invariants()
+            check_raft(node.raw)
         return output or "ok"
 
     # Members.

@@ -5,28 +5,26 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from enum import IntEnum
 
-from parti_raft import (
+from parti_raft.confchange import ChangeType, SingleChange, as_v2, decode_conf_change
+from parti_raft.progress import ProgressState
+from parti_raft.status import ProgressStatus
+from parti_raft.tracker import Configuration
+from parti_raft.types import (
     APPEND_THREAD,
     APPLY_THREAD,
     NO_MEMBER,
-    ChangeType,
-    Configuration,
     ConfState,
     Entry,
     EntryType,
     HardState,
     MemberId,
     Message,
-    ProgressState,
-    ProgressStatus,
     ReadState,
     Ready,
     Role,
-    SingleChange,
     Snapshot,
     SoftState,
 )
-from parti_raft.confchange import as_v2, decode_conf_change
 
 _TARGETS = {NO_MEMBER: "None", APPEND_THREAD: "AppendThread", APPLY_THREAD: "ApplyThread"}
 _CHANGE_LETTERS = {

@@ -10,26 +10,25 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from parti_raft import (
-    ConfChange,
-    Config,
+from parti_raft.confchange import ConfChange, decode_conf_change
+from parti_raft.config import Config
+from parti_raft.errors import InvalidMessageError, ProposalDropped
+from parti_raft.raw_node import RawNode
+from parti_raft.storage import MemoryLog
+from parti_raft.types import (
     ConfState,
     Entry,
     EntryType,
     HardState,
-    InvalidMessageError,
     LogIndex,
     MemberId,
-    MemoryLog,
     Message,
     MessageType,
-    ProposalDropped,
-    RawNode,
     ReadState,
     Snapshot,
     Term,
 )
-from parti_raft.confchange import decode_conf_change
+from tests.parti_raft.invariants import check_raft
 
 ELECTION_TICKS = 10
 HEARTBEAT_TICKS = 1
@@ -129,7 +128,7 @@ class Cluster:
         self.applied[member] += ready.committed_entries
         self.reads[member] += ready.read_states
         node.advance()
-        node.check_invariants()
+        check_raft(node)
         return ready.messages
 
     def pump(self) -> None:
@@ -158,7 +157,7 @@ class Cluster:
             self.nodes[member].step(message)
         except (InvalidMessageError, ProposalDropped):
             return
-        self.nodes[member].check_invariants()
+        check_raft(self.nodes[member])
 
     def tick(self, count: int = 1, *members: int) -> None:
         """Let time pass, message exchange included."""
@@ -218,7 +217,7 @@ def take_all(node: RawNode, log: MemoryLog) -> list[Message]:
         log.append(ready.entries)
         messages += ready.messages
         node.advance()
-    node.check_invariants()
+    check_raft(node)
     return messages
 
 

@@ -26,21 +26,23 @@ from collections.abc import Hashable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
-from parti_raft import (
-    Config,
+from parti_raft.config import Config
+from parti_raft.raw_node import RawNode
+from parti_raft.storage import MemoryLog
+from parti_raft.types import (
+    APPEND_THREAD,
+    APPLY_THREAD,
     ConfState,
     Entry,
     HardState,
     LogIndex,
     MemberId,
-    MemoryLog,
     Message,
-    RawNode,
     Role,
     Snapshot,
     Term,
 )
-from parti_raft.types import APPEND_THREAD, APPLY_THREAD
+from tests.parti_raft.invariants import check_raft
 
 MEMBERS: Final = (1, 2, 3)
 BOOT: Final = 1  # index and term of the snapshot that members boot from
@@ -370,7 +372,7 @@ class Search:
             member = self._happen(member, what, which)
             _work(member, slow_disks=self.bounds.slow_disks)
             _stop_time(member)
-            member.raw.check_invariants()
+            check_raft(member.raw)
         except ViolationError:
             raise
         except Exception as error:

@@ -16,31 +16,32 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any
 
-from parti_raft import (
+from parti_raft.confchange import (
     ChangeType,
     ConfChangeV1,
     ConfChangeV2,
-    Config,
+    SingleChange,
+    decode_conf_change,
+)
+from parti_raft.config import LOCAL_TARGETS, Config
+from parti_raft.errors import DroppedError, InvalidMessageError
+from parti_raft.progress import ProgressState
+from parti_raft.raw_node import RawNode
+from parti_raft.storage import MemoryLog
+from parti_raft.types import (
     ConfState,
-    DroppedError,
     Entry,
     EntryType,
     HardState,
-    InvalidMessageError,
     LogIndex,
     MemberId,
-    MemoryLog,
     Message,
     MessageType,
-    ProgressState,
-    RawNode,
-    SingleChange,
     Snapshot,
     Term,
 )
-from parti_raft.confchange import decode_conf_change
-from parti_raft.config import LOCAL_TARGETS
 from tests.parti_raft.cluster import create_snapshot
+from tests.parti_raft.invariants import check_raft
 
 BOOT_INDEX = LogIndex(2)
 _ELECTION_TICKS = 5
@@ -280,7 +281,7 @@ class Simulation:
 
     def _check(self, member: Member) -> None:
         raw = member.raw
-        raw.check_invariants()
+        check_raft(raw)
         for index in range(self.checked_commit.get(member.id, 0) + 1, raw.commit_index + 1):
             entry = self._entry(member, index)
             if entry is not None:

@@ -4,24 +4,22 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from parti_raft import (
-    NO_LIMIT,
+from parti_raft.changer import Changer, restore
+from parti_raft.confchange import (
     ChangeType,
     ConfChange,
-    ConfChangeError,
-    ConfChangeReason,
     ConfChangeV1,
     ConfChangeV2,
-    ConfState,
-    EntryType,
-    MalformedConfChangeError,
-    MemberId,
     SingleChange,
     Transition,
+    as_v2,
+    decode_conf_change,
+    encode_conf_change,
 )
-from parti_raft.changer import Changer, restore
-from parti_raft.confchange import as_v2, decode_conf_change, encode_conf_change
+from parti_raft.errors import ConfChangeError, ConfChangeReason, MalformedConfChangeError
+from parti_raft.sizes import NO_LIMIT
 from parti_raft.tracker import Tracker
+from parti_raft.types import ConfState, EntryType, MemberId
 
 IDS = st.integers(0, (1 << 64) - 1).map(MemberId)
 SINGLES = st.builds(SingleChange, st.sampled_from(ChangeType), IDS)

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from parti_raft import MessageType, Role
 from parti_raft.confchange import ChangeType, ConfChangeV2, SingleChange, Transition
 from parti_raft.replica.values import Drop, ReplicaLimits
-from parti_raft.types import MemberId, Message
+from parti_raft.types import MemberId, Message, MessageType, Role
 from tests.parti_raft.cluster import Cluster, create_snapshot, make_node, message, take_all
 from tests.parti_raft.replica.test_replica import A, B, C, Group, propose, values
 

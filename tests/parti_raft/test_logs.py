@@ -4,23 +4,26 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from parti_raft import (
+from parti_raft.errors import CompactedError, SnapshotOutdatedError, UnavailableError
+from parti_raft.log import RaftLog
+from parti_raft.sizes import (
     NO_LIMIT,
-    CompactedError,
+    encoded_size,
+    entries_encoded_size,
+    fitting_count,
+    payloads_size,
+)
+from parti_raft.storage import MemoryLog
+from parti_raft.types import (
     ConfState,
+    Entry,
     EntryType,
     HardState,
     LogIndex,
     MemberId,
-    MemoryLog,
     Snapshot,
-    SnapshotOutdatedError,
     Term,
-    UnavailableError,
 )
-from parti_raft.log import RaftLog
-from parti_raft.sizes import encoded_size, entries_encoded_size, fitting_count, payloads_size
-from parti_raft.types import Entry
 from parti_raft.unstable import Unstable
 from tests.parti_raft.cluster import create_snapshot, entry
 

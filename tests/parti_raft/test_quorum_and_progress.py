@@ -4,8 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from parti_raft import NO_LIMIT, ProgressState
-from parti_raft.progress import Inflights, Progress
+from parti_raft.progress import Inflights, Progress, ProgressState
 from parti_raft.quorum import (
     INFINITE_INDEX,
     VoteResult,
@@ -15,6 +14,7 @@ from parti_raft.quorum import (
     majority_vote_result,
     vote_result,
 )
+from parti_raft.sizes import NO_LIMIT
 from parti_raft.types import MemberId
 
 IDS = st.sets(st.integers(1, 9).map(MemberId), max_size=7)

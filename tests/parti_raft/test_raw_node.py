@@ -4,30 +4,32 @@ from typing import Any
 
 import pytest
 
-from parti_raft import (
-    APPEND_THREAD,
-    APPLY_THREAD,
-    NO_LIMIT,
-    ChangeType,
-    ConfChangeV1,
-    Config,
+from parti_raft.confchange import ChangeType, ConfChangeV1
+from parti_raft.config import Config, ReadOnlyOption
+from parti_raft.errors import (
     ConfigError,
     DropReason,
-    HardState,
     InvalidMessageError,
     LocalMessageError,
     MalformedConfChangeError,
-    MemberId,
-    MemoryLog,
-    Message,
-    MessageType,
     ProposalDropped,
-    RawNode,
-    ReadOnlyOption,
-    Term,
     UnknownPeerError,
 )
-from parti_raft.types import Entry, EntryType, LogIndex
+from parti_raft.raw_node import RawNode
+from parti_raft.sizes import NO_LIMIT
+from parti_raft.storage import MemoryLog
+from parti_raft.types import (
+    APPEND_THREAD,
+    APPLY_THREAD,
+    Entry,
+    EntryType,
+    HardState,
+    LogIndex,
+    MemberId,
+    Message,
+    MessageType,
+    Term,
+)
 from tests.parti_raft.cluster import (
     BOOT,
     Cluster,

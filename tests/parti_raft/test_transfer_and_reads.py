@@ -4,16 +4,10 @@ from typing import Any
 
 import pytest
 
-from parti_raft import (
-    ChangeType,
-    ConfChangeV1,
-    DropReason,
-    MemberId,
-    MessageType,
-    ProposalDropped,
-    ReadDropped,
-    ReadOnlyOption,
-)
+from parti_raft.confchange import ChangeType, ConfChangeV1
+from parti_raft.config import ReadOnlyOption
+from parti_raft.errors import DropReason, ProposalDropped, ReadDropped
+from parti_raft.types import MemberId, MessageType
 from tests.parti_raft.cluster import (
     BOOT,
     ELECTION_TICKS,

@@ -31,6 +31,7 @@ from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Table
 from parti_sidecar.membership.initial_state import resumed
 from parti_sidecar.storage.base import Identity, WriteBatch
+from tests.parti_shard.invariants import check_member
 from tests.support.memory_storage import MemoryDisk, MemoryStorage
 
 A, B, C, D, E = (MemberId(n) for n in range(1, 6))
@@ -228,7 +229,7 @@ class Harness:
             for message in effects.snapshots:
                 self._send_snapshot(node, message)
             if not self._work(node):
-                node.member.check_invariants(self.clock(node.me))
+                check_member(node.member, self.clock(node.me))
                 assert node.member.router._gate.session == node.member.session.session
                 return
 

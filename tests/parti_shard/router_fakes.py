@@ -30,6 +30,7 @@ from parti_shard.messages.batches import (
 )
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.splits import Splits
+from tests.parti_shard.invariants import check_router
 
 ME, OTHER, THIRD = MemberId(1), MemberId(2), MemberId(3)
 CLIENT = StreamId(7)
@@ -131,7 +132,7 @@ class Bench:
         self.changed(partition)
 
     def check(self) -> None:
-        self.router.check_invariants(self.now_ms)
+        check_router(self.router, self.now_ms)
 
     def tick(self, after_ms: int = 50) -> None:
         self.now_ms += after_ms

@@ -23,6 +23,7 @@ from parti_shard.messages.batches import (
     WorkerResults,
 )
 from parti_shard.messages.outboxes import Destination
+from tests.parti_shard.invariants import check_router
 from tests.parti_shard.router_fakes import FREE, OWNED, REVOKING, FakeTable
 
 PARTITIONS = 3
@@ -181,7 +182,7 @@ class Harness:
             for node in self.nodes.values():
                 self._after(node)
             checked = self.nodes[MEMBERS[self._count % len(MEMBERS)]]
-            checked.router.check_invariants(self.now_ms)
+            check_router(checked.router, self.now_ms)
         self.now_ms = end_ms
 
     def _after(self, node: Node) -> None:

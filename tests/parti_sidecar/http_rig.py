@@ -27,6 +27,7 @@ from parti_sidecar.http_api.data import DataPaths
 from parti_sidecar.http_api.server import HttpServer
 from parti_sidecar.http_worker.attachment import TICK_S
 from parti_sidecar.http_worker.bridge import Bridge
+from tests.parti_shard.invariants import check_router
 from tests.parti_sidecar.driver_harness import DEADLINE_S
 from tests.parti_sidecar.stub_sidecar import FakeCluster
 from tests.process.ports import claimed_base_port
@@ -225,7 +226,7 @@ async def running(
                 rig.address = await rig.server.start("127.0.0.1:0")
                 await rig.attached(int(listens))
                 yield rig
-                rig.router.check_invariants(rig.now_ms)
+                check_router(rig.router, rig.now_ms)
                 assert not rig.sidecar.failed
             finally:
                 bridge.cancel()

@@ -27,6 +27,7 @@ from parti_shard.state_machine.table import Table
 from parti_sidecar.membership.join import CannotJoinError
 from parti_sidecar.membership.removal import RemovedError
 from parti_sidecar.storage.base import Identity, StorageError, WriteBatch
+from tests.parti_shard.invariants import check_member
 from tests.sim.applications import Client, Worker, WorkerBehaviour
 from tests.sim.coverage import of_member
 from tests.sim.fence_checks import FenceChecks
@@ -220,7 +221,7 @@ class Simulation:
         self.level_checks.poll_ended(process, member, effects)
         self._polls += 1
         if self._polls % CHECK_EVERY_POLLS == 0:
-            member.check_invariants(process.now_ms())
+            check_member(member, process.now_ms())
 
     def _first_applied(self, table: Table, index: int) -> None:
         self.ownership_checks.first_applied(table)

@@ -265,15 +265,6 @@ class Member:
         self._collect_store_effects(effects)
         return effects
 
-    def check_invariants(self, now_ms: int) -> None:
-        """Assert what must hold between calls of `poll`; for tests and the simulator."""
-        self.table.check_invariants()
-        self.session.holder.check_invariants()
-        self.coordinator.check_invariants()
-        self.router.check_invariants(now_ms)
-        self.replica.raw.check_invariants()
-        self.kv.check_invariants()
-
     def _collect_store_effects(self, effects: Effects) -> None:
         """Add the store's changes and request outcomes to `effects`."""
         if self.store.revision != self._revision_seen:

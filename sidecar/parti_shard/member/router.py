@@ -13,7 +13,6 @@ from collections.abc import Iterable
 from parti_shard.ids import Epoch, MemberId, PartitionId, SessionId, StreamId, WorkerId
 from parti_shard.limits import RouterLimits
 from parti_shard.member.observer import Observer
-from parti_shard.member.router_invariants import check_intake, check_origin
 from parti_shard.messages.batches import (
     ForwardBatch,
     ResultBatch,
@@ -327,7 +326,3 @@ class Router:
 
     def event_log(self, partition: PartitionId) -> list[str]:
         return self._core.event_log(partition)
-
-    def check_invariants(self, now_ms: int) -> None:
-        check_origin(self._origin, self._core, now_ms)
-        check_intake(self._intake, self._owner, self._core)

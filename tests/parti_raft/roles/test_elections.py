@@ -4,8 +4,9 @@ from typing import Any
 
 import pytest
 
-from parti_raft import ChangeType, ConfChangeV1, HardState, MemberId, MessageType, Role, Term
+from parti_raft.confchange import ChangeType, ConfChangeV1
 from parti_raft.roles.elections import SPLIT_VOTE_TICKS, TRANSFER_CONTEXT
+from parti_raft.types import HardState, MemberId, MessageType, Role, Term
 from tests.parti_raft.cluster import (
     BOOT,
     ELECTION_TICKS,

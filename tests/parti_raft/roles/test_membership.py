@@ -4,26 +4,27 @@ from typing import Any
 
 import pytest
 
-from parti_raft import (
+from parti_raft.confchange import (
     ChangeType,
-    ConfChangeError,
-    ConfChangeReason,
     ConfChangeV1,
     ConfChangeV2,
+    SingleChange,
+    Transition,
+    encode_conf_change,
+)
+from parti_raft.errors import ConfChangeError, ConfChangeReason
+from parti_raft.sizes import NO_LIMIT
+from parti_raft.storage import MemoryLog
+from parti_raft.types import (
     Entry,
     EntryType,
     HardState,
     LogIndex,
     MemberId,
-    MemoryLog,
     MessageType,
     Role,
-    SingleChange,
     Term,
-    Transition,
 )
-from parti_raft.confchange import encode_conf_change
-from parti_raft.sizes import NO_LIMIT
 from tests.parti_raft.cluster import BOOT, ELECTION_TICKS, Cluster, create_snapshot, message
 
 PLAIN: dict[str, Any] = {"pre_vote": False, "check_quorum": False}

@@ -2,20 +2,20 @@ from __future__ import annotations
 
 import pytest
 
-from parti_raft import (
+from parti_raft.errors import InvalidMessageError, LogDamagedError, SnapshotUnavailableError
+from parti_raft.progress import ProgressState
+from parti_raft.raw_node import RawNode
+from parti_raft.storage import MemoryLog
+from parti_raft.types import (
+    Entry,
+    EntryType,
     HardState,
-    InvalidMessageError,
-    LogDamagedError,
     LogIndex,
-    MemoryLog,
     Message,
     MessageType,
-    ProgressState,
-    RawNode,
-    SnapshotUnavailableError,
+    Snapshot,
     Term,
 )
-from parti_raft.types import Entry, EntryType, Snapshot
 from tests.parti_raft.cluster import (
     BOOT,
     Cluster,
@@ -26,6 +26,7 @@ from tests.parti_raft.cluster import (
     message,
     take_all,
 )
+from tests.parti_raft.invariants import check_raft
 
 APP, APP_RESP = MessageType.APP, MessageType.APP_RESP
 
@@ -180,7 +181,7 @@ def test_acknowledgements_out_of_order_do_not_take_the_match_back() -> None:
     before = leader.status().progress
     leader.step(message(APP_RESP, 2, 1, leader.term, index=BOOT + 1))
     leader.step(message(APP_RESP, 2, 1, leader.term, index=BOOT + 1, reject=True, reject_hint=BOOT))
-    leader.check_invariants()
+    check_raft(leader)
     assert leader.status().progress[leader.id] == before[leader.id]
     assert leader.status().progress == before
     assert leader.commit_index == leader.last_index

@@ -1,4 +1,4 @@
-"""What must hold in one member at any moment; a failure is a bug of this package."""
+"""What must hold in one member at any moment; a failure is a bug of `parti_raft`."""
 
 from __future__ import annotations
 
@@ -6,11 +6,13 @@ from parti_raft.changer import check_configuration
 from parti_raft.core import Core
 from parti_raft.log import RaftLog
 from parti_raft.progress import Progress, ProgressState
+from parti_raft.raw_node import RawNode
 from parti_raft.types import NO_MEMBER, Role
 
 
-def check_invariants(core: Core) -> None:
+def check_raft(node: RawNode) -> None:
     """Assert the local invariants; the cost grows with members and unstable entries only."""
+    core = node._core
     _check_log(core.log)
     _check_role(core)
     check_configuration(core.tracker.configuration, core.tracker.progress)

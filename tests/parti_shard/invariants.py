@@ -1,16 +1,34 @@
-"""The router's invariants, which tests and the simulator check after every event."""
+"""The invariants of a member and its router, for tests and the simulator."""
 
 from __future__ import annotations
 
+from parti_shard.member.member import Member
+from parti_shard.member.router import Router
 from parti_shard.messages.context import Core
 from parti_shard.origin.lanes import DONE, PARKED, QUEUED, SENT, WAITING, Lane, Outgoing
 from parti_shard.origin.origin import Origin
 from parti_shard.owner.held_partition import WITH_WORKER, Stage
 from parti_shard.owner.intake import Intake
 from parti_shard.owner.owner import Owner
+from tests.parti_raft.invariants import check_raft
 
 
-def check_origin(origin: Origin, core: Core, now_ms: int) -> None:
+def check_member(member: Member, now_ms: int) -> None:
+    """Assert what must hold between calls of `poll`."""
+    member.table.check_invariants()
+    member.session.holder.check_invariants()
+    member.coordinator.check_invariants()
+    check_router(member.router, now_ms)
+    check_raft(member.replica.raw)
+    member.kv.check_invariants()
+
+
+def check_router(router: Router, now_ms: int) -> None:
+    _check_origin(router._origin, router._core, now_ms)
+    _check_intake(router._intake, router._owner, router._core)
+
+
+def _check_origin(origin: Origin, core: Core, now_ms: int) -> None:
     places = _places(origin)
     in_flight = [m for client in origin.clients.values() for m in client.in_flight.values()]
     for message in in_flight:
@@ -91,7 +109,7 @@ def _check_lane(lane: Lane, unsettled: int, core: Core) -> None:
         assert lane.link is lane.via
 
 
-def check_intake(intake: Intake, owner: Owner, core: Core) -> None:
+def _check_intake(intake: Intake, owner: Owner, core: Core) -> None:
     messages, size_bytes = 0, 0
     ring, worker = list(intake.ring), owner.current
     assert len(ring) == len(set(ring)), "a partition is in the ring twice"
