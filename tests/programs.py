@@ -22,9 +22,10 @@ from typing import Final
 
 import pytest
 
+from tests.kube.testbed import conda
 from tests.kube.testbed.commands import TestbedError, run, say
 from tests.kube.testbed.host import apt_get
-from tests.kube.testbed.layout import cache_folder
+from tests.kube.testbed.layout import TOOLS, cache_folder
 from tests.support import go_client, grpc_clients, http_programs
 from tests.support.layout import ROOT
 from tests.support.optional import cannot, require_external
@@ -137,16 +138,7 @@ def restate_server(version: str) -> Built:
 
 def conda_package(package: str, version: str, name: str) -> Built:
     """A program of conda-forge that Debian lacks. micromamba must be installed already."""
-
-    def build(home: Path) -> None:
-        if not (micromamba := shutil.which("micromamba")):
-            raise TestbedError(f"install micromamba, which fetches {package} from conda-forge")
-        options = ["--yes", "--quiet", "--override-channels", "--channel=conda-forge"]
-        command = [micromamba, "create", *options, f"--prefix={home}/env", f"{package}={version}"]
-        run(command, deadline_s=BUILD_S)
-        (home / name).symlink_to(f"env/bin/{name}")
-
-    return Built(version, build)
+    return Built(version, lambda home: conda.install([f"{package}={version}"], [name], home))
 
 
 def npm_folder(source: Path) -> Built:
@@ -260,9 +252,9 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
 }
 # Only benchmarks need these. `make bench` builds each on first use.
 BENCH_ONLY: Final = {
-    "etcd": go_folder(BENCH / "etcd_go", "go.etcd.io/etcd/server/v3", "etcd"),
+    "etcd": go_folder(TOOLS / "etcd", "go.etcd.io/etcd/server/v3", "etcd"),
     "etcd-benchmark": go_folder(
-        BENCH / "etcd_go", "go.etcd.io/etcd/v3/tools/benchmark", "etcd-benchmark"
+        TOOLS / "etcd", "go.etcd.io/etcd/v3/tools/benchmark", "etcd-benchmark"
     ),
     "raft_go": go_folder(BENCH / "raft_go"),
     "gateway_go": go_folder(BENCH / "gateway_go"),

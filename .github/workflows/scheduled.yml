@@ -27,6 +27,7 @@ jobs:
         with:
           go-version: stable
           cache-dependency-path: tests/**/go.sum
+      - uses: mamba-org/setup-micromamba@v2
       - name: Install the servers that need root
         run: sudo apt-get update && sudo apt-get install --yes postgresql pgbouncer redis-server socat
       - run: make test-compiled
@@ -50,6 +51,7 @@ jobs:
         with:
           go-version: stable
           cache-dependency-path: tests/**/go.sum
+      - uses: mamba-org/setup-micromamba@v2
       - name: Install the servers that need root
         run: sudo apt-get update && sudo apt-get install --yes postgresql pgbouncer redis-server socat
       - run: make mutants
@@ -74,6 +76,7 @@ jobs:
         with:
           go-version: stable
           cache-dependency-path: tests/**/go.sum
+      - uses: mamba-org/setup-micromamba@v2
       - name: Run as root, which network namespaces and the testbed need
         run: |
           sudo git config --system --add safe.directory "$PWD"

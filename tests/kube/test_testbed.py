@@ -81,7 +81,7 @@ def test_every_node_is_ready_and_runs_the_stated_version(kubectl: Kubectl) -> No
     nodes = kubectl.items("nodes")
     assert len(nodes) == NODES
     assert {condition(node, "Ready") for node in nodes} == {"True"}
-    assert {node["status"]["nodeInfo"]["kubeletVersion"] for node in nodes} == {"v1.34.4"}
+    assert {node["status"]["nodeInfo"]["kubeletVersion"] for node in nodes} == {"v1.34.3"}
 
 
 def test_a_member_runs_on_each_node_and_starts_after_its_sidecar(members: Kubectl) -> None:

@@ -34,7 +34,7 @@ def main(context: click.Context, workdir: Path | None) -> None:
 
 @main.command()
 def build() -> None:
-    """Install packages and build the programs: once, up to 15 minutes."""
+    """Install packages and build the programs: once, up to 5 minutes."""
     if reason := host.obstacle():
         raise TestbedError(reason)
     host.install_packages()

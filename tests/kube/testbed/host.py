@@ -98,8 +98,8 @@ def obstacle() -> str:
         return "the testbed needs root: it makes namespaces and cgroups"
     if bad := hidden([layout.cache_folder(), layout.REPOSITORY]):
         return f"{bad[0]} lies under /var or /run, which the testbed's machines have of their own"
-    if not programs.are_built() and not shutil.which("go"):
-        return "the testbed's programs are not built, and there is no Go to build them with"
+    if reason := programs.obstacle():
+        return reason
     if (packages := missing_packages()) and not shutil.which("apt-get"):
         return f"the testbed lacks the packages {', '.join(packages)}, and there is no apt-get"
     if not cgroups.writable():

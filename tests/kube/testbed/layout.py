@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-KUBERNETES_VERSION = "1.34.4"
+KUBERNETES_VERSION = "1.34.3"
 PREFIX = "parti-kube"
 
 REPOSITORY = Path(__file__).resolve().parents[3]

@@ -1,11 +1,10 @@
-"""The cluster's programs, built once from the Go modules below `tests/kube/tools`.
+"""The cluster's programs: Kubernetes and Helm from conda-forge, the others from `tests/kube/tools`.
 
-They are cached under a hash of all build inputs, so later builds are free, and a machine without Go
-only needs a copy of the cache folder.
+They are cached under a hash of the versions and sources, so a machine without Go or micromamba only
+needs a copy of the cache folder.
 
-`kube/go.mod` replaces each staging module of Kubernetes, which Go would otherwise want as v0.0.0.
-Its `tool` block keeps Go from pruning them. Linker flags stamp the version; without them, every
-component reports v0.0.0 to clients, feature gates and the version skew check.
+etcd and CoreDNS are built because the packaged ones are years older than this Kubernetes. For
+example, its apiserver serves consistent reads from its cache only with etcd 3.4.31 or later.
 """
 
 from __future__ import annotations
@@ -20,24 +19,25 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.kube.testbed import layout
+from tests.kube.testbed import conda, layout
 from tests.kube.testbed.commands import TestbedError, run, say
 from tests.kube.testbed.state import locked
 
-BUILD_DEADLINE_S = 40 * 60.0
+BUILD_DEADLINE_S = 20 * 60.0
 OTHERS_KEPT = 1
 _SOURCES = frozenset({".go", ".mod", ".sum"})
-_KUBE = "k8s.io/kubernetes/cmd"
-PROGRAMS = (
-    "pause",
-    "coredns",
-    "etcd",
-    "kubectl",
-    "kubelet",
-    "kube-proxy",
-    "kube-scheduler",
-    "kube-controller-manager",
+PACKAGES = (
+    *(f"kubernetes-{part}={layout.KUBERNETES_VERSION}" for part in ("server", "node", "client")),
+    "kubernetes-helm=4.2.0",
+)
+# The kubelet is linked dynamically. It runs on a node, which sees the host's libraries.
+PACKAGED = (
     "kube-apiserver",
+    "kube-controller-manager",
+    "kube-scheduler",
+    "kube-proxy",
+    "kubelet",
+    "kubectl",
     "helm",
 )
 
@@ -55,32 +55,15 @@ class Step:
 STEPS = (
     Step("pause", "pause", ".", "1 s"),
     # Its package is called "server", which would also name the file.
-    Step("etcd", "kube", "go.etcd.io/etcd/server/v3", "1 min"),
-    Step("kube-apiserver", "kube", f"{_KUBE}/kube-apiserver", "6 min"),
-    Step("kube-controller-manager", "kube", f"{_KUBE}/kube-controller-manager", "1 min"),
-    Step("kube-scheduler", "kube", f"{_KUBE}/kube-scheduler", "30 s"),
-    Step("kube-proxy", "kube", f"{_KUBE}/kube-proxy", "20 s"),
-    Step("kubelet", "kube", f"{_KUBE}/kubelet", "2 min"),
-    Step("kubectl", "kube", f"{_KUBE}/kubectl", "1 min"),
+    Step("etcd", "etcd", "go.etcd.io/etcd/server/v3", "1 min"),
     Step("coredns", "dns", ".", "3 min"),
-    Step("helm", "helm", "helm.sh/helm/v4/cmd/helm", "2 min"),
 )
+PROGRAMS = (*PACKAGED, *(step.program for step in STEPS))
 
 
-def linker_flags(version: str) -> str:
-    """Return the linker flags that stamp the version; without them the apiserver reports v0.0.0.
-
-    kubectl, client libraries and feature gates all read that number. -s -w drops the symbol tables,
-    a third of each file.
-    """
-    major, minor, _ = version.split(".")
-    at = "k8s.io/component-base/version"
-    return f"-s -w -X {at}.gitVersion=v{version} -X {at}.gitMajor={major} -X {at}.gitMinor={minor}"
-
-
-def cache_key(sources: Iterable[tuple[str, bytes]], flags: str, machine: str) -> str:
+def cache_key(sources: Iterable[tuple[str, bytes]], packages: Iterable[str], machine: str) -> str:
     """Return a hash of all build inputs."""
-    digest = hashlib.sha256(f"{flags}\0{machine}\0".encode())
+    digest = hashlib.sha256(f"{' '.join(packages)}\0{machine}\0".encode())
     for name, content in sorted(sources):
         digest.update(f"{name}\0{len(content)}\0".encode())
         digest.update(content)
@@ -94,24 +77,41 @@ def programs_folder() -> Path:
         for path in layout.TOOLS.rglob("*")
         if path.suffix in _SOURCES
     ]
-    flags = linker_flags(layout.KUBERNETES_VERSION)
-    return layout.cache_folder() / "programs" / cache_key(sources, flags, platform.machine())
+    return layout.cache_folder() / "programs" / cache_key(sources, PACKAGES, platform.machine())
 
 
 def are_built() -> bool:
-    """Return whether all programs are built."""
-    return all((programs_folder() / name).is_file() for name in PROGRAMS)
+    """Return whether all programs are there."""
+    return not _missing()
+
+
+def obstacle() -> str:
+    """Return the reason why the missing programs cannot be had, or "" if they can."""
+    missing = _missing()
+    if missing.intersection(PACKAGED) and not shutil.which("micromamba"):
+        return "the testbed takes Kubernetes and Helm from conda-forge: install micromamba"
+    if (unbuilt := missing.difference(PACKAGED)) and not shutil.which("go"):
+        return f"the testbed builds {', '.join(sorted(unbuilt))} from source: install Go"
+    return ""
+
+
+def _missing() -> set[str]:
+    folder = programs_folder()
+    return {name for name in PROGRAMS if not (folder / name).is_file()}
 
 
 def build() -> Path:
-    """Build the missing programs and return their folder."""
+    """Install or build the missing programs and return their folder."""
     folder = programs_folder()
     if are_built():
         return folder
-    if not shutil.which("go"):
-        raise TestbedError("`go` is not on the PATH; the cluster's programs are built with it")
+    if reason := obstacle():
+        raise TestbedError(reason)
     with locked(layout.cache_folder() / "build.lock", BUILD_DEADLINE_S):
         folder.mkdir(parents=True, exist_ok=True)
+        if _missing().intersection(PACKAGED):
+            say(f"installing Kubernetes {layout.KUBERNETES_VERSION} and Helm (up to 1 min)")
+            conda.install(PACKAGES, PACKAGED, folder)
         missing = [step for step in STEPS if not (folder / step.program).is_file()]
         for number, step in enumerate(missing, 1):
             say(f"building {step.program} ({number} of {len(missing)}; up to {step.expected})")
@@ -133,13 +133,12 @@ def superseded(folders: Iterable[Path], current: Path) -> list[Path]:
 
 def _build(step: Step, folder: Path) -> None:
     began = time.monotonic()
-    flags = linker_flags(layout.KUBERNETES_VERSION)
     with tempfile.TemporaryDirectory(dir=folder, prefix="unfinished-") as scratch:
         fresh = Path(scratch) / step.program
         run(
-            ["go", "build", "-trimpath", "-ldflags", flags, "-o", fresh, step.package],
+            ["go", "build", "-trimpath", "-ldflags=-s -w", "-o", fresh, step.package],
             folder=layout.TOOLS / step.module,
-            # Static programs run in any mount namespace, and pause in an empty image.
+            # pause runs in an empty image, so it must be linked statically.
             environment={**os.environ, "CGO_ENABLED": "0"},
             deadline_s=BUILD_DEADLINE_S,
         )

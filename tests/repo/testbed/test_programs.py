@@ -7,51 +7,52 @@ from pathlib import Path
 
 import pytest
 
-from tests.kube.testbed import host, layout, leftovers, programs
+from tests.kube.testbed import conda, host, layout, leftovers, programs
 from tests.kube.testbed.commands import TestbedError
 
-SOURCES = [("kube/go.mod", b"module a"), ("dns/main.go", b"package main")]
+SOURCES = [("etcd/go.mod", b"module a"), ("dns/main.go", b"package main")]
 
 
-def key(sources: list[tuple[str, bytes]], flags: str = "-s", machine: str = "x86_64") -> str:
-    return programs.cache_key(sources, flags, machine)
+def key(sources: list[tuple[str, bytes]], package: str = "a=1", machine: str = "x86_64") -> str:
+    return programs.cache_key(sources, [package], machine)
 
 
 def test_the_cache_key_changes_with_every_input_of_the_build() -> None:
     first = key(SOURCES)
     assert key(SOURCES[::-1]) == first
-    moved = [("kube/go.sum", b"module a"), SOURCES[1]]
-    changed = [("kube/go.mod", b"module b"), SOURCES[1]]
-    shifted = [("kube/go.mod", b"module "), ("dns/main.go", b"apackage main")]
-    others = [key(moved), key(changed), key(shifted), key(SOURCES, "-w"), key(SOURCES, "-s", "arm")]
-    assert len({first, *others}) == 6
+    moved = [("etcd/go.sum", b"module a"), SOURCES[1]]
+    changed = [("etcd/go.mod", b"module b"), SOURCES[1]]
+    shifted = [("etcd/go.mod", b"module "), ("dns/main.go", b"apackage main")]
+    others = [key(moved), key(changed), key(shifted), key(SOURCES, "a=2")]
+    assert len({first, *others, key(SOURCES, machine="arm")}) == 6
 
 
-def test_versions_are_stamped() -> None:
-    flags = programs.linker_flags("1.34.4")
-    for part in ("gitVersion=v1.34.4", "gitMajor=1", "gitMinor=34"):
-        assert f"k8s.io/component-base/version.{part}" in flags
+def test_each_built_program_has_a_module() -> None:
+    modules = {path.parent.name for path in layout.TOOLS.glob("*/go.mod")}
+    assert {step.module for step in programs.STEPS} == modules
 
 
-def test_the_modules_are_of_the_stated_version() -> None:
-    module = (layout.TOOLS / "kube" / "go.mod").read_text()
-    assert f"k8s.io/kubernetes v{layout.KUBERNETES_VERSION}" in module
-    for step in programs.STEPS:
-        assert (layout.TOOLS / step.module / "go.mod").is_file()
-    assert sorted(step.program for step in programs.STEPS) == sorted(programs.PROGRAMS)
-
-
-def test_without_go_and_without_programs_the_build_says_so(
+def test_a_tool_is_demanded_only_while_its_programs_are_missing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(TestbedError, match="`go` is not on the PATH"):
-        programs.build()
-    programs.programs_folder().mkdir(parents=True)
-    for name in programs.PROGRAMS:
-        (programs.programs_folder() / name).touch()
-    assert programs.build() == programs.programs_folder()
+    folder = programs.programs_folder()
+    folder.mkdir(parents=True)
+    for tool, names in (("micromamba", programs.PACKAGED), ("Go", programs.PROGRAMS)):
+        with pytest.raises(TestbedError, match=f"install {tool}"):
+            programs.build()
+        for name in names:
+            (folder / name).touch()
+    assert programs.build() == folder
+
+
+def test_a_package_of_conda_forge_needs_micromamba(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(TestbedError, match=r"install micromamba.*traefik=3"):
+        conda.install(["traefik=3"], ["traefik"], tmp_path)
 
 
 def test_the_programs_of_one_other_checkout_are_kept(tmp_path: Path) -> None:
@@ -115,8 +116,8 @@ def test_each_obstacle_is_one_line(monkeypatch: pytest.MonkeyPatch, tmp_path: Pa
     assert host.obstacle().startswith("/var/cache/parti/kube lies under /var or /run")
     monkeypatch.setenv("XDG_CACHE_HOME", str(layout.REPOSITORY / "no-such-folder"))
     monkeypatch.setenv("PATH", str(tmp_path))
-    assert "there is no Go" in host.obstacle()
-    monkeypatch.setattr(programs, "are_built", lambda: True)
+    assert "install micromamba" in host.obstacle()
+    monkeypatch.setattr(programs, "obstacle", lambda: "")
     assert "there is no apt-get" in host.obstacle()
 
 

@@ -1,5 +1,5 @@
 // etcd and its benchmark. `go install` refuses both, for their modules have replace directives.
-module etcd_go
+module parti/kube/etcd
 
 go 1.26.0
 
