@@ -19,6 +19,7 @@ from uuid import UUID
 
 from parti.entities._model.values import records
 from parti.entities._model.values.compare import SCALARS
+from parti.entities._model.values.exact_types import all_of_types
 from parti.entities._model.values.hints import Option, options
 
 # A function that checks whether all given values have the annotated type. It appends the mutable
@@ -76,7 +77,7 @@ def _check(hint: Any, depth: int) -> Check:
     leaves = _leaves(hint)
     rules = {x.cls: _rule(x, depth + 1) for x in options(hint) if x.cls not in {*leaves, object}}
     if not rules:
-        return lambda column, _: {*map(type, column)} <= leaves
+        return lambda column, _: all_of_types(column, leaves)
 
     def check(values: Iterable[Any], mutable: list[Any]) -> bool:
         column = [*values]
