@@ -7,35 +7,21 @@ newer one attaches; the last frame gives the reason, and the stream ends without
 
 from __future__ import annotations
 
-import logging
-
 import grpc.aio
 
-from parti_common.logs import event
 from parti_proto import app_pb2
 from parti_shard.errors import MalformedFrameError, PartiError, Reason, refuse
-from parti_shard.ids import WorkerId
 from parti_shard.limits import PROTOCOL_VERSION, RouterLimits
-from parti_shard.member.router import Router
-from parti_shard.messages.batches import WorkerInput, WorkerOutput
-from parti_shard.messages.outboxes import WORKER, Destination
 from parti_shard.owner.memory import FORMAT_CHARACTERS_MAX, is_format
 from parti_sidecar.app_api.router_service import make_welcome
-from parti_sidecar.app_api.stream_transports import ATTACH, GrpcWire, Wire
-from parti_sidecar.app_api.table_messages import add_lineage, table_of
-from parti_sidecar.rpc.frame_codec import pack_deliver, sidecar_frame, unpack_worker, worker_input
+from parti_sidecar.app_api.stream_transports import GrpcWire, Wire
+from parti_sidecar.app_api.worker_stream import AttachedWorker
 from parti_sidecar.rpc.grpc_streams import first_frame
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.running.sidecar import NOT_READY, RunningSidecar
 
 CREDITS_MAX = 65_536
 NAME_CHARACTERS_MAX = 256
-
-_log = logging.getLogger(__name__)
-
-# The largest encoded size of a worker's list of item sets, which every status carries. A larger
-# list counts as unknown.
-ITEM_SETS_BYTES_MAX = 64 << 10
 
 
 class WorkerService:
@@ -81,122 +67,6 @@ class WorkerService:
         worker.begin(hello)
         self._meter.database_reported("")  # the report was about an earlier state or process
         return worker
-
-
-class AttachedWorker:
-    """The stream between the router and one attached worker."""
-
-    executes = False  # a worker sends results, not requests
-
-    def __init__(
-        self,
-        sidecar: RunningSidecar,
-        router: Router,
-        meter: RpcMeter,
-        wire: Wire,
-        welcome: app_pb2.Welcome,
-    ) -> None:
-        self._sidecar = sidecar
-        self._router = router
-        self._meter = meter
-        self._wire = wire
-        self._welcome: app_pb2.Welcome | None = welcome
-        self._worker: WorkerId = sidecar.new_worker_id()
-        self._destination = Destination(WORKER, self._worker)
-        self._dismissed = self._serves_entities = False
-        self._name = ""
-        self._left_because = "its stream ended"
-
-    def begin(self, hello: app_pb2.Hello) -> None:
-        """Attach the worker to the router."""
-        credits_, partition_credits = hello.credits, hello.partition_credits
-        now_ms = self._sidecar.now_ms()
-        self._router.attach_worker(
-            self._worker,
-            hello.name,
-            credits_,
-            partition_credits,
-            now_ms,
-            follows_splits=hello.follows_splits,
-        )
-        self._router.warm.describe_worker(hello.memory_format, prepares=hello.prepares)
-        if hello.HasField("item_sets") and hello.item_sets.ByteSize() <= ITEM_SETS_BYTES_MAX:
-            self._router.worker_item_sets = frozenset(hello.item_sets.names)
-        self._sidecar.add_writer(self._destination, self._wire.wake)
-        self._name = hello.name
-        event(_log, "worker attached", worker=self._name)
-        self._sidecar.settle()
-
-    def use_packed(self) -> None:
-        """Announce packed frames in the welcome."""
-        assert self._welcome is not None
-        self._welcome.packed = True
-
-    def received(self, frame: app_pb2.WorkerFrame) -> None:
-        """Pass a frame from the worker to the router."""
-        self._pass_on(worker_input(frame))
-        if frame.HasField("entity_counts"):
-            self._serves_entities = True
-            self._meter.entities_reported(frame.entity_counts)
-
-    def received_packed(self, body: bytes) -> None:
-        """Pass a packed frame of results to the router."""
-        self._pass_on(unpack_worker(body))
-
-    def _pass_on(self, decoded_input: WorkerInput) -> None:
-        results = decoded_input.results
-        self._meter.frame_in(ATTACH, len(results.ids) if results is not None else 0)
-        self._router.worker_input(self._worker, decoded_input, self._sidecar.now_ms())
-        self._sidecar.settle()
-
-    def half_closed(self) -> None:
-        """End the stream, because a half-closed worker cannot answer messages."""
-        self._dismissed = True
-        self._wire.finish()
-
-    def take(self) -> app_pb2.SidecarFrame | None:
-        """Return the next frame: first the welcome, then the router's output for the worker."""
-        if self._welcome is not None:
-            welcome, self._welcome = self._welcome, None
-            return app_pb2.SidecarFrame(welcome=welcome)
-        output = self._take_output()
-        return None if output is None else self._frame(output)
-
-    def take_bytes(self) -> bytes | None:
-        """Return the next frame after the welcome, packed if possible."""
-        output = self._take_output()
-        if output is None:
-            return None
-        return pack_deliver(output) or self._frame(output).SerializeToString()
-
-    def _take_output(self) -> WorkerOutput | None:
-        if self._dismissed:
-            return None
-        output = self._router.take_worker(self._worker, self._sidecar.now_ms())
-        if output is None:
-            return None
-        if output.closed:
-            self._dismissed = True
-            self._left_because = output.closed
-            self._wire.finish()
-        self._meter.frame_out(ATTACH, len(output.deliver.ids) if output.deliver is not None else 0)
-        return output
-
-    def _frame(self, output: WorkerOutput) -> app_pb2.SidecarFrame:
-        frame = sidecar_frame(output)
-        if output.assign:
-            for assign in frame.assign:
-                add_lineage(assign, table_of(self._sidecar).splits)
-        return frame
-
-    def close(self) -> None:
-        """Detach the worker from the router after its stream has ended."""
-        self._sidecar.remove_writer(self._destination)
-        if self._serves_entities:
-            self._meter.entities_reported(app_pb2.EntityCounts())  # sets the gauges to 0
-        self._router.detach_worker(self._worker, self._sidecar.now_ms())
-        event(_log, "worker left", worker=self._name, reason=self._left_because)
-        self._sidecar.settle()
 
 
 def checked_hello(frame: app_pb2.WorkerFrame) -> app_pb2.Hello:
