@@ -15,7 +15,7 @@ FEEDS: Final = (
         "record-after-its-epoch",
         "a record starts because there is a lease, although its epoch is over",
         "parti/_serving/lanes.py",
-        "Runners._run_offered",
+        "Runners._run_lane",
         "if assignment.ending:",
         "if assignment.released:",
         (_FEEDS + "a_new_lease_does_not_revive_an_old_epoch",),

@@ -223,8 +223,8 @@ MESSAGES: Final = (
     Mutant(
         "circle-run-by-the-worker",
         "beside an old sidecar a message waits for the handler that awaits it",
-        "parti/_serving/assignments.py",
-        "Assignments.deliver",
+        "parti/_serving/intake.py",
+        "Intake.deliver",
         "if chain and self._waits_for(message):",
         "if not chain and self._waits_for(message):",
         (_CHAIN + "a_message_that_would_wait_for_itself_fails_at_once",),

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import copy
+import dataclasses
 import inspect
 import math
 import pickle
@@ -117,3 +118,27 @@ async def test_results_are_pickled_and_copied(client: Any) -> None:
     await client.kv.put("k", "v")
     for result in (await client.send(key="k"), await client.kv.get("k"), client.counts):
         assert pickle.loads(pickle.dumps(result)) == copy.deepcopy(result) == result
+
+
+async def test_values_that_pass_through_the_workers_dispatch_keep_their_behaviour() -> None:
+    lineages, messages = [], []
+
+    async def on_assigned(_partition: int, _epoch: int, lineage: Any) -> None:
+        lineages.append(lineage)
+
+    async def keep(message: Message) -> None:
+        messages.append(message)
+
+    async with (
+        FakeSidecar(partitions=1) as sidecar,
+        Worker(keep, sidecar.address, on_assigned=on_assigned),
+        Client(sidecar.address) as client,
+    ):
+        reply = await client.send(key="k", payload="a")
+    for frozen, field in ((lineages[0], "partition"), (reply, "epoch")):
+        with pytest.raises(AttributeError):
+            setattr(frozen, field, 7)
+    (message,) = messages
+    assert type(message) is Message
+    assert pickle.loads(pickle.dumps(message)) == copy.deepcopy(message) == message
+    assert dataclasses.replace(message, payload=b"b").key == b"k"

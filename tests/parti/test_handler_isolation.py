@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import sqlite3
 import threading
+import traceback
 from collections.abc import AsyncIterator, Iterator
-from contextlib import AsyncExitStack, closing
+from contextlib import AsyncExitStack, closing, suppress
 
 import pytest
 
 import parti
-from parti._limits import HANDLER_THREADS
-from parti._serving.lanes import Runners
+from parti._limits import HANDLER_THREADS, WORKER_SLICE_MS
+from parti._serving import lanes
+from parti_common.clocks import lease_clock_ns
 from tests.parti.test_streaming import outcome, serving
 from tests.support.waiting import until
 
@@ -50,16 +53,15 @@ async def test_a_runner_that_is_cancelled_at_any_moment_leaves_no_lane_behind() 
                 task.cancel()
 
     async with serving("fake", handle) as setup:
-        runners = setup.worker._attachment.runners
-        wake = runners.wake
+        assignments = setup.worker._attachment.assignments
+        deliver = assignments.deliver
 
-        def wake_and_cancel_once() -> None:
-            wake()
-            if runners._ready:
-                runners.wake = wake
-                cancel_runners()
+        def deliver_and_cancel_once(arrays: object) -> None:
+            assignments.deliver = deliver
+            deliver(arrays)
+            cancel_runners()
 
-        runners.wake = wake_and_cancel_once
+        assignments.deliver = deliver_and_cancel_once
         sends = [setup.client.send(key="k", payload=x, timeout=20) for x in "abc"]
         assert [reply.payload for reply in await asyncio.gather(*sends)] == [b"a", b"b", b"c"]
 
@@ -67,22 +69,63 @@ async def test_a_runner_that_is_cancelled_at_any_moment_leaves_no_lane_behind() 
 async def test_a_stream_may_be_withdrawn_while_its_runner_yields(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    begin_slice, yielding = Runners._begin_slice, asyncio.Event()
+    handled, yielding = [], asyncio.Event()
 
-    async def yield_until_withdrawn(runners: Runners) -> int:
+    async def handle(message: parti.Message) -> bytes:
+        handled.append(message.payload)
+        if message.payload == b"suspends":
+            await until(lambda: len(lanes_of_partition[b"k"].queue) == 2)
+        elif message.payload == b"slow":
+            later_ns = lease_clock_ns() + 2 * WORKER_SLICE_MS * 1_000_000
+            monkeypatch.setattr(lanes, "lease_clock_ns", lambda: later_ns)
+        return message.payload
+
+    async def yield_until_withdrawn() -> None:
         monkeypatch.undo()
         yielding.set()
-        lane = runners.callers.waiting()
-        await until(lambda: not lane.queue)
-        return await begin_slice(runners)
+        await until(lambda: not lanes_of_partition[b"k"].queue)
 
-    async with serving("fake") as setup:
-        monkeypatch.setattr(Runners, "_begin_slice", yield_until_withdrawn)
+    async with serving("fake", handle) as setup:
+        await setup.client.send(key="k", payload="first")
+        lanes_of_partition = setup.worker._attachment.assignments.by_partition[0].lanes
+        monkeypatch.setattr(lanes, "yield_to_loop", yield_until_withdrawn)
+        ahead = asyncio.gather(
+            *(setup.client.send(key="k", payload=x) for x in ("suspends", "slow"))
+        )
+        await until(lambda: b"suspends" in handled)
         async with setup.client.stream(key="k", payload="withdrawn"):
             await yielding.wait()
-        await until(lambda: not setup.worker._attachment.assignments.by_partition[0].lanes)
-        assert (await setup.client.send(key="k", payload="a")).payload == b"a"
-        assert setup.script.log == ["begin a", "end a"]
+        await ahead
+        await until(lambda: not lanes_of_partition)
+        assert (await setup.client.send(key="k", payload="last")).payload == b"last"
+        assert handled == [b"first", b"suspends", b"slow", b"last"]
+
+
+async def test_a_handler_runs_in_a_task_that_can_be_inspected() -> None:
+    async def handle(_message: parti.Message) -> str:
+        return inspect.getcoroutinestate(asyncio.current_task().get_coro())  # as anyio does
+
+    async with serving("fake", handle) as setup:
+        assert (await setup.client.send(key="k")).payload == b"CORO_RUNNING"
+
+
+@pytest.mark.parametrize("times_out", [False, True])
+async def test_a_failure_is_logged_with_the_handlers_frame_and_no_foreign_context(
+    caplog: pytest.LogCaptureFixture, *, times_out: bool
+) -> None:
+    async def handle(_message: parti.Message) -> None:
+        if times_out:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(0):
+                    await asyncio.Event().wait()
+        raise LookupError("as requested")
+
+    async with serving("fake", handle) as setup:
+        with pytest.raises(parti.HandlerFailed, match="as requested"):
+            await setup.client.send(key="k")
+    (error,) = (record.exc_info[1] for record in caplog.records if record.exc_info)
+    assert traceback.extract_tb(error.__traceback__)[-1].name == "handle"
+    assert error.__context__ is None
 
 
 @pytest.mark.parametrize("cleanup_fails", [False, True])

@@ -25,7 +25,7 @@ async def test_the_time_of_a_handler_is_reported_while_it_runs_and_only_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     clock, begun, finish = [100.0], asyncio.Event(), asyncio.Event()
-    monkeypatch.setattr(lanes, "perf_counter", lambda: clock[0])
+    monkeypatch.setitem(vars(lanes), "perf_counter", lambda: clock[0])  # works compiled, too
 
     async def handle(message: Message) -> None:
         if message.partition == 1:

@@ -11,8 +11,10 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from parti import Client, Message, NotExecuted, Outgoing, Reason, Reply, UnknownOutcome, Worker
+from parti._limits import WORKER_SLICE_MS
 from parti._serving import lanes as _lanes
 from parti.testing import FakeSidecar
+from parti_common.clocks import lease_clock_ns
 from parti_proto import app_pb2
 from tests.parti.recording import Recorder, echo, send_and_let_expire
 
@@ -331,16 +333,30 @@ async def test_delivery_to_an_epoch_that_is_not_served_is_refused(
 
 
 async def test_lease_is_checked_again_after_yielding_to_the_loop(
-    sidecar: FakeSidecar, recorder: Recorder, monkeypatch: pytest.MonkeyPatch
+    sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    recorder.go.set()
-    async with recorder.worker(sidecar), Client(sidecar.address, retry=False) as client:
+    handled, yielded = [], asyncio.Event()
+
+    async def use_up_the_slice(message: Message) -> None:
+        handled.append(message.payload)
+        if message.payload == b"a":
+            await sidecar.wait_until(lambda: sidecar.running_count == 3, 5)
+            await sidecar.move(6)  # arrives after the three messages
+        elif message.payload == b"b":
+            later_ns = lease_clock_ns() + 2 * WORKER_SLICE_MS * 1_000_000
+            monkeypatch.setattr(_lanes, "lease_clock_ns", lambda: later_ns)
+
+    async def outlast_the_lease() -> None:
+        monkeypatch.setattr(_lanes, "lease_clock_ns", lambda: 1 << 62)
+        yielded.set()
+
+    monkeypatch.setattr(_lanes, "yield_to_loop", outlast_the_lease)
+    async with Worker(use_up_the_slice, sidecar.address), Client(sidecar.address) as client:
         await sidecar.wait_started()
-        monkeypatch.setattr(_lanes, "boottime_ms", lambda: 1 << 62)
-        sending = asyncio.create_task(client.send(partition=0, payload=b"a"))
-        await sidecar.wait_until(lambda: sidecar.running_count == 1, 5)
+        sending = asyncio.gather(*(client.send(partition=0, payload=x) for x in "abc"))
+        await asyncio.wait_for(yielded.wait(), 20)
         assert await sidecar.move(7) == 2
-        assert "enter 0:a" not in recorder.events
+        assert handled == [b"a", b"b"]
         monkeypatch.undo()
         sidecar.set_lease(60_000)
         await sending

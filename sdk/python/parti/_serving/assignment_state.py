@@ -1,11 +1,12 @@
-"""The state of one epoch of one partition at a worker, and the lanes that queue its messages."""
+"""The state of one epoch of one partition at a worker, and of its lanes and their runners."""
 
 from __future__ import annotations
 
 import asyncio
 import enum
 from collections import deque
-from typing import Final, Literal
+from contextvars import Context
+from typing import Any, Final, Literal
 
 from parti._serving.lineage import Lineage
 from parti._serving.memory import ArrivingMemory
@@ -106,8 +107,9 @@ class Assignment:
         """Return the deadlock-detection header for a callback, which blocks the whole partition."""
         return chains.link_of(self.partition)
 
-    def check_idle(self) -> None:
-        """Wake `wait_idle` if the last open message was answered."""
+    def count_answered(self) -> None:
+        """Count an open message as answered, and wake `wait_idle` if it was the last."""
+        self.open_count -= 1
         if self.idle is not None and self.open_count == 0 and not self.idle.done():
             self.idle.set_result(None)
 
@@ -140,9 +142,10 @@ class Lane:
         "suspended",
     )
 
-    def __init__(self, assignment: Assignment, name: bytes | int | None) -> None:
+    def __init__(self, assignment: Assignment, name: Any) -> None:
         self.assignment = assignment
         # What this queue serializes: None for the whole partition, a key, or a single message's id.
+        # It is `Any` because a feed's source supplies its keys, and nothing checks their type.
         self.name = name
         self.queue: deque[Message] = deque()
         self.scheduled = False  # Whether the queue is being run or is waiting for a task to run it.
@@ -160,3 +163,18 @@ class Lane:
         if isinstance(self.name, int):
             return before
         return chains.joined(before, chains.link_of(self.assignment.partition, self.name))
+
+
+class Runner:
+    """The state of a task that runs lanes."""
+
+    __slots__ = ("context", "lane", "message", "offered", "result", "takes_ready", "task")
+
+    def __init__(self, task: asyncio.Task[None], *, takes_ready: bool) -> None:
+        self.task = task
+        self.takes_ready = takes_ready  # False if it only continues the lane of an ended runner
+        self.lane: Lane | None = None
+        self.message: Message | None = None  # set from the start of its handler until its outcome
+        self.offered = False  # whether a feed has offered that message
+        self.context: Context | None = None  # the context variables of that message
+        self.result: object = None  # what its handler has returned

@@ -23,9 +23,10 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
 from parti import _limits as limits
-from parti._errors import Executed, NotExecuted, Reason, UnknownOutcome
-from parti._serving.assignment_state import SERVING, Assignment, Concurrency, Lane, State
+from parti._errors import Reason, UnknownOutcome
+from parti._serving.assignment_state import SERVING, Assignment, Concurrency, State
 from parti._serving.handler import AsyncOnRevoked
+from parti._serving.intake import Intake, KeyCheck
 from parti._serving.lanes import Runners, text_of
 from parti._serving.lineage import AsyncOnAssigned, Lineage, lineage_of
 from parti._serving.load import Charges
@@ -34,16 +35,11 @@ from parti._serving.outbox import Outbox
 from parti._serving.owned_partition import OwnedPartition
 from parti._serving.partition_tasks import PartitionTask
 from parti._serving.preparations import Ahead, AsyncPrepare, Preparations
-from parti._values import Message, WorkerCounts, boottime_ms
-from parti_common.formats import chains
-from parti_common.formats.headers import decode_headers
+from parti._values import WorkerCounts
 from parti_common.streams.packed_types import Messages
 from parti_proto import app_pb2
 
 logger = logging.getLogger("parti.worker")
-
-# Takes a message and the partition count; returns the reason to refuse the message, or None.
-KeyCheck = Callable[[Message, int], NotExecuted | None]
 
 
 class Ownership:
@@ -119,10 +115,7 @@ class Assignments:
         self._outbox = outbox
         self._runners = runners
         self._concurrency: Concurrency = concurrency
-        self._by_key = concurrency == "key"
-        self._free = concurrency == "free"
-        self._credits_max = credits_max
-        self._delivered_count = 0
+        self._intake = Intake(self.by_partition, outbox, runners, concurrency, credits_max)
 
     def assign(self, order: app_pb2.Assign) -> None:
         """Start an epoch of a partition, once its previous epoch is released."""
@@ -182,75 +175,7 @@ class Assignments:
 
     def deliver(self, arrays: Messages) -> None:
         """Put the messages of a frame into their lanes."""
-        ids, partitions, epochs, keys, payloads, timeouts, headers_at, serialized = arrays
-        count = len(ids)
-        keys = keys or [b""] * count
-        payloads = payloads or [b""] * count
-        timeouts = timeouts or [0] * count
-        partitions = partitions or [0] * count
-        epochs = epochs or [0] * count
-        headers = parse_headers(headers_at, serialized) if headers_at else None
-        now_ms = boottime_ms()
-        by_partition, check_key = self.by_partition, self._ownership.check_key
-        items = zip(ids, partitions, epochs, keys, payloads, timeouts, strict=True)
-        for position, (message_id, partition, epoch, key, payload, timeout_ms) in enumerate(items):
-            assignment = by_partition.get(partition)
-            self._delivered_count += 1
-            if assignment is None or assignment.epoch != epoch or assignment.state is not SERVING:
-                self._refuse(message_id, Reason.STALE_EPOCH, "this epoch is not served here")
-                continue
-            if self._delivered_count - self._outbox.results_count > self._credits_max:
-                self._refuse(message_id, Reason.OVERLOADED, "more messages than credits")
-                continue
-            own_headers = {} if headers is None else headers.get(position, {})
-            if own_headers is None:
-                self._refuse(message_id, Reason.INVALID_ARGUMENT, "its headers cannot be read")
-                continue
-            chain = own_headers.pop(chains.HEADER, "") if own_headers else ""
-            message = Message(
-                partition,
-                epoch,
-                key,
-                payload,
-                own_headers,
-                now_ms + timeout_ms if timeout_ms else 0,
-                message_id,
-                chain,
-                assignment.end,
-            )
-            if check_key and (refusal := check_key(message, assignment.lineage.partitions)):
-                self._refuse(message_id, refusal.reason, refusal.message, refusal.partitions)
-                continue
-            if chain and self._waits_for(message):
-                self._refuse(message_id, Reason.INVALID_ARGUMENT, chains.refusal(partition))
-                continue
-            assignment.open_count += 1
-            lane = self._lane_of(assignment, message)
-            lane.queue.append(message)
-            if not lane.scheduled:
-                self._runners.schedule(lane)
-        self._runners.wake()
-
-    def _waits_for(self, message: Message) -> bool:
-        """Return whether the message would queue behind a handler that awaits its reply."""
-        if self._free:
-            return False
-        key = message.key if self._by_key else None
-        return chains.link_of(message.partition, key) in message.chain.split()
-
-    def _lane_of(self, assignment: Assignment, message: Message) -> Lane:
-        name: bytes | int | None = None
-        if self._by_key:
-            name = message.key
-        elif self._free:
-            name = message.id
-        lane = assignment.lanes.get(name)
-        if lane is None:
-            lane = assignment.lanes[name] = Lane(assignment, name)
-        return lane
-
-    def _refuse(self, message_id: int, reason: Reason, text: str, partitions: int = 0) -> None:
-        self._outbox.fail(message_id, reason, Executed.NO, text, partitions)
+        self._intake.deliver(arrays, self._ownership.check_key)
 
     def _find(self, partition: int, epoch: int) -> Assignment | None:
         assignment = self.by_partition.get(partition)
@@ -382,14 +307,3 @@ class Assignments:
         task.add_done_callback(self._ownership.tasks.discard)
         task.add_done_callback(self._runners.crash.watch)
         return task
-
-
-def parse_headers(
-    positions: list[int], serialized: list[bytes]
-) -> dict[int, dict[str, str] | None]:
-    """Return a frame's headers by message position; None for headers that cannot be decoded."""
-    if len(positions) != len(serialized):
-        raise UnknownOutcome(
-            "the sidecar sent header arrays of different length", Reason.MALFORMED_FRAME
-        )
-    return dict(zip(positions, map(decode_headers, serialized), strict=True))

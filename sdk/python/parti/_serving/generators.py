@@ -225,6 +225,5 @@ def _withdraw(assignment: Assignment, message_id: int) -> None:
                 del lane.queue[position]
                 text = "cancelled before it could start"
                 assignment.outbox.fail(message_id, Reason.CANCELLED, Executed.NO, text)
-                assignment.open_count -= 1
-                assignment.check_idle()
+                assignment.count_answered()
                 return

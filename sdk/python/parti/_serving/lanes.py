@@ -1,10 +1,11 @@
-"""The runner tasks that take messages from lanes and call the handler.
+"""The runners, which take messages from lanes and call the handler.
 
 A lane is a queue whose messages run one at a time. Depending on the worker's concurrency, it serves
-a partition, a key or a single message. A runner takes ready lanes and awaits the handler directly,
-message by message. Before it starts a lane, it wakes another runner for the remaining ones. So one
-task serves all handlers that never suspend in one loop iteration, and a handler that suspends
-blocks only its own lane.
+a partition, a key or a single message. A runner is a task that takes ready lanes and runs the
+handler directly, message by message. Before it starts a lane, it wakes another runner for the
+remaining ones. So one task serves all handlers that never suspend in one loop iteration, and a
+handler that suspends blocks only its own lane. This module makes the decisions, and `runner_task`
+does the waiting.
 
 A runner ends after a handler that suspended or was a generator, and a new one continues the lane.
 Such a handler may have left something bound to its task: the cancel scope of an abandoned helper
@@ -25,58 +26,33 @@ import asyncio
 import itertools
 import logging
 import time
-import types
 from collections import defaultdict, deque
-from collections.abc import Callable, Coroutine, Generator
-from contextvars import Context, copy_context
+from collections.abc import Awaitable, Callable
+from contextvars import copy_context
 from time import perf_counter
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final
 
 from parti import _limits as limits
 from parti._context.call_chain import CALLER, Callers
 from parti._context.tracing import join_trace
 from parti._errors import Executed, Reason
-from parti._serving.assignment_state import SERVING, Assignment, Lane
+from parti._serving.assignment_state import SERVING, Assignment, Lane, Runner
+from parti._serving.crash import Crash
 from parti._serving.generators import StreamCancelledError, is_generator, run_generator
 from parti._serving.handler import GiveBack, Handler, NotStartedError, async_handler, payload_of
 from parti._serving.handler_threads import HandlerThreads
+from parti._serving.runner_task import CAUGHT, keep_result, resume, run, yield_to_loop
 from parti._values import Message, WorkerCounts, boottime_ms
 from parti_common.clocks import lease_clock_ns
 
 logger = logging.getLogger("parti.worker")
 
 RUNNERS_IDLE_MAX: Final = 64
-
-T = TypeVar("T")
-
-# What fails only its own message. A task group raises the second if a generator is closed in it.
-_FAILURES: Final = (Exception, BaseExceptionGroup)
+_RETURNED: Final = object()
 
 # A callback for a message that a feed submitted. It gets the message and its handler's error, which
 # is NotStartedError if the partition was revoked first.
 OnOutcome = Callable[[Any, BaseException | None], None]
-
-
-class Crash:
-    """Records the first unexpected exception of an attachment's tasks, which stops the worker."""
-
-    def __init__(self) -> None:
-        self._error: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-
-    @property
-    def awaited(self) -> bool:
-        """Whether the attachment is still running; False after a crash or a loop shutdown."""
-        return not self._error.done()
-
-    def watch(self, task: asyncio.Task[None]) -> None:
-        """Record the exception of a finished task, if it raised one."""
-        error = None if task.cancelled() else task.exception()
-        if error is not None and not self._error.done():
-            self._error.set_exception(error)
-
-    async def wait(self) -> None:
-        """Wait until a watched task fails, and raise its exception."""
-        await self._error
 
 
 class Runners:
@@ -173,147 +149,170 @@ class Runners:
             idle.cancel()
         self._idle.clear()
 
+    # -- called by a runner's task
+
+    def begin(self, task: asyncio.Task[None], first: Lane | None) -> Runner:
+        """Return a new runner that continues the lane `first`, or without one, runs ready lanes."""
+        runner = Runner(task, takes_ready=first is None)
+        if first is not None:
+            self._tasks[task] = None
+            self._occupy(runner, first)
+        return runner
+
+    def advance(self, runner: Runner) -> Awaitable[object] | None:
+        """Run messages until the runner must wait; return what it awaits, or None if it ends."""
+        self._slice_until_ms = 0  # the loop has just run
+        lane, message = runner.lane, runner.message
+        if lane is None:
+            self._waking = False
+        elif message is not None and (wait := self._handle(runner, lane, message)) is not None:
+            return wait
+        while lane is not None or self._ready:
+            if lane is None:
+                lane = self._ready.popleft()
+                if self._ready and not self._waking:
+                    self.wake()
+                self._occupy(runner, lane)
+            if (wait := self._run_lane(runner, lane)) is not None:
+                return wait
+            if not self._vacate(runner, lane):
+                return None
+            lane = None
+        if self._closed or len(self._idle) >= RUNNERS_IDLE_MAX:
+            return None
+        idle = self._loop.create_future()
+        self._idle.append(idle)
+        return idle
+
+    def raised(self, runner: Runner, error: BaseException) -> None:
+        """Handle an exception of a handler or of a wait; raise it if it ends the runner's task."""
+        lane, message = runner.lane, runner.message
+        if lane is None or (message is None and self._is_shutdown(lane)):
+            raise error
+        if message is None:  # it was cancelled between two messages
+            return
+        runner.message = runner.result = runner.context = None
+        assignment = lane.assignment
+        if isinstance(error, NotStartedError):
+            lane.queue.appendleft(message)
+            return
+        if runner.offered:
+            self._offer_raised(lane, message, error)
+        elif isinstance(error, GiveBack):
+            if self._pause(lane, message, error):
+                return
+        elif isinstance(error, asyncio.CancelledError):
+            self._interrupted(lane, message, error)
+        else:
+            self._failed(assignment, message, error)
+        assignment.count_answered()
+
+    def end(self, runner: Runner) -> None:
+        """Forget a runner that ends normally, which spares a callback in the next iteration."""
+        runner.task.remove_done_callback(self._ended)
+        del self._tasks[runner.task]
+        self.callers.running.pop(runner.task, None)
+
+    # -- internals
+
     def _start_runner(self, lane: Lane | None) -> None:
-        task = self._loop.create_task(self._run(lane), name="parti-worker-runner")
+        task = self._loop.create_task(run(self, lane), name="parti-worker-runner")
         self._tasks[task] = lane
         task.add_done_callback(self._ended)
 
-    async def _run(self, first: Lane | None) -> None:
-        """Continue the lane `first`, or without one, run ready lanes and wait for more."""
-        # Look up the current task only once, because the call is slow.
-        runner = asyncio.current_task()
-        assert runner is not None
-        if first is not None:
-            self._tasks[runner], self._slice_until_ms = None, 0
-            await self._occupy(runner, first)
-        else:
-            await self._run_ready(runner)
-        # Ending here spares each handler that suspends a callback in the next loop iteration.
-        runner.remove_done_callback(self._ended)
-        del self._tasks[runner]
-        self.callers.running.pop(runner, None)
+    def _occupy(self, runner: Runner, lane: Lane) -> None:
+        runner.lane = lane
+        lane.runner, lane.suspended, lane.counted_to_s = runner.task, False, perf_counter()
+        self.callers.running[runner.task] = lane
 
-    async def _run_ready(self, runner: asyncio.Task[None]) -> None:
-        while True:
-            self._waking = False
-            self._slice_until_ms = 0
-            while self._ready:
-                lane = self._ready.popleft()
-                if self._ready:
-                    self.wake()
-                if not await self._occupy(runner, lane):
-                    return
-            if self._closed or len(self._idle) >= RUNNERS_IDLE_MAX:
-                return
-            idle = self._loop.create_future()
-            self._idle.append(idle)
-            await idle
-
-    async def _occupy(self, runner: asyncio.Task[None], lane: Lane) -> bool:
-        """Run a lane, and pass on what is left of it; return whether the runner may continue."""
-        lane.runner, lane.suspended, lane.counted_to_s = runner, False, perf_counter()
-        self.callers.running[runner] = lane
-        try:
-            await self._run_lane(lane)
-        except asyncio.CancelledError:  # between two messages
-            if self._is_shutdown(lane):
-                raise
+    def _vacate(self, runner: Runner, lane: Lane) -> bool:
+        """Pass on what is left of a lane; return whether the runner may take another one."""
+        runner.lane = None
         self._seconds[lane.assignment.partition] += perf_counter() - lane.counted_to_s
-        if lane.runner is runner:  # it neither waits for a lease nor is paused
+        if lane.runner is runner.task:  # it neither waits for a lease nor is paused
             lane.runner = None
             if lane.queue:
                 self._start_runner(lane)
             else:
                 lane.scheduled = False
                 lane.assignment.lanes.pop(lane.name, None)
-        return not (lane.suspended or runner.cancelling())
+        return runner.takes_ready and not (lane.suspended or runner.task.cancelling())
 
-    async def _run_lane(self, lane: Lane) -> None:  # noqa: C901, PLR0912 - calls cost every message
-        """Run a lane's messages until it is empty, the lease expires or the runner must end."""
-        queue, assignment = lane.queue, lane.assignment
-        handler, runner = self._handler, lane.runner
-        assert runner is not None
-        while queue and not (lane.suspended or runner.cancelling()):
+    def _run_lane(self, runner: Runner, lane: Lane) -> Awaitable[object] | None:
+        """Run a lane's messages and return what the runner must await.
+
+        Return None if the lane is empty or paused, the lease has expired or the runner must end.
+        """
+        queue, assignment, task = lane.queue, lane.assignment, runner.task
+        while queue and lane.runner is task and not (lane.suspended or task.cancelling()):
             now_ms = lease_clock_ns() // 1_000_000
             if now_ms > self._slice_until_ms:
-                now_ms = await self._begin_slice()
-                if not queue:  # a stream's reader has left meanwhile
-                    return
+                if self._slice_until_ms:
+                    return yield_to_loop()
+                self._slice_until_ms = now_ms + limits.WORKER_SLICE_MS
             if now_ms >= self._lease_until_ms and not assignment.ending:
                 lane.runner = None
                 self._unleased.append(lane)
-                return
+                return None
             message = queue.popleft()
-            if self.offered and message.id < 0:
-                await self._run_offered(lane, message)
-                continue
-            deadline_ms = message.deadline_ms
-            if assignment.state is not SERVING or (deadline_ms and now_ms >= deadline_ms):
+            runner.offered = message.id < 0 if self.offered else False
+            if runner.offered:
+                if assignment.ending:
+                    self.offered.pop(message.id)(message, NotStartedError())
+                    assignment.count_answered()
+                    continue
+            elif assignment.state is not SERVING or 0 < message.deadline_ms <= now_ms:
                 self._refuse(assignment, message)
                 continue
-            try:
-                lane.message = message
-                context = self._context.copy()
+            if (wait := self._handle(runner, lane, message)) is not None:
+                return wait
+        return None
+
+    def _handle(self, runner: Runner, lane: Lane, message: Message) -> Awaitable[object] | None:
+        """Start a message's handler, or take its result if it was awaited, and answer the message.
+
+        If the handler or the generator that it returned suspends, return the rest of it instead.
+        """
+        try:
+            if runner.message is None:
+                lane.message = runner.message = message
+                runner.context = self._context.copy()
                 if message.headers:
-                    context.run(join_trace, message.headers)
-                result = await _drive(lane, context, handler(message), self.ends_suspended)
-                if type(result) is not bytes and is_generator(result):
-                    result = await _drive(lane, context, self._generate(lane, message, result))
-            except NotStartedError:
-                queue.appendleft(message)
-                continue
-            except GiveBack as request:
-                if self._pause(lane, message, request):
-                    return
-            except _FAILURES as error:
-                self._failed(assignment, message, error)
-            except asyncio.CancelledError as error:
-                self._interrupted(lane, message, error)
-            else:
-                self._finish(assignment, message, result)
-            assignment.open_count -= 1
-            if assignment.state is not SERVING:
-                assignment.check_idle()
+                    runner.context.run(join_trace, message.headers)
+                if (wait := _start(runner, self._handler(message))) is not None:
+                    lane.suspended = self.ends_suspended or runner.offered
+                    return wait
+            if type(runner.result) is not bytes and is_generator(runner.result):
+                lane.suspended = True
+                outbox, bytes_max = lane.assignment.outbox, self.payload_bytes_max
+                chunks = run_generator(runner.result, message, outbox, self._threads, bytes_max)
+                if (wait := _start(runner, chunks)) is not None:
+                    return wait
+        except CAUGHT as error:
+            self.raised(runner, error)
+            return None
+        result = runner.result
+        runner.message = runner.result = runner.context = None
+        if runner.offered:
+            self.offered.pop(message.id)(message, None)
+        else:
+            self._finish(lane.assignment, message, result)
+        lane.assignment.count_answered()
+        return None
 
     def _is_shutdown(self, lane: Lane) -> bool:
         """Return whether a runner's cancellation comes from the shutdown of the event loop."""
         return not (lane.assignment.cut or self.crash.awaited)
 
-    async def _run_offered(self, lane: Lane, message: Message) -> None:
-        assignment = lane.assignment
-        outcome: BaseException | None = None
-        try:
-            if assignment.ending:
-                outcome = NotStartedError()
-            else:
-                lane.message = message
-                context = self._context.copy()
-                if message.headers:
-                    context.run(join_trace, message.headers)
-                work: Coroutine[Any, Any, object] = self._handler(message)
-                if is_generator(result := await _drive(lane, context, work)):
-                    await _drive(lane, context, self._generate(lane, message, result))
-        except NotStartedError:
-            lane.queue.appendleft(message)
-            return
-        except GiveBack as request:
+    def _offer_raised(self, lane: Lane, message: Message, error: BaseException) -> None:
+        """Pass a handler's exception to the feed that offered the message."""
+        if isinstance(error, GiveBack):
             self._counts.given_back += 1
-            outcome = request
-        except (*_FAILURES, asyncio.CancelledError) as error:
-            outcome = error
-            if _is_cancelled(lane, error) and self._is_shutdown(lane):
-                raise
-            if not assignment.cut:
-                self._count_failure(message, error)
-        self.offered.pop(message.id)(message, outcome)
-        assignment.open_count -= 1
-        assignment.check_idle()
-
-    async def _generate(self, lane: Lane, message: Message, result: object) -> bytes:
-        """Run the generator that the handler returned; return the payload of the final result."""
-        lane.suspended = True
-        outbox, bytes_max = lane.assignment.outbox, self.payload_bytes_max
-        return await run_generator(result, message, outbox, self._threads, bytes_max)
+        elif _is_cancelled(lane, error) and self._is_shutdown(lane):
+            raise error
+        elif not lane.assignment.cut:
+            self._count_failure(message, error)
+        self.offered.pop(message.id)(message, error)
 
     def _pause(self, lane: Lane, message: Message, request: GiveBack) -> bool:
         """Requeue a returned message at the front and pause its lane; False if it was refused."""
@@ -340,17 +339,6 @@ class Runners:
         now_ms = boottime_ms()
         return now_ms < self._lease_until_ms and not 0 < message.deadline_ms <= now_ms
 
-    async def _begin_slice(self) -> int:
-        """Start a time slice, yielding to the loop first if the previous one is used up.
-
-        Return the current time, because the lease may have expired meanwhile.
-        """
-        if self._slice_until_ms:
-            await asyncio.sleep(0)
-        now_ms = boottime_ms()
-        self._slice_until_ms = now_ms + limits.WORKER_SLICE_MS
-        return now_ms
-
     def _refuse(self, assignment: Assignment, message: Message) -> None:
         """Refuse a message whose deadline has passed or whose epoch is ending."""
         reason, text = Reason.DEADLINE_EXCEEDED, "its deadline passed before it could start"
@@ -358,8 +346,7 @@ class Runners:
         if assignment.ending:
             reason, text = Reason.STALE_EPOCH, "its epoch ended before it could start"
         assignment.outbox.fail(message.id, reason, Executed.NO, text)
-        assignment.open_count -= 1
-        assignment.check_idle()
+        assignment.count_answered()
 
     def _failed(self, assignment: Assignment, message: Message, error: BaseException) -> None:
         """Answer a message with its handler's exception."""
@@ -383,7 +370,7 @@ class Runners:
                 exc_info=error,
             )
 
-    def _interrupted(self, lane: Lane, message: Message, error: asyncio.CancelledError) -> None:
+    def _interrupted(self, lane: Lane, message: Message, error: BaseException) -> None:
         """Handle a CancelledError from a handler, according to its cause.
 
         A loop shutdown is re-raised. A cut-off epoch gives an unknown outcome. Any other
@@ -439,27 +426,10 @@ def _is_cancelled(lane: Lane, error: BaseException) -> bool:
     return isinstance(error, asyncio.CancelledError) and lane.runner.cancelling() > 0
 
 
-@types.coroutine
-def _drive(
-    lane: Lane,
-    context: Context,
-    work: Coroutine[Any, Any, T],
-    records: bool = True,  # noqa: FBT001, FBT002
-) -> Generator[Any, Any, T]:
-    """Await a coroutine inside `context`, and with `records`, note in the lane if it suspends.
-
-    A task would keep its context variables from leaking as well, at ten times the cost.
-    """
-    resume: Callable[[Any], Any] = work.send
-    value = None
-    while True:
-        try:
-            waits_for = context.run(resume, value)
-        except StopIteration as end:
-            return cast("T", end.value)
-        if records:
-            lane.suspended = True
-        try:
-            resume, value = work.send, (yield waits_for)
-        except BaseException as error:  # noqa: BLE001  # forwarded, also a cancellation
-            resume, value = work.throw, error
+def _start(runner: Runner, work: Awaitable[object]) -> Awaitable[object] | None:
+    """Take the first step of `work` in the runner's context; return the rest if it suspends."""
+    context, steps = runner.context, keep_result(runner, work).__await__()
+    assert context is not None
+    # With a default, `next` raises no StopIteration, which is costly to catch in compiled code.
+    waits_for = context.run(next, steps, _RETURNED)
+    return None if waits_for is _RETURNED else resume(context, steps, waits_for)

@@ -1,0 +1,71 @@
+"""The coroutines of a runner, which await what `lanes.Runners` returns.
+
+This module is never compiled. A compiled coroutine has no frame for debuggers and cancel scopes to
+inspect, and an exception that it passes on to a handler would become the context of the handler's
+later exceptions.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import types
+from collections.abc import Awaitable, Callable, Generator
+from contextvars import Context
+from typing import Any, Final, Protocol
+
+from parti._serving.assignment_state import Lane, Runner
+
+# What affects only one message. A task group raises the second if a generator is closed in it.
+CAUGHT: Final = (Exception, BaseExceptionGroup, asyncio.CancelledError)
+
+
+class Scheduler(Protocol):
+    """The part of `Runners` that a runner's task calls."""
+
+    def begin(self, task: asyncio.Task[None], first: Lane | None) -> Runner: ...
+    def advance(self, runner: Runner) -> Awaitable[object] | None: ...
+    def raised(self, runner: Runner, error: BaseException) -> None: ...
+    def end(self, runner: Runner) -> None: ...
+
+
+async def run(scheduler: Scheduler, first: Lane | None) -> None:
+    """Continue the lane `first`, or without one, run ready lanes and wait for more."""
+    task = asyncio.current_task()
+    assert task is not None
+    runner = scheduler.begin(task, first)
+    while (wait := scheduler.advance(runner)) is not None:
+        try:
+            await wait
+        except CAUGHT as error:
+            scheduler.raised(runner, error)
+    scheduler.end(runner)
+
+
+async def yield_to_loop() -> None:
+    """Let the event loop run once, because a time slice is used up."""
+    await asyncio.sleep(0)
+
+
+async def keep_result(runner: Runner, work: Awaitable[object]) -> None:
+    """Await `work`, and leave its result in the runner."""
+    runner.result = await work
+
+
+@types.coroutine
+def resume(
+    context: Context, steps: Generator[Any, Any, None], waits_for: object
+) -> Generator[Any, Any, None]:
+    """Await the rest of a suspended coroutine inside `context`.
+
+    A task would keep its context variables from leaking as well, at ten times the cost.
+    """
+    step: Callable[[Any], Any]
+    while True:
+        try:
+            step, value = steps.send, (yield waits_for)
+        except BaseException as error:  # noqa: BLE001  # forwarded, also a cancellation
+            step, value = steps.throw, error
+        try:
+            waits_for = context.run(step, value)
+        except StopIteration:
+            return
