@@ -22,6 +22,11 @@ DEFAULT_REGISTRY = "ghcr.io/parti-dev"
 VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]["version"]
 STEP_S = 3_600
 _REGISTRY = re.compile(r"[A-Za-z0-9.-]+(:\d+)?(/[a-z0-9._-]+)*")
+_REMEDIES = {
+    "build": "If the base image cannot be pulled, name a copy of it with BASE."
+    " If the engine does not run, name another with ENGINE.",
+    "push": "Check REGISTRY, and that the engine is logged in to it and trusts its certificate.",
+}
 
 
 def engine() -> list[str]:
@@ -42,13 +47,21 @@ def helm_flags(registry: str, tag: str) -> str:
     )
 
 
-def _run(*arguments: str) -> None:
-    """Run the engine. Its output goes to stderr, so that stdout has only the Helm flags."""
+def _run(step: str, image: str, *arguments: str) -> None:
+    """Run one step of the engine for an image, and exit with a remedy if it fails.
+
+    The engine's output goes to stderr, so that stdout has only the Helm flags.
+    """
     environment = {"BUILDAH_LAYERS": "true", **os.environ}  # the images share most of their layers
-    command = [*engine(), *arguments]
-    subprocess.run(
-        command, cwd=ROOT, env=environment, stdout=sys.stderr, check=True, timeout=STEP_S
-    )
+    command = [*engine(), step, *arguments]
+    try:
+        subprocess.run(
+            command, cwd=ROOT, env=environment, stdout=sys.stderr, check=True, timeout=STEP_S
+        )
+    except subprocess.TimeoutExpired:
+        sys.exit(f"cannot {step} {image}: {command[0]} did not finish within {STEP_S} s")
+    except subprocess.CalledProcessError:
+        sys.exit(f"cannot {step} {image}: see the error of {command[0]} above. {_REMEDIES[step]}")
 
 
 def main() -> None:
@@ -69,13 +82,10 @@ def main() -> None:
     }
     chosen = [option + value for option, value in options.items() if value]
     names = {target: image_name(target, registry, tag) for target in IMAGES}
-    try:
-        for target, name in names.items():
-            _run("build", *chosen, "--target", target, "--tag", name, ".")
-        for name in names.values() if given.registry else ():
-            _run("push", name)
-    except subprocess.SubprocessError as error:
-        sys.exit(f"the images are not complete: {error}")
+    for target, name in names.items():
+        _run("build", name, *chosen, "--target", target, "--tag", name, ".")
+    for name in names.values() if given.registry else ():
+        _run("push", name, name)
     done = "Pushed" if given.registry else "Built"
     sys.stderr.write(f"{done} {', '.join(names.values())}. The flags for Helm are:\n")
     print(helm_flags(registry, tag))

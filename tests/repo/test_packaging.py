@@ -163,6 +163,21 @@ def test_the_release_page_publishes_what_was_built(
     )
 
 
+@pytest.mark.parametrize(("step", "remedy"), [("build", "BASE"), ("push", "logged in")])
+def test_a_failed_step_of_make_images_is_named_with_its_remedy(
+    tmp_path: Path, step: str, remedy: str
+) -> None:
+    (engine := tmp_path / "engine").write_text(f'[ "$1" != {step} ]\n')
+    command = [sys.executable, "tools/images.py", "--registry=127.0.0.1:1/shop"]
+    given = os.environ | {"ENGINE": f"sh {engine}"}
+    done = subprocess.run(
+        command, cwd=ROOT, env=given, capture_output=True, text=True, timeout=100, check=False
+    )
+    assert (done.returncode, done.stdout) == (1, "")
+    assert f"cannot {step} 127.0.0.1:1/shop/parti-sidecar:{VERSION}" in done.stderr
+    assert remedy in done.stderr
+
+
 @pytest.mark.parametrize(
     ("command", "complaint"),
     [
