@@ -7,6 +7,7 @@ code, and an end of a stream is never called while it is sending.
 from __future__ import annotations
 
 import asyncio
+from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Protocol
 
@@ -27,7 +28,7 @@ class StreamEnd(Protocol):
         """Resume reading, because the link is no longer congested."""
 
 
-class Link(asyncio.Protocol):
+class Link(asyncio.Protocol, ABC):
     """The streams of one link. An end that finds it congested pauses, and joins `blocked`.
 
     It is a protocol only for `SocketLink`, since a compiled class cannot have two bases.
@@ -77,11 +78,13 @@ class Link(asyncio.Protocol):
             self._opens, self._frames, self._queued_bytes = [], [], 0
             self._transmit(opens, frames)
 
+    @abstractmethod
     def _batch_full(self) -> None:
-        raise NotImplementedError
+        """React to a batch that has outgrown a window."""
 
+    @abstractmethod
     def _transmit(self, opens: list[Open], frames: list[Frame]) -> None:
-        raise NotImplementedError
+        """Pass a batch to the other side."""
 
     def receive(self, opens: list[Open], frames: list[Frame]) -> None:
         """Dispatch a batch. Frames of streams that this side has finished are dropped."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from typing import Protocol
 
 from parti_gateway.context import Context
@@ -11,7 +12,7 @@ from parti_gateway.links.link import Link
 from parti_gateway.owner.gate import HeldEpoch
 
 
-class OwnerEnd:
+class OwnerEnd(ABC):
     """One stream at its owner. `held` is its epoch; None on a local route."""
 
     __slots__ = ("held", "is_open", "is_tunnel", "key", "started_ms")
@@ -23,25 +24,25 @@ class OwnerEnd:
         self.is_open = True
         self.is_tunnel = False
 
+    @abstractmethod
     def proceed(self) -> None:
         """Deliver the stream as soon as there is a connection to the server."""
-        raise NotImplementedError
 
+    @abstractmethod
     def cut_at_ms(self, finish_ms: int) -> int:
         """Return when the stream is reset, now that its epoch is revoked."""
-        raise NotImplementedError
 
+    @abstractmethod
     def wind_down(self) -> None:
         """React to a revocation."""
-        raise NotImplementedError
 
+    @abstractmethod
     def refuse(self, final: RefusalError | None = None) -> None:
         """Return a request that has not been admitted; its origin repeats it unless `final`."""
-        raise NotImplementedError
 
+    @abstractmethod
     def cut(self, reason: str, for_client: str = "OWNER_LOST") -> None:
         """Reset the stream and count the reason; refuse it if it has not been admitted."""
-        raise NotImplementedError
 
 
 class EndsOwner(Protocol):
