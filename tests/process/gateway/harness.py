@@ -11,6 +11,8 @@ from contextlib import asynccontextmanager
 from itertools import count
 from pathlib import Path
 
+import grpc.aio
+
 from parti_cli.dev.gateway import gateway_flags
 from parti_cli.dev.processes import send_signal, wait_ended
 from parti_cli.dev.settings import sidecar_flags
@@ -21,6 +23,8 @@ from tests.process.insisting import PatientHarness
 
 PARTITIONS = 6
 ROUTES = ("/docs/{key}", "/static,local")
+GRPC = "gateway_protocol=grpc"
+CARTS = "/shop.Carts,header=x-tenant"
 # On a busy machine, neither a request nor a lease runs out.
 PATIENT = ("gateway_wait_ms=60s", "lease_ttl_ms=20s")
 
@@ -36,6 +40,23 @@ def server_command(module: str, *arguments: str) -> list[str]:
         f"tests.process.gateway.{module}",
         *arguments,
     ]
+
+
+def grpcio_server(folder):
+    """Return the command that runs `grpc_server.py`."""
+    return server_command("grpc_server", str(folder / "notes"))
+
+
+async def add(address, key, what=b"add"):
+    """Return the status of a call, and its reply or whether it was executed."""
+    async with grpc.aio.insecure_channel(address, [("grpc.enable_http_proxy", 0)]) as channel:
+        call = channel.unary_unary("/shop.Carts/Add")
+        try:
+            return "OK", (
+                await call(what, metadata=[("x-tenant", key)], timeout=3 * WAIT_S)
+            ).decode()
+        except grpc.aio.AioRpcError as error:
+            return error.code().name, error.trailing_metadata().get("parti-executed")
 
 
 class GatewayHarness(PatientHarness):

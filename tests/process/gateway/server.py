@@ -12,6 +12,7 @@ import asyncio
 import json
 import os
 import re
+import socket
 from collections import Counter
 from contextlib import suppress
 from pathlib import Path
@@ -37,12 +38,27 @@ class Server:
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         peer = Peer(reader, writer)
         with suppress(OSError, h11.ProtocolError):
-            while await self.answer_early(peer) and (request := await peer.read_request()):
+            while await self.reads_request(peer) and (request := await peer.read_request()):
                 if "upgrade" in request.headers:
                     await self.edit(peer, request)
                     break
                 peer.send(await self.answer(peer, request))
         writer.close()
+
+    async def reads_request(self, peer: Peer) -> bool:
+        """Serve a request whose body is not read first; return True for any other request."""
+        found = re.match(rb"\w+ /docs/\w+/(hold|endless) ", await peer.peek_head())
+        if found is None:
+            return await self.answer_early(peer)
+        peer.send(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % (1 << 40))
+        if found[1] == b"endless":
+            sending = peer.writer.get_extra_info("socket")
+            sending.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 32 << 10)
+            while True:
+                peer.send(bytes(64 << 10))
+                await peer.writer.drain()
+        await peer.writer.wait_closed()
+        return False
 
     async def answer_early(self, peer: Peer) -> bool:
         """Answer a `POST /docs/KEY/early` before its body; return True for any other request."""
@@ -56,6 +72,8 @@ class Server:
     async def answer(self, peer: Peer, request: Message) -> bytes:
         method, path = request.line.split()
         _, kind, key, *rest = [*path.split("/"), ""]
+        if kind == "health" and (self.options.store / "sick").exists():
+            return response(status=503)
         if kind == "cache":
             self.cache.pop(key, None)
         elif kind == "partitions":

@@ -4,17 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import os
-import resource
 import signal
 
 import pytest
 
 from parti_cli.dev.cluster import Part
-from parti_gateway.limits import BUFFERED_BYTES_MAX
-from tests.parti_gateway.wire import frame, request
+from tests.parti_gateway.wire import frame
 from tests.process.gateway.harness import PATIENT, gateway_cluster
 from tests.process.harness import eventually
-from tests.process.limits.memory import MEMORY_BYTES_MAX, cap_memory, peak_bytes
 from tests.support.certificates import authority, folder
 
 pytestmark = pytest.mark.process
@@ -58,42 +55,6 @@ async def test_a_stopped_gateway_process_is_killed_before_its_partitions_move(tm
         await harness.wait_metric("m2", "parti_gateway_restarts_total", 1)
         why = "revoked partition" if is_moving else "silent"
         await harness.wait_log("m2", "killing the gateway process", why)
-
-
-@pytest.mark.long
-async def test_a_flood_of_uploads_is_refused_under_a_memory_cap(tmp_path):
-    """6,000 requests with 360 MB arrive while the server is down, so that all must wait."""
-    clients, upload = 6_000, request("/docs/a", "PUT", body=bytes(60_000))
-    if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < 3 * clients:
-        pytest.skip(f"the flood needs a limit of {3 * clients} open files")
-
-    async def outcome(peer):
-        try:
-            return (await peer.read_response("PUT")).failure
-        except ConnectionError:
-            return "reset"
-
-    async with gateway_cluster(tmp_path, 1, *PATIENT) as harness:
-        pid = harness.gateway_pid("m1")
-        cap_memory(pid)
-        await harness.kill("m1", part=Part.WORKER)
-        await harness.wait_log("m1", "worker left")
-        peers, outcomes = [], []
-        for _ in range(clients):
-            peers.append(peer := await harness.connect("m1"))
-            peer.send(upload)
-            outcomes.append(asyncio.create_task(outcome(peer)))
-        fitting = BUFFERED_BYTES_MAX // 60_000
-        await eventually(lambda: sum(not each.done() for each in outcomes) <= fitting, "refusals")
-        endings = {each.result() for each in outcomes if each.done()}
-        assert endings <= {"reset", (503, "OVERLOADED", "no")}
-        assert peak_bytes(pid) < MEMORY_BYTES_MAX
-        for peer, waiting in zip(peers, outcomes, strict=True):
-            waiting.cancel()
-            peer.close()
-        await asyncio.to_thread(harness.cluster.reload_workers, ["m1"])
-        assert (await harness.ask("m1", "/docs/a")).status == 200
-        assert harness.gateway_pid("m1") == pid
 
 
 async def test_a_restarted_server_gets_new_epochs_and_a_sender_reaches_it(tmp_path):

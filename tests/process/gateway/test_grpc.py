@@ -3,50 +3,29 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import AsyncExitStack
 
-import grpc
-import grpc.aio
 import pytest
 
 from parti_cli.dev.cluster import Part
 from parti_cli.dev.gateway import gateway_flags
 from parti_cli.dev.settings import sidecar_flags
 from tests.process.gateway.harness import (
+    CARTS,
+    GRPC,
     PARTITIONS,
     PATIENT,
     GatewayHarness,
+    add,
     gateway_cluster,
-    server_command,
+    grpcio_server,
 )
-from tests.process.harness import WAIT_S, eventually
-from tests.process.limits.memory import MEMORY_BYTES_MAX, cap_memory, peak_bytes
 from tests.programs import program
 from tests.released.programs import RELEASE_0_3, TODAY, released
 from tests.support.grpc_interop import CASES, SERVICE, GrpcioCases, run
-from tests.support.raw_http2 import connect
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
 
-GRPC = "gateway_protocol=grpc"
-CARTS = "/shop.Carts,header=x-tenant"
 ALL_CASES = [*CASES, "compressed_unary"]
-
-
-def grpcio_server(folder):
-    return server_command("grpc_server", str(folder / "notes"))
-
-
-async def add(address, key, what=b"add"):
-    """Return the status of a call, and its reply or whether it was executed."""
-    async with grpc.aio.insecure_channel(address, [("grpc.enable_http_proxy", 0)]) as channel:
-        call = channel.unary_unary("/shop.Carts/Add")
-        try:
-            return "OK", (
-                await call(what, metadata=[("x-tenant", key)], timeout=3 * WAIT_S)
-            ).decode()
-        except grpc.aio.AioRpcError as error:
-            return error.code().name, error.trailing_metadata().get("parti-executed")
 
 
 @pytest.mark.external
@@ -77,35 +56,6 @@ async def test_no_call_fails_at_a_server_with_few_streams_and_short_lived_connec
     given = {"command": [str(go), "serve", "short-lived"], "routes": ["/,header=x-tenant"]}
     async with gateway_cluster(tmp_path, 1, *PATIENT, GRPC, **given) as harness:
         assert int(await run(go, harness.cluster.addresses("m1").gateway, "load", "32", "2")) > 0
-
-
-@pytest.mark.long
-async def test_a_flood_of_calls_is_refused_under_a_memory_cap(tmp_path):
-    """11,264 calls with 540 MB arrive while the server is unhealthy, so that all must wait."""
-    health = "gateway_health_path=/grpc.health.v1.Health/Check"
-    given = {"command": grpcio_server(tmp_path), "routes": [CARTS]}
-    async with (
-        gateway_cluster(tmp_path, 1, *PATIENT, GRPC, health, **given) as harness,
-        AsyncExitStack() as stack,
-    ):
-        address, pid = harness.cluster.addresses("m1").gateway, harness.gateway_pid("m1")
-        cap_memory(pid)
-        (harness.notes / "sick").touch()
-        await harness.wait_log("m1", "waiting for the application", "does not answer SERVING")
-        calls = []
-        for _ in range(11):
-            client = await stack.enter_async_context(connect(address))
-            for _ in range(1_024):
-                calls.append(client.call("/shop.Carts/Add", ("x-tenant", "a"), body=bytes(48_000)))
-                await client.writer.drain()
-        await eventually(lambda: sum(not each.is_over for each in calls) <= 4_096, "the refusals")
-        endings = {(each.status, each.fields["parti-executed"]) for each in calls if each.is_over}
-        assert endings == {(14, "no")}
-        assert peak_bytes(pid) < MEMORY_BYTES_MAX
-        await stack.aclose()
-        (harness.notes / "sick").unlink()
-        assert await add(address, "ada") == ("OK", "m1")
-        assert harness.gateway_pid("m1") == pid
 
 
 async def test_health_checks_and_evictions_are_calls(tmp_path):
