@@ -38,6 +38,7 @@ _ORDER = (
     "test_lost_namespace.py",
     "test_pushed_images.py",
     "test_gateway.py",
+    "test_ingress.py",
     "test_stops.py",
     "test_entities.py",
     "test_database.py",

@@ -2,13 +2,17 @@
 
 `python -m tests.kube.app.cart_server` answers `POST /carts/KEY`. It fails a request unless the
 gateway has added the key and an epoch. SIGUSR1 switches the probe `GET /ready` between passing and
-failing, and SIGUSR2 the probe `GET /alive`.
+failing, and SIGUSR2 the probe `GET /alive`. `GET /carts/KEY/events` is an endless stream of
+consecutive ids.
 """
 
 from __future__ import annotations
 
+import itertools
 import os
 import signal
+import time
+from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 failing: set[str] = set()  # paths of probes
@@ -23,7 +27,20 @@ class Carts(BaseHTTPRequestHandler):
         self.answer(200 if routed else 421)
 
     def do_GET(self):
-        self.answer(503 if self.path in failing else 200)
+        if self.path.endswith("/events"):
+            self.stream_events()
+        else:
+            self.answer(503 if self.path in failing else 200)
+
+    def stream_events(self):
+        self.send_response(200)
+        self.send_header("Content-Type", "text/event-stream")
+        self.send_header("Connection", "close")
+        self.end_headers()
+        with suppress(OSError):
+            for number in itertools.count(int(self.headers["Last-Event-ID"]) + 1):
+                self.wfile.write(b"id: %d\ndata: apple\n\n" % number)
+                time.sleep(0.5)
 
     def answer(self, status):
         self.send_response(status)

@@ -62,6 +62,17 @@ def assert_all_succeed(kubectl: Kubectl, pod: str) -> int:
     return counted["ok"]
 
 
+def assert_resumed(kubectl: Kubectl, pod: str) -> int:
+    """Assert that the pod's streams were cut, all go on, and have lost nothing; return the cuts."""
+    before = outcomes(kubectl, pod)
+    streams = {line for line in before if line.startswith("ok ")}
+    assert set(before) == {*streams, "reconnected"}, before
+    wait_for(lambda: streams <= set(outcomes(kubectl, pod) - before), 120.0, "events", poll_s=1.0)
+    counted = outcomes(kubectl, pod)
+    assert set(counted) == set(before), counted
+    return counted["reconnected"]
+
+
 def roll(harness: Harness, deadline_s: float = DEADLINE_S) -> None:
     """Replace every pod by a change of the template, and wait until the cluster has settled."""
     before = {pod["metadata"]["uid"] for pod in harness.pods()}

@@ -1,4 +1,7 @@
-"""Clusters of 0.3 with a gateway and with entities are upgraded by Helm, under load."""
+"""Clusters of 0.3 with a gateway and with entities are upgraded by Helm, under load.
+
+The gateway has clients of its Service, and clients behind a real Traefik.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +15,7 @@ from tests.kube.scenarios.clients import (
     DEADLINE_S,
     PATIENT,
     assert_all_succeed,
+    assert_resumed,
     plain_pod,
     start_client,
 )
@@ -20,10 +24,11 @@ from tests.kube.scenarios.harness import Harness
 from tests.kube.scenarios.installation import Installation
 from tests.kube.scenarios.objects import NAME, container
 from tests.kube.scenarios.test_upgrade import CHART, Fleet, images_of
+from tests.kube.scenarios.traefik import ADDRESS, ingress, running_traefik
 from tests.kube.scratch import contents, scratch_namespace
 from tests.released.programs import RELEASES, released_tree
 
-pytestmark = [pytest.mark.slow_on_kube, pytest.mark.timeout(1_800)]
+pytestmark = [pytest.mark.slow_on_kube, pytest.mark.external, pytest.mark.timeout(1_800)]
 RELEASE = RELEASES["0.3.0"]
 VALUES = ("--set=watch.all=true", "--set=injection.enabled=true")
 
@@ -55,6 +60,12 @@ def fleet(cluster, api, images, table, tmp_path_factory):
         operator.install()
 
 
+@pytest.fixture
+def traefik(cluster, tmp_path):
+    with running_traefik(cluster.nodes(), tmp_path):
+        yield
+
+
 def start_gateway(harness):
     server = container("server", harness.images.app, "tests.kube.app.cart_server")
     server["readinessProbe"] = {"httpGet": {"path": "/ready", "port": 8080}, "timeoutSeconds": 10}
@@ -63,13 +74,18 @@ def start_gateway(harness):
         gateway={"port": 8080, "routes": [{"path": "/carts/{key}"}]},
         **PATIENT,
     )
+    harness.kubectl.apply(ingress("/carts"))
     harness.wait_whole(DEADLINE_S)
-    url = f"http://{harness.kubectl.json('service', NAME)['spec']['clusterIP']}"
-    shopper = plain_pod("shopper", harness.images.app, "tests.kube.app.shopper", url)
-    start_client(harness.kubectl, shopper)
+    for name, module, address in (
+        ("shopper", "shopper", harness.kubectl.json("service", NAME)["spec"]["clusterIP"]),
+        ("requests", "shopper", ADDRESS),
+        ("events", "listener", ADDRESS),
+    ):
+        pod = plain_pod(name, harness.images.app, f"tests.kube.app.{module}", f"http://{address}")
+        start_client(harness.kubectl, pod)
 
 
-@pytest.mark.usefixtures("database")
+@pytest.mark.usefixtures("database", "traefik")
 def test_no_request_fails_in_an_upgrade_from_0_3(fleet, images, counter_image, record_property):
     installed, gateway, entities = fleet
     start_gateway(gateway)
@@ -83,3 +99,5 @@ def test_no_request_fails_in_an_upgrade_from_0_3(fleet, images, counter_image, r
         assert all(names.DRAIN_TOKEN_VARIABLE in str(pod["spec"]) for pod in harness.pods())
     record_property("requests", assert_all_succeed(gateway.kubectl, "shopper"))
     record_property("calls", assert_all_succeed(entities.kubectl, "caller"))
+    record_property("requests behind Traefik", assert_all_succeed(gateway.kubectl, "requests"))
+    record_property("reconnections of events", assert_resumed(gateway.kubectl, "events"))
