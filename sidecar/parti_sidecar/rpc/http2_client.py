@@ -41,7 +41,7 @@ async def run_call(
     try:
         try:
             async with asyncio.timeout(handshake_ms / 1000):
-                await dial(lambda: call.socket)
+                await call.connect(dial)
                 await call.answered.wait()
         except TimeoutError as error:
             text = f"no answer to the handshake within {handshake_ms} ms"
@@ -108,6 +108,18 @@ class _Call(MessageStream):
         self.outcome: asyncio.Future[Exception] = self.socket.loop.create_future()
         self._owner = owner
         self._accepted = self._finishing = False
+
+    async def connect(self, dial: Dial) -> None:
+        """Dial; if that is cancelled, abort the socket, so that nothing more is written to it.
+
+        uvloop then closes the socket below TLS without notice, and logs a write as a fatal error.
+        """
+        try:
+            await dial(lambda: self.socket)
+        except asyncio.CancelledError:
+            if self.socket.connected:
+                self.socket.abort()
+            raise
 
     def finish(self) -> None:
         """Half-close; the connection stays open until the server has read everything."""

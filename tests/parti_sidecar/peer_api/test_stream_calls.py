@@ -320,6 +320,29 @@ async def test_the_client_delivers_what_it_has_taken_before_it_finishes(monkeypa
     assert received == [3 << 20]
 
 
+async def test_the_client_writes_nothing_after_its_dial_was_cancelled():
+    """uvloop may have closed the socket below TLS by then, and would log a write as an error."""
+    ours, theirs = socket.socketpair()
+    dialled = asyncio.Event()
+
+    async def connect_and_hang(make):
+        await asyncio.get_running_loop().create_unix_connection(make, sock=ours)
+        dialled.set()
+        await asyncio.Future()
+
+    head = request_head(b"/t.T/Call", b"localhost", tls=False)
+    call = run_call(Owner(), connect_and_hang, head, STREAM_LIMITS, handshake_ms=60_000)
+    with theirs:
+        theirs.settimeout(LIMIT_S)
+        running = asyncio.ensure_future(call)
+        await asyncio.wait_for(dialled.wait(), LIMIT_S)
+        assert theirs.recv(1 << 16).startswith(b"PRI * HTTP/2.0")
+        running.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await running
+        assert theirs.recv(1 << 16) == b""
+
+
 @contextlib.asynccontextmanager
 async def scripted_server(output):
     """Yield the port of a server that writes these bytes and then neither reads nor closes."""
