@@ -159,7 +159,7 @@ def go_folder(source: Path, package: str = ".", name: str = "") -> Built:
 
     def build(home: Path) -> None:
         environment = {**os.environ, "CGO_ENABLED": "0"}
-        options = ["-buildvcs=false", "-ldflags=-s -w", "-o", str(home / name)]
+        options = ["-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", str(home / name)]
         command = ["go", "build", *options, package]
         run(command, environment=environment, folder=source, deadline_s=BUILD_S)
 
