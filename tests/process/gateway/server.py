@@ -29,6 +29,7 @@ class Server:
         self.member = os.environ["PARTI_MEMBER"]
         self.cache: dict[str, tuple[int, str, str]] = {}  # value, partition and epoch
         self.editors: Counter[str] = Counter()
+        self.unread: list[Peer] = []  # the loop keeps no reference to a connection that is paused
 
     def note(self, what: str, key: str, **more: object) -> None:
         line = {"ms": lease_clock_ms(), "member": self.member, "what": what, "key": key, **more}
@@ -47,16 +48,21 @@ class Server:
 
     async def reads_request(self, peer: Peer) -> bool:
         """Serve a request whose body is not read first; return True for any other request."""
-        found = re.match(rb"\w+ /docs/\w+/(hold|endless) ", await peer.peek_head())
+        found = re.match(rb"\w+ /docs/\w+/(ignore|hold|endless) ", await peer.peek_head())
         if found is None:
             return await self.answer_early(peer)
-        peer.send(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % (1 << 40))
+        held = peer.writer.get_extra_info("socket")
+        for option in (socket.SO_SNDBUF, socket.SO_RCVBUF):  # the gateway must hold the bytes
+            held.setsockopt(socket.SOL_SOCKET, option, 32 << 10)
+        if found[1] == b"ignore":
+            peer.writer.transport.pause_reading()
+        else:
+            peer.send(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % (1 << 40))
         if found[1] == b"endless":
-            sending = peer.writer.get_extra_info("socket")
-            sending.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 32 << 10)
             while True:
                 peer.send(bytes(64 << 10))
                 await peer.writer.drain()
+        self.unread.append(peer)
         await peer.writer.wait_closed()
         return False
 

@@ -12,7 +12,6 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
 
-from parti_cli.dev.cluster import Part
 from parti_gateway import limits
 from parti_sidecar.gateway_main import FILES_RESERVED
 from parti_sidecar.process.open_files import raise_limit
@@ -146,6 +145,17 @@ async def test_waiting_requests_beyond_the_limit_get_503_and_the_others_are_serv
         await serves_after(harness, clients)
 
 
+async def test_waiting_uploads_beyond_the_buffers_are_reset(tmp_path):
+    """6,000 requests with 360 MB arrive while the server is unhealthy."""
+    async with capped_gateway(tmp_path, "gateway_health_path=/health/now") as harness:
+        await fall_sick(harness, "503")
+        clients = await flood(harness, 6_000, request("/docs/a", "PUT", body=bytes(60_000)))
+        endings = await first_outcomes(clients, 6_000 - limits.BUFFERED_BYTES_MAX // 60_000)
+        assert endings.keys() <= {"reset", OVERLOADED}
+        (harness.notes / "sick").unlink()
+        await serves_after(harness, clients)
+
+
 async def test_requests_beyond_the_limit_of_a_key_get_503_and_other_keys_are_served(tmp_path):
     async with capped_gateway(tmp_path, "gateway_requests_per_key_max=100") as harness:
         clients = await flood(harness, 5_000, request("/docs/a/hold"))
@@ -163,39 +173,21 @@ async def test_oversized_heads_get_431(tmp_path):
         await serves_after(harness, clients)
 
 
-async def test_a_flood_of_uploads_is_refused_under_a_memory_cap(tmp_path):
-    """6,000 requests with 360 MB arrive while the server is down, so that all must wait."""
-    clients, upload = 6_000, request("/docs/a", "PUT", body=bytes(60_000))
-    if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < 3 * clients:
-        pytest.skip(f"the flood needs a limit of {3 * clients} open files")
+async def test_large_heads_that_never_end_are_reset(tmp_path):
+    """9,000 heads, each just within the limit, have 272 MiB. Their size or age ends them."""
+    async with capped_gateway(tmp_path) as harness:
+        clients = await flood(harness, 9_000, b"GET /docs/a HTTP/1.1\r\nX: " + b"x" * (31 << 10))
+        assert (await first_outcomes(clients, 4_000)).keys() == {"reset"}
+        await serves_after(harness, clients)
 
-    async def outcome(peer):
-        try:
-            return (await peer.read_response("PUT")).failure
-        except ConnectionError:
-            return "reset"
 
-    async with gateway_cluster(tmp_path, 1, *PATIENT) as harness:
-        pid = harness.gateway_pid("m1")
-        cap_memory(pid)
-        await harness.kill("m1", part=Part.WORKER)
-        await harness.wait_log("m1", "worker left")
-        peers, outcomes = [], []
-        for _ in range(clients):
-            peers.append(peer := await harness.connect("m1"))
-            peer.send(upload)
-            outcomes.append(asyncio.create_task(outcome(peer)))
-        fitting = limits.BUFFERED_BYTES_MAX // 60_000
-        await eventually(lambda: sum(not each.done() for each in outcomes) <= fitting, "refusals")
-        endings = {each.result() for each in outcomes if each.done()}
-        assert endings <= {"reset", (503, "OVERLOADED", "no")}
-        assert peak_bytes(pid) < MEMORY_BYTES_MAX
-        for peer, waiting in zip(peers, outcomes, strict=True):
-            waiting.cancel()
-            peer.close()
-        await asyncio.to_thread(harness.cluster.reload_workers, ["m1"])
-        assert (await harness.ask("m1", "/docs/a")).status == 200
-        assert harness.gateway_pid("m1") == pid
+async def test_uploads_that_the_server_does_not_read_get_502(tmp_path):
+    async with capped_gateway(tmp_path) as harness:
+        head = request("/docs/a/ignore", "PUT", f"Content-Length: {1 << 30}\r\n")
+        clients = await flood(harness, SLOW_STREAMS, head + bytes(1 << 20))
+        assert (await first_outcomes(clients, 500)).keys() == {(502, "OWNER_LOST", "unknown")}
+        await cuts_for_memory(harness, 500)
+        await serves_after(harness, clients)
 
 
 @pytest.mark.xfail(reason="buffers are limited once per tick, and a burst can pass the cap before")
