@@ -8,6 +8,7 @@ CLIENTS_MAX: Final = 10_000  # connections and gRPC calls
 CALLS_PER_CONNECTION_MAX: Final = 1_024
 WAITING_MAX: Final = 4_096  # requests that wait for an owner
 BUFFERED_BYTES_MAX: Final = 128 << 20  # over all connections; beyond it, the slowest is reset
+BURST_BYTES_MAX: Final = 8 << 20  # queued on a congested link; beyond it, all its streams pause
 EVICTED_KEYS_MAX: Final = 100_000
 SPANS_MAX: Final = 2_048  # per report
 

@@ -1,11 +1,16 @@
-"""Who may open a link, and what a change of certificates does to open WebSockets."""
+"""Which peers may open a link, its congestion, and WebSockets through a change of certificates."""
 
 from __future__ import annotations
+
+import asyncio
 
 import msgspec
 import pytest
 
+from parti_gateway.limits import BURST_BYTES_MAX, WINDOW_BYTES
+from parti_gateway.links import frames
 from parti_gateway.links.frames import LOCAL, REFUSE, VERSION, Batch, Hello, Open
+from parti_gateway.links.link import LocalLink
 from parti_gateway.packets import PacketReader, packet
 from parti_sidecar.gateway.tls_network import TlsNetwork
 from parti_sidecar.tls.reloading import Tls
@@ -103,3 +108,25 @@ async def test_a_renewed_certificate_closes_no_websocket_but_a_removed_ca_does(t
         folder(origin.directory, ca)
         origin.reload_if_changed()
         assert await client.read_frame() == (CLOSE, (1012).to_bytes(2, "big"))
+
+
+async def test_a_burst_on_a_congested_link_pauses_the_streams_that_have_not_read_yet():
+    link, _ = LocalLink.pair()
+
+    class End:
+        is_paused = False
+
+        def on_link_congestion(self):
+            self.is_paused = link.is_congested
+            if self.is_paused:
+                link.blocked.append(self)
+
+    link.ends = {stream: End() for stream in range(1_000)}
+    read, queued_bytes = bytes(WINDOW_BYTES), 0
+    for stream, end in link.ends.items():  # all sockets are ready in one iteration of the loop
+        if not end.is_paused:
+            link.send(stream, frames.DATA, 0, read)
+            queued_bytes += len(read)
+    assert BURST_BYTES_MAX < queued_bytes < 2 * BURST_BYTES_MAX
+    await asyncio.sleep(0)
+    assert not any(end.is_paused for end in link.ends.values())

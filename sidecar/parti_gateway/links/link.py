@@ -1,7 +1,7 @@
 """One side of a link: it batches the frames of its streams, and dispatches those that arrive.
 
 Requests for this member's own partitions use a pair of `LocalLink`s. So both cases run the same
-code, and an end of a stream is never called while it is sending.
+code, and an end of a stream never gets a frame while it is sending.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Protocol
 
-from parti_gateway.limits import WINDOW_BYTES
+from parti_gateway.limits import BURST_BYTES_MAX, WINDOW_BYTES
 from parti_gateway.links.frames import ALL_FEATURES, Frame, Open
 
 
@@ -24,8 +24,8 @@ class StreamEnd(Protocol):
     def on_link_lost(self) -> None:
         """Handle the loss of the link; the end has been removed from it."""
 
-    def on_link_drained(self) -> None:
-        """Resume reading, because the link is no longer congested."""
+    def on_link_congestion(self) -> None:
+        """Pause reading if the link is congested, and otherwise resume."""
 
 
 class Link(asyncio.Protocol, ABC):
@@ -44,6 +44,7 @@ class Link(asyncio.Protocol, ABC):
         self._opens: list[Open] = []
         self._frames: list[Frame] = []
         self._queued_bytes = 0
+        self._burst_bytes = 0  # queued although the link was congested
         self._is_due = False
         self._last_stream = 0
 
@@ -65,8 +66,21 @@ class Link(asyncio.Protocol, ABC):
         if not self._is_due:
             self._is_due = True
             self._call_soon(self._flush_due)
+        if self.is_congested:
+            self._burst_bytes += size
+            if self._burst_bytes > BURST_BYTES_MAX:
+                self._pause_ends()
         if self._queued_bytes > WINDOW_BYTES:
             self._batch_full()
+
+    def _pause_ends(self) -> None:
+        """Pause all ends before they read.
+
+        An end notices congestion only after a read, and thousands of sockets can be ready at once.
+        """
+        self._burst_bytes = 0
+        for end in self.ends.values():
+            end.on_link_congestion()
 
     def _flush_due(self) -> None:
         self._is_due = False
@@ -98,10 +112,10 @@ class Link(asyncio.Protocol, ABC):
                 end.on_frame(kind, number, data)
 
     def _drained(self) -> None:
-        self.is_congested = False
+        self.is_congested, self._burst_bytes = False, 0
         blocked, self.blocked = self.blocked, []
         for end in blocked:
-            end.on_link_drained()
+            end.on_link_congestion()
 
 
 class LocalLink(Link):

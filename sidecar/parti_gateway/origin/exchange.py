@@ -300,7 +300,7 @@ class Exchange:
     def on_link_lost(self) -> None:
         self._on_loss("OWNER_LOST")
 
-    def on_link_drained(self) -> None:
+    def on_link_congestion(self) -> None:
         if self._link is not None:
             self._update_reading()
 

@@ -199,7 +199,7 @@ class GrpcCall:
     def on_link_lost(self) -> None:
         self._on_loss("OWNER_LOST", "the connection to the key's owner was lost")
 
-    def on_link_drained(self) -> None:
+    def on_link_congestion(self) -> None:
         self._is_blocked = False
         if self._link is not None:
             self._open_window()

@@ -159,7 +159,7 @@ class Delivery(OwnerEnd):
     def on_link_lost(self) -> None:
         self._cancel()
 
-    def on_link_drained(self) -> None:
+    def on_link_congestion(self) -> None:
         self._update_reading()
 
     # -- from the server

@@ -52,7 +52,7 @@ class _Eviction:
     def on_link_lost(self) -> None:
         """Do nothing, because the local link is never lost."""
 
-    def on_link_drained(self) -> None:
+    def on_link_congestion(self) -> None:
         """Do nothing, because an eviction never blocks."""
 
 

@@ -150,7 +150,7 @@ class GrpcDelivery(OwnerEnd):
     def on_link_lost(self) -> None:
         self._close("CANCELLED")
 
-    def on_link_drained(self) -> None:
+    def on_link_congestion(self) -> None:
         self._is_blocked = False
         self._open_window()
 

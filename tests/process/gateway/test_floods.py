@@ -190,7 +190,6 @@ async def test_uploads_that_the_server_does_not_read_get_502(tmp_path):
         await serves_after(harness, clients)
 
 
-@pytest.mark.xfail(reason="buffers are limited once per tick, and a burst can pass the cap before")
 async def test_clients_that_do_not_read_their_responses_are_reset(tmp_path):
     async with capped_gateway(tmp_path) as harness:
         clients = await flood(harness, SLOW_STREAMS, request("/docs/a/endless"), reads=False)
