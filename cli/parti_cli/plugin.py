@@ -263,6 +263,19 @@ def restore(kubectl: Kubectl, name: str, file: str, *, yes: bool, **options: Any
     output.note(f"If it has entities, transfer their database: kubectl parti entities {name} adopt")
 
 
+class _KeepingSeparator(click.Command):
+    """A command that forwards a `--` after its verb, which marks values such as -5."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parse the arguments, and put back the `--` that click removes."""
+        values = args[args.index("--") + 1 :] if "--" in args else []
+        left = super().parse_args(ctx, args)
+        rest = ctx.params["rest"]
+        if 0 < len(values) < len(rest) and values[0] != "--":
+            ctx.params["rest"] = (*rest[: -len(values)], "--", *values)
+        return left
+
+
 def _forwarding(command: str, text: str) -> click.Command:
     @click.argument("name")
     @click.argument("rest", nargs=-1, type=click.UNPROCESSED, metavar="[ARGUMENTS]...")
@@ -274,6 +287,8 @@ def _forwarding(command: str, text: str) -> click.Command:
                 adopt.invoke(context)
         elif not {"-h", "--help"}.isdisjoint((name, *rest)):
             _run(command, [*rest, "--help"] if command in _FORWARDED_TO_APP_API else ["--help"])
+            if command == "entities" and {"-h", "--help"}.issuperset(rest):
+                click.echo("  adopt            Transfer the entities' database to this cluster.")
         elif name.startswith("-"):  # kubectl would parse the name as one of its options
             usage = f"kubectl parti {command} NAME {name} ..."
             raise UsageError(f"the name of the PartiCluster comes before {name}: `{usage}`")
@@ -287,7 +302,8 @@ def _forwarding(command: str, text: str) -> click.Command:
                 _run(command, [*shown, *rest, "--addr", address])
 
     settings = {"ignore_unknown_options": True, "help_option_names": []}
-    return click.command(command, short_help=text, help=text, context_settings=settings)(run)
+    kind = _KeepingSeparator if command in _FORWARDED_TO_APP_API else click.Command
+    return click.command(command, kind, short_help=text, help=text, context_settings=settings)(run)
 
 
 def _run(command: str, arguments: list[str]) -> None:

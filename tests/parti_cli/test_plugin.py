@@ -296,6 +296,21 @@ def test_a_missing_kubectl_is_reported(
     assert "kubectl is not on the PATH" in result.stderr
 
 
+@pytest.mark.parametrize("separator", [["--"], ["-n", "shop", "--"], ["--", "--"]])
+def test_a_negative_number_after_two_dashes_stays_a_value(
+    run: Run, monkeypatch: pytest.MonkeyPatch, separator: list[str]
+) -> None:
+    forwarded = []
+    monkeypatch.setattr("parti_cli.plugin._run", lambda _, words: forwarded.extend(words))
+    run("entities", "orders", "call", "Account", "alice", "add", *separator, "-5")
+    assert forwarded[-5:] == ["Account", "alice", "add", "--", "-5"]
+
+
+def test_the_help_of_entities_lists_adopt(run: Run) -> None:
+    assert "adopt" in run("entities", "orders", "--help").stdout
+    assert "adopt" not in run("entities", "orders", "set", "--help").stdout
+
+
 def test_wrong_arguments_of_the_command_are_exit_code_2(run: Run) -> None:
     result = run("explain", "orders", "seven")
     assert result.exit_code == 2
