@@ -22,7 +22,8 @@ setup: $(STAMP) ## Create the virtual environment; the other targets do this the
 $(STAMP): requirements/dev.txt pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
 	  || { echo "parti needs Python 3.11 or later; set PYTHON=..."; exit 1; }
-	$(PYTHON) -m venv $(VENV)
+	@# Another interpreter would break an existing environment: venv keeps its link to the first one.
+	$(BIN)/python -m pip --version >/dev/null 2>&1 || $(PYTHON) -m venv $(VENV)
 	$(PIP) "uv>=0.5"  # it needs a third of pip's time, but does not know pip's settings
 	$(UV) install --no-deps -r requirements/dev.txt \
 	  || { echo "pip tries, which may know a mirror:"; $(PIP) --no-deps --no-compile -r requirements/dev.txt; }

@@ -163,6 +163,22 @@ def test_the_release_page_publishes_what_was_built(
     )
 
 
+@pytest.mark.parametrize("works", [True, False])
+def test_make_does_not_create_a_working_environment_again(tmp_path: Path, *, works: bool) -> None:
+    for folder in (".venv/bin", "requirements"):
+        (tmp_path / folder).mkdir(parents=True)
+    for name in ("requirements/dev.txt", "pyproject.toml"):
+        (tmp_path / name).touch()
+    python = f'[ "$3" != --version ] || exit {int(not works)}'
+    scripts = {"other": 'echo "$@" >> calls', ".venv/bin/python": python, ".venv/bin/uv": ""}
+    for name, script in scripts.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+    command = ["make", "-f", ROOT / "Makefile", "setup", "PYTHON=./other"]
+    subprocess.run(command, cwd=tmp_path, capture_output=True, timeout=100, check=True)
+    assert ("-m venv" in (tmp_path / "calls").read_text()) != works
+
+
 @pytest.mark.parametrize(("step", "remedy"), [("build", "BASE"), ("push", "logged in")])
 def test_a_failed_step_of_make_images_is_named_with_its_remedy(
     tmp_path: Path, step: str, remedy: str
