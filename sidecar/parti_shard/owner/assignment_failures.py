@@ -1,8 +1,8 @@
 """Track the partitions that the attached worker failed to start, and its errors.
 
 A partition that fails repeatedly is reported in every renewal, so that the leader moves it. Only
-this member remembers that, so the report continues until the worker starts the partition, another
-process attaches, or `failure_retention_ms` passes.
+this member remembers that, so the report continues until the worker starts a reported partition,
+another process attaches, or `failure_retention_ms` passes.
 
 An application may also crash while loading a partition. If it always restarts within the grace
 period, the member never lacks a worker, so these failures are counted across processes. That
@@ -54,8 +54,15 @@ class AssignmentFailures:
         self._known[partition] = AssignmentFailure(failures, error[:ERROR_CHARACTERS_MAX], until_ms)
 
     def taken(self, partition: PartitionId) -> None:
-        """Clear the partition's failures: the worker has started it."""
-        self._known.pop(partition, None)
+        """Clear the partition's failures: the worker has started it.
+
+        If the partition was reported, clear the worker's other refusals too. Their cause, such as
+        a database that was down, has probably ended, and those that moved away get no new attempt.
+        """
+        failure = self._known.pop(partition, None)
+        if failure is not None and failure.failures >= self._limits.failures_before_moving:
+            known = self._known.items()
+            self._known = {each: kept for each, kept in known if kept.error == LOST_WHILE_LOADING}
         self._deaths.pop(partition, None)
         self._failures.pop(partition, None)
 

@@ -13,14 +13,14 @@ from tests.parti_shard.router_fakes import ME, WORKER, Bench, serving
 LIMITS = RouterLimits()
 
 
-def fails(bench: Bench, times: int, error: str = "no database") -> None:
-    """Partition 0 is granted again and again, and the application raises each time."""
+def fails(bench: Bench, times: int, error: str = "no database", partition: int = 0) -> None:
+    """The partition is granted again and again, and the application raises each time."""
     for _ in range(times):
-        bench.grant(0, ME)
+        bench.grant(partition, ME)
         bench.tick(LIMITS.backoff_ms_max)
-        row = (0, bench.table.epoch[0])
+        row = (partition, bench.table.epoch[partition])
         assert bench.orders().assign == [row]
-        bench.worker_sends(WorkerInput(released=[row], errors={0: error}))
+        bench.worker_sends(WorkerInput(released=[row], errors={partition: error}))
 
 
 def test_three_failed_starts_are_reported_with_the_last_error() -> None:
@@ -52,6 +52,15 @@ def test_a_reported_failure_is_cleared(end: object) -> None:
     assert callable(end)
     end(bench)
     assert bench.router.assignment_failures() == {}
+
+
+@pytest.mark.parametrize(("times", "still_reported"), [(2, [1]), (3, [])])
+def test_the_start_of_a_reported_partition_clears_the_other_refusals(times, still_reported):
+    bench = serving()
+    fails(bench, 3, partition=1)
+    fails(bench, times)
+    taken(bench)
+    assert [*bench.router.assignment_failures()] == still_reported
 
 
 def test_releases_of_a_closing_worker_are_not_failures() -> None:
@@ -92,6 +101,15 @@ def test_a_crash_loop_ends(end: object) -> None:
     assert callable(end)
     end(bench)
     assert bench.router.assignment_failures() == {}
+
+
+def test_the_start_of_another_reported_partition_does_not_end_a_crash_loop() -> None:
+    bench = serving()
+    dies_loading(bench, 3)
+    fails(bench, 3, partition=1)
+    bench.tick(LIMITS.backoff_ms_max)
+    bench.serve(1)
+    assert [*bench.router.assignment_failures()] == [0]
 
 
 def test_a_start_between_crashes_resets_the_count() -> None:
