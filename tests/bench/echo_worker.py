@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import signal
 
 import uvloop
 
@@ -14,8 +15,10 @@ async def echo(message: parti.Message) -> bytes:
 
 
 async def main() -> None:
+    stopping = asyncio.Event()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopping.set)
     async with parti.Worker(echo, credits=4096):
-        await asyncio.Event().wait()
+        await stopping.wait()
 
 
 if __name__ == "__main__":
