@@ -236,7 +236,7 @@ OWNERSHIP: Final = (
         "parti_shard/leader/coordinator.py",
         "Coordinator._answer_release",
         "if self._proposals.of(partition) is not None:",
-        "if isinstance(self._proposals.of(partition), Revoke | Release):",
+        "if isinstance(self._proposals.of(partition), Release):",
         (_GUARDS + "a_repeated_release_is_answered_once",),
     ),
     Mutant(
