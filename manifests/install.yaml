@@ -13,7 +13,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.4.0.dev0
+    app.kubernetes.io/version: 0.5.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2151,7 +2151,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.4.0.dev0
+    app.kubernetes.io/version: 0.5.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 rules:
@@ -2314,7 +2314,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.4.0.dev0
+    app.kubernetes.io/version: 0.5.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
@@ -2339,7 +2339,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.4.0.dev0
+    app.kubernetes.io/version: 0.5.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
@@ -2370,7 +2370,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.4.0.dev0
+    app.kubernetes.io/version: 0.5.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
     rbac.authorization.k8s.io/aggregate-to-view: 'true'
@@ -2393,7 +2393,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.4.0.dev0
+    app.kubernetes.io/version: 0.5.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 roleRef:
@@ -2413,7 +2413,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.4.0.dev0
+    app.kubernetes.io/version: 0.5.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2427,7 +2427,7 @@ spec:
       labels:
         app.kubernetes.io/name: parti-operator
         app.kubernetes.io/instance: parti
-        app.kubernetes.io/version: 0.4.0.dev0
+        app.kubernetes.io/version: 0.5.0.dev0
         app.kubernetes.io/component: operator
         app.kubernetes.io/part-of: parti
     spec:
@@ -2443,7 +2443,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
       - name: operator
-        image: ghcr.io/parti-dev/parti-operator:0.4.0.dev0
+        image: ghcr.io/parti-dev/parti-operator:0.5.0.dev0
         imagePullPolicy: IfNotPresent
         env:
         - name: PARTI_OPERATOR_POD_NAME
@@ -2459,7 +2459,7 @@ spec:
         - name: PARTI_OPERATOR_LEASE_NAME
           value: parti-operator
         - name: PARTI_OPERATOR_SIDECAR_IMAGE
-          value: ghcr.io/parti-dev/parti-sidecar:0.4.0.dev0
+          value: ghcr.io/parti-dev/parti-sidecar:0.5.0.dev0
         - name: PARTI_OPERATOR_ROLLS_MAX
           value: '1'
         - name: PARTI_OPERATOR_HTTP_ADDRESS
@@ -2534,7 +2534,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.4.0.dev0
+    app.kubernetes.io/version: 0.5.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2553,7 +2553,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.4.0.dev0
+    app.kubernetes.io/version: 0.5.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 rules:
@@ -2596,7 +2596,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.4.0.dev0
+    app.kubernetes.io/version: 0.5.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 roleRef:
@@ -2616,7 +2616,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.4.0.dev0
+    app.kubernetes.io/version: 0.5.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2638,7 +2638,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.4.0.dev0
+    app.kubernetes.io/version: 0.5.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 automountServiceAccountToken: false

@@ -45,7 +45,13 @@ _MADE: Final = "made"  # the file that marks a complete environment
 BASELINE: Final = "72016c8ad6fa2381dfa8f9505194ed3ecb362efc"
 RELEASE_0_2: Final = "490b49e638dbbdc3d79327af679c8e60fa1f0266"
 RELEASE_0_3: Final = "2987f4ddbeb966054453f5538caae9893696ded6"
-RELEASES: Final[Mapping[str, str]] = {"0.1.0": BASELINE, "0.2.0": RELEASE_0_2, "0.3.0": RELEASE_0_3}
+RELEASE_0_4: Final = "ea0ebf737d94809abb4b413682c946c31224e6d4"
+RELEASES: Final[Mapping[str, str]] = {
+    "0.1.0": BASELINE,
+    "0.2.0": RELEASE_0_2,
+    "0.3.0": RELEASE_0_3,
+    "0.4.0": RELEASE_0_4,
+}
 # Installed from the release's development requirements, where it has them.
 _EXTRAS: Final = re.compile(
     r"^(?:aiokafka|async-timeout|asyncpg|nats-py|packaging|redis)==\S+", re.MULTILINE
