@@ -24,6 +24,8 @@ from parti_cli.plugin import plugin
 from parti_host.pages import METRICS as HOST_METRICS
 from parti_host.settings import SETTINGS as HOST_SETTINGS
 from parti_operator.metrics import Metrics
+from parti_server.settings.definitions import Setting
+from parti_server.settings.kinds import Number
 from parti_shard.ids import Epoch, LogIndex, MemberId, PartitionId, SessionId
 from parti_shard.state_machine.commands import (
     Announce,
@@ -39,8 +41,6 @@ from parti_shard.state_machine.commands import (
 )
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Phase, Table
-from parti_sidecar.config.definitions import Setting
-from parti_sidecar.config.kinds import Number
 from parti_sidecar.config.settings import SETTINGS
 from parti_sidecar.metrics.catalog import CATALOG
 from parti_sidecar.rpc.status import CODES

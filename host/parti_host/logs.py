@@ -24,10 +24,10 @@ from parti.entities._hosting import (
 )
 from parti_host import limits
 from parti_host.lines import Line
+from parti_server.http import queries
+from parti_server.http.exchange import HttpRequest, HttpResponse
+from parti_server.http.server import HttpServer
 from parti_shard.errors import PartiError
-from parti_sidecar.http_api import queries
-from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
-from parti_sidecar.http_api.server import HttpServer
 
 # The status for each error of a read, the most specific first.
 _STATUSES: Final[dict[type[Exception], HTTPStatus]] = {

@@ -48,8 +48,8 @@ async def _run() -> int:
         from parti_host.code import without_traceback  # noqa: PLC0415
         from parti_host.host import Host  # noqa: PLC0415
         from parti_host.pages import routes  # noqa: PLC0415
-        from parti_sidecar.http_api.server import HttpBindError, HttpServer  # noqa: PLC0415
-        from parti_sidecar.process.open_files import raise_limit  # noqa: PLC0415
+        from parti_server.http.server import HttpBindError, HttpServer  # noqa: PLC0415
+        from parti_server.open_files import raise_limit  # noqa: PLC0415
     except ImportError as error:
         return _report(why_not_imported("sidecar", error), EXIT_CANNOT_START)
     server = HttpServer()

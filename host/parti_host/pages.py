@@ -7,7 +7,7 @@ from http import HTTPStatus
 from typing import Final
 
 from parti_host.host import Host
-from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse, Routes, plain_response
+from parti_server.http.exchange import HttpRequest, HttpResponse, Routes, plain_response
 
 # The name, kind and meaning of each metric. A counter is the field of `HostCounts` with its name.
 METRICS: Final = (

@@ -13,9 +13,9 @@ from parti.entities._hosting import Store, entity_limits, store_at, store_from_f
 from parti_common.logs import LogFormat
 from parti_common.text.user_input import bare
 from parti_http1.dialling import Endpoint
-from parti_sidecar.config.definitions import setting, settings_of
-from parti_sidecar.config.kinds import BadValueError, BindAddress, Choice, Number
-from parti_sidecar.config.worker_url import worker_endpoint
+from parti_server.settings.definitions import setting, settings_of
+from parti_server.settings.kinds import BadValueError, BindAddress, Choice, Number
+from parti_server.settings.worker_url import worker_endpoint
 
 _SPAN_MS_MAX: Final = entity_limits.SPAN_S_MAX * 1000
 

@@ -149,9 +149,9 @@ def _run_process(
     config: SidecarConfig, storage: Storage, stored: StoredState, tls: Tls | None
 ) -> int:
     from parti_common.net.grpc_transport import BindError  # noqa: PLC0415
+    from parti_server.http.server import HttpBindError  # noqa: PLC0415
     from parti_shard.errors import ClusterTooNewError  # noqa: PLC0415
     from parti_sidecar.driver.driver import Driver  # noqa: PLC0415
-    from parti_sidecar.http_api.server import HttpBindError  # noqa: PLC0415
     from parti_sidecar.membership.forced_quorum import NewQuorumOrderedError  # noqa: PLC0415
     from parti_sidecar.membership.join import CannotJoinError  # noqa: PLC0415
     from parti_sidecar.membership.removal import RemovedError  # noqa: PLC0415

@@ -15,9 +15,9 @@ import pytest
 from click.testing import CliRunner
 
 from parti_cli.main import root
+from parti_server.open_files import MACOS_OPEN_MAX, raise_limit
 from parti_sidecar.config.rules import contradictions
 from parti_sidecar.config.settings import SidecarConfig
-from parti_sidecar.process.open_files import MACOS_OPEN_MAX, raise_limit
 from parti_sidecar.storage.files import sync_data
 
 _MACOS = """

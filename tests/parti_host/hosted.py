@@ -13,11 +13,11 @@ from parti.entities.testing import Sandbox
 from parti_host.host import Host
 from parti_http1.dialling import Endpoint
 from parti_proto import app_pb2
+from parti_server.http.server import HttpServer
 from parti_shard.errors import Executed, Failure, Reason
 from parti_sidecar.app_api.unary_sends import Outcome, SendRequest
 from parti_sidecar.http_api.data import DataPaths
 from parti_sidecar.http_api.entities.calls import EntityCalls
-from parti_sidecar.http_api.server import HttpServer
 from tests.parti_host.application import Application
 from tests.support.waiting import until
 

@@ -15,7 +15,7 @@ import parti
 from parti.entities._runtime import inspection
 from parti_cli.main import root
 from parti_proto import app_pb2
-from parti_sidecar.http_api.exchange import HttpRequest
+from parti_server.http.exchange import HttpRequest
 from parti_sidecar.http_api.live.entities import EntitiesSection
 from parti_sidecar.rpc.meter import RpcMeter
 from tests.parti.entities import test_traps

@@ -18,13 +18,13 @@ from unittest.mock import Mock
 
 from parti_common.net.addresses import split_address
 from parti_common.net.listening_sockets import stop_listening
+from parti_server.http.server import HttpServer
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import BY_KEY, NO_MEMBER, PartitionId
 from parti_shard.state_machine.commands import Cause, Revoke
 from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.http_api.data import DataPaths
-from parti_sidecar.http_api.server import HttpServer
 from parti_sidecar.http_worker.attachment import TICK_S
 from parti_sidecar.http_worker.bridge import Bridge
 from tests.parti_shard.invariants import check_router

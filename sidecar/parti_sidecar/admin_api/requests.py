@@ -6,6 +6,7 @@ import re
 import secrets
 
 from parti_proto import admin_pb2
+from parti_server.settings.kinds import CAPACITY, LABEL, BadValueError, Kind
 from parti_shard.errors import Reason, refuse
 from parti_shard.ids import MemberId
 from parti_shard.levels import ANNOUNCED_MOVES_LEVEL, NEWEST_LEVEL
@@ -13,7 +14,6 @@ from parti_shard.limits import LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN, PARTITIONS_MA
 from parti_shard.state_machine.commands import Intent
 from parti_shard.state_machine.policy import LOAD_MEASURES, STRATEGIES, LoadBy, Policy, Strategy
 from parti_shard.state_machine.table import Table
-from parti_sidecar.config.kinds import CAPACITY, LABEL, BadValueError, Kind
 
 _CLUSTER_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 

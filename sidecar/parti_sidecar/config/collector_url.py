@@ -7,7 +7,7 @@ from urllib.parse import SplitResult, urlsplit
 import msgspec
 
 from parti_common.text.user_input import bare
-from parti_sidecar.config.kinds import BadValueError
+from parti_server.settings.kinds import BadValueError
 
 
 class CollectorUrl(msgspec.Struct, frozen=True):

@@ -26,22 +26,9 @@ from parti_common.logs import LogFormat, LogLevel
 from parti_common.net.addresses import join_address, split_address
 from parti_common.timeouts import derive_timeouts
 from parti_kv.limits import STORE_BYTES_MAX, STORE_BYTES_MAX_MAX
-from parti_shard.levels import FIRST_LEVEL, NEWEST_LEVEL
-from parti_shard.limits import (
-    LEASE_TTL_MS_MIN,
-    LEVEL_AFTER_MS,
-    PARTITIONS_MAX,
-    CoordinatorTimes,
-    LeaseTimes,
-    RouterLimits,
-)
-from parti_shard.senders import sender_name
-from parti_shard.state_machine.policy import LoadBy, Policy
-from parti_sidecar.config.collector_url import CollectorUrl
-from parti_sidecar.config.connections import Connections
-from parti_sidecar.config.definitions import setting as _setting
-from parti_sidecar.config.definitions import settings_of
-from parti_sidecar.config.kinds import (
+from parti_server.settings.definitions import setting as _setting
+from parti_server.settings.definitions import settings_of
+from parti_server.settings.kinds import (
     CAPACITY,
     LABEL,
     BadValueError,
@@ -57,7 +44,20 @@ from parti_sidecar.config.kinds import (
     SocketPath,
     Text,
 )
-from parti_sidecar.config.worker_url import UrlPath, WorkerUrl, worker_endpoint
+from parti_server.settings.worker_url import UrlPath, WorkerUrl, worker_endpoint
+from parti_shard.levels import FIRST_LEVEL, NEWEST_LEVEL
+from parti_shard.limits import (
+    LEASE_TTL_MS_MIN,
+    LEVEL_AFTER_MS,
+    PARTITIONS_MAX,
+    CoordinatorTimes,
+    LeaseTimes,
+    RouterLimits,
+)
+from parti_shard.senders import sender_name
+from parti_shard.state_machine.policy import LoadBy, Policy
+from parti_sidecar.config.collector_url import CollectorUrl
+from parti_sidecar.config.connections import Connections
 
 PARTITIONS_DEFAULT = 64
 _LEASE = LeaseTimes()

@@ -19,8 +19,8 @@ import msgspec
 
 from parti_common.text.files import NotTextError, read_text, typed_path
 from parti_common.text.user_input import bare, trimmed, typed_flags
-from parti_sidecar.config.definitions import Setting
-from parti_sidecar.config.kinds import (
+from parti_server.settings.definitions import Setting
+from parti_server.settings.kinds import (
     BadValueError,
     DialAddresses,
     Directory,

@@ -10,8 +10,8 @@ from parti_common.formats.gateway_routes import GRPC_HEALTH_PATH, GatewayProtoco
 from parti_http1.connection import fetch
 from parti_http1.dialling import NOT_LISTENING
 from parti_http1.health import FAILURES_MAX, POLL_S, HealthCheck
+from parti_server.settings.worker_url import worker_endpoint
 from parti_sidecar.config.settings import SidecarConfig
-from parti_sidecar.config.worker_url import worker_endpoint
 from parti_sidecar.gateway.grpc_health import GrpcHealthCheck
 from parti_sidecar.http_worker.answers import Verdict, verdict_of
 

@@ -13,12 +13,12 @@ from typing import Annotated
 import msgspec
 
 from parti_proto import app_pb2
+from parti_server.http import queries
+from parti_server.http.exchange import HttpRequest, HttpResponse, Respond, failure_fields
 from parti_shard.errors import Failure, Reason, refuse
 from parti_shard.ids import BY_KEY
 from parti_shard.messages.outboxes import answer_dropped
 from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
-from parti_sidecar.http_api import queries
-from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse, Respond, failure_fields
 from parti_sidecar.http_api.message_headers import from_http
 from parti_sidecar.http_api.sending import EITHER_TARGET, TIMEOUT_MS_MAX
 

@@ -12,11 +12,7 @@ from contextlib import aclosing
 from functools import partial
 from http import HTTPStatus
 
-from parti_shard.errors import Executed, Failure, PartiError, Reason
-from parti_sidecar.app_api.send_stream import LEAVING
-from parti_sidecar.app_api.unary_sends import UnarySends
-from parti_sidecar.http_api.batches import Batches
-from parti_sidecar.http_api.exchange import (
+from parti_server.http.exchange import (
     Direct,
     HttpRequest,
     HttpResponse,
@@ -29,8 +25,12 @@ from parti_sidecar.http_api.exchange import (
     failure_response,
     json_response,
 )
-from parti_sidecar.http_api.local_callers import why_not_local
-from parti_sidecar.http_api.queries import Query, parse_query
+from parti_server.http.local_callers import why_not_local
+from parti_server.http.queries import Query, parse_query
+from parti_shard.errors import Executed, Failure, PartiError, Reason
+from parti_sidecar.app_api.send_stream import LEAVING
+from parti_sidecar.app_api.unary_sends import UnarySends
+from parti_sidecar.http_api.batches import Batches
 from parti_sidecar.http_api.sending import Sending
 from parti_sidecar.http_api.store import KV_PATH, StorePaths
 from parti_sidecar.http_api.streaming import stream_reply

@@ -23,7 +23,7 @@ from typing import Any, Protocol
 from urllib.parse import parse_qsl
 
 from parti_common.logs import event
-from parti_sidecar.http_api.exchange import (
+from parti_server.http.exchange import (
     Direct,
     HttpRequest,
     MixedRoutes,
@@ -31,7 +31,7 @@ from parti_sidecar.http_api.exchange import (
     json_response,
     plain_response,
 )
-from parti_sidecar.http_api.local_callers import why_not_local
+from parti_server.http.local_callers import why_not_local
 
 # How long a request without `begin` waits for a drain to begin; none does if only the application's
 # container restarts.

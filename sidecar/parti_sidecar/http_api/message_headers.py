@@ -19,8 +19,8 @@ from functools import lru_cache
 from urllib.parse import quote, unquote_to_bytes
 
 from parti_proto import app_pb2
+from parti_server.http.exchange import BINARY
 from parti_shard.limits import RouterLimits
-from parti_sidecar.http_api.exchange import BINARY
 
 _OWN, _CLOUD_EVENT = "parti-h-", "ce-"
 _PREFIXES = (_OWN, _CLOUD_EVENT)

@@ -9,7 +9,7 @@ from http import HTTPStatus
 from importlib.resources import files
 
 from parti_common.version import VERSION
-from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
+from parti_server.http.exchange import HttpRequest, HttpResponse
 
 
 async def describe_api(_request: HttpRequest) -> HttpResponse:

@@ -16,16 +16,16 @@ from typing import Protocol
 
 import msgspec
 
-from parti_sidecar.http_api.exchange import (
+from parti_server.http.exchange import (
     Handler,
     HttpRequest,
     HttpResponse,
     Routes,
     json_response,
 )
+from parti_server.http.local_callers import why_not_local
 from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
 from parti_sidecar.http_api.live.markup import document
-from parti_sidecar.http_api.local_callers import why_not_local
 from parti_sidecar.http_api.openapi import describe_api
 
 __all__ = ["ClusterPage", "MemberRow", "SidecarView", "sidecar_routes"]

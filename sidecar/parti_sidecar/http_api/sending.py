@@ -8,11 +8,8 @@ from __future__ import annotations
 from functools import lru_cache
 from http import HTTPStatus
 
-from parti_shard.errors import Failure, Reason, refuse
-from parti_shard.ids import BY_KEY
-from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
-from parti_sidecar.http_api import queries
-from parti_sidecar.http_api.exchange import (
+from parti_server.http import queries
+from parti_server.http.exchange import (
     BINARY,
     HttpRequest,
     HttpResponse,
@@ -20,6 +17,9 @@ from parti_sidecar.http_api.exchange import (
     failure_response,
     json_response,
 )
+from parti_shard.errors import Failure, Reason, refuse
+from parti_shard.ids import BY_KEY
+from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
 from parti_sidecar.http_api.message_headers import from_http
 
 # The longest timeout: a request counts against the limits until then, even if its client has left.

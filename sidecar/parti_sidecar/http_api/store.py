@@ -14,9 +14,9 @@ from urllib.parse import unquote_to_bytes
 from parti_kv.commands import ANY_REVISION, Op
 from parti_kv.txn import Action, Compare, Relation, Target, Txn, TxnOp, read_txn_result
 from parti_kv.values import NO_REVISION, Record, Status
+from parti_server.http.exchange import BINARY, HttpRequest, HttpResponse, json_response
+from parti_server.http.queries import Query, as_bytes, flag, number, required, timeout_ms
 from parti_shard.errors import Reason, refuse
-from parti_sidecar.http_api.exchange import BINARY, HttpRequest, HttpResponse, json_response
-from parti_sidecar.http_api.queries import Query, as_bytes, flag, number, required, timeout_ms
 from parti_sidecar.kv_api.calls import KvCalls, Write, Written, checked_key
 
 KV_PATH = "/v1/kv/"

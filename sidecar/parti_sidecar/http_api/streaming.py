@@ -6,12 +6,12 @@ The status waits for the first chunk, so a refusal looks as it does on `/v1/send
 
 from __future__ import annotations
 
+from parti_server.http import events, queries
+from parti_server.http.exchange import HttpRequest, Pieces
 from parti_shard.errors import PartiError
 from parti_shard.limits import RouterLimits
 from parti_sidecar.app_api.reply_stream import ReplyStream
 from parti_sidecar.app_api.unary_sends import SendRequest, UnarySends
-from parti_sidecar.http_api import events, queries
-from parti_sidecar.http_api.exchange import HttpRequest, Pieces
 from parti_sidecar.http_api.message_headers import from_http
 from parti_sidecar.http_api.sending import send_options
 

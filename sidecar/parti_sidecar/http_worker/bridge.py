@@ -12,8 +12,8 @@ import asyncio
 from collections import Counter
 
 from parti_http1.health import FAILURES_MAX, POLL_S, HealthCheck
+from parti_server.settings.worker_url import worker_endpoint
 from parti_sidecar.config.settings import SidecarConfig
-from parti_sidecar.config.worker_url import worker_endpoint
 from parti_sidecar.http_worker.attachment import Attachment
 from parti_sidecar.running.sidecar import RunningSidecar
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from urllib.parse import quote_from_bytes
 
+from parti_server.settings.worker_url import WorkerEndpoint
 from parti_shard.ids import PartitionId
 from parti_shard.state_machine.splits import Splits
-from parti_sidecar.config.worker_url import WorkerEndpoint
 
 
 class EpochRequests:

@@ -21,6 +21,7 @@ from itertools import islice
 from google.protobuf.message import DecodeError
 
 from parti_common.net import backoff
+from parti_server.settings.worker_url import worker_endpoint
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.messages.batches import (
     Chunks,
@@ -33,7 +34,6 @@ from parti_shard.messages.batches import (
 from parti_shard.owner.memory import is_format
 from parti_shard.state_machine.splits import Splits
 from parti_sidecar.config.settings import SidecarConfig, WorkerOrder
-from parti_sidecar.config.worker_url import worker_endpoint
 from parti_sidecar.http_api.message_headers import to_http
 from parti_sidecar.http_worker.answers import Answer, Verdict, checked_refusal
 from parti_sidecar.http_worker.requests import EpochRequests

@@ -16,7 +16,7 @@ from prometheus_client.core import (
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 
-from parti_sidecar.http_api.exchange import Handler, HttpRequest, HttpResponse
+from parti_server.http.exchange import Handler, HttpRequest, HttpResponse
 from parti_sidecar.metrics.exposition import (
     HistogramValue,
     MetricDefinition,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from parti_sidecar.http_api.exchange import Handler, HttpRequest, HttpResponse
+from parti_server.http.exchange import Handler, HttpRequest, HttpResponse
 from parti_sidecar.metrics.exposition import Sources
 
 

@@ -17,11 +17,11 @@ from parti_common.logs import event
 from parti_common.streams.frame_stream import WRITE_STALL_MS
 from parti_proto import peer_pb2
 from parti_raft.config import RESERVED_IDS
+from parti_server.settings.kinds import LABEL, BadValueError, DialAddress, Kind, Text
 from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
 from parti_shard.ids import MemberId
 from parti_shard.levels import FIRST_LEVEL
 from parti_shard.senders import SENDER_NAME_BYTES_MAX, given_name, is_sender
-from parti_sidecar.config.kinds import LABEL, BadValueError, DialAddress, Kind, Text
 from parti_sidecar.peer_api.duplicate_identity import DuplicateDetector
 from parti_sidecar.peer_api.handshake import (
     HasHandshake,

@@ -1,4 +1,4 @@
-"""Raises the limit on open files and divides it among the kinds of connections.
+"""Divides the limit on open files among the kinds of connections.
 
 Every connection uses a file descriptor, and a process that runs out cannot write a snapshot and
 exits. If the limit stays low, fewer client connections are accepted, so that the disk and the other
@@ -8,15 +8,12 @@ members always have enough.
 from __future__ import annotations
 
 import logging
-import resource
 
 from parti_common.logs import event
+from parti_server.http.server import CONNECTIONS_MAX, LOCAL_CONNECTIONS_MAX
 from parti_sidecar.config.connections import Connections
-from parti_sidecar.http_api.server import CONNECTIONS_MAX, LOCAL_CONNECTIONS_MAX
 from parti_sidecar.tls.listener import UNAUTHENTICATED_MAX
 
-FILES_WANTED = 65_536
-MACOS_OPEN_MAX = 10_240
 # File descriptors reserved for the disk, logs, the event loop, gRPC's threads, the HTTP port, and
 # links to about 20 other members.
 FILES_RESERVED = 256
@@ -26,21 +23,6 @@ FILES_PER_PROXIED_CALL = 3
 UNAUTHENTICATED_PART = 48
 
 _log = logging.getLogger(__name__)
-
-
-def raise_limit() -> int:
-    """Raise the soft limit as far as the hard limit allows, and return the resulting limit."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft == resource.RLIM_INFINITY:
-        return FILES_WANTED
-    wanted = FILES_WANTED if hard == resource.RLIM_INFINITY else min(FILES_WANTED, hard)
-    if soft < wanted:
-        try:
-            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-        except ValueError:  # macOS reports no hard limit, but enforces one
-            wanted = max(soft, min(wanted, MACOS_OPEN_MAX))
-            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-    return max(soft, wanted)
 
 
 def connections_for(files: int, client_streams_max: int, *, proxied: bool = False) -> Connections:

@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Protocol
 
 from parti_common.net.addresses import split_address
 from parti_common.version import VERSION
+from parti_server.http.server import HttpServer
+from parti_server.open_files import raise_limit
 from parti_shard.member.observer import Observer
 from parti_sidecar.app_api.unary_sends import UnarySends
 from parti_sidecar.config.settings import Role, SidecarConfig
@@ -22,7 +24,6 @@ from parti_sidecar.http_api.kv.routes import kv_routes
 from parti_sidecar.http_api.live.entities import EntitiesSection
 from parti_sidecar.http_api.live.routes import LivePage
 from parti_sidecar.http_api.pages import SidecarView, sidecar_routes
-from parti_sidecar.http_api.server import HttpServer
 from parti_sidecar.kv_api.calls import KvCalls
 from parti_sidecar.kv_api.watches import Watches, history_id_of
 from parti_sidecar.membership.local_membership import LocalMembership
@@ -35,7 +36,6 @@ from parti_sidecar.process.grpc_servers import ApiAddresses, ApiServers, ApiSett
 from parti_sidecar.process.open_files import (
     connections_for,
     http_connections_for,
-    raise_limit,
     unauthenticated_for,
 )
 from parti_sidecar.process.supervisor import Supervisor

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from parti_sidecar.config.kinds import BadValueError
-from parti_sidecar.config.worker_url import UrlPath, WorkerUrl
+from parti_server.settings.kinds import BadValueError
+from parti_server.settings.worker_url import UrlPath, WorkerUrl
 
 
 @pytest.mark.parametrize(

@@ -14,13 +14,13 @@ from parti_common.net.addresses import split_address
 from parti_kv.commands import ANY_REVISION
 from parti_kv.limits import VALUE_BYTES_MAX
 from parti_kv.store import KvStore
+from parti_server.http.exchange import HttpRequest, failure_response
+from parti_server.http.local_callers import why_not_local
+from parti_server.http.server import CONNECTIONS_MAX, HttpServer
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import BY_KEY
 from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
 from parti_sidecar.http_api.data import DataPaths
-from parti_sidecar.http_api.exchange import HttpRequest, failure_response
-from parti_sidecar.http_api.local_callers import why_not_local
-from parti_sidecar.http_api.server import CONNECTIONS_MAX, HttpServer
 from parti_sidecar.kv_api.calls import KvCalls
 from tests.parti_sidecar.driver_harness import drivers
 from tests.support.waiting import until

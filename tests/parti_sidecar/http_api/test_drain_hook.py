@@ -8,8 +8,8 @@ from collections import Counter
 
 import pytest
 
+from parti_server.http.exchange import HttpRequest, HttpResponse
 from parti_sidecar.http_api import drain_hook
-from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
 from tests.parti_operator.virtual_time import now_ms, run_virtual
 
 

@@ -11,10 +11,10 @@ import aiohttp
 import pytest
 
 from parti_common.formats import items
+from parti_server.http.server import HttpServer
 from parti_sidecar.app_api.unary_sends import UnarySends
 from parti_sidecar.http_api.data import DataPaths
 from parti_sidecar.http_api.kv.routes import kv_routes
-from parti_sidecar.http_api.server import HttpServer
 from parti_sidecar.kv_api import watches as watches_module
 from parti_sidecar.kv_api.calls import KvCalls
 from parti_sidecar.kv_api.watches import Watches

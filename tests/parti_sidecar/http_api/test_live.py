@@ -10,11 +10,11 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from parti_proto import admin_pb2
+from parti_server.http.exchange import HttpRequest, HttpResponse
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.state_machine.commands import Cause, Split
 from parti_shard.state_machine.history import Change, PartitionChange
 from parti_sidecar.config.settings import PageControls, SidecarConfig
-from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
 from parti_sidecar.http_api.live.cluster_page import ClusterPage
 from parti_sidecar.http_api.live.moves import LastMoves
 from parti_sidecar.http_api.live.partition_map import partition_map

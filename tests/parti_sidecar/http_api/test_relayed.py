@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from parti_sidecar.http_api.local_callers import is_relayed
+from parti_server.http.local_callers import is_relayed
 
 POD = "192.0.2.10"
 PORT = 5103

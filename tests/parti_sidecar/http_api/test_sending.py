@@ -9,10 +9,11 @@ from unittest.mock import Mock
 import pytest
 
 from parti_proto import app_pb2
+from parti_server.http import connection
+from parti_server.http.server import CONNECTIONS_MAX, LOCAL_CONNECTIONS_MAX, HttpServer
 from parti_sidecar.config.connections import Connections
-from parti_sidecar.http_api import batches, connection
+from parti_sidecar.http_api import batches
 from parti_sidecar.http_api.message_headers import to_http
-from parti_sidecar.http_api.server import CONNECTIONS_MAX, LOCAL_CONNECTIONS_MAX, HttpServer
 from parti_sidecar.process.open_files import connections_for, http_connections_for
 from tests.parti_sidecar.http_rig import running
 from tests.support.waiting import until

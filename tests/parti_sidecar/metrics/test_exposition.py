@@ -12,14 +12,14 @@ from msgspec.structs import replace
 from prometheus_client import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
+from parti_server.http.exchange import HttpRequest
+from parti_server.http.server import HttpServer
 from parti_shard.errors import Reason
 from parti_shard.ids import Epoch, LogIndex, MemberId, PartitionId, SessionId
 from parti_shard.member.router import RouterStats
 from parti_shard.state_machine.commands import Cause
 from parti_shard.state_machine.history import Change, PartitionChange
 from parti_shard.state_machine.table import Phase, Table
-from parti_sidecar.http_api.exchange import HttpRequest
-from parti_sidecar.http_api.server import HttpServer
 from parti_sidecar.metrics import prometheus
 from parti_sidecar.metrics.catalog import CATALOG
 from parti_sidecar.metrics.exposition import (

@@ -13,8 +13,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import pytest
 
 from parti_gateway import limits
+from parti_server.open_files import raise_limit
 from parti_sidecar.gateway_main import FILES_RESERVED
-from parti_sidecar.process.open_files import raise_limit
 from tests.parti_gateway.wire import request
 from tests.process.gateway.harness import (
     CARTS,

@@ -24,8 +24,8 @@ from parti_cli.dev.cluster import DevCluster
 from parti_cli.dev.state import Addresses
 from parti_common.net.grpc_transport import Purpose, open_channel
 from parti_proto import app_pb2, app_pb2_grpc
-from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
-from parti_sidecar.http_api.server import HttpServer
+from parti_server.http.exchange import HttpRequest, HttpResponse
+from parti_server.http.server import HttpServer
 from tests.manual.pages import ROOT, blocks
 from tests.process.harness import WAIT_S, eventually
 from tests.process.watching.collector import Collector, running_collector

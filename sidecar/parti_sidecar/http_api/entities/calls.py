@@ -5,21 +5,21 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from parti_shard.errors import Failure, PartiError
-from parti_sidecar.app_api.unary_sends import Outcome, UnarySends
-from parti_sidecar.http_api import queries
-from parti_sidecar.http_api.data import DataPaths
-from parti_sidecar.http_api.entities import outcomes
-from parti_sidecar.http_api.entities.requests import DEPTH_MAX, PATH, read_call
-from parti_sidecar.http_api.entities.sent_call import SentCall
-from parti_sidecar.http_api.entities.streams import stream_call
-from parti_sidecar.http_api.exchange import (
+from parti_server.http import queries
+from parti_server.http.exchange import (
     ByAccept,
     HttpRequest,
     MixedRoutes,
     Pieces,
     Respond,
 )
+from parti_shard.errors import Failure, PartiError
+from parti_sidecar.app_api.unary_sends import Outcome, UnarySends
+from parti_sidecar.http_api.data import DataPaths
+from parti_sidecar.http_api.entities import outcomes
+from parti_sidecar.http_api.entities.requests import DEPTH_MAX, PATH, read_call
+from parti_sidecar.http_api.entities.sent_call import SentCall
+from parti_sidecar.http_api.entities.streams import stream_call
 
 _WRONG_PATH = outcomes.not_found(f"the path must have the form {PATH}Kind/method")
 

@@ -14,9 +14,9 @@ from msgspec import Raw
 from parti_common.clocks import wall_clock_unix_ms
 from parti_common.formats.entity_calls import CANCEL_SUFFIX, ROUTE_HEADER
 from parti_proto import app_pb2
+from parti_server.http import queries
+from parti_server.http.exchange import HttpRequest
 from parti_shard.errors import Reason, refuse
-from parti_sidecar.http_api import queries
-from parti_sidecar.http_api.exchange import HttpRequest
 from parti_sidecar.http_api.message_headers import from_http
 from parti_sidecar.http_api.sending import TIMEOUT_MS_MAX
 

@@ -15,14 +15,14 @@ from typing import Final
 from msgspec import Raw
 
 from parti_common.entities.event_ids import Event, EventIds
+from parti_server.http import events
+from parti_server.http.exchange import Pieces
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_sidecar.app_api.reply_stream import ReplyStream
 from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
-from parti_sidecar.http_api import events
 from parti_sidecar.http_api.entities import outcomes
 from parti_sidecar.http_api.entities.requests import EntityCall
 from parti_sidecar.http_api.entities.sent_call import SentCall
-from parti_sidecar.http_api.exchange import Pieces
 
 _NO_LINE_BREAKS: Final = bytes.maketrans(b"\r\n", b"  ")  # JSON has them only between tokens
 _MOVED: Final = Failure(Reason.WORKER_LOST, Executed.UNKNOWN, "the entity moved: subscribe again")

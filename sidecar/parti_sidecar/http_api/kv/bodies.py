@@ -8,8 +8,8 @@ from typing import TypeVar
 
 import msgspec
 
+from parti_server.http.exchange import HttpRequest, HttpResponse
 from parti_shard.errors import Reason, refuse
-from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
 
 T = TypeVar("T")
 

@@ -12,11 +12,11 @@ import msgspec
 from parti_common.formats import items
 from parti_kv.commands import Op
 from parti_kv.txn import Action, Txn, TxnOp, read_txn_result
+from parti_server.http.exchange import HttpRequest, HttpResponse, json_response
+from parti_server.http.queries import Query, required
 from parti_shard.errors import Reason, refuse
-from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse, json_response
 from parti_sidecar.http_api.kv.bodies import ok, read_json
 from parti_sidecar.http_api.kv.keys import page_of
-from parti_sidecar.http_api.queries import Query, required
 from parti_sidecar.http_api.store import store_timeout_ms
 from parti_sidecar.kv_api.calls import KvCalls, Write
 

@@ -11,10 +11,10 @@ from parti_kv.limits import RANGE_ITEMS_MAX
 from parti_kv.store import KvStore
 from parti_kv.txn import Action, Compare, Relation, Target, Txn, TxnOp, read_txn_result
 from parti_kv.values import KeyRecord, Page
+from parti_server.http.exchange import HttpRequest, HttpResponse
+from parti_server.http.queries import Query, as_bytes, flag, number
 from parti_shard.errors import Reason, refuse
-from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
 from parti_sidecar.http_api.kv.bodies import bytes_field, either, ok, read_json
-from parti_sidecar.http_api.queries import Query, as_bytes, flag, number
 from parti_sidecar.http_api.store import store_timeout_ms
 from parti_sidecar.kv_api.calls import KvCalls, Write
 

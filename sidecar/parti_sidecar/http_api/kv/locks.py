@@ -16,13 +16,13 @@ from parti_kv.commands import ANY_REVISION, IF_FREE, Op
 from parti_kv.limits import SESSION_TTL_MS_MAX, SESSION_TTL_MS_MIN
 from parti_kv.store import KvStore
 from parti_kv.values import LockView, SessionId, Status
+from parti_server.http.events import event
+from parti_server.http.exchange import HttpRequest, HttpResponse, Pieces
+from parti_server.http.queries import Query, as_bytes, number, required
 from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.leases.lease import holder_term_ms
-from parti_sidecar.http_api.events import event
-from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse, Pieces
 from parti_sidecar.http_api.kv.bodies import bytes_field, ok
 from parti_sidecar.http_api.kv.watches import event_stream
-from parti_sidecar.http_api.queries import Query, as_bytes, number, required
 from parti_sidecar.http_api.store import store_timeout_ms
 from parti_sidecar.kv_api.calls import KvCalls, Once, Write, checked_key
 from parti_sidecar.kv_api.watches import Watches, within

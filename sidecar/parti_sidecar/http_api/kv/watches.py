@@ -11,11 +11,11 @@ from contextlib import aclosing
 
 from parti_kv.store import KvStore
 from parti_kv.values import Change, Revision
+from parti_server.http.events import error_event, event, opening
+from parti_server.http.exchange import HttpRequest, Pieces
+from parti_server.http.queries import Query, as_bytes, number
 from parti_shard.errors import PartiError
-from parti_sidecar.http_api.events import error_event, event, opening
-from parti_sidecar.http_api.exchange import HttpRequest, Pieces
 from parti_sidecar.http_api.kv.bodies import bytes_field
-from parti_sidecar.http_api.queries import Query, as_bytes, number
 from parti_sidecar.kv_api.watches import Watches, changes_after, within
 
 

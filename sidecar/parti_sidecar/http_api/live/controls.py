@@ -15,9 +15,9 @@ from google.protobuf.message import Message
 
 from parti_common.logs import event
 from parti_proto import admin_pb2
+from parti_server.http.exchange import HttpRequest, HttpResponse, json_response
+from parti_server.http.local_callers import why_not_local
 from parti_shard.errors import Executed, PartiError
-from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse, json_response
-from parti_sidecar.http_api.local_callers import why_not_local
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 from parti_sidecar.running.sidecar import RunningSidecar
 

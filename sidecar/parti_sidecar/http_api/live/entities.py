@@ -16,18 +16,18 @@ from urllib.parse import quote, urlencode
 import msgspec
 
 from parti_common.logs import event
-from parti_shard.errors import Failure, PartiError
-from parti_shard.ids import BY_KEY
-from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
-from parti_sidecar.http_api.entities import outcomes
-from parti_sidecar.http_api.entities.requests import PATH
-from parti_sidecar.http_api.exchange import (
+from parti_server.http.exchange import (
     Direct,
     HttpRequest,
     HttpResponse,
     Routes,
     json_response,
 )
+from parti_shard.errors import Failure, PartiError
+from parti_shard.ids import BY_KEY
+from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
+from parti_sidecar.http_api.entities import outcomes
+from parti_sidecar.http_api.entities.requests import PATH
 from parti_sidecar.http_api.live.controls import CONTROLS_OFF, why_not_own_page
 
 TIMEOUT_MS: Final = 10_000

@@ -15,16 +15,16 @@ from typing import Final
 
 from parti_common.clocks import wall_clock_unix_ms
 from parti_proto import admin_pb2
+from parti_server.http.events import opening
+from parti_server.http.exchange import Handler, HttpRequest, HttpResponse, Pieces, Routes
+from parti_server.http.local_callers import why_not_local
 from parti_shard.errors import PartiError
 from parti_sidecar.app_api.table_messages import table_of
-from parti_sidecar.http_api.events import opening
-from parti_sidecar.http_api.exchange import Handler, HttpRequest, HttpResponse, Pieces, Routes
 from parti_sidecar.http_api.live.cluster_page import ClusterPage
 from parti_sidecar.http_api.live.controls import Controls
 from parti_sidecar.http_api.live.markup import asset, parts
 from parti_sidecar.http_api.live.moves import LastMoves
 from parti_sidecar.http_api.live.partition_map import partition_map
-from parti_sidecar.http_api.local_callers import why_not_local
 from parti_sidecar.running.sidecar import RunningSidecar
 from parti_sidecar.traffic.survey import Survey
 

@@ -9,9 +9,9 @@ from contextlib import asynccontextmanager
 import pytest
 
 from parti_common.net.addresses import split_address
-from parti_sidecar.http_api import connection, events
-from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse, Pieces, Streaming
-from parti_sidecar.http_api.server import HttpServer
+from parti_server.http import connection, events
+from parti_server.http.exchange import HttpRequest, HttpResponse, Pieces, Streaming
+from parti_server.http.server import HttpServer
 
 REQUEST = b"GET /events HTTP/1.1\r\nHost: x\r\n\r\n"
 

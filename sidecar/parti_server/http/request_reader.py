@@ -11,14 +11,13 @@ from collections import deque
 from collections.abc import Callable
 from http import HTTPStatus
 
-from parti_shard.errors import Executed, Failure, Reason
-from parti_sidecar.http_api.exchange import (
+from parti_server.http.exchange import (
     HttpRequest,
     HttpResponse,
     failure_response,
     plain_response,
 )
-from parti_sidecar.http_api.request_head import (
+from parti_server.http.request_head import (
     CHUNKED,
     Head,
     MalformedError,
@@ -27,6 +26,7 @@ from parti_sidecar.http_api.request_head import (
     members,
     parse_head,
 )
+from parti_shard.errors import Executed, Failure, Reason
 
 HEAD_BYTES_MAX = 16 << 10  # limit for an incomplete head, chunk size line or trailer block
 # Matches the end of a request head, also from scripts that end lines with LF alone.

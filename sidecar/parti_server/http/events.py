@@ -11,8 +11,8 @@ from http import HTTPStatus
 
 import msgspec
 
+from parti_server.http.exchange import HttpResponse, failure_fields
 from parti_shard.errors import Failure
-from parti_sidecar.http_api.exchange import HttpResponse, failure_fields
 
 EVENT_STREAM = "text/event-stream"
 # The server writes this comment at this interval, so that clients do not time out on silence.

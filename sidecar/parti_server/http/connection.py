@@ -17,17 +17,17 @@ from enum import IntEnum, auto
 from http import HTTPStatus
 from typing import Any, Protocol, cast
 
-from parti_shard.errors import Executed, Failure, Reason
-from parti_sidecar.http_api.events import KEEP_ALIVE, KEEP_ALIVE_S
-from parti_sidecar.http_api.exchange import (
+from parti_server.http.events import KEEP_ALIVE, KEEP_ALIVE_S
+from parti_server.http.exchange import (
     HttpRequest,
     HttpResponse,
     Pieces,
     failure_response,
     plain_response,
 )
-from parti_sidecar.http_api.local_callers import is_loopback, is_relayed
-from parti_sidecar.http_api.request_reader import HEAD_BYTES_MAX, RequestReader
+from parti_server.http.local_callers import is_loopback, is_relayed
+from parti_server.http.request_reader import HEAD_BYTES_MAX, RequestReader
+from parti_shard.errors import Executed, Failure, Reason
 
 # The time to receive a request, and how long a new connection may stay silent.
 REQUEST_TIMEOUT_S = 10.0

@@ -12,11 +12,11 @@ from contextlib import asynccontextmanager
 import pytest
 
 from parti_common.net.addresses import split_address
-from parti_sidecar.http_api import connection as http_connection
-from parti_sidecar.http_api import server as http
-from parti_sidecar.http_api.exchange import HttpRequest, HttpResponse
+from parti_server.http import connection as http_connection
+from parti_server.http import server as http
+from parti_server.http.exchange import HttpRequest, HttpResponse
+from parti_server.http.server import HttpBindError, HttpServer
 from parti_sidecar.http_api.pages import ClusterPage, MemberRow, sidecar_routes
-from parti_sidecar.http_api.server import HttpBindError, HttpServer
 
 DEADLINE_S = 5.0
 LARGE_BYTES = 64 << 20

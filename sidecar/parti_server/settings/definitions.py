@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from parti_sidecar.config.kinds import Kind
+from parti_server.settings.kinds import Kind
 
 
 class Setting(msgspec.Struct, frozen=True):

@@ -6,7 +6,7 @@ from functools import lru_cache
 from ipaddress import IPv6Address, ip_address
 from urllib.parse import urlsplit
 
-from parti_sidecar.http_api.exchange import HttpRequest
+from parti_server.http.exchange import HttpRequest
 
 _ISTIO_INBOUND = ("127.0.0.6", "::ffff:127.0.0.6")
 

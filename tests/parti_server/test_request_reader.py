@@ -9,7 +9,7 @@ from itertools import pairwise
 import h11
 import pytest
 
-from parti_sidecar.http_api.request_reader import HEAD_BYTES_MAX, RequestReader
+from parti_server.http.request_reader import HEAD_BYTES_MAX, RequestReader
 
 POST = b"POST /v1/send?key=a HTTP/1.1\r\nHost: x\r\n"
 CHUNKS = POST + b"Transfer-Encoding: Chunked\r\n\r\n"

@@ -12,7 +12,7 @@ import msgspec
 
 from parti_common.text.user_input import bare
 from parti_http1.dialling import Endpoint
-from parti_sidecar.config.kinds import BadValueError, SocketPath, host_and_port
+from parti_server.settings.kinds import BadValueError, SocketPath, host_and_port
 
 MESSAGES_PATH = "/messages"
 PATH_BYTES_MAX = 1_024

@@ -25,9 +25,9 @@ from typing import Any
 from parti_common.logs import event
 from parti_common.net.addresses import join_address, split_address
 from parti_common.net.listening_sockets import listening_socket, stop_listening
-from parti_sidecar.http_api.connection import OTHER_ROUTE, REQUEST_TIMEOUT_S, Callers, Connection
-from parti_sidecar.http_api.events import EVENT_STREAM
-from parti_sidecar.http_api.exchange import (
+from parti_server.http.connection import OTHER_ROUTE, REQUEST_TIMEOUT_S, Callers, Connection
+from parti_server.http.events import EVENT_STREAM
+from parti_server.http.exchange import (
     ByAccept,
     Direct,
     HttpRequest,

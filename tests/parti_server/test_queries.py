@@ -2,7 +2,7 @@
 
 import pytest
 
-from parti_sidecar.http_api.queries import flag, parse_query
+from parti_server.http.queries import flag, parse_query
 
 
 @pytest.mark.parametrize(("on", "off"), [("True", "false"), ("YES", "no"), ("on", "off"), (1, 0)])

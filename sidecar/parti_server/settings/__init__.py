@@ -1,0 +1,1 @@
+"""Defines settings, and parses their values. Each program lists its own settings."""
