@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 import zlib
 
@@ -10,6 +11,7 @@ import pytest
 import parti
 from parti.entities._runtime.database_check import KEY
 from parti.entities.stores import Fence, Saved
+from parti.entities.stores.postgres import PostgresStore
 from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
 from parti.testing import FakeSidecar
@@ -48,6 +50,40 @@ async def test_a_second_database_is_rejected_until_the_record_is_deleted(box, ca
     await box.client.kv.delete(KEY)
     async with parti.EntityWorker(Log, store=MemoryStore(), address=box.sidecar.address):
         assert await box.entity(Log, "a").add() == 1
+
+
+@pytest.mark.process
+async def test_databases_from_a_dump_of_the_schema_get_different_ids(postgres):
+    ids = []
+    for _ in range(2):
+        store = await _store_without_an_id(postgres)
+        ids.append({*await asyncio.gather(*(store.identity("c") for _ in range(3)))})
+        await store.close()
+    assert [len(each) for each in ids] == [1, 1]
+    assert ids[0] != ids[1]
+
+
+@pytest.mark.process
+async def test_the_record_of_a_missing_id_is_replaced_only_for_a_database_that_had_none(postgres):
+    async with FakeSidecar(partitions=1) as sidecar, parti.Client(sidecar.address) as client:
+        await client.kv.put(KEY, "None")  # as a worker of 0.4 did
+        async with parti.EntityWorker(Log, store=MemoryStore(), address=sidecar.address) as other:
+            await until(lambda: other.counts.callback_failures or other.partitions)
+            assert not other.partitions
+        store = await _store_without_an_id(postgres)
+        async with parti.EntityWorker(Log, store=store, address=sidecar.address):
+            assert await client.entity(Log, "a").add() == 1
+            assert (await client.kv.get(KEY)).value.decode() == await store.identity("c")
+        await store.close()
+
+
+async def _store_without_an_id(postgres):
+    url = postgres.fresh_url()
+    first = PostgresStore(url)
+    await first.kinds()  # creates the tables
+    await first.close()
+    postgres.sql(f"DELETE FROM {url.rpartition('=')[2]}.parti_database")
+    return PostgresStore(url)
 
 
 async def test_the_database_of_another_cluster_is_not_recorded(store):

@@ -12,8 +12,11 @@ from typing import Final
 from parti._client import Client
 from parti._errors import PartiError, Reason
 from parti.entities._runtime.common import Common
+from parti.entities.stores._interface import LATE_IDENTITY
 
 KEY: Final = "parti/entities/database"
+# What releases up to 0.4 recorded for a database that had no id.
+_NO_IDENTITY: Final = b"None"
 
 
 class DatabaseCheck:
@@ -40,6 +43,10 @@ class DatabaseCheck:
             if record:
                 await self._record(client, own)
             entry = await client.kv.get(KEY)
+            if entry is not None and entry.value == _NO_IDENTITY and own.startswith(LATE_IDENTITY):
+                # Replace it at once, because older workers now read the new id as well.
+                await client.kv.cas(KEY, own, expect=entry.revision)
+                entry = await client.kv.get(KEY)
         self.unconfirmed = entry is None or entry.value != own.encode()
         if entry is None or not self.unconfirmed:
             return ""

@@ -9,10 +9,13 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 EntityId = tuple[str, str]  # kind, key
 DueId = tuple[str, str, str]  # kind, key, name
+
+# Begins the id of a database whose tables were created without one.
+LATE_IDENTITY: Final = "late-"
 
 
 class StoreRefusedError(Exception):

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 
 from parti.entities.stores._interface import (
+    LATE_IDENTITY,
     Due,
     EntityId,
     Fence,
@@ -25,6 +26,8 @@ __all__ = ["PostgresStore"]
 
 _CONNECTIONS_MAX: Final = 4
 _IDENTITY: Final = "SELECT {}.parti_identity($1)"
+_ADD_IDENTITY: Final = """INSERT INTO {}.parti_database SELECT 1, $2::text || gen_random_uuid()
+WHERE $1::text NOTNULL ON CONFLICT DO NOTHING"""
 _TAKE: Final = "CALL {}.parti_run_take($1, $2, $3, $4, $5, $6, NULL, NULL, NULL)"
 _COMMIT: Final = f"CALL {{}}.parti_run_commit({', '.join(f'${n}' for n in range(1, 25))}, NULL)"
 _DUE: Final = "SELECT * FROM {}.parti_due_rows($1, $2, $3, $4, $5, $6, $7, $8, $9)"
@@ -53,6 +56,9 @@ class PostgresStore:
     async def identity(self, cluster_id: str) -> str:
         self._cluster_id = cluster_id
         ((identity,),) = await self._fetch(_IDENTITY)
+        if identity is None:  # the tables come from a dump of the schema, without its rows
+            await self._fetch(_ADD_IDENTITY, LATE_IDENTITY)
+            ((identity,),) = await self._fetch(_IDENTITY)
         if self._identity[1] in ("", self._url):
             self._identity = (str(identity), self._url)
         return str(identity)
