@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import secrets
 from collections.abc import Callable
 from functools import partial
 from typing import TypeAlias
@@ -28,6 +29,7 @@ from parti_sidecar.kv_api.messages import (
     watch_reply,
 )
 from parti_sidecar.kv_api.stream import KvStream
+from parti_sidecar.kv_api.unnumbered import UnnumberedWrites
 from parti_sidecar.kv_api.watches import Watches, changes_after, within
 from parti_sidecar.rpc.deadlines import timeout_ms_of
 from parti_sidecar.rpc.large_replies import LargeReplies
@@ -52,6 +54,7 @@ class KvService:
         self._sidecar = sidecar
         self._meter = meter
         self._calls = KvCalls(sidecar)
+        self._unnumbered = UnnumberedWrites()
         self._watchers = Watches(sidecar, history_id)
         self._reads = LargeReplies(UNREAD_READS_BYTES_MAX, "unread replies")
         self._watches = LargeReplies(UNREAD_WATCHES_BYTES_MAX, "unread replies of watches")
@@ -129,6 +132,8 @@ class KvService:
         return txn_reply(written.result, written.revision)
 
     async def _write(self, write: Write, once: kv_pb2.KvOnce, context: Context) -> Written:
+        if once.session and not once.seq:
+            self._unnumbered.check(self._calls.store(), SessionId(once.session), write)
         return await self._calls.write(write, _timeout_ms(context), once_of(once))
 
     # --- sessions --------------------------------------------------------------------------------
@@ -137,9 +142,8 @@ class KvService:
         self, request: kv_pb2.KvOpenSessionRequest, context: Context
     ) -> kv_pb2.KvOpenSessionReply:
         """Open a client session."""
-        session = await self._calls.open_session(
-            request.nonce, request.ttl_ms, _timeout_ms(context)
-        )
+        nonce = request.nonce or secrets.randbits(64)  # clients that send none share no session
+        session = await self._calls.open_session(nonce, request.ttl_ms, _timeout_ms(context))
         return kv_pb2.KvOpenSessionReply(session=session)
 
     async def keep_alive(

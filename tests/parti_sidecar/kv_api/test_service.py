@@ -106,6 +106,30 @@ async def test_conditions(bench: Bench) -> None:
     assert (await bench.client.open("KV.Delete", wrong)).compare_failed
 
 
+async def test_clients_that_send_no_nonce_get_sessions_of_their_own(bench: Bench) -> None:
+    request = kv_pb2.KvOpenSessionRequest(ttl_ms=20_000)
+    first, second = [await bench.client.open("KV.OpenSession", request) for _ in range(2)]
+    assert first.session != second.session
+
+
+@pytest.mark.parametrize("through_this_service", [True, False])
+async def test_a_second_write_without_a_seq_is_refused(
+    bench: Bench, *, through_this_service: bool
+) -> None:
+    session = await bench.session()
+    if through_this_service:
+        first = await bench.put(b"a", b"1", once=once(session, 0))
+        assert await bench.put(b"a", b"1", once=once(session, 0)) == first
+    else:
+        call = await bench.stream()
+        await call.write(kv_pb2.KvFrame(session=session, seq=[0], key=[b"a"]))
+        await call.read()
+    with pytest.raises(grpc.aio.AioRpcError, match="used seq 0") as refused:
+        await bench.put(b"b", b"2", once=once(session, 0))
+    assert refused.value.code() is grpc.StatusCode.INVALID_ARGUMENT
+    assert (await bench.put(b"b", b"2", once=once(session, 1))).revision == 2
+
+
 async def test_a_retried_write_counts_once(bench: Bench) -> None:
     session = await bench.session()
     first = await bench.put(b"k", b"1", once=once(session, 1))
