@@ -29,14 +29,18 @@ class ExitCode(IntEnum):
 
 
 class CliError(Exception):
-    """A command failed. `hint` tells the user how to fix it."""
+    """A command failed. `hint` tells the user how to fix it.
+
+    Line breaks in the message are shown as escapes, unless it is `multiline`.
+    """
 
     exit_code = ExitCode.FAILED
 
-    def __init__(self, message: str, *, hint: str = "") -> None:
+    def __init__(self, message: str, *, hint: str = "", multiline: bool = False) -> None:
         super().__init__(message)
         self.message = message
         self.hint = hint
+        self.multiline = multiline
 
     def __str__(self) -> str:
         return f"{self.message}\n{self.hint}" if self.hint else self.message

@@ -100,9 +100,7 @@ class LazyGroup(click.Group):
         try:
             return super().invoke(ctx)
         except CliError as error:
-            click.echo(f"parti: {error.message}", err=True)
-            if error.hint:
-                click.echo(error.hint, err=True)
+            output.failure("parti", error)
             ctx.exit(error.exit_code)
         except UnicodeEncodeError as error:
             if error.reason != "surrogates not allowed":
@@ -110,7 +108,7 @@ class LazyGroup(click.Group):
             # A text argument is not valid UTF-8. (Keys and values are bytes and never get here.)
             raise click.UsageError(f"{error.object!a} is not UTF-8", ctx) from None
         except KeyboardInterrupt:
-            click.echo(err=True)  # start a new line after the ^C
+            output.note("")  # start a new line after the ^C
             ctx.exit(ExitCode.INTERRUPTED)
 
 
@@ -142,9 +140,7 @@ def main() -> None:
     except SystemExit as ended:
         dashes = [argument for argument in sys.argv[1:] if has_typeset_dash(argument)]
         if ended.code == ExitCode.USAGE and dashes:
-            click.echo(
-                f"{dashes[0]} begins with a typographic dash: retype it with hyphens", err=True
-            )
+            output.note(f"{dashes[0]} begins with a typographic dash: retype it with hyphens")
         raise
 
 

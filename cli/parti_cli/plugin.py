@@ -66,9 +66,7 @@ class _Plugin(click.Group):
         try:
             return super().invoke(ctx)
         except CliError as error:
-            click.echo(f"kubectl parti: {error.message}", err=True)
-            if error.hint:
-                click.echo(error.hint, err=True)
+            output.failure("kubectl parti", error)
             ctx.exit(error.exit_code)
 
 
@@ -115,8 +113,8 @@ def status(kubectl: Kubectl, name: str) -> None:
         ]
     )
     for warning in known.get("warnings", []):
-        click.echo(f"warning: {warning}")
-    click.echo()
+        output.echo(f"warning: {warning}")
+    output.echo()
     output.table(
         ("condition", "status", "reason", "message"),
         [
@@ -124,7 +122,7 @@ def status(kubectl: Kubectl, name: str) -> None:
             for each in known.get("conditions", [])
         ],
     )
-    click.echo()
+    output.echo()
     output.table(
         ("member", "role", "ready", "owns", "lag", "version", "zone"),
         [_member_row(each, known.get("leader")) for each in known.get("members", [])],
@@ -163,7 +161,7 @@ def wait(kubectl: Kubectl, name: str, timeout_s: float) -> None:
     Fails at once if the cluster is paused or its spec is refused.
     """
     wait_for_rollout(kubectl, name, timeout_s)
-    click.echo(f"particluster/{name} is rolled out")
+    output.echo(f"particluster/{name} is rolled out")
 
 
 @plugin.command()
@@ -259,7 +257,7 @@ def restore(kubectl: Kubectl, name: str, file: str, *, yes: bool, **options: Any
     An existing NAME is deleted first, with its members' disks.
     """
     restore_cluster(kubectl, name, file, ask=not yes, **options)
-    click.echo(f"particluster/{name} is restored")
+    output.echo(f"particluster/{name} is restored")
     output.note(f"If it has entities, transfer their database: kubectl parti entities {name} adopt")
 
 
@@ -288,7 +286,7 @@ def _forwarding(command: str, text: str) -> click.Command:
         elif not {"-h", "--help"}.isdisjoint((name, *rest)):
             _run(command, [*rest, "--help"] if command in _FORWARDED_TO_APP_API else ["--help"])
             if command == "entities" and {"-h", "--help"}.issuperset(rest):
-                click.echo("  adopt            Transfer the entities' database to this cluster.")
+                output.echo("  adopt            Transfer the entities' database to this cluster.")
         elif name.startswith("-"):  # kubectl would parse the name as one of its options
             usage = f"kubectl parti {command} NAME {name} ..."
             raise UsageError(f"the name of the PartiCluster comes before {name}: `{usage}`")

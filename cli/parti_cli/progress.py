@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from parti_cli import output
+from parti_common.text.escapes import visible
 
 __all__ = ["countdown", "progress_bar"]
 
@@ -26,7 +27,7 @@ def progress_bar() -> Iterator[Callable[[str, int, int], None]]:
     with Progress(*columns, console=console, transient=True, redirect_stdout=False) as bar:
         task = bar.add_task("", total=None)
         yield lambda text, done, total: bar.update(
-            task, description=text, completed=done, total=total
+            task, description=visible(text), completed=done, total=total
         )
 
 

@@ -50,7 +50,7 @@ async def test_keys_and_reminders_are_listed_page_by_page(box, monkeypatch):
     of_one = await rows(box, "reminders", "Log", "b")
     assert [(x["key"], x["name"], x["args"]) for x in of_one] == [("b", n, ["line"]) for n in "123"]
     limited = await run(box, "list", "Log", "--limit", "3")
-    assert limited.stdout.splitlines() == ["a", "b", '"b\\u001b[2J"']
+    assert limited.stdout.splitlines() == ["a", "b", r"b\x1b[2J"]
     assert "more than 3" in limited.stderr
 
 

@@ -139,12 +139,12 @@ def move(settings: Settings, partition: int, target: str) -> None:
             }
         )
     elif found is None:
-        click.echo(f"partition {partition} is placed automatically again")
+        output.echo(f"partition {partition} is placed automatically again")
     elif found.ready:
-        click.echo(f"partition {partition} moves to {found.name} and stays there")
+        output.echo(f"partition {partition} moves to {found.name} and stays there")
     else:
         text = f"is pinned to {found.name} and moves once {found.name} has a worker"
-        click.echo(f"partition {partition} {text}")
+        output.echo(f"partition {partition} {text}")
 
 
 @click.command("transfer-leader")
@@ -163,7 +163,7 @@ def transfer_leader(settings: Settings, member: str | None) -> None:
     if settings.as_json:
         output.document({"leader": format_id(leader), "leader_name": names.get(leader)})
     else:
-        click.echo(f"{named(leader, names)} is the leader")
+        output.echo(f"{named(leader, names)} is the leader")
 
 
 def _set_intent(admin: AdminConnection, found: admin_pb2.Member, intent: admin_pb2.Intent) -> None:
@@ -178,7 +178,7 @@ def _report(
         member_id = format_id(found.member_id)
         output.document({"member_id": member_id, "name": found.name, "intent": intent, **others})
     else:
-        click.echo(f"{found.name} {text}")
+        output.echo(f"{found.name} {text}")
 
 
 def _wait_until_empty(admin: AdminConnection, found: admin_pb2.Member, timeout_s: float) -> None:

@@ -226,7 +226,7 @@ def add(cluster: DevCluster) -> None:
     with _suggest_status_on_interrupt(cluster):
         _note_missing_quorum(cluster)
         name = cluster.add()
-    click.echo(name)
+    output.echo(name)
     _fail_if_workers_exited(cluster, cluster.workers_ended([name]))
 
 
@@ -238,7 +238,7 @@ def remove(cluster: DevCluster, member: str) -> None:
     with _suggest_status_on_interrupt(cluster):
         _note_missing_quorum(cluster, member)
         cluster.remove(member, STOP_TIMEOUT_S + extra_stop_s(cluster.files))
-    click.echo(f"{member} is gone")
+    output.echo(f"{member} is gone")
 
 
 @dev.command()
@@ -249,7 +249,7 @@ def kill(cluster: DevCluster, member: str, part: str | None) -> None:
     """Kill -9 MEMBER, as if its machine had died."""
     cluster.kill(member, _part(part))
     back = cluster.files.command("restart", member)
-    click.echo(f"{_named(member, part)} is dead; `{back}` brings it back")
+    output.echo(f"{_named(member, part)} is dead; `{back}` brings it back")
 
 
 @dev.command()
@@ -264,7 +264,7 @@ def pause(cluster: DevCluster, member: str, part: str | None) -> None:
     """
     cluster.pause(member, _part(part))
     back = cluster.files.command("resume", member)
-    click.echo(f"{_named(member, part)} is frozen; `{back}` resumes it")
+    output.echo(f"{_named(member, part)} is frozen; `{back}` resumes it")
 
 
 @dev.command()
@@ -274,7 +274,7 @@ def pause(cluster: DevCluster, member: str, part: str | None) -> None:
 def resume(cluster: DevCluster, member: str, part: str | None) -> None:
     """Resume a frozen MEMBER (SIGCONT)."""
     cluster.resume(member, _part(part))
-    click.echo(f"{_named(member, part)} is resumed")
+    output.echo(f"{_named(member, part)} is resumed")
 
 
 @dev.command()
@@ -286,7 +286,7 @@ def stop(cluster: DevCluster, member: str) -> None:
         _note_missing_quorum(cluster, member)
         cluster.stop_gracefully(member, STOP_TIMEOUT_S + extra_stop_s(cluster.files))
     back = cluster.files.command("restart", member)
-    click.echo(f"{member} has stopped; `{back}` brings it back")
+    output.echo(f"{member} has stopped; `{back}` brings it back")
 
 
 @dev.command()
@@ -365,13 +365,13 @@ def down(cluster: DevCluster, *, wipe: bool) -> None:
     files = cluster.files
     if wipe and not files.exists() and files.has_remains():
         files.wipe()
-        click.echo(f"deleted what the last cluster left in {files.directory}")
+        output.echo(f"deleted what the last cluster left in {files.directory}")
         return
     names = [member.name for member in cluster.members()]
     cluster.close()
     if wipe:
         files.wipe()
-    click.echo(f"stopped {', '.join(names)}")
+    output.echo(f"stopped {', '.join(names)}")
 
 
 @dev.command(context_settings={"allow_interspersed_args": False})
@@ -438,7 +438,7 @@ def _fail_if_workers_exited(cluster: DevCluster, names: Sequence[str]) -> None:
     for name in names:
         logs_command = cluster.files.command("logs", f"{name} --part worker")
         output.note(f"the worker of {name} has exited: see `{logs_command}`")
-    output.note(log_tail(cluster.files.log(names[0], Part.WORKER)))
+    output.note(log_tail(cluster.files.log(names[0], Part.WORKER)), multiline=True)
     output.note(f"`{cluster.files.command('reload')}` starts the workers again.")
     click.get_current_context().exit(ExitCode.FAILED)
 

@@ -20,6 +20,7 @@ from parti_cli.params.numbers import Whole
 from parti_cli.params.options import Settings, app_options
 from parti_common.entities.attempts import Attempts, Failure, failure_in
 from parti_common.formats.entity_calls import REPAIR_PREFIX, ROUTE_HEADER
+from parti_common.text.escapes import visible_json
 from parti_proto import app_pb2
 from parti_proto.errors_pb2 import EXECUTED_NO, REASON_INVALID_ARGUMENT
 
@@ -54,14 +55,14 @@ def list_(settings: Settings, kind: str | None, limit: int) -> None:
     with settings.app() as app:
         if kind is not None:
             for row in _rows(app, settings, kind, "keys", limit):
-                click.echo(_json(row) if settings.as_json else _text(row["key"]))
+                output.echo(_json(row) if settings.as_json else row["key"])
             return
         kinds = _inspect(app, settings, "kinds", "kinds")
     if settings.as_json:
         for row in kinds:
             output.line(row)
     else:
-        rows = [(_text(x["kind"]), x["version"], _text(", ".join(x["methods"]))) for x in kinds]
+        rows = [(x["kind"], x["version"], ", ".join(x["methods"])) for x in kinds]
         output.table(("kind", "version", "methods"), rows)
 
 
@@ -83,7 +84,7 @@ def show(settings: Settings, kind: str, key: str) -> None:
     if not settings.as_json and "revision" in saved:
         output.note(f"revision {saved['revision']}")
         for name, bounds in saved.get("logs", {}).items():
-            output.note(f"log {_text(name)}: first {bounds['first']}, end {bounds['end']}")
+            output.note(f"log {name}: first {bounds['first']}, end {bounds['end']}")
 
 
 @entities.command()
@@ -100,7 +101,9 @@ def log(settings: Settings, kind: str, key: str, name: str, start: int, limit: i
     """
     with settings.app() as app:
         for row in _rows(app, settings, kind, "log", limit, key=key, log=name, start=start):
-            click.echo(_json(row) if settings.as_json else _entry_line(row))
+            output.echo(
+                _json(row) if settings.as_json else f"{row['position']} {_json(row['value'])}"
+            )
 
 
 @entities.command()
@@ -170,7 +173,7 @@ def set_(
     """
     arguments = {"name": field, "value": _argument(value), "revision": revision.strip().lower()}
     result = _repair(settings, kind, key, call_id, "set", arguments)
-    _report(settings, result, f"{_text(field)} is set; the revision is now {result['revision']}")
+    _report(settings, result, f"{field} is set; the revision is now {result['revision']}")
     if result["problem"]:
         output.note(f"the entity still cannot be read: {result['problem']}")
 
@@ -183,7 +186,7 @@ def set_(
 def delete(settings: Settings, kind: str, key: str, call_id: str | None) -> None:
     """Repair: delete an entity's state and logs. Its reminders and tells stay."""
     _repair(settings, kind, key, call_id, "delete", {})
-    _report(settings, {}, f"{_text(kind)} {_text(key)} is deleted")
+    _report(settings, {}, f"{kind} {key} is deleted")
 
 
 @entities.command()
@@ -197,7 +200,7 @@ def cancel_reminder(
 ) -> None:
     """Repair: delete the reminder or tell that `reminders` lists as NAME."""
     _repair(settings, kind, key, call_id, "cancel-reminder", {"name": name})
-    _report(settings, {}, f"{_text(name)} is cancelled")
+    _report(settings, {}, f"{name} is cancelled")
 
 
 @entities.command()
@@ -212,7 +215,7 @@ def run_reminder(settings: Settings, kind: str, key: str, name: str, call_id: st
     This does not wait for its turn. If that fails, `reminders` shows the error.
     """
     _repair(settings, kind, key, call_id, "run-reminder", {"name": name})
-    _report(settings, {}, f"{_text(name)} is due now")
+    _report(settings, {}, f"{name} is due now")
 
 
 def _repair(
@@ -235,7 +238,7 @@ def _report(settings: Settings, result: object, text: str) -> None:
     if settings.as_json:
         output.document(result)
     else:
-        click.echo(text)
+        output.echo(text)
 
 
 def _once(settings: Settings, key: str, payload: dict[str, Any], call_id: str | None) -> Any:
@@ -338,30 +341,20 @@ def _rows(
 def _reminder_cells(row: dict[str, Any]) -> tuple[object, ...]:
     repeats = f"every {row['every_ms'] / 1000:g} s" if row["every_ms"] else "-"
     return (
-        _text(row["key"]),
-        _text(row["name"]),
+        row["key"],
+        row["name"],
         _signature(row["method"], row["args"], row["kwargs"]),
         datetime.fromtimestamp(row["at_ms"] / 1000, UTC).isoformat(timespec="seconds"),
         f"{row['cron']} {row['timezone']}" if row["cron"] else repeats,
         row["failures"],
-        _text(row.get("error") or "-"),
+        row.get("error") or "-",
     )
-
-
-def _entry_line(row: dict[str, Any]) -> str:
-    value = _json(row["value"])
-    return f"{row['position']} {value if value.isprintable() else json.dumps(row['value'])}"
 
 
 def _signature(name: str, args: Sequence[object], kwargs: dict[str, object]) -> str:
     named = (f"{key}={_json(value)}" for key, value in kwargs.items())
-    return _text(f"{name}({', '.join([*map(_json, args), *named])})")
+    return f"{name}({', '.join([*map(_json, args), *named])})"
 
 
 def _json(value: object) -> str:
-    return json.dumps(value, ensure_ascii=False)
-
-
-def _text(text: str) -> str:
-    """Return text for a terminal: quoted and escaped if it has control characters."""
-    return text if text.isprintable() else json.dumps(text)
+    return visible_json(json.dumps(value, ensure_ascii=False))

@@ -97,7 +97,7 @@ def set_position(
         output.document({"partitions": [slot.partition for slot in slots]})
     else:
         where = f"{len(slots)} partitions" if everywhere else f"partition {partition}"
-        click.echo(f"the position of {feed} is set in {where}")
+        output.echo(f"the position of {feed} is set in {where}")
 
 
 @feeds.command()
@@ -118,7 +118,7 @@ def forget(settings: Settings, feed: str) -> None:
     if settings.as_json:
         output.document({"deleted": len(slots)})
     else:
-        click.echo(f"{feed} is forgotten")
+        output.echo(f"{feed} is forgotten")
 
 
 def _wanted(to: str | None, after: str | None) -> str:
@@ -194,6 +194,4 @@ def _detail(slot: Slot, checkpoint: Checkpoint) -> dict[str, Any]:
 
 
 def _cell(value: object) -> str:
-    text = "unknown" if value is None else str(value) or "-"
-    # Escape unprintable characters, because a feed's error text may quote a record.
-    return text if text.isprintable() else ascii(text)
+    return "unknown" if value is None else str(value) or "-"

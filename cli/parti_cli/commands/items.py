@@ -23,6 +23,7 @@ from parti_cli.params.options import Settings, app_options
 from parti_cli.params.paths import HomePath
 from parti_common.formats import items as stored
 from parti_common.formats.items import ItemSpec
+from parti_common.text.escapes import visible_json
 from parti_common.text.files import decode_text
 from parti_common.text.records import read_json
 from parti_common.text.user_input import trimmed
@@ -284,18 +285,19 @@ def _sets(found: list[tuple[bytes, dict[str, Any]]]) -> list[dict[str, Any]]:
 
 
 def _shown(value: object) -> str:
-    """Format a value for a table cell, escaping control characters."""
+    """Format a value for a table cell."""
     if value is None:
         return "-"
-    text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
-    return text if text.isprintable() else json.dumps(value)
+    if isinstance(value, str):
+        return value
+    return visible_json(json.dumps(value, ensure_ascii=False))
 
 
 def _print_counts(settings: Settings, counts: Mapping[str, int]) -> None:
     if settings.as_json:
         output.document(counts)
     else:
-        click.echo(", ".join(f"{count} {what}" for what, count in counts.items()))
+        output.echo(", ".join(f"{count} {what}" for what, count in counts.items()))
 
 
 def _no_such_item(set_name: str) -> CliError:

@@ -12,6 +12,7 @@ from parti_cli import output
 from parti_cli.errors import CliError
 from parti_cli.params.numbers import Whole
 from parti_cli.params.options import REVISION_MAX, Settings, app_options, as_bytes
+from parti_common.text.escapes import visible
 from parti_proto import kv_pb2
 
 __all__ = ["kv"]
@@ -33,8 +34,9 @@ def kv() -> None:
 @click.option("--stale", is_flag=True, help="Read this sidecar's copy, which may lag.")
 @app_options
 def get(settings: Settings, key: str, *, stale: bool) -> None:
-    """Print the raw value of a key; fails if the key does not exist.
+    """Print the value of a key; fails if the key does not exist.
 
+    A pipe or a file gets the raw bytes. A terminal gets escapes for control characters.
     JSON: {key, value, revision, created}.
     """
     with settings.app() as app:
@@ -46,10 +48,11 @@ def get(settings: Settings, key: str, *, stale: bool) -> None:
         revisions = {"revision": reply.revision, "created": reply.created}
         output.document(_text("key", as_bytes(key)) | _text("value", reply.value) | revisions)
         return
-    sys.stdout.buffer.write(reply.value)
     if sys.stdout.isatty():
-        click.echo()
-    sys.stdout.flush()
+        output.echo(reply.value.decode(errors="backslashreplace"), multiline=True)
+    else:
+        sys.stdout.buffer.write(reply.value)
+        sys.stdout.flush()
 
 
 @kv.command()
@@ -130,7 +133,7 @@ def list_keys(settings: Settings, prefix: str, *, keys_only: bool) -> None:
                 if settings.as_json:
                     output.line(_item_json(item, keys_only=keys_only))
                 else:
-                    rows.append((_shown(item.key), item.revision, _shown(item.value)))
+                    rows.append((visible(item.key), item.revision, visible(item.value)))
             more = page.more
             if more:
                 request.after = page.items[-1].key
@@ -164,16 +167,16 @@ def _print_change(settings: Settings, change: kv_pb2.KvChange) -> None:
         what = {"deleted": True} if change.deleted else _text("value", change.value)
         output.line({"revision": change.revision} | _text("key", change.key) | what)
     elif change.deleted:
-        click.echo(f"{change.revision}: {_shown(change.key)} deleted")
+        output.echo(f"{change.revision}: {visible(change.key)} deleted")
     else:
-        click.echo(f"{change.revision}: {_shown(change.key)} = {_shown(change.value)}")
+        output.echo(f"{change.revision}: {visible(change.key)} = {visible(change.value)}")
 
 
 def _print_revision(settings: Settings, reply: kv_pb2.KvWriteReply) -> None:
     if settings.as_json:
         output.document({"revision": reply.revision})
     else:
-        click.echo(f"revision {reply.revision}")
+        output.echo(f"revision {reply.revision}")
 
 
 def _not_as_expected(key: str, revision: int) -> CliError:
@@ -196,11 +199,3 @@ def _text(name: str, data: bytes) -> dict[str, Any]:
         return {name: data.decode()}
     except UnicodeDecodeError:
         return {f"{name}_base64": base64.b64encode(data).decode()}
-
-
-def _shown(data: bytes) -> str:
-    """Format bytes for a table cell, escaping control characters and invalid UTF-8."""
-    text = data.decode(errors="backslashreplace")
-    if text.isprintable():
-        return text
-    return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in text)

@@ -36,7 +36,7 @@ def level(settings: Settings, order: str | None) -> None:
     if settings.as_json:
         output.document({"level": reply.level})
     else:
-        click.echo(f"the cluster is at level {reply.level}")
+        output.echo(f"the cluster is at level {reply.level}")
 
 
 def _show(settings: Settings, found: admin_pb2.GetLevelReply) -> None:
@@ -45,7 +45,7 @@ def _show(settings: Settings, found: admin_pb2.GetLevelReply) -> None:
         return
     output.fields([("level", found.level), ("next", _next_text(found))])
     for line in found.brings:
-        click.echo(f"       {line}")
+        output.echo(f"       {line}")
     if found.held_by:
         output.table(("held by", "why"), [(each.name, each.why) for each in found.held_by])
 

@@ -60,7 +60,7 @@ def _show(settings: Settings, found: admin_pb2.Member) -> None:
         document: dict[str, object] = {"member_id": format_id(found.member_id), "name": found.name}
         output.document(document | {fact: getattr(found, fact) for fact in facts})
         return
-    click.echo(f"{found.name} has zone {found.zone or '-'} and capacity {found.capacity}")
+    output.echo(f"{found.name} has zone {found.zone or '-'} and capacity {found.capacity}")
 
 
 @click.command("prepare-to-stop")
@@ -87,4 +87,4 @@ def prepare_to_stop(settings: Settings, wait_s: float) -> None:
     if settings.as_json:
         output.document({"prepared": True})
     else:
-        click.echo("owns nothing and does not lead")
+        output.echo("owns nothing and does not lead")

@@ -72,7 +72,7 @@ def _print_chunks(settings: Settings, chunks: Iterable[app_pb2.Chunk]) -> None:
         if settings.as_json:
             output.line(field)
         else:
-            click.echo(next(iter(field.values())))
+            output.payload(next(iter(field.values())))
         sys.stdout.flush()
 
 
@@ -81,7 +81,8 @@ def _print_reply(settings: Settings, reply: app_pb2.SendReply) -> None:
     if settings.as_json:
         output.line({"partition": reply.partition, "epoch": reply.epoch, **text})
     else:
-        click.echo(f"partition {reply.partition}, epoch {reply.epoch}: {next(iter(text.values()))}")
+        (shown,) = text.values()
+        output.payload(f"partition {reply.partition}, epoch {reply.epoch}: {shown}")
 
 
 @click.command()
@@ -102,7 +103,7 @@ def locate(settings: Settings, key: str | None, partition: int | None) -> None:
         output.document(partition_json(state, names) | {"table_index": reply.table_index})
     else:
         owner = reply.owner_name or named(state.owner, {})
-        click.echo(
+        output.echo(
             f"partition {state.partition}: {owner} (epoch {state.epoch}, {phase_name(state.phase)})"
         )
 
@@ -136,7 +137,7 @@ def _print_event(settings: Settings, event: app_pb2.TableEvent) -> None:
         _print_owners(event)
     else:
         for item in event.changed:
-            click.echo(f"index {event.table_index}: {_change_text(item, event)}")
+            output.echo(f"index {event.table_index}: {_change_text(item, event)}")
     sys.stdout.flush()
 
 
@@ -146,7 +147,7 @@ def _print_owners(event: app_pb2.TableEvent) -> None:
         owner = named(item.owner, event.member_names) if item.owner else "without an owner"
         counts[owner] = counts.get(owner, 0) + 1
     owners = ", ".join(f"{owner} {count}" for owner, count in sorted(counts.items()))
-    click.echo(f"index {event.table_index}: {event.partitions} partitions: {owners}")
+    output.echo(f"index {event.table_index}: {event.partitions} partitions: {owners}")
 
 
 def _change_text(item: app_pb2.PartitionState, event: app_pb2.TableEvent) -> str:

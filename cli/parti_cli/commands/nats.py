@@ -90,7 +90,7 @@ def prepare(stream: str, subject: str, partitions: int, **options: Any) -> None:
         done = asyncio.run(parti.nats.prepare(config, options["server"], **_access(options)))
     except Exception as error:  # noqa: BLE001 - the extra's exception classes cannot be imported here
         raise CliError(str(error) or type(error).__name__) from None
-    click.echo(f"stream {config['name']} {done}: {partitions} partitions")
+    output.echo(f"stream {config['name']} {done}: {partitions} partitions")
 
 
 def _access(options: dict[str, Any]) -> dict[str, Any]:

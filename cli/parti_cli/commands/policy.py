@@ -70,7 +70,7 @@ def bootstrap(settings: Settings, cluster_id: str, partitions: int) -> None:
     if settings.as_json:
         output.document({"cluster_id": reply.cluster_id, "partitions": partitions})
     else:
-        click.echo(f"cluster {reply.cluster_id} with {partitions} partitions")
+        output.echo(f"cluster {reply.cluster_id} with {partitions} partitions")
 
 
 def _current(admin: AdminConnection) -> admin_pb2.Policy:

@@ -281,7 +281,7 @@ def explain(settings: Settings, partition: int) -> None:
             ("why", reply.explanation),
         ]
     )
-    click.echo()
+    output.echo()
     output.table(
         ("at", "change", "member", "epoch", "cause", "log index"),
         [
@@ -336,7 +336,7 @@ def plan(settings: Settings) -> None:
         )
         output.document({"moves": moves, "waiting": waiting, "explanation": reply.explanation})
         return
-    click.echo(reply.explanation or f"{len(reply.moves)} moves")
+    output.echo(reply.explanation or f"{len(reply.moves)} moves")
     rows = [(move, move.cause) for move in reply.moves]
     rows += [(move, f"{move.cause}, waits") for move in reply.waiting]
     if rows:
@@ -394,7 +394,7 @@ def _ping_once(settings: Settings, admin: AdminConnection, partition: int) -> No
         )
         return
     way = "here" if reply.hops == 0 else f"{reply.hops} hop away"
-    click.echo(
+    output.echo(
         f"partition {partition}: {reply.owner_name} answered in {reply.microseconds / 1000:.2f} ms "
         f"(epoch {reply.epoch}, {way})"
     )

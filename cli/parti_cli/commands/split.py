@@ -58,9 +58,9 @@ def split(
     if settings.as_json:
         output.document({"partitions_before": before, "partitions": partitions, "state": state})
     elif before == partitions:
-        click.echo(f"the cluster has {partitions} partitions")
+        output.echo(f"the cluster has {partitions} partitions")
     else:
-        click.echo(f"split from {before} to {partitions} partitions: {state}")
+        output.echo(f"split from {before} to {partitions} partitions: {state}")
 
 
 def _confirm(before: int, after: int) -> None:

@@ -73,10 +73,10 @@ def _show(reply: admin_pb2.GetTrafficReply, *, clear: bool) -> None:
     output.table(("member", *_COLUMNS), [*rows, ("(all)", *_cells(total))])
     columns = ("partition", "sent/s", "owner", "most from")
     if total.top_partitions:
-        click.echo()
+        output.echo()
         output.table(columns, [_entry(each) for each in total.top_partitions])
     if total.top_keys:
-        click.echo()
+        output.echo()
         keys = [(key_text(each.key), *_entry(each)) for each in total.top_keys]
         output.table(("key", *columns), keys)
     silent = ", ".join(each.name for each in reply.members if not each.traffic.measured_ms)

@@ -10,8 +10,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TextIO
 
-import click
-
+from parti_cli import output
 from parti_cli.dev.state import ClusterFiles
 from parti_cli.errors import DevClusterError
 
@@ -113,4 +112,4 @@ def _open_logs(
 
 
 def _print(text: str, label: str) -> None:
-    click.echo(f"{label:<10} | {text}" if label else text)
+    output.echo(f"{label:<10} | {text}" if label else text, multiline=True)

@@ -64,7 +64,8 @@ class Kubectl:
                     hint = "Does `kubectl get nodes` work?"
                     raise CannotConnectError(str(error), hint=hint) from error
             if process.returncode:
-                raise CliError(errors.rest() or f"kubectl exited with code {process.returncode}")
+                text = errors.rest() or f"kubectl exited with code {process.returncode}"
+                raise CliError(text, multiline=True)
             stdout.seek(0)
             # Logs hold whatever applications print.
             return stdout.read().decode("utf-8", "backslashreplace").replace("\r\n", "\n")

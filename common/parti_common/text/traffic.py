@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from parti_common.text.escapes import visible
+
 UNKNOWN: Final = "-"
 KEY_CHARACTERS_MAX: Final = 80
 
@@ -23,7 +25,6 @@ def latency_text(microseconds: int) -> str:
 
 def key_text(key: bytes) -> str:
     """Format a key as one short line, escaping control characters and other unprintable ones."""
-    text = key.decode(errors="backslashreplace")
-    text = "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
+    text = visible(key)
     half = KEY_CHARACTERS_MAX // 2
     return text if len(text) <= KEY_CHARACTERS_MAX else f"{text[:half]}...{text[3 - half :]}"

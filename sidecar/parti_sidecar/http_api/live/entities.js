@@ -1,9 +1,12 @@
 // The section on entities. Keys and states are the application's data, so they are only set as text.
+import { visible, visibleJson } from "./escapes.js";
+
 const SETUP_EVERY_S = 5; // the worker may attach after the page has loaded
 
 const element = (id) => document.getElementById(`entity-${id}`);
 const create = (tag, properties) => Object.assign(document.createElement(tag), properties);
 let kinds = [];
+let clickedKey = null; // the exact key whose escapes the key field shows, until the field is edited
 
 async function post(question) {
   const answer = await fetch("live/entities", {
@@ -19,16 +22,18 @@ async function post(question) {
 function keyLink({ key }) {
   const onclick = (event) => {
     event.preventDefault();
-    element("key").value = key;
+    clickedKey = key;
+    element("key").value = visible(key);
     ask("state", { key });
   };
-  return create("a", { href: "#entities", textContent: key, onclick });
+  return create("a", { href: "#entities", textContent: visible(key), onclick });
 }
 
 async function ask(action, more = {}) {
-  const [kind, key, method] = ["kind", "key", "method"].map((id) => element(id).value);
+  const [kind, method] = ["kind", "method"].map((id) => element(id).value);
+  const key = clickedKey ?? element("key").value;
   if (["state", "call"].includes(action) && !more.key && !element("key").reportValidity()) return;
-  if (action === "call" && !confirm(`Call ${kind}.${method} of ${key}?`)) return;
+  if (action === "call" && !confirm(visible(`Call ${kind}.${method} of ${key}?`))) return;
   const question = { action, kind, key, method, arguments: element("arguments").value, ...more };
   const show = (className, ...children) => {
     element("answer").className = className;
@@ -39,11 +44,11 @@ async function ask(action, more = {}) {
   try {
     const { ok, text, value } = await post(question);
     const paged = ok && ["keys", "reminders"].includes(action);
-    if (!ok) show("bad", value.executed === "UNKNOWN" ? "outcome unknown: " : "", value.message ?? text);
+    if (!ok) show("bad", value.executed === "UNKNOWN" ? "outcome unknown: " : "", value.message ? visible(value.message) : visibleJson(text));
     else if (paged && !value.items.length) show("dim", `No ${action}.`);
     else if (action === "state" && value === null) show("dim", "No saved state.");
     else if (action === "keys") show("", ...value.items.flatMap((item) => [keyLink(item), "\n"]));
-    else show("", text);
+    else show("", visibleJson(text));
     element("more").hidden = !(paged && value.after);
     element("more").onclick = () => ask(action, { kind, key, after: value.after });
   } catch {
@@ -77,4 +82,5 @@ async function setUpWhenServed() {
 
 for (const button of document.querySelectorAll("#entities button[value]")) button.onclick = () => ask(button.value);
 element("kind").onchange = listMethods;
+element("key").oninput = () => (clickedKey = null);
 setUpWhenServed();

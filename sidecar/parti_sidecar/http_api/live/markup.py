@@ -11,6 +11,7 @@ from pathlib import Path
 from string import Template
 from typing import Final
 
+from parti_common.text.escapes import visible
 from parti_common.text.traffic import UNKNOWN, key_text, latency_text, rate_text
 from parti_proto import admin_pb2
 from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
@@ -58,10 +59,10 @@ class _Html(str):
 
 
 def escape(text: str) -> str:
-    """Escape text for use in an element or a quoted attribute."""
+    """Escape text for use in an element or a quoted attribute, with control characters visible."""
     import html  # noqa: PLC0415 - costs 0.5 MB, and the page is rarely opened
 
-    return html.escape(text)
+    return html.escape(visible(text))
 
 
 @cache

@@ -60,6 +60,7 @@ class LivePage:
             "/live/page.css": {"GET": _file("page.css", "text/css")},
             "/live/page.js": {"GET": _file("page.js", "text/javascript")},
             "/live/entities.js": {"GET": _file("entities.js", "text/javascript")},
+            "/live/escapes.js": {"GET": _file("escapes.js", "text/javascript")},
             "/live/map.js": {"GET": _file("map.js", "text/javascript")},
             "/live/events": {"GET": self._watch},
             "/live/order": {"POST": self._controls.answer},
