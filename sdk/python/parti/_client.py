@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
+from contextlib import aclosing
 from datetime import timedelta
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar, cast
@@ -29,6 +30,7 @@ from parti._sending.pending import Item
 from parti._sending.stream import Link, target_of
 from parti._transport import calls as transport
 from parti._transport.connection import Sidecar
+from parti._transport.watching import watch
 from parti._values import ClientCounts, Location, Outgoing, Phase, Reply, TableChange
 from parti_proto import app_pb2
 
@@ -312,22 +314,11 @@ class Client:
 
     async def watch_table(self) -> AsyncGenerator[TableChange, None]:
         """Yield the whole partition table, then each change; after a reconnect, all of it again."""
-        channel = self._open_sidecar().channel
         request = app_pb2.WatchTableRequest()
-        backoff = transport.Backoff()
-        while True:
-            call = transport.Watch(channel, "Router/WatchTable", request, app_pb2.TableEvent)
-            try:
-                while (event := await call.read()) is not grpc.aio.EOF:
-                    backoff.reset()
-                    yield table_change(event)
-            except grpc.aio.AioRpcError as error:
-                failure = transport.error_from_status(error)
-                if transport.lasting(failure):
-                    raise failure from None
-            finally:
-                call.cancel()
-            await asyncio.sleep(backoff.next_s())
+        events = watch(self._open_sidecar(), "Router/WatchTable", request, app_pb2.TableEvent)
+        async with aclosing(events):
+            async for event in events:
+                yield table_change(event)
 
     def _open_link(self) -> Link:
         if self._link is None:

@@ -59,6 +59,17 @@ PING_ANSWER_MS: Final = 2_000  # time to answer the ping that follows 5 s of sil
 CLOSE_MS_MAX: Final = 1_000
 GRPC_MESSAGE_BYTES_MAX: Final = 16 << 20
 
+# Watches of keys, locks and the partition table.
+# The sidecar runs 1,024 calls per connection, and gRPC queues further ones without a word. Watches
+# never end, so they may take only half; further watches use further connections.
+WATCHES_PER_CHANNEL_MAX: Final = 512
+# How long a new watch waits at a limit of the sidecar, which frees a closed watch's place late.
+WATCH_LIMITED_MS: Final = 500
+WATCH_RESUME_LIMITED_MS: Final = 60_000  # the same for a watch that has had a reply
+WATCH_STABLE_MS: Final = 1_000  # a call that lasted this long resets the backoff
+WATCH_QUIET_FAILURES: Final = 4  # consecutive failures that are not logged
+WATCH_LOG_EVERY_MS: Final = 10_000
+
 # Named items at a worker.
 ITEM_READ_BATCH: Final = 256  # items of a partition that are read, and then started, together
 ITEM_READS_MAX: Final = 4  # concurrent batches per set

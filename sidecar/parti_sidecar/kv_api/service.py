@@ -213,7 +213,7 @@ class KvService:
             timeout_ms = _timeout_ms(context) or TIMEOUT_MS
             # At the watcher limit, reply without waiting; the client stays queued and can ask
             # again.
-            if not self._watchers.is_full:
+            if not self._watchers.is_full(request.name):
                 held = await within(self._until_held(request.name, session), timeout_ms / 1000)
         return kv_pb2.KvLockReply(held=held, token=written.revision)
 

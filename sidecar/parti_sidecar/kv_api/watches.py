@@ -15,7 +15,9 @@ from parti_sidecar.kv_api.calls import KvCalls
 from parti_sidecar.running.sidecar import RunningSidecar
 from parti_sidecar.running.store_access import StoreSidecar
 
-WATCHERS_MAX = 256  # the most watches and lock waits together, for each of gRPC and HTTP
+# The most watches of keys, and separately the most watches and waits of locks, so that watches
+# cannot keep a lock from being passed on. gRPC and HTTP each have both limits.
+WATCHERS_MAX = 1_024
 WATCH_CHANGES_MAX = 1_024  # history entries scanned for one reply
 WATCH_PROGRESS_S = 10.0  # interval of progress reports to a watch without changes
 
@@ -33,23 +35,24 @@ class Watches:
         self.stopping = False
         self._sidecar = sidecar
         self._calls = KvCalls(sidecar)
-        self._watchers: set[asyncio.Event] = set()
-
-    @property
-    def is_full(self) -> bool:
-        """Whether another watcher would be refused."""
-        return len(self._watchers) >= WATCHERS_MAX
+        self._of_keys: set[asyncio.Event] = set()
+        self._of_locks: set[asyncio.Event] = set()
 
     @property
     def progress_s(self) -> float:
         """The interval of progress reports."""
         return WATCH_PROGRESS_S
 
-    def check_room(self) -> None:
-        """Raise PartiError if there are `WATCHERS_MAX` watchers."""
-        if self.is_full:
-            text = f"the store already has {WATCHERS_MAX} watchers, which is the limit"
-            refuse(Reason.OVERLOADED, text)
+    def is_full(self, lock: bytes | None = None) -> bool:
+        """Return whether another watcher of a lock or, without a name, of keys would be refused."""
+        return len(self._of_keys if lock is None else self._of_locks) >= WATCHERS_MAX
+
+    def check_room(self, lock: bytes | None = None) -> None:
+        """Raise PartiError if `is_full`."""
+        if self.is_full(lock):
+            what = "watches of keys" if lock is None else "watches and waits of locks"
+            text = f"this sidecar already serves {WATCHERS_MAX} {what}, which is the limit"
+            refuse(Reason.OVERLOADED, f"{text}: close some of them")
 
     def prepare_to_stop(self) -> None:
         """Make every watch report its progress now, and after each further revision.
@@ -58,7 +61,7 @@ class Watches:
         resumed from its last periodic report could fail with COMPACTED although it missed nothing.
         """
         self.stopping = True
-        for changed in self._watchers:
+        for changed in self._of_keys | self._of_locks:
             changed.set()
 
     async def start(self, after: int | None, history_id: str) -> tuple[KvStore, Revision]:
@@ -80,16 +83,17 @@ class Watches:
     @contextmanager
     def watching(self, lock: bytes | None = None) -> Iterator[asyncio.Event]:
         """Yield an event that is set when the named lock changes or, without a name, any key."""
-        self.check_room()
+        self.check_room(lock)
         changed, watchers = asyncio.Event(), self._sidecar.store_watchers
         stop = (
             watchers.watch(changed.set) if lock is None else watchers.watch_lock(lock, changed.set)
         )
-        self._watchers.add(changed)
+        events = self._of_keys if lock is None else self._of_locks
+        events.add(changed)
         try:
             yield changed
         finally:
-            self._watchers.remove(changed)
+            events.remove(changed)
             stop()
 
 

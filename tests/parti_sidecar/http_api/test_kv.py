@@ -165,8 +165,11 @@ async def test_watches_are_limited_and_a_closed_one_frees_its_place(api, monkeyp
     monkeypatch.setattr(watches_module, "WATCHERS_MAX", 1)
     async with api.events("/v1/watch") as read:
         await read()
-        await api.ask("GET", "/v1/lock/watch?name=a", status=429)
-    await until(lambda: not api.watches.is_full)
+        await api.ask("GET", "/v1/watch", status=429)
+        async with api.events("/v1/lock/watch?name=a") as read_lock:
+            assert (await read_lock())["held"] is False
+            await api.ask("GET", "/v1/lock/watch?name=b", status=429)
+    await until(lambda: not (api.watches.is_full() or api.watches.is_full(b"a")))
 
 
 async def test_a_lock_has_one_holder_and_rising_tokens(api):
@@ -211,7 +214,7 @@ async def test_a_wait_for_a_lock_ends_when_the_sidecar_stops(api, monkeypatch):
     monkeypatch.setattr("parti_sidecar.http_api.kv.locks.WAIT_MS_MAX", 600_000)
     path = "/v1/lock/acquire?name=a&ttl_ms=600000&wait_ms=600000"
     waiting = asyncio.create_task(api.ask("POST", path))
-    await until(lambda: api.watches.is_full)
+    await until(lambda: api.watches.is_full(b"a"))
     api.watches.prepare_to_stop()
     assert (await waiting)["session"] in api.store.sessions.open
 

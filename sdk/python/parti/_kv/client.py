@@ -24,6 +24,7 @@ from parti._arguments import (
     whole,
 )
 from parti._errors import NotExecuted, PartiError, Reason
+from parti._kv.lock_watches import LockWatches
 from parti._kv.pending import NO_CONDITION, Answer, Read, Writes
 from parti._kv.sessions import Session, open_session
 from parti._kv.stream import KvLink
@@ -81,6 +82,7 @@ class Kv:
         self._session: Session | None = None
         self._keeper: asyncio.Task[None] | None = None
         self.watch_starts = WatchStarts()
+        self.lock_watches = LockWatches(sidecar)
 
     # --- reads -----------------------------------------------------------------------------------
 
@@ -163,13 +165,14 @@ class Kv:
         Raises:
             PartiError: with reason COMPACTED if changes were discarded or revisions have gone
                 back. Read the range, then watch from its revision.
+            NotExecuted: with reason OVERLOADED if the sidecar has reached its limit of watches.
         """
         after = revision_or_none(after, "revision to watch from")
         request = kv_pb2.KvWatchRequest(prefix=_cut(prefix, "prefix"), after=after)
         start = None
         if after is None and not self._closed and running_loop() is self._sidecar.loop:
             start = self.watch_starts.begin(self._current_revision())
-        return follow(lambda: self.channel, request, start)
+        return follow(self._sidecar, request, start)
 
     async def _after_watch_starts(self, timeout: float | timedelta) -> float:  # noqa: ASYNC109
         """Wait until earlier watches have started; return the remaining timeout."""

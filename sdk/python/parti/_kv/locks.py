@@ -16,17 +16,13 @@ from datetime import timedelta
 from types import TracebackType
 from typing import Self
 
-import grpc
-import grpc.aio
-
 from parti import _limits as limits
 from parti._arguments import checked_key, checked_value, seconds, seconds_or_none
 from parti._errors import NotExecuted, PartiError, Reason
 from parti._kv.client import TIMEOUT_S, Kv
 from parti._kv.pending import NO_CONDITION, Writes
 from parti._kv.sessions import Session, open_session
-from parti._kv.values import LockState, lock_state
-from parti._transport import calls as transport
+from parti._kv.values import LockState
 from parti_proto import kv_pb2
 
 logger = logging.getLogger("parti.kv")
@@ -81,7 +77,7 @@ class Lock:
         """Wait until the lock is held.
 
         Raises `LockLost` if it was released or lost before this returned, and `NotExecuted` if its
-        session expired while it waited.
+        session expired while it waited or a limit of the store is reached.
         """
         if not await self.acquire():
             raise LockLost(self.name)
@@ -220,8 +216,7 @@ class Lock:
 
     async def _until_first(self, session: Session) -> None:
         """Wait until the session holds the lock; raise `NotExecuted` if it expires first."""
-        states = watch_lock(self._kv, self._key)
-        watching = asyncio.ensure_future(_until_holder(states, session.id))
+        watching = asyncio.ensure_future(self._kv.lock_watches.until_holder(self._key, session.id))
         losing = asyncio.ensure_future(session.lost.wait())
         try:
             await asyncio.wait({watching, losing}, return_when=asyncio.FIRST_COMPLETED)
@@ -229,7 +224,6 @@ class Lock:
             losing.cancel()
             watching.cancel()
             await asyncio.wait({watching, losing})
-            await states.aclose()
         if session.lost.is_set():
             text = "the session expired while it waited for the lock"
             raise NotExecuted(text, Reason.SESSION_OVER)
@@ -241,7 +235,7 @@ class Election(Lock):
 
     async def leader(self) -> LockState:
         """Return the current leader's state; its token is 0 if there is no leader."""
-        states = watch_lock(self._kv, self._key)
+        states = self._kv.lock_watches.states(self._key)
         try:
             return await anext(states)
         finally:
@@ -249,29 +243,4 @@ class Election(Lock):
 
     def observe(self) -> AsyncGenerator[LockState, None]:
         """Yield the current leader's state, and again whenever it changes."""
-        return watch_lock(self._kv, self._key)
-
-
-async def watch_lock(kv: Kv, name: bytes) -> AsyncGenerator[LockState, None]:
-    """Yield a lock's state now and after each change, reconnecting when necessary."""
-    backoff = transport.Backoff()
-    request = kv_pb2.KvWatchLockRequest(name=name)
-    while True:
-        call = transport.Watch(kv.channel, "KV/WatchLock", request, kv_pb2.KvLockState)
-        try:
-            while (state := await call.read()) is not grpc.aio.EOF:
-                backoff.reset()
-                yield lock_state(state)
-        except grpc.aio.AioRpcError as error:
-            failure = transport.error_from_status(error)
-            if transport.lasting(failure):
-                raise failure from None
-        finally:
-            call.cancel()
-        await asyncio.sleep(backoff.next_s())
-
-
-async def _until_holder(states: AsyncGenerator[LockState, None], session: int) -> None:
-    async for state in states:
-        if state.session == session:
-            return
+        return self._kv.lock_watches.states(self._key)

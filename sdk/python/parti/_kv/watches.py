@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Coroutine
+from collections.abc import AsyncGenerator, Coroutine
+from contextlib import aclosing
 from typing import Any
-
-import grpc.aio
 
 from parti._errors import NotExecuted, Reason
 from parti._kv.values import Change, changes_of
-from parti._transport import calls as transport
+from parti._transport.connection import Sidecar
+from parti._transport.watching import watch
 from parti_proto import kv_pb2
 
 
@@ -56,7 +56,7 @@ class WatchStarts:
 
 
 async def follow(
-    channel: Callable[[], Any], request: kv_pb2.KvWatchRequest, start: asyncio.Task[int] | None
+    sidecar: Sidecar, request: kv_pb2.KvWatchRequest, start: asyncio.Task[int] | None
 ) -> AsyncGenerator[Change, None]:
     """Yield the changes that `request` selects, resuming after each lost connection.
 
@@ -67,20 +67,9 @@ async def follow(
         if start.cancelled():
             raise NotExecuted("the client is closed", Reason.DRAINING)
         request.after = start.result()
-    backoff = transport.Backoff()
-    while True:
-        call = transport.Watch(channel(), "KV/Watch", request, kv_pb2.KvWatchReply)
-        try:
-            while (reply := await call.read()) is not grpc.aio.EOF:
-                backoff.reset()
-                for change in changes_of(reply):
-                    yield change
-                request.after = reply.reached
-                request.history_id = reply.history_id or request.history_id
-        except grpc.aio.AioRpcError as error:
-            failure = transport.error_from_status(error)
-            if transport.lasting(failure):
-                raise failure from None
-        finally:
-            call.cancel()
-        await asyncio.sleep(backoff.next_s())
+    async with aclosing(watch(sidecar, "KV/Watch", request, kv_pb2.KvWatchReply)) as replies:
+        async for reply in replies:
+            for change in changes_of(reply):
+                yield change
+            request.after = reply.reached
+            request.history_id = reply.history_id or request.history_id

@@ -8,6 +8,8 @@ Within a pod, a stream uses the sidecar's abstract unix socket, which is cheaper
 from __future__ import annotations
 
 import asyncio
+import contextlib
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NoReturn, TypeVar
 
@@ -53,6 +55,8 @@ class Sidecar:
         self.address = address
         self.loop = asyncio.get_running_loop()
         self._channel: Any = transport.open_channel(address)
+        self._watches: dict[Any, int] = {self._channel: 0}  # all channels, with their watches
+        self.watches_quiet_until_s = 0.0  # limits the rate of their warnings
 
     def __reduce__(self) -> NoReturn:
         """Refuse pickling with a clear error; the default one would name a part of the loop."""
@@ -66,12 +70,27 @@ class Sidecar:
         check_loop(self.loop)
         return self._channel
 
+    @contextlib.contextmanager
+    def watch_channel(self) -> Iterator[Any]:
+        """Yield a channel that has room for another watch. Raises like `channel`."""
+        channel, counts = self.channel, self._watches
+        if counts[channel] >= limits.WATCHES_PER_CHANNEL_MAX:
+            channel = min(counts, key=counts.__getitem__)
+        if counts[channel] >= limits.WATCHES_PER_CHANNEL_MAX:
+            channel = transport.open_channel(self.address)
+        counts[channel] = counts.get(channel, 0) + 1
+        try:
+            yield channel
+        finally:
+            if channel in counts:
+                counts[channel] -= 1
+
     async def close(self) -> None:
-        """Close the channel. Streams are closed by the tasks that run them."""
-        # Drop the reference to the channel, which would keep gRPC from working in forked children.
-        channel, self._channel = self._channel, None
-        if channel is not None:
-            await transport.close_channel(channel)
+        """Close the channels. Streams are closed by the tasks that run them."""
+        # Drop the references to channels, which would keep gRPC from working in forked children.
+        self._channel = None
+        while self._watches:
+            await transport.close_channel(self._watches.popitem()[0])
 
     async def run_stream(
         self, owner: StreamOwner[FrameStream], kind: stream_pb2.AppStreamKind, first: bytes = b""

@@ -83,7 +83,7 @@ class Locks:
         """Stream the lock's state, now and after each change."""
         name = _name(query)
         store = await self._calls.read(store_timeout_ms(query))
-        self._watches.check_room()
+        self._watches.check_room(name)
         return event_stream(self._states(store, name))
 
     async def _wait(
