@@ -22,7 +22,7 @@ _GOOD_ROUTES = [
     {"path": "/a-b/it's/{key}/", "pattern": "[a-z]+", "mint": False},
     {"path": "/.well-known", "local": True, "header": ""},
     {"path": "/new", "mint": True},
-    {"path": "/cart", "cookie": "cart", "mint": True},
+    {"path": "/cart", "cookie": "cart", "mint": True, "sameSite": "None"},
     {"path": "/", "header": "x-tenant", "local": False},
 ]
 # Routes that the CRD and the operator both refuse, with a part of the CRD's message.
@@ -35,6 +35,7 @@ BAD_ROUTES = (
     ({"path": "/{key}", "header": "x-tenant"}, "exactly one of"),
     ({"path": "/", "query": "q", "local": True}, "a local route has none"),
     ({"path": "/{key}", "mint": True}, "mint cannot be used"),
+    ({"path": "/", "cookie": "sid", "sameSite": "Lax"}, "sameSite needs a route that sets"),
     ({"path": "/", "local": True, "pattern": "a"}, "a local route has no key"),
 )
 _WEIGHTLESS = "strategy balanced or weighted-consistent-hash, because the others know no weights"

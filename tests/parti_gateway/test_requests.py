@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import re
 
 import pytest
@@ -190,6 +191,15 @@ async def test_a_cookie_without_a_valid_key_is_replaced_or_deleted(rig, headers,
     answer = await client.read_response()
     assert answer.status == status
     assert re.fullmatch(cookie, answer.headers.get("set-cookie", ""))
+
+
+@pytest.mark.parametrize(("same_site", "rest"), [("None", "None; Secure"), ("Strict", "Strict")])
+async def test_a_route_chooses_the_same_site_of_its_cookie(same_site, rest):
+    route = {"path": "/", "cookie": "sid", "mint": True, "sameSite": same_site}
+    async with running_rig(routes=json.dumps([route])) as rig:
+        client = await rig.origin.send("/")
+        (await rig.owner.receive())[0].send(response())
+        assert (await client.read_response()).headers["set-cookie"].endswith(f"SameSite={rest}")
 
 
 async def test_a_preflight_without_a_key_reaches_an_owner_but_no_hook():

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from parti_common.formats.gateway_routes import Route
+from parti_common.formats.gateway_routes import ROUTE_FIELDS
 from parti_operator import names
 from parti_operator.spec import InvalidSpecError, parse
 from parti_operator.spec.reading import duration_ms
@@ -201,7 +201,7 @@ def test_bounds_of_durations_are_within_those_of_the_parser(path: str, text: str
 
 
 def test_the_fields_of_routes_are_those_of_the_grammar() -> None:
-    assert set(FIELDS["gateway.routes"]["items"]["properties"]) == set(Route._fields)
+    assert set(FIELDS["gateway.routes"]["items"]["properties"]) == set(ROUTE_FIELDS)
 
 
 @pytest.mark.parametrize("route", [route for route, _ in BAD_ROUTES], ids=str)

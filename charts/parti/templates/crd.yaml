@@ -675,6 +675,12 @@ spec:
                             message: a local route has no key that a pattern could match
                             fieldPath: .pattern
                             reason: FieldValueForbidden
+                          - rule: >-
+                              !has(self.sameSite) ||
+                              (has(self.mint) && self.mint && has(self.cookie) && self.cookie != '')
+                            message: sameSite needs a route that sets a cookie, with cookie and mint
+                            fieldPath: .sameSite
+                            reason: FieldValueForbidden
                         properties:
                           path:
                             type: string
@@ -699,6 +705,13 @@ spec:
                           mint:
                             type: boolean
                             description: Create a random key for a request that has none.
+                          sameSite:
+                            type: string
+                            enum: [Lax, Strict, None]
+                            description: >-
+                              The attribute SameSite of the cookie that a route with mint sets. None lets
+                              pages of other sites use it, over HTTPS. Not set: Lax. Needs a sidecar of 0.5
+                              or later.
                           local:
                             type: boolean
                             description: Serve these requests in the pod that receives them, without a key.

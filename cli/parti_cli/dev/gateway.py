@@ -20,8 +20,8 @@ gateway_option = click.option(
     metavar="ROUTE",
     help="The worker is an HTTP, WebSocket or gRPC server on $PORT, behind a gateway with this "
     "route, such as '/docs/{key}' or '/api,header=X-Tenant' (also query=, cookie=, pattern=, "
-    "timeout=, mint, local); may be repeated. gRPC needs --set gateway_protocol=grpc. Other "
-    "options: --set gateway_save_ms=1s.",
+    "timeout=, sameSite=, mint, local); may be repeated. gRPC needs --set gateway_protocol=grpc. "
+    "Other options: --set gateway_save_ms=1s.",
 )
 
 

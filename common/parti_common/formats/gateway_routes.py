@@ -26,8 +26,8 @@ MINTED_KEY_BYTES: Final = 16  # a minted key is this many random bytes, in lower
 _SEGMENT: Final = re.compile(r"[A-Za-z0-9._~!$&'()*+=:@-]+")
 _NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,128}")
 _SOURCES: Final = ("header", "query", "cookie")
-_TEXTS: Final = ("path", *_SOURCES, "pattern", "timeout")
 _SWITCHES: Final = ("mint", "local")
+_SAME_SITES: Final = ("Lax", "Strict", "None")
 _DURATION_STEP: Final = re.compile(r"[0-9]{1,9}(?:\.[0-9]{1,2})? ?[A-Za-z]+")
 _MINTED_SAMPLES: Final = ("0123456789abcdef" * 2, "fedcba9876543210" * 2)
 # The gateway removes or rewrites these headers, so the server could not read the key from them.
@@ -37,7 +37,7 @@ _RESERVED_HEADER: Final = re.compile(
 )
 # A comma ends a pattern only before another option, because `{2,8}` contains one.
 _AFTER_PATTERN: Final = re.compile(
-    r",\s*(?=(?:header|query|cookie|timeout)=|(?:mint|local)(?:[,=]|$))"
+    r",\s*(?=(?:header|query|cookie|timeout|sameSite)=|(?:mint|local)(?:[,=]|$))"
 )
 GRPC_HEALTH_PATH: Final = "/grpc.health.v1.Health/Check"
 _METHOD: Final = re.compile(r"/[A-Za-z0-9_.]+/[A-Za-z0-9_]+")
@@ -61,6 +61,7 @@ class Route(NamedTuple):
     mint: bool = False  # create a random key for a request that has none
     local: bool = False  # serve in the receiving pod, without a key
     timeout: str = ""  # for the whole response, such as 30s; empty or zero for none
+    same_site: str = ""  # the attribute SameSite of a minted cookie; empty for Lax
 
     @property
     def timeout_ms(self) -> int:
@@ -74,7 +75,11 @@ class Route(NamedTuple):
 
     def as_object(self) -> dict[str, str | bool]:
         """Return the route as a JSON object, without absent fields."""
-        return {name: value for name, value in self._asdict().items() if value}
+        return {name: value for name, own in ROUTE_FIELDS.items() if (value := getattr(self, own))}
+
+
+# The attributes of a route, by their names in JSON.
+ROUTE_FIELDS: Final = {name.replace("same_site", "sameSite"): name for name in Route._fields}
 
 
 def route_from_object(fields: object) -> Route:
@@ -83,16 +88,18 @@ def route_from_object(fields: object) -> Route:
         raise ValueError(f"a route must be an object with a path, not {fields!r}")  # noqa: TRY004
     given = {name: value for name, value in fields.items() if value is not None}
     for name, value in given.items():
-        if name not in Route._fields:
-            raise ValueError(f"a route has no field {name!r}: use {', '.join(Route._fields)}")
-        if not isinstance(value, str if name in _TEXTS else bool):
-            expected = "a string" if name in _TEXTS else "true or false"
+        if name not in ROUTE_FIELDS:
+            raise ValueError(f"a route has no field {name!r}: use {', '.join(ROUTE_FIELDS)}")
+        if not isinstance(value, bool if name in _SWITCHES else str):
+            expected = "true or false" if name in _SWITCHES else "a string"
             raise ValueError(f"the {name} of a route must be {expected}, not {value!r}")  # noqa: TRY004
-    route = Route(**{**given, "path": _checked_path(given.get("path", ""))})
+    given["path"] = _checked_path(given.get("path", ""))
+    route = Route(**{ROUTE_FIELDS[name]: value for name, value in given.items()})
     _check_names(route)
     _check_key_source(route)
     _check_pattern(route)
     _check_timeout(route)
+    route = route._replace(same_site=_checked_same_site(route))
     return route if route.timeout_ms else route._replace(timeout="")
 
 
@@ -110,13 +117,13 @@ def route_from_flag(text: str) -> Route:
             raise ValueError(f"the route {text!r} names {name} twice")
         if name in _SWITCHES and (not equals or value.lower() in {"true", "false"}):
             fields[name] = value.lower() != "false"
-        elif name in (*_SOURCES, "timeout") and value:
+        elif name in (*_SOURCES, "timeout", "sameSite") and value:
             fields[name] = value
         else:
             raise ValueError(
                 f"the route {text!r} has the invalid option {option!r}: "
                 "use header=NAME, query=NAME, cookie=NAME, pattern=REGEX, timeout=30s, "
-                "mint or local"
+                "sameSite=None, mint or local"
             )
     return route_from_object(fields)
 
@@ -274,6 +281,21 @@ def _check_timeout(route: Route) -> None:
             f"the route {route.path} has the invalid timeout {route.timeout[:200]!r}: "
             "use a duration of at most 24h with a unit, such as 500ms, 30s or 1m30s"
         )
+
+
+def _checked_same_site(route: Route) -> str:
+    """Return the route's SameSite in its standard spelling; empty if it has none."""
+    same_site = route.same_site.capitalize()
+    if same_site and same_site not in _SAME_SITES:
+        raise ValueError(
+            f"the route {route.path} has the invalid sameSite {route.same_site[:200]!r}: "
+            "use Lax, Strict or None"
+        )
+    if same_site and not (route.mint and route.cookie):
+        raise ValueError(
+            f"the route {route.path} sets no cookie: remove sameSite, or set both cookie and mint"
+        )
+    return same_site
 
 
 def _duration_ms(text: str) -> int | None:

@@ -65,8 +65,10 @@ class BoundRoute:
 
     def set_cookie(self, key: bytes, request: Request) -> bytes:
         """Return the header that sets the route's cookie, or deletes it if `key` is empty."""
-        more = (b"" if key else b"; Max-Age=0") + (b"; Secure" if request.came_by_https else b"")
-        return b"Set-Cookie: %b=%b; Path=/; HttpOnly; SameSite=Lax%b\r\n" % (self.name, key, more)
+        same_site = (self.route.same_site or "Lax").encode()
+        is_secure = request.came_by_https or same_site == b"None"  # browsers drop it otherwise
+        rest = same_site + (b"" if key else b"; Max-Age=0") + (b"; Secure" if is_secure else b"")
+        return b"Set-Cookie: %b=%b; Path=/; HttpOnly; SameSite=%b\r\n" % (self.name, key, rest)
 
 
 class Hooks:

@@ -200,7 +200,7 @@ class GatewaySettings:
     gateway_routes: str = _setting(
         Routes(),
         "turns the gateway on: a JSON list of routes, each with a path and optionally header, "
-        "query, cookie, pattern, mint, local or timeout",
+        "query, cookie, pattern, mint, sameSite, local or timeout",
         default="",
     )
     gateway_server_url: str = _setting(

@@ -26,6 +26,10 @@ from parti_common.formats.gateway_routes import (
         ("/a,pattern=.{2,40},query=q,mint=True", Route("/a", "", "q", "", ".{2,40}", mint=True)),
         ("/{key},pattern=a{1,2},timeout=3s", Route("/{key}", pattern="a{1,2}", timeout="3s")),
         ("/{key},timeout=0s", Route("/{key}")),
+        (
+            "/a,cookie=c,mint,pattern=.+,sameSite=none",
+            Route("/a", cookie="c", pattern=".+", mint=True, same_site="None"),
+        ),
         ("/static,local", Route("/static", local=True)),
     ],
 )
@@ -52,6 +56,9 @@ def test_a_flag_and_its_json_give_the_same_route(flag, route):
         (["/a,header=a,header=b"], "twice"),
         *(([f"/{{key}},timeout={each}"], repr(each)) for each in ("30", "25h", "-1s", "1.500s")),
         (["/{key},timeout=3 weeks"], "3 weeks"),
+        (["/a,cookie=c,mint,sameSite=off"], "'off'"),
+        (["/a,cookie=c,sameSite=None"], "sets no cookie"),
+        (["/a,mint,sameSite=None"], "sets no cookie"),
         (["/a,heder=a"], "heder"),
         (["/{key},pattern=("], "regular expression"),
         (["/a,mint,pattern=[0-9]+"], "minted"),
