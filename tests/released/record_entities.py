@@ -1,7 +1,8 @@
 """Has a release write entities to SQLite and PostgreSQL, and archives both databases.
 
-`python -m tests.released.record_entities VERSION` creates `stored/entities-VERSION.tar.xz` and,
-since 0.3, `stored/journal-VERSION.tar.xz` with exact and JSON state.
+`python -m tests.released.record_entities VERSION` creates `stored/entities-VERSION.tar.xz`, since 0.3
+`stored/journal-VERSION.tar.xz` with exact and JSON state, and since 0.4
+`stored/logs-VERSION.tar.xz`.
 """
 
 from __future__ import annotations
@@ -49,3 +50,6 @@ if __name__ == "__main__":
     record(shop, STORED / f"entities-{version}.tar.xz")
     if version != "0.2.0":
         record_journal(version)
+    if version not in ("0.2.0", "0.3.0"):
+        chat = released(RELEASES[version]).with_sdk("tests.released.chat")
+        record(chat, STORED / f"logs-{version}.tar.xz")

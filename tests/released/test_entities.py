@@ -13,6 +13,7 @@ from tests.parti.entities.kinds import Log
 from tests.parti_host.conftest import app  # noqa: F401 - a fixture
 from tests.parti_host.hosted import Hosted
 from tests.released.archives import STORED, unpack
+from tests.released.chat import ENTRIES, Chat
 from tests.released.journal import EXACT, Journal
 from tests.released.programs import RELEASE_0_2, released
 from tests.released.shop import KEYS, LINE, NOW, Ledger, Order
@@ -54,6 +55,17 @@ async def test_exact_and_json_state_of_a_release_are_kept(url, app):  # noqa: F8
         assert await box.entity(Log, "json").read() == ["é", "later"]
         await box.restart(Log)  # as a Python class
         assert await box.entity(Log, "json").add("again") == 3
+
+
+@pytest.mark.parametrize("archive", sorted(STORED.glob("logs-*")), ids=lambda path: path.name)
+async def test_logs_of_a_release_are_kept_and_can_grow(url):
+    async with Sandbox(Chat, store=url, now=NOW) as box:
+        for key in KEYS:
+            assert await box.entity(Chat, key).read() == (1, ENTRIES[1:])
+            assert await box.entity(Chat, key).add(LINE) == len(ENTRIES) + 1
+        await box.restart()
+        for key in KEYS:
+            assert await box.entity(Chat, key).read() == (1, [*ENTRIES[1:], LINE])
 
 
 class ScheduledOrder(Order, name="order"):

@@ -33,7 +33,16 @@ PARTITIONS = 8
 
 @pytest.mark.external
 @pytest.mark.parametrize(
-    ("version", "level"), [("0.1.0", 1), ("0.2.0", 1), ("0.2.0", 2), ("0.3.0", 2), ("0.3.0", 3)]
+    ("version", "level"),
+    [
+        ("0.1.0", 1),
+        ("0.2.0", 1),
+        ("0.2.0", 2),
+        ("0.3.0", 2),
+        ("0.3.0", 3),
+        ("0.4.0", 3),
+        ("0.4.0", 4),
+    ],
 )
 @pytest.mark.parametrize("seed", range(2))
 def test_a_released_state_machine_agrees_with_todays(seed: int, version: str, level: int) -> None:

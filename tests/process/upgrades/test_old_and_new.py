@@ -19,8 +19,14 @@ from tests.released.programs import RELEASES, TODAY, Programs, released
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 
+_, *BETWEEN, _ = RELEASES  # CI runs the oldest and the newest release
 old_sidecars_or_new = pytest.mark.parametrize(
-    "sidecars", [f"{way} {version}" for version in RELEASES for way in ("of", "used by")]
+    "sidecars",
+    [
+        pytest.param(f"{way} {version}", marks=[pytest.mark.long] if version in BETWEEN else [])
+        for version in RELEASES
+        for way in ("of", "used by")
+    ],
 )
 
 

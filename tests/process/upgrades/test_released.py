@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from parti_proto import admin_pb2
+from parti_shard.levels import NEWEST_LEVEL
 from tests.process.harness import Harness, eventually, running_cluster
 from tests.process.history import Outcome
 from tests.process.sending import load_from
@@ -19,7 +20,15 @@ pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(120
 MEMBERS = ("m3", "m2", "m1")
 
 
-@pytest.mark.parametrize(("version", "level"), [("0.1.0", 1), ("0.2.0", 2), ("0.3.0", 3)])
+@pytest.mark.parametrize(
+    ("version", "level"),
+    [
+        ("0.1.0", 1),
+        pytest.param("0.2.0", 2, marks=pytest.mark.long),
+        pytest.param("0.3.0", 3, marks=pytest.mark.long),
+        ("0.4.0", 4),
+    ],
+)
 async def test_a_released_cluster_rolls_forward_back_and_forward(
     version: str, level: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -32,7 +41,8 @@ async def test_a_released_cluster_rolls_forward_back_and_forward(
                 await raise_level(harness, level)
             for programs in (TODAY, old, TODAY):
                 await roll(harness, programs)
-            await raise_level(harness, level + 1)
+            if level < NEWEST_LEVEL:
+                await raise_level(harness, level + 1)
         verdict = harness.judge(sent)
         assert set(verdict.outcomes) == {Outcome.ACKNOWLEDGED}, f"\n{verdict}"
         assert verdict.changes_of_epoch > len(MEMBERS) * 3
