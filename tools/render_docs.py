@@ -41,7 +41,7 @@ from parti_shard.state_machine.commands import (
 )
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Phase, Table
-from parti_sidecar.config.settings import SETTINGS
+from parti_sidecar.config.groups import grouped_settings
 from parti_sidecar.metrics.catalog import CATALOG
 from parti_sidecar.rpc.status import CODES
 
@@ -70,8 +70,11 @@ def table(columns: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
 
 
 def settings() -> str:
-    """Render the table of the sidecar's settings."""
-    return _settings("Setting", {row.name: row for row in SETTINGS})
+    """Render the sidecar's settings, with a table under each heading."""
+    return "\n".join(
+        f"### {heading}\n\n{_settings('Setting', {row.name: row for row in rows})}"
+        for heading, rows in grouped_settings().items()
+    )
 
 
 def host_settings() -> str:

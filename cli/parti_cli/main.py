@@ -18,43 +18,63 @@ from parti_common.text.user_input import has_typeset_dash
 
 __all__ = ["main", "root"]
 
-# Maps each command's name to (module in parti_cli.commands, attribute, short help).
-_COMMANDS = {
-    "stats": ("show", "stats", "The cluster at a glance, seen by one member."),
-    "members": ("show", "members", "All members: roles, readiness, partitions."),
-    "partitions": ("show", "partitions", "The owner of each partition."),
-    "top": ("top", "top", "The busiest members, partitions and keys."),
-    "explain": ("show", "explain", "Why a partition is where it is; its last changes."),
-    "plan": ("show", "plan", "What placement would do now; changes nothing."),
-    "ping": ("show", "ping", "Send an empty message to a partition's owner and time it."),
-    "send": ("messages", "send", "Send messages by key or partition and print the replies."),
-    "locate": ("messages", "locate", "The current owner of a key or partition."),
-    "watch": ("messages", "watch", "Print every change of ownership until Ctrl-C."),
-    "kv": ("kv", "kv", "Read and change the replicated key-value store."),
-    "items": ("items", "items", "Add, remove and find named items."),
-    "entities": ("entities", "entities", "List, show and call entities; list their reminders."),
-    "lock": ("lock", "lock", "Run a command while holding a lock of the cluster."),
-    "feeds": ("feeds", "feeds", "How far workers have read their feeds; set positions."),
-    "nats": ("nats", "nats", "Prepare a NATS JetStream stream for workers to read."),
-    "drain": ("change", "drain", "Hand over all partitions of a member."),
-    "cordon": ("change", "cordon", "Give a member no more partitions."),
-    "uncordon": ("change", "uncordon", "End a drain or cordon."),
-    "remove": ("change", "remove", "Drain a member and remove it from the cluster."),
-    "move": ("change", "move", "Move a partition to a member, or back to automatic placement."),
-    "split": ("split", "split", "Multiply the number of partitions of the running cluster."),
-    "transfer-leader": ("change", "transfer_leader", "Hand Raft leadership over."),
-    "member": ("member", "member", "Override a member's zone and capacity."),
-    "prepare-to-stop": (
-        "member",
-        "prepare_to_stop",
-        "Hand over a member's partitions and leadership before shutdown.",
-    ),
-    "policy": ("policy", "policy", "Show or change how partitions are placed."),
-    "level": ("level", "level", "Show or raise the level, which decides what versions can run."),
-    "backup": ("backup", "backup", "Save the cluster's state to a file, or verify such a file."),
-    "bootstrap": ("policy", "bootstrap", "Make a fresh member the first of a new cluster."),
-    "dev": ("dev", "dev", "A local cluster of real processes, for development."),
+# Under each heading of the help: a command's name, its module in parti_cli.commands, its attribute
+# there, and its short help.
+_GROUPS = {
+    "Commands to start with": {
+        "dev": ("dev", "dev", "A local cluster of real processes, for development."),
+        "send": ("messages", "send", "Send messages by key or partition and print the replies."),
+        "stats": ("show", "stats", "The cluster at a glance, seen by one member."),
+        "members": ("show", "members", "All members: roles, readiness, partitions."),
+        "partitions": ("show", "partitions", "The owner of each partition."),
+    },
+    "Commands for an application's data": {
+        "entities": ("entities", "entities", "List, show and call entities; list their reminders."),
+        "kv": ("kv", "kv", "Read and change the replicated key-value store."),
+        "items": ("items", "items", "Add, remove and find named items."),
+        "lock": ("lock", "lock", "Run a command while holding a lock of the cluster."),
+        "feeds": ("feeds", "feeds", "How far workers have read their feeds; set positions."),
+        "nats": ("nats", "nats", "Prepare a NATS JetStream stream for workers to read."),
+    },
+    "Commands to find a problem": {
+        "top": ("top", "top", "The busiest members, partitions and keys."),
+        "locate": ("messages", "locate", "The current owner of a key or partition."),
+        "watch": ("messages", "watch", "Print every change of ownership until Ctrl-C."),
+        "ping": ("show", "ping", "Send an empty message to a partition's owner and time it."),
+        "explain": ("show", "explain", "Why a partition is where it is; its last changes."),
+        "plan": ("show", "plan", "What placement would do now; changes nothing."),
+    },
+    "Commands to move partitions": {
+        "drain": ("change", "drain", "Hand over all partitions of a member."),
+        "cordon": ("change", "cordon", "Give a member no more partitions."),
+        "uncordon": ("change", "uncordon", "End a drain or cordon."),
+        "move": ("change", "move", "Move a partition to a member, or back to automatic placement."),
+        "split": ("split", "split", "Multiply the number of partitions of the running cluster."),
+        "policy": ("policy", "policy", "Show or change how partitions are placed."),
+    },
+    "Commands to maintain the cluster": {
+        "backup": (
+            "backup",
+            "backup",
+            "Save the cluster's state to a file, or verify such a file.",
+        ),
+        "member": ("member", "member", "Override a member's zone and capacity."),
+        "remove": ("change", "remove", "Drain a member and remove it from the cluster."),
+        "prepare-to-stop": (
+            "member",
+            "prepare_to_stop",
+            "Hand over a member's partitions and leadership before shutdown.",
+        ),
+        "transfer-leader": ("change", "transfer_leader", "Hand Raft leadership over."),
+        "level": (
+            "level",
+            "level",
+            "Show or raise the level, which decides what versions can run.",
+        ),
+        "bootstrap": ("policy", "bootstrap", "Make a fresh member the first of a new cluster."),
+    },
 }
+_COMMANDS = {name: row for group in _GROUPS.values() for name, row in group.items()}
 _UNIX_ONLY = ("dev", "lock")  # these commands need Unix process groups and signals
 
 
@@ -92,8 +112,9 @@ class LazyGroup(click.Group):
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002 - click's signature
         """List the commands without importing them."""
-        with formatter.section("Commands"):
-            formatter.write_dl([(name, text) for name, (_, _, text) in _COMMANDS.items()])
+        for heading, group in _GROUPS.items():
+            with formatter.section(heading):
+                formatter.write_dl([(name, text) for name, (_, _, text) in group.items()])
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run a command; print a failure to stderr and exit with its code."""

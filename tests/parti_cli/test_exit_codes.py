@@ -204,7 +204,7 @@ def test_help_imports_neither_grpc_nor_rich() -> None:
 
 
 def test_every_command_has_help(run: Run) -> None:
-    listing = parti("--help").stdout.partition("Commands:")[2]
+    listing = parti("--help").stdout.partition("Commands to start with:")[2]
     names = [
         line.split()[0] for line in listing.splitlines() if line.startswith("  ") and line[2] != " "
     ]

@@ -1,7 +1,7 @@
 """Has a release write entities to SQLite and PostgreSQL, and archives both databases.
 
-`python -m tests.released.record_entities VERSION` creates `stored/entities-VERSION.tar.xz`, since 0.3
-`stored/journal-VERSION.tar.xz` with exact and JSON state, and since 0.4
+`python -m tests.released.record_entities VERSION` creates `stored/entities-VERSION.tar.xz`,
+since 0.3 `stored/journal-VERSION.tar.xz` with exact and JSON state, and since 0.4
 `stored/logs-VERSION.tar.xz`.
 """
 

@@ -10,7 +10,7 @@ their own. An empty variable counts as unset.
 from __future__ import annotations
 
 import argparse
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, NoReturn
@@ -29,6 +29,7 @@ from parti_server.settings.kinds import (
     SocketPath,
     Text,
 )
+from parti_sidecar.config.groups import grouped_settings
 from parti_sidecar.config.rules import contradictions
 from parti_sidecar.config.settings import SETTINGS, SidecarConfig, shown
 
@@ -99,8 +100,10 @@ def parse_arguments(argv: Sequence[str], version: str) -> Arguments:
         default="",
         help="for one start, when the quorum is permanently lost: continue as the only voter",
     )
-    for row in SETTINGS:
-        _add_flag(parser, row)
+    for heading, rows in grouped_settings().items():
+        group = parser.add_argument_group(heading)
+        for row in rows:
+            _add_flag(group.add_argument, row)
     typed = typed_flags(argv, _FLAGS)
     given = vars(parser.parse_args(typed))
     return Arguments(
@@ -161,18 +164,18 @@ def dump_config(config: SidecarConfig) -> str:
     return comment + yaml.safe_dump(settings, sort_keys=False, default_flow_style=False)
 
 
-def _add_flag(parser: argparse.ArgumentParser, row: Setting) -> None:
+def _add_flag(add_argument: Callable[..., object], row: Setting) -> None:
     options: dict[str, Any] = {
         "dest": row.name,
         "default": argparse.SUPPRESS,
         "help": row.help.replace("%", "%%"),
     }
     if isinstance(row.kind, Flag):
-        parser.add_argument(row.flag, nargs="?", const=True, metavar="true|false", **options)
+        add_argument(row.flag, nargs="?", const=True, metavar="true|false", **options)
         options["help"] = f"the same as {row.flag}=false"
-        parser.add_argument(f"--no-{row.flag[2:]}", action="store_false", **options)
+        add_argument(f"--no-{row.flag[2:]}", action="store_false", **options)
     else:
-        parser.add_argument(row.flag, metavar=row.kind.label, **options)
+        add_argument(row.flag, metavar=row.kind.label, **options)
 
 
 def _from_file(path: str, problems: list[str]) -> dict[str, _Given]:
