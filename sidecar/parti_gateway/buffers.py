@@ -18,7 +18,7 @@ class Holder(Protocol):
         """Return the size of the socket's write buffer."""
 
     def held_bytes(self) -> int:
-        """Return the size of the input that cannot be passed on yet."""
+        """Return the size of the bytes that wait for something else, such as a window."""
 
     def cut(self, reason: str) -> None:
         """Reset the connection."""

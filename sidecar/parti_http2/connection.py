@@ -144,6 +144,12 @@ class Connection(ABC):
             if not stream.unsent:
                 self._send_end(stream)
 
+    def discard_unsent(self, stream: Stream) -> None:
+        """Drop a stream's waiting data and the end behind it, so that `end` can follow at once."""
+        if stream.unsent:
+            self._sender.discard(stream)
+            stream.trailers = None
+
     def grant(self, stream: Stream, window_bytes: int) -> None:
         """Open the stream's receive window to this size."""
         increment = window_bytes - stream.receive_window

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from parti_http2 import errors, frames
@@ -12,7 +13,7 @@ from parti_http2.hpack import Field
 from parti_http2.limits import Limits
 from parti_http2.requests import parse_request
 from parti_http2.responses import are_regular
-from parti_http2.statuses import RESOURCE_EXHAUSTED, response_head, trailers
+from parti_http2.statuses import RESOURCE_EXHAUSTED, of_reset, response_head, trailers
 from parti_http2.stream import RequestReceived, Stream
 
 _SHUTDOWN: Final = b"shutdown"
@@ -24,6 +25,8 @@ class ServerConnection(Connection):
     def __init__(self, limits: Limits, limits_reached: dict[str, int]) -> None:
         super().__init__(limits, limits_reached, frames.PREFACE)
         self.refusal_fields = b""  # added to the status of a call whose metadata is too large
+        # Gets the gRPC status of each request that is refused without a `RequestReceived`.
+        self.on_refusal: Callable[[int], None] = lambda _status: None
         self._shutting_down = False
         self._accepting = True
         self._start(
@@ -79,11 +82,10 @@ class ServerConnection(Connection):
             self._stream_error(stream, errors.PROTOCOL_ERROR)
 
     def _request_received(self, stream_id: int, fields: list[Field] | None, *, ended: bool) -> None:
-        if not self._accepting:
-            self._refuse(stream_id, errors.REFUSED_STREAM)
-            return
-        if len(self.streams) >= self.limits.streams_max:
-            self.count("streams")
+        if not self._accepting or len(self.streams) >= self.limits.streams_max:
+            if self._accepting:
+                self.count("streams")
+            self.on_refusal(of_reset(errors.REFUSED_STREAM))
             self._refuse(stream_id, errors.REFUSED_STREAM)
             return
         self._last_accepted_id = stream_id
@@ -92,10 +94,12 @@ class ServerConnection(Connection):
         if fields is None:
             text = f"the metadata exceeds the limit of {self.limits.header_list_bytes_max} bytes"
             status = trailers(RESOURCE_EXHAUSTED, text) + self.refusal_fields
+            self.on_refusal(RESOURCE_EXHAUSTED)
             self.end(stream, response_head(431) + status)
             return
         request = parse_request(fields)
         if request is None or (ended and request.content_length > 0):
+            self.on_refusal(of_reset(errors.PROTOCOL_ERROR))
             self._stream_error(stream, errors.PROTOCOL_ERROR)
             return
         stream.content_bytes_left = request.content_length

@@ -7,14 +7,17 @@ from base64 import b64decode, b64encode
 from collections.abc import Iterable
 from typing import Final
 
+from parti_http2 import errors
 from parti_http2.errors import StatusError
 from parti_http2.hpack import Field, encode_fields
 
 OK: Final = 0
+CANCELLED: Final = 1
 UNKNOWN: Final = 2
 INVALID_ARGUMENT: Final = 3
 DEADLINE_EXCEEDED: Final = 4
 NOT_FOUND: Final = 5
+PERMISSION_DENIED: Final = 7
 RESOURCE_EXHAUSTED: Final = 8
 UNIMPLEMENTED: Final = 12
 INTERNAL: Final = 13
@@ -34,6 +37,17 @@ _UNIT_NS: Final = {
     b"u": 1_000,
     b"n": 1,
 }
+_OF_RESET: Final = {
+    errors.REFUSED_STREAM: UNAVAILABLE,
+    errors.CANCEL: CANCELLED,
+    errors.ENHANCE_YOUR_CALM: RESOURCE_EXHAUSTED,
+    errors.INADEQUATE_SECURITY: PERMISSION_DENIED,
+}
+
+
+def of_reset(code: int) -> int:
+    """Return the status of a call whose stream was reset with this code, as gRPC specifies it."""
+    return _OF_RESET.get(code, INTERNAL)
 
 
 def is_grpc_type(content_type: bytes) -> bool:

@@ -85,7 +85,7 @@ class HttpConversation(Conversation):
         self.client.protocol.connection_made(self.client)
 
     def check(self):
-        assert not self.gateway.owner._open_by_key
+        assert not self.gateway.owner.key_limit.keys
         assert not any(timeout.due for timeout in self.gateway.clients.timeouts.values())
         lines = [json.loads(line) for line in b"".join(self.log).splitlines()]
         if not any(line["method"] == "HEAD" for line in lines):  # the parser would expect a body

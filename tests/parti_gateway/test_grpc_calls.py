@@ -6,6 +6,7 @@ import pytest
 
 from parti_gateway import control, limits
 from parti_gateway.limits import PING_AFTER_MS
+from parti_http2 import statuses
 from tests.parti_gateway.grpc_rig import (
     ADD,
     CANCEL,
@@ -221,7 +222,9 @@ async def test_a_cancellation_reaches_the_server(calls, how):
     await calls.settled()
 
 
-@pytest.mark.parametrize(("after_ms", "status"), [(999, UNAVAILABLE), (1_000, DEADLINE_EXCEEDED)])
+@pytest.mark.parametrize(
+    ("after_ms", "status"), [(999, statuses.CANCELLED), (1_000, DEADLINE_EXCEEDED)]
+)
 async def test_a_reset_of_the_server_at_the_deadline_is_reported_as_such(calls, after_ms, status):
     call, served = await calls.begun(("grpc-timeout", "1S"))
     calls.rig.now_ms += after_ms
@@ -254,7 +257,7 @@ async def test_calls_share_a_connection_up_to_the_servers_limit(calls):
 
 
 @pytest.mark.parametrize("how", ["refusal", "goaway"])
-@pytest.mark.parametrize("size_bytes", [30_000, 100_000])
+@pytest.mark.parametrize("size_bytes", [30_000, 100_000, 600_000, limits.COPY_BYTES_MAX])
 async def test_an_unprocessed_call_is_repeated_while_the_origin_has_its_copy(
     calls, how, size_bytes
 ):
@@ -262,7 +265,7 @@ async def test_an_unprocessed_call_is_repeated_while_the_origin_has_its_copy(
     server = await calls.accept()
     served = await (await calls.arrival(server)).over()
     served.cancel(REFUSED_STREAM) if how == "refusal" else server.go_away(0)
-    if size_bytes > limits.HELD_BYTES:
+    if size_bytes == limits.COPY_BYTES_MAX:
         assert await ending(call) == (UNAVAILABLE, "no")
         return
     await calls.until_waiting()
@@ -271,6 +274,36 @@ async def test_an_unprocessed_call_is_repeated_while_the_origin_has_its_copy(
     assert (await again.over()).data == served.data
     again.answer()
     assert (await call.over()).status == 0
+
+
+async def test_a_stream_that_is_repeated_goes_on_with_its_upload(calls):
+    call, served = await calls.begun()
+    first, second = b"a" * 500_000, b"b" * 500_000
+    call.write(first)
+    await calls.server.until(lambda: served.data == first)
+    served.cancel(REFUSED_STREAM)
+    await calls.until_waiting()
+    call.write(second, end=True)
+    await calls.advance()
+    assert (await (await calls.arrival(calls.server)).over()).data == first + second
+
+
+async def test_beyond_the_limit_of_all_copies_only_the_oldest_call_cannot_be_repeated(calls):
+    copies = calls.origin.gateway.dispatcher.copies
+    copies.bytes_max = 500_000
+    old = calls.client.call(ADD, TENANT, body=bytes(300_000))
+    server = await calls.accept()
+    first = await (await calls.arrival(server)).over()
+    new = calls.client.call(ADD, TENANT, body=bytes(300_000))
+    second = await (await calls.arrival(server)).over()
+    first.cancel(REFUSED_STREAM)
+    assert await ending(old) == (UNAVAILABLE, "no")
+    second.cancel(REFUSED_STREAM)
+    await calls.until_waiting()
+    await calls.advance()
+    (await (await calls.arrival(server)).over()).answer()
+    assert (await new.over()).status == 0
+    assert copies.size_bytes == 0
 
 
 async def test_a_call_below_the_goaway_finishes_and_then_its_connection_closes(calls):

@@ -47,30 +47,34 @@ async def test_a_slow_server_holds_back_its_client_but_no_other_call(calls):
     await calls.server.until(lambda: len(served.data) == len(MUCH))
 
 
-async def test_a_reader_that_stalls_is_reset_and_one_that_trickles_is_not(calls):
-    call, served = await unread_response(calls)
-    for _ in range(4):
-        await calls.advance(limits.STALL_MS // 2)
-        call.grant(1_000)
+@pytest.mark.parametrize("reader", ["client", "server"])
+async def test_a_closed_window_is_back_pressure_however_long_it_lasts(calls, reader):
+    if reader == "client":
+        slow, _ = await unread_response(calls)
+    else:
+        call, slow = await calls.begun()
+        slow.reads = False
+        call.write(MUCH)
+    for _ in range(6):
         await calls.round_trip()
-    await calls.advance()
-    assert not call.is_over
-    await calls.advance(limits.STALL_MS)
-    assert (await call.over()).reset == (await served.over()).reset == CANCEL
-    assert calls.origin.cuts() == {"stalled": 1}
-    await calls.round_trip()
-    await calls.settled()
+        await calls.advance(limits.STALL_MS)
+    slow.reads = True
+    slow.grant(len(slow.data))
+    await slow.peer.until(lambda: slow.data == MUCH)
+    assert calls.origin.cuts() == calls.owner.cuts() == {}
 
 
-async def test_a_finished_response_that_is_not_read_still_counts_and_is_dropped(calls):
+async def test_a_finished_response_waits_for_its_reader_but_counts_against_the_memory(calls):
     calls.client = await calls.connect(settings={INITIAL_WINDOW: 0})
     call, served = await calls.begun()
     served.answer(b"unread")
     await calls.until(lambda: call.blocks and not calls.owner.gateway.owner.streams)
-    await calls.advance()
+    for _ in range(2):
+        await calls.advance(limits.STALL_MS)
     assert calls.origin.gateway.clients.grpc.calls == 1
-    await calls.advance(limits.STALL_MS)
-    assert (await call.over()).reset == CANCEL
+    calls.origin.gateway.context.buffers.bytes_max = 0
+    await calls.advance()
+    assert await ending(call) == (UNAVAILABLE, "unknown")
     await calls.settled()
 
 
@@ -78,9 +82,22 @@ async def test_unread_responses_count_against_the_memory_limit(calls):
     call, _ = await unread_response(calls)
     calls.origin.gateway.context.buffers.bytes_max = 100_000
     await calls.advance()
-    assert (await call.over()).reset == CANCEL
+    assert await ending(call) == (UNAVAILABLE, "unknown")
+    assert call.fields["parti-reason"] == "OVERLOADED"
     assert calls.origin.cuts() == {"memory": 1}
     await calls.round_trip()
+
+
+async def test_unread_requests_count_against_the_memory_limit(calls):
+    call, served = await calls.begun()
+    served.reads = False
+    call.write(MUCH)
+    for _ in range(5):
+        await calls.round_trip()
+    calls.owner.gateway.context.buffers.bytes_max = 10_000
+    await calls.advance()
+    assert await ending(call) == (UNAVAILABLE, "unknown")
+    assert calls.owner.cuts() == {"memory": 1}
 
 
 async def test_waiting_requests_count_against_the_memory_limit(calls):
@@ -136,8 +153,9 @@ async def test_a_connection_without_calls_is_closed_with_goaway(calls):
     assert calls.client.goaways == [(0, 0)]
 
 
-async def test_a_client_that_answers_no_ping_loses_its_calls(calls):
-    _, served = await calls.begun()
+@pytest.mark.parametrize("has_closed_window", [False, True])
+async def test_a_client_that_answers_no_ping_loses_its_calls(calls, has_closed_window):
+    _, served = await (unread_response(calls) if has_closed_window else calls.begun())
     calls.client.writer.transport.pause_reading()
     for _ in range((limits.PING_AFTER_MS + limits.STALL_MS) // 1_000 + 2):
         await calls.advance(1_000)

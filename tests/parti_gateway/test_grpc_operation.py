@@ -8,9 +8,10 @@ import grpc
 import pytest
 
 from parti_common.formats.gateway_routes import routes_from_flags, routes_to_json
+from parti_gateway import limits
 from parti_http2 import statuses
 from tests.parti_gateway.grpc_rig import ADD, CANCEL, TENANT, ending, grpc_rig
-from tests.support.raw_http2 import RESPONSE, message
+from tests.support.raw_http2 import INITIAL_WINDOW, RESPONSE, message
 
 pytestmark = pytest.mark.usefixtures("connections_end")
 
@@ -48,6 +49,28 @@ async def test_a_call_is_logged_and_counted_once_with_its_final_status(calls):
     assert TENANT[1] not in str(lines)
 
 
+async def test_a_request_that_never_becomes_a_call_is_logged_and_counted(calls):
+    client = calls.client
+    await client.call(ADD, TENANT, ("authorization", "x" * limits.HEAD_BYTES_MAX)).over()
+    await client.open("/web", end=True, kind="application/grpc-web").over()
+    await client.open(ADD, (":path", "/twice"), end=True).over()
+    with client.one_write():
+        client.open("/gone").cancel()
+    await calls.until(lambda: len(calls.origin.logged()) == 4)
+    calls.publish(None)
+    made = [client.open(ADD, TENANT) for _ in range(limits.CALLS_PER_CONNECTION_MAX + 1)]
+    await made[-1].over()
+    assert [(line["path"], line["status"], line["reason"]) for line in calls.origin.logged()] == [
+        ("", "RESOURCE_EXHAUSTED", "INVALID_ARGUMENT"),
+        ("/web", 415, "INVALID_ARGUMENT"),
+        ("", "INTERNAL", "INVALID_ARGUMENT"),
+        ("/gone", "CANCELLED", "CANCELLED"),
+        ("", "UNAVAILABLE", "OVERLOADED"),
+    ]
+    counted = calls.origin.gateway.take_report().requests
+    assert counted == {("", "invalid"): 3, ("", "abandoned"): 1, ("", "unavailable"): 1}
+
+
 @pytest.mark.parametrize(("own", "timeout_ms"), [(None, 3_000), ("9S", 3_000), ("1S", 1_000)])
 async def test_the_shorter_of_the_routes_timeout_and_the_deadline_ends_a_stream(own, timeout_ms):
     async with grpc_rig(routes=TIMED) as rig:
@@ -57,6 +80,21 @@ async def test_the_shorter_of_the_routes_timeout_and_the_deadline_ends_a_stream(
         await rig.advance(timeout_ms)
         assert await ending(call) == (statuses.DEADLINE_EXCEEDED, "unknown")
         assert (await served.over()).reset == CANCEL
+
+
+async def test_a_slow_reader_gets_the_status_of_the_routes_timeout_after_its_data():
+    async with grpc_rig(routes=TIMED) as rig:
+        rig.client = await rig.connect(settings={INITIAL_WINDOW: 1})
+        rig.client.reads = False
+        call, served = await rig.begun()
+        served.headers(*RESPONSE)
+        served.write(message(b"late"))
+        await rig.client.until(lambda: call.data)
+        await rig.advance(3_000)
+        assert (await served.over()).reset == CANCEL
+        call.grant(100)
+        assert await ending(call) == (statuses.DEADLINE_EXCEEDED, "unknown")
+        assert call.data == message(b"late")
 
 
 async def test_the_limit_of_a_key_holds_across_origins_and_recovers_after_a_cancellation():
@@ -91,8 +129,8 @@ async def test_oversized_metadata_of_the_server_is_named_and_fails_only_its_call
 async def test_a_call_that_the_server_resets_is_not_blamed_on_a_move(calls):
     call, served = await calls.begun()
     served.cancel()
-    assert await ending(call) == (statuses.UNAVAILABLE, "unknown")
-    assert call.fields["parti-reason"] == "WORKER_LOST"
+    assert await ending(call) == (statuses.CANCELLED, "unknown")
+    assert call.fields["parti-reason"] == "HANDLER_FAILED"
     assert "server has reset" in call.fields["grpc-message"]
 
 

@@ -195,4 +195,4 @@ async def test_the_limit_of_a_key_holds_across_origins_and_recovers_after_a_canc
         await rig.origin.send("/docs/a", "PUT")
         assert (await rig.owner.receive())[1].line == "PUT /docs/a"
         rig.revoke(within_ms=0)
-        assert not rig.owner.gateway.owner._open_by_key
+        assert not rig.owner.gateway.owner.key_limit.keys

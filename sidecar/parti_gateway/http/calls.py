@@ -131,6 +131,8 @@ def relayed(fields: list[Field], http_status: int = 0) -> bytes:
 
 def status_of(refusal: RefusalError) -> int:
     """Return the gRPC status for the gateway's own error."""
+    if refusal.grpc_status:
+        return refusal.grpc_status
     if refusal.outcome == "lost" and refusal.reason == BAD_RESPONSE:
         return statuses.INTERNAL  # a retry policy would repeat UNAVAILABLE, with the same result
     return _STATUS_OF_HTTP.get(refusal.status, statuses.UNAVAILABLE)

@@ -27,6 +27,7 @@ class RefusalError(Exception):
         self.reason = reason
         self.text = text
         self.headers = ""  # further lines for the response's head
+        self.grpc_status = 0  # if not 0, a call gets it in place of the one for `status`
 
     @property
     def outcome(self) -> str:

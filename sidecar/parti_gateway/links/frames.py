@@ -23,7 +23,7 @@ DATA: Final = 0  # `number` is 0, or `RESPONSE_ENDS`
 END: Final = 1  # the last data in this direction
 WINDOW: Final = 2  # allows `number` more bytes; the owner's first one also confirms admission
 # Aborts the stream; the request may have run. The owner's `data` is a reason, for a call with a
-# text after it.
+# text after it. `number` is the gRPC status of a call that the server has reset, and otherwise 0.
 RESET: Final = 3
 HEAD: Final = 4  # the response's head with status `number`, and the start of its body
 RESPONSE: Final = 5  # HEAD and END in one frame
@@ -72,6 +72,7 @@ class Open(msgspec.Struct, array_like=True, gc=False):
     is_complete: bool
     traceparent: str = ""  # set if the request is sampled
     call: CallHead | None = None  # set for a gRPC call, whose `data` is the start of its messages
+    wait_ms: int = 0  # how much longer the request may wait, if its origin has held it back
 
 
 class Batch(msgspec.Struct, array_like=True, gc=False):

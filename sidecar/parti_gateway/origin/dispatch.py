@@ -12,6 +12,7 @@ from parti_gateway.links.frames import LOCAL
 from parti_gateway.links.link import Link
 from parti_gateway.links.network import Network
 from parti_gateway.links.outbound import OutboundLinks
+from parti_gateway.origin.copies import Copies
 from parti_gateway.origin.table import Table
 
 RETRIES: Final = Schedule(20, 320)
@@ -27,13 +28,14 @@ class Routable(Protocol):
 
     key: bytes  # empty on a local route
     features: int  # those that its link must have; it waits for an owner that has them
+    began_ms: int
     deadline_ms: int
     # After a refusal, the request waits until `retry_ms`, unless its key gets another epoch.
     epoch: int
     retry_ms: int
 
-    def send_on(self, link: Link, partition: int, epoch: int) -> None:
-        """Open a stream for the request."""
+    def send_on(self, link: Link, partition: int, epoch: int, wait_ms: int) -> None:
+        """Open a stream for the request, with the `wait_ms` of `Open`."""
 
     def fail(self, refusal: RefusalError) -> None:
         """Answer the client with an error."""
@@ -46,6 +48,7 @@ class Dispatcher:
         self.table = Table()
         self.links = OutboundLinks(context, network, self.retry_waiting)
         self.waiting: dict[Routable, None] = {}
+        self.copies = Copies()
         self._context = context
         self._local = local
 
@@ -82,5 +85,6 @@ class Dispatcher:
             return False
         if request.features & ~link.features:
             return False
-        request.send_on(link, partition, epoch)
+        wait_ms = max(request.deadline_ms - now_ms, 1) if now_ms > request.began_ms else 0
+        request.send_on(link, partition, epoch, wait_ms)
         return True

@@ -46,7 +46,6 @@ class Exchange:
 
     __slots__ = (
         "_attempts",
-        "_began_ms",
         "_client",
         "_context",
         "_credit",
@@ -62,6 +61,7 @@ class Exchange:
         "_span",
         "_stream",
         "_timeout",
+        "began_ms",
         "deadline_ms",
         "epoch",
         "features",
@@ -112,7 +112,7 @@ class Exchange:
         self.held: bytes | None = body  # None once the request cannot be repeated
         self.is_uploaded = last
         self._credit = HELD_BYTES - len(body)
-        self._began_ms, self.deadline_ms = now_ms, now_ms + settings.wait_ms
+        self.began_ms, self.deadline_ms = now_ms, now_ms + settings.wait_ms
         if self._timeout is not None:
             self._timeout.start(self, now_ms)
         self._dispatcher.route(self, now_ms)
@@ -132,7 +132,7 @@ class Exchange:
 
     # -- towards the owner
 
-    def send_on(self, link: Link, partition: int, epoch: int) -> None:
+    def send_on(self, link: Link, partition: int, epoch: int, wait_ms: int) -> None:
         request, key, held = self._request, self.key, self.held
         assert request is not None
         assert held is not None
@@ -149,6 +149,7 @@ class Exchange:
         flags = FOR_HEAD if request.method == b"HEAD" else FOR_UPGRADE if request.is_upgrade else 0
         flags |= FOR_HTTP10 if request.is_http10 else 0
         opening = frames.Open(0, partition, epoch, key, flags, data, self.is_uploaded)
+        opening.wait_ms = wait_ms
         if self._span is not None:
             opening.traceparent = self._span.traceparent
             self._span.attributes["parti.partition"] = partition
@@ -240,7 +241,7 @@ class Exchange:
             counts.requests[self._route, outcome] += 1
             if status:
                 counts.responses[self._route, str(status)] += 1
-                counts.began(self._route, self._context.now_ms() - self._began_ms)
+                counts.began(self._route, self._context.now_ms() - self.began_ms)
                 if self._entry is not None:
                     self._entry.status = status
             if self._span is not None:

@@ -1,8 +1,11 @@
 """The origin's end of a gRPC call.
 
-Messages pass as bytes. The start of the request is kept until the owner's first WINDOW or HEAD, and
-is sent again only after a REFUSE, which proves that the server has not processed it. The client's
-window opens only as the owner's does, and the owner's only as the client reads.
+Messages pass as bytes. The request is kept until its response begins, from the owner's first WINDOW
+on in `Copies`. It is sent again only after a REFUSE, which proves that the server has not processed
+it. The client's window opens only as the owner's does, and the owner's only as the client reads.
+
+A closed window is back pressure, however long it lasts: gRPC libraries reopen theirs only after the
+application has read megabytes. The connection's pings detect a client that is gone.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from parti_gateway.limits import SMALL_BYTES, WINDOW_LOW_BYTES, WINDOW_UPDATE_BY
 from parti_gateway.links import frames
 from parti_gateway.links.link import Link
 from parti_gateway.origin.dispatch import Dispatcher, backoff_ms
-from parti_http2 import errors, statuses
+from parti_http2 import statuses
 from parti_http2.frames import INITIAL_WINDOW_BYTES
 from parti_http2.hpack import encode_field
 from parti_http2.requests import Request
@@ -62,11 +65,11 @@ class GrpcCall:
         self._carrier = carrier
         self._connection = connection
         self._entry = entry  # None without an access log
-        self._began_ms = context.now_ms()
+        self.began_ms = context.now_ms()
         self._link: Link | None = None
         self._span: spans.OpenSpan | None = None
         self._path = self._block = self._extra_fields = b""
-        self._held: bytes | None = b""  # None once the request cannot be repeated
+        self._held: bytes | None = b""  # None once the owner has admitted the request
         self._allowed_bytes = INITIAL_WINDOW_BYTES  # what the client may send in all
         self._link_stream = self._owed = self._attempts = 0
         self._is_uploaded = False
@@ -78,7 +81,7 @@ class GrpcCall:
 
     def begin(self, request: Request, caller: bytes, timeout_ms: int, *, is_minted: bool) -> None:
         """Route the call, whose `route` and `key` are set. A negative timeout means none."""
-        settings, now_ms = self._context.settings, self._began_ms
+        settings, now_ms = self._context.settings, self.began_ms
         parents = calls.values_of(request, b"traceparent") if settings.traces else []
         if len(parents) == 1 and spans.is_sampled(parent := parents[0].decode("latin-1")):
             self._span = spans.OpenSpan(spans.SEND, parent)
@@ -103,6 +106,8 @@ class GrpcCall:
             self._held += data
             if len(self._held) > SMALL_BYTES:
                 self._context.buffers.watch(self, self._context.now_ms())
+        elif not self._is_answered:
+            self._dispatcher.copies.extend(self, data)
         if self._link is not None and (data or last):
             self._link.send(self._link_stream, frames.END if last else frames.DATA, 0, data)
         if not last:
@@ -130,7 +135,7 @@ class GrpcCall:
         else:
             self._dispatcher.route(self, now_ms)
 
-    def send_on(self, link: Link, partition: int, epoch: int) -> None:
+    def send_on(self, link: Link, partition: int, epoch: int, wait_ms: int) -> None:
         block, key, held = self._block, self.key, self._held
         assert held is not None
         if key and (entry := self._entry) is not None:
@@ -142,7 +147,9 @@ class GrpcCall:
         if self.expires_ms != NEVER_MS:
             timeout_ms = max(self.expires_ms - self._context.now_ms(), 1)
         head = frames.CallHead(self._path, block, timeout_ms)
-        opening = frames.Open(0, partition, epoch, key, 0, held, self._is_uploaded, "", head)
+        opening = frames.Open(
+            0, partition, epoch, key, 0, held, self._is_uploaded, "", head, wait_ms
+        )
         if self._span is not None:
             opening.traceparent = self._span.traceparent
             self._span.attributes["parti.partition"] = partition
@@ -187,14 +194,16 @@ class GrpcCall:
             block = data if self._is_answered else data + self._extra_fields
             self._finish("answered", number, block)
         elif kind == frames.WINDOW:
-            self._held, self._block = None, b""
+            if self._held is not None:
+                self._dispatcher.copies.begin(self, self._held)
+                self._held = None
             self._allowed_bytes += number
             self._open_window()
         elif kind == frames.REFUSE:
             self._on_refusal(number, data.decode())
         elif kind == frames.RESET:
             reason, _, text = data.decode().partition(" ")
-            self._on_loss(reason, text)
+            self._on_loss(reason, text, number)
 
     def on_link_lost(self) -> None:
         self._on_loss("OWNER_LOST", "the connection to the key's owner was lost")
@@ -217,30 +226,34 @@ class GrpcCall:
 
     def _on_refusal(self, status: int, why: str) -> None:
         self._detach(resets=False)
+        if self._held is None:
+            self._held = self._dispatcher.copies.take(self)
+            self._allowed_bytes = INITIAL_WINDOW_BYTES
+            self._context.buffers.watch(self, self._context.now_ms())
         if status:
             reason, _, text = why.partition(" ")
             self.fail(RefusalError(status, reason, text))
         elif self._held is None:
-            self.fail(RefusalError(503, "NOT_OWNER", "the server has refused the call"))
+            text = "the server has refused the call, which is too large for the gateway to repeat"
+            self.fail(RefusalError(503, "NOT_OWNER", text))
         else:
             now_ms = self._context.now_ms()
             self.retry_ms = now_ms + backoff_ms(self._attempts)
             self._attempts += 1
             self._route(now_ms)
 
-    def _on_loss(self, reason: str, text: str) -> None:
+    def _on_loss(self, reason: str, text: str, grpc_status: int = 0) -> None:
         if self._is_answered:
             self._context.counts.cuts["upstream"] += 1
-        self.fail(lost(reason, text))
+        refusal = lost(reason, text)
+        refusal.grpc_status = grpc_status
+        self.fail(refusal)
 
     # -- ending
 
     def expire(self) -> None:
         """End the call because its deadline has passed."""
-        if self.stream.unsent:
-            self.cut("timeout")
-        else:
-            self.fail(timed_out("the call's deadline has passed"))
+        self.fail(timed_out("the call's deadline has passed"))
 
     def fail(self, refusal: RefusalError) -> None:
         """End the call with the gateway's own status, after the data that has arrived."""
@@ -257,17 +270,20 @@ class GrpcCall:
     def cut(self, reason: str) -> None:
         """End the call at once, drop the data that it holds, and count the reason."""
         self._context.counts.cuts[reason] += 1
-        if self.stream.unsent:  # a status could only follow that data
-            self._connection.reset(self.stream, errors.CANCEL)
-            self._carrier.flush_soon()
-            self.abandon(reason)
+        refusal = RefusalError(503, "OVERLOADED", f"the gateway has ended the call: {reason}")
+        self._connection.discard_unsent(self.stream)
+        if self._is_over:  # its status was dropped with the data
+            self._end_stream(calls.refusal_trailers(refusal, maybe_executed=True))
         else:
-            self.fail(RefusalError(503, "OVERLOADED", f"the gateway has ended the call: {reason}"))
+            self.fail(refusal)
 
     def _finish(self, outcome: str, status: int, block: bytes, error: str = "") -> None:
         name = statuses.NAMES[status]
         self._context.counts.responses[self.route, name] += 1
         self._leave(outcome, name, error)
+        self._end_stream(block)
+
+    def _end_stream(self, block: bytes) -> None:
         self._connection.end(self.stream, block)
         self._carrier.flush_soon()
         if self.stream.closed:
@@ -291,13 +307,15 @@ class GrpcCall:
             counts = self._context.counts
             counts.requests[self.route, outcome] += 1
             if outcome != "abandoned":
-                counts.began(self.route, self._context.now_ms() - self._began_ms)
+                counts.began(self.route, self._context.now_ms() - self.began_ms)
             if self._span is not None:
                 self._span.end(counts, error=error)
+            if self._held is None:
+                self._dispatcher.copies.drop(self)
             self._held, self._block, self._span = None, b"", None
 
     def unsent_bytes(self) -> int:
-        return self.stream.unsent_bytes()
+        return 0
 
     def held_bytes(self) -> int:
-        return len(self._held or b"") + len(self._block)
+        return len(self._held or b"") + len(self._block) + self.stream.unsent_bytes()

@@ -16,7 +16,7 @@ from parti_gateway.http.refusals import RefusalError, no_route, unavailable
 from parti_gateway.http.routing import Routes
 from parti_gateway.origin.dispatch import Dispatcher
 from parti_gateway.origin.grpc_call import NEVER_MS, GrpcCall
-from parti_http2 import errors
+from parti_http2 import errors, statuses
 from parti_http2.hpack import encode_field
 from parti_http2.limits import TICK_MS, Limits
 from parti_http2.requests import Request
@@ -30,10 +30,11 @@ _LIMITS: Final = Limits(
     header_list_bytes_max=limits.HEAD_BYTES_MAX,
     resets_per_tick_max=2 * limits.CALLS_PER_CONNECTION_MAX,
     unsent_bytes_max=4 << 20,
-    stall_ms=NEVER_MS,  # `Buffers` ends the calls that stall
+    stall_ms=NEVER_MS,  # a closed window is back pressure
     ping_after_ms=limits.PING_AFTER_MS,
     silence_ms_max=limits.PING_AFTER_MS + limits.STALL_MS,
 )
+_METHOD_BYTES_MAX: Final = 32  # in the access log
 _NOT_EXECUTED: Final = encode_field(b"parti-executed", b"no")
 _NOT_GRPC: Final = encode_field(b":status", b"415") + _NOT_EXECUTED
 
@@ -113,6 +114,7 @@ class GrpcClient(asyncio.Protocol):
         self._caller = caller
         self._connection = ServerConnection(_LIMITS, {})
         self._connection.refusal_fields = _NOT_EXECUTED
+        self._connection.on_refusal = self._refused
         self._calls: dict[int, GrpcCall] = {}
         self._goaway_ticks = 0  # counts from 1 once GOAWAY has been sent
         self._call_soon = asyncio.get_running_loop().call_soon
@@ -163,7 +165,9 @@ class GrpcClient(asyncio.Protocol):
             stream = event.stream
             call = self._calls.get(stream.id)
             if isinstance(event, RequestReceived):
-                if not stream.closed and (call := self._admit(stream, event.request)) is not None:
+                if stream.closed:
+                    self._record(event.request, "abandoned", "CANCELLED", "CANCELLED")
+                elif (call := self._admit(stream, event.request)) is not None:
                     arrived.append((call, event.request))
                     if event.ended:
                         call.upload(b"", last=True)
@@ -181,8 +185,7 @@ class GrpcClient(asyncio.Protocol):
     def _admit(self, stream: Stream, request: Request) -> GrpcCall | None:
         shared = self._all
         if not request.is_grpc():
-            self._context.counts.requests["", "invalid"] += 1
-            self._context.counts.responses["", "415"] += 1
+            self._record(request, "invalid", 415, "INVALID_ARGUMENT")
             self._connection.end(stream, _NOT_GRPC)
             return None
         context, entry = self._context, None
@@ -197,6 +200,29 @@ class GrpcClient(asyncio.Protocol):
         self._calls[stream.id] = call
         shared.calls += 1
         return call
+
+    def _refused(self, status: int) -> None:
+        """Record a request that the connection has refused before its path was known."""
+        if status == statuses.UNAVAILABLE:
+            reason = "DRAINING" if self._goaway_ticks else "OVERLOADED"
+            self._record(None, "unavailable", statuses.NAMES[status], reason)
+        else:
+            self._record(None, "invalid", statuses.NAMES[status], "INVALID_ARGUMENT")
+
+    def _record(
+        self, request: Request | None, outcome: str, status: int | str, reason: str
+    ) -> None:
+        """Count and log a request that has ended without becoming a call."""
+        context, log = self._context, self._context.access_log
+        context.counts.requests["", outcome] += 1
+        if outcome != "abandoned":
+            context.counts.responses["", str(status)] += 1
+        if log is not None:
+            method, path = (b"", b"") if request is None else (request.method, request.path)
+            method = method[:_METHOD_BYTES_MAX] if method.isalpha() else b""
+            entry = log.begin(self._caller, method, path, context.now_ms())
+            entry.status, entry.reason = status, reason
+            log.end(entry, entry.began_ms)
 
     def _begin(self, call: GrpcCall, request: Request) -> None:
         shared = self._all
@@ -311,16 +337,16 @@ class GrpcClient(asyncio.Protocol):
     def cut(self, reason: str) -> None:
         """Reset the connection, and count the reason."""
         self._context.counts.cuts[reason] += 1
-        self._stop_serving()
+        self._stop_serving(reason)
         self._forget_connection()
         reset(self._transport)
 
-    def _stop_serving(self) -> None:
+    def _stop_serving(self, reason: str = "CANCELLED") -> None:
         self._is_closing = True
         self._all.idle.stop(self)
         self._connection.close(errors.NO_ERROR, "")
         for call in list(self._calls.values()):
-            call.abandon()
+            call.abandon(reason)
 
     def _forget_connection(self) -> None:
         self._all.open.discard(self)

@@ -1,7 +1,8 @@
 """The owner's end of a gRPC call: it opens a stream to the server, and relays the response.
 
 A call is refused, so that its origin may repeat it, only if the server has not received it or has
-declared it unprocessed. The connection checks the lease for every write and read.
+declared it unprocessed. The connection checks the lease for every write and read. A closed window
+of the server is back pressure, however long it lasts.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from parti_gateway.links.link import Link
 from parti_gateway.owner.ends import EndsOwner, OwnerEnd, send_refusal
 from parti_gateway.owner.gate import HeldEpoch
 from parti_gateway.owner.grpc_pool import GrpcConnection, GrpcPool
-from parti_http2 import errors
+from parti_http2 import errors, statuses
 from parti_http2.frames import INITIAL_WINDOW_BYTES
 from parti_http2.hpack import encode_field
 from parti_http2.stream import (
@@ -36,13 +37,13 @@ from parti_http2.stream import (
 )
 
 FLUSH_MS: Final = 200  # for the reset of an overdue call to leave; then its connection is reset
-# The first WINDOW lets the origin drop its copy of the request, so it is sent only when needed.
+# The first WINDOW is sent only when needed, so that a short call has none.
 _FIRST_WINDOW_AFTER_BYTES: Final = INITIAL_WINDOW_BYTES // 2
 # The message for the client, by the reason under which a cut is counted.
 _CAUSES: Final = {
     "move": "the key is moving to another owner, and the call had not ended within finishTime",
     "lease_ended": "the owner has lost its lease",
-    "server_lost": "the server has reset the call, or closed its connection",
+    "server_lost": "the server has closed its connection",
     "bad_response": (
         f"the server's response is invalid, or its metadata exceeds {RESPONSE_HEAD_BYTES_MAX} bytes"
     ),
@@ -180,10 +181,17 @@ class GrpcDelivery(OwnerEnd):
             send_refusal(link, self._link_stream)
             self._close("NOT_OWNER")
         elif event.stream.reset_code >= 0:
-            self.cut("server_lost", "WORKER_LOST")
+            self._on_reset(event.stream.reset_code)
         else:  # the gateway has rejected this response, or closed the connection that calls share
             is_alone = self._connection is not None and not self._connection.http2.closed
             self.cut("bad_response", BAD_RESPONSE if is_alone else "WORKER_LOST")
+
+    def _on_reset(self, code: int) -> None:
+        """End the call with the status that a gRPC client derives from the server's reset."""
+        self._context.counts.cuts["server_lost"] += 1
+        why = f"{BAD_RESPONSE} the server has reset the call with the HTTP/2 error code {code}"
+        self._link.send(self._link_stream, frames.RESET, statuses.of_reset(code), why.encode())
+        self._close(BAD_RESPONSE)
 
     def _answered(self, http_status: int) -> None:
         self._is_answered = True
@@ -262,7 +270,8 @@ class GrpcDelivery(OwnerEnd):
         self._owner.finished(self, self._context.now_ms())
 
     def unsent_bytes(self) -> int:
-        return self._stream.unsent_bytes() if self._stream is not None else 0
+        return 0
 
     def held_bytes(self) -> int:
-        return len(self._queued) + len(self._block)
+        unsent = self._stream.unsent_bytes() if self._stream is not None else 0
+        return len(self._queued) + len(self._block) + unsent

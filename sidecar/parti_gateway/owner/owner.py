@@ -10,7 +10,7 @@ from parti_common.logs import event
 from parti_gateway.context import Context
 from parti_gateway.control import Busy, Revoke
 from parti_gateway.deadlines import Deadlines
-from parti_gateway.http.refusals import RefusalError, unavailable
+from parti_gateway.http.refusals import RefusalError
 from parti_gateway.http.routing import Hooks
 from parti_gateway.limits import LINGER_MS, LONG_RESPONSE_MS
 from parti_gateway.links import frames
@@ -21,6 +21,7 @@ from parti_gateway.owner.evictions import Evictions
 from parti_gateway.owner.gate import Gate, HeldEpoch
 from parti_gateway.owner.grpc_delivery import GrpcDelivery
 from parti_gateway.owner.grpc_pool import GrpcPool
+from parti_gateway.owner.key_limit import KeyLimit
 from parti_gateway.owner.pool import Pool
 
 WARN_AGAIN_MS: Final = 10_000  # the least time between two warnings of invalid responses
@@ -44,8 +45,8 @@ class Owner:
         self._read_orders = read_orders
         self._evicts = bool(context.settings.evict_path)
         self._hooks = Hooks(context.settings.evict_path, context.settings.partitions_path)
-        self._per_key_max = context.settings.requests_per_key_max
-        self._open_by_key: dict[bytes, int] = {}  # only with a limit
+        self._limits_keys = bool(context.settings.requests_per_key_max)
+        self.key_limit = KeyLimit(context.settings.requests_per_key_max, self._start)
         self._load_taken_ms = self._warns_at_ms = 0
         self._busy: frozenset[int] = frozenset()
 
@@ -64,10 +65,6 @@ class Owner:
             if held is None:
                 send_refusal(link, request.stream)
                 return
-        if self._per_key_max and request.key and not self._count_in(request.key):
-            text = f"the key already has {self._per_key_max} open requests, which is the limit"
-            send_refusal(link, request.stream, unavailable("OVERLOADED", text))
-            return
         delivery: Delivery | GrpcDelivery
         if request.call is None:
             delivery = Delivery(self, link, request, held)
@@ -78,7 +75,13 @@ class Owner:
         self.streams += 1
         if held is not None:
             held.streams[delivery] = None
-        if self._evicts and request.key:
+        if self._limits_keys and request.key:
+            self.key_limit.admit(delivery, request.wait_ms, self.context.now_ms())
+        else:
+            self._start(delivery)
+
+    def _start(self, delivery: OwnerEnd) -> None:
+        if self._evicts and delivery.key:
             self.evictions.admit(delivery)
         else:
             delivery.proceed()
@@ -89,20 +92,11 @@ class Owner:
         else:
             self._hooks.check_target(request.call.path)
 
-    def _count_in(self, key: bytes) -> bool:
-        """Count one more open stream of the key; return False if it has reached its limit."""
-        count = self._open_by_key.get(key, 0)
-        if count < self._per_key_max:
-            self._open_by_key[key] = count + 1
-        return count < self._per_key_max
-
     def finished(self, delivery: OwnerEnd, now_ms: int) -> None:
         """Forget a stream that has closed, and report its epoch if that has closed with it."""
         self.streams -= 1
-        if self._per_key_max and delivery.key:
-            self._open_by_key[delivery.key] -= 1
-            if not self._open_by_key[delivery.key]:
-                del self._open_by_key[delivery.key]
+        if self._limits_keys and delivery.key:
+            self.key_limit.finished(delivery)
         if delivery.is_tunnel:
             self.lingering.stop(delivery)
         held = delivery.held
@@ -167,6 +161,7 @@ class Owner:
             self._cut_overdue(held, now_ms)
         for part in (self.lingering, self.pool, self._calls, self._local_calls, self.evictions):
             part.tick(now_ms)
+        self.key_limit.tick(now_ms)
         busy = set()
         for delivery in self.responding:
             if now_ms - delivery.started_ms < LONG_RESPONSE_MS:
