@@ -1,4 +1,8 @@
-"""The origin's links: one to each owner, dialled when a request first needs it."""
+"""The origin's links: one to each owner, dialled when a request first needs it.
+
+A link that loses its packets, as after a firewall has forgotten the connection, gets no new
+streams. Its open streams stay until the kernel gives up, so a short outage closes no WebSocket.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +12,7 @@ from collections.abc import Callable
 from typing import Final
 
 from parti_common.logs import event
+from parti_common.net.addresses import join_address
 from parti_gateway.context import Context
 from parti_gateway.control import Identity, Locate, Located, Settings
 from parti_gateway.deadlines import Deadlines
@@ -17,6 +22,7 @@ from parti_gateway.links.network import Network
 from parti_gateway.links.socket_link import HANDSHAKE_S, SocketLink
 
 REDIAL_MS: Final = 250
+CHECK_MS: Final = 200  # between two looks for links that lose their packets
 # The table may report the end of a session before that member's last bytes have arrived.
 LAST_BYTES_MS: Final = 250
 
@@ -43,6 +49,7 @@ class OutboundLinks:
         self._dial_at_ms: dict[int, int] = {}
         self._dials: dict[int, asyncio.Task[None] | None] = {}  # None while the sidecar locates it
         self._failing: set[int] = set()
+        self._check_at_ms = 0
         self._ending: Deadlines[SocketLink] = Deadlines(LAST_BYTES_MS, SocketLink.close)
 
     def want(self, member: int, now_ms: int) -> None:
@@ -73,7 +80,7 @@ class OutboundLinks:
         except OSError as error:  # includes timeouts and TLS errors
             if member not in self._failing:
                 self._failing.add(member)
-                address, why = f"{target.host}:{target.port}", str(error) or "timed out"
+                address, why = join_address(target.host, target.port), str(error) or "timed out"
                 event(_log, "gateway link failed", level=logging.WARNING, to=address, why=why)
         finally:
             del self._dials[member]
@@ -110,8 +117,18 @@ class OutboundLinks:
         if self.up.get(member) is link:
             del self.up[member]
 
+    def _retire_failing(self) -> None:
+        for link, member in self._links.items():
+            if self.up.get(member) is link and link.loses_packets():
+                del self.up[member]
+                what = "gateway link loses its packets; new requests get a new connection"
+                event(_log, what, level=logging.WARNING, peer=f"{member:016x}")
+
     def tick(self, now_ms: int) -> None:
-        """Close the replaced links that have no streams left."""
+        """Close the replaced links that have no streams left, and replace those that fail."""
+        if now_ms >= self._check_at_ms:
+            self._check_at_ms = now_ms + CHECK_MS
+            self._retire_failing()
         self._ending.tick(now_ms)
         for link, member in self._links.items():
             is_spare = self.up.get(member) is not link and not link.ends

@@ -16,7 +16,7 @@ from parti_gateway.context import Context
 from parti_gateway.links.frames import Batch, Frame, Hello, Open
 from parti_gateway.links.link import Link
 from parti_gateway.packets import PACKET_BYTES_MAX, PacketReader, packet
-from parti_gateway.sockets import set_tcp_options
+from parti_gateway.sockets import loses_packets, set_tcp_options
 
 HANDSHAKE_S: Final = 5.0
 _HELLO_BYTES_MAX: Final = 4 << 10
@@ -113,6 +113,11 @@ class SocketLink(Link):
         self.blocked.clear()
         while self.ends:
             self.ends.popitem()[1].on_link_lost()
+
+    def loses_packets(self) -> bool:
+        """Return whether the peer has stopped confirming what this side sends."""
+        held = self._transport.get_extra_info("socket") if self._transport is not None else None
+        return held is not None and loses_packets(held)
 
     def unsent_bytes(self) -> int:
         return self._transport.get_write_buffer_size() if self._transport and self.is_up else 0
