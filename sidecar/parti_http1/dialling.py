@@ -11,6 +11,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from parti_common.net.addresses import join_address
+from parti_common.net.connecting import connect
 
 P = TypeVar("P", bound=asyncio.Protocol)
 
@@ -32,25 +33,35 @@ class Endpoint(msgspec.Struct, frozen=True):
 
 
 async def dial(endpoint: Endpoint, make: Callable[[], P]) -> P:
-    """Connect to the application. Raises OSError; the caller sets the timeout."""
+    """Connect a protocol to the application. Raises OSError; the caller sets the timeout."""
+    loop, connected = asyncio.get_running_loop(), await connected_socket(endpoint)
+    create = loop.create_unix_connection if endpoint.socket else loop.create_connection
+    return (await create(make, sock=connected))[1]
+
+
+async def connected_socket(endpoint: Endpoint) -> socket.socket:
+    """Return a non-blocking socket that is connected to the application. Raises OSError."""
     if endpoint.socket:
-        return (await asyncio.get_running_loop().create_unix_connection(make, endpoint.socket))[1]
+        return _connect_unix(endpoint.socket)
     if endpoint.host != "localhost":
-        return await _dial_tcp(endpoint.host, endpoint.port, make)
+        return await connect(endpoint.host, endpoint.port)
     try:
-        return await _dial_tcp("127.0.0.1", endpoint.port, make)
+        return await connect("127.0.0.1", endpoint.port)
     except ConnectionRefusedError:
         with suppress(OSError):  # the server may have bound localhost as IPv6
-            return await _dial_tcp("::1", endpoint.port, make)
+            return await connect("::1", endpoint.port)
         raise
 
 
-async def _dial_tcp(host: str, port: int, make: Callable[[], P]) -> P:
-    transport, connection = await asyncio.get_running_loop().create_connection(make, host, port)
-    if (transport.get_extra_info("sockname") or ())[:2] == (host, port):
-        transport.abort()  # TCP self-connect: the kernel picked the target port as the source
-        raise ConnectionRefusedError
-    return connection
+def _connect_unix(path: str) -> socket.socket:
+    made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    try:
+        made.setblocking(False)
+        made.connect(path)  # succeeds or fails at once
+    except OSError:
+        made.close()
+        raise
+    return made
 
 
 def acknowledge_at_once(transport: asyncio.Transport) -> None:

@@ -17,8 +17,13 @@ def grpc_environment() -> dict[str, str]:
     """Return the environment variables for the installed gRPC version."""
     version = _installed_version()
     off = (f"-{name}" for name, newest in _EXPERIMENTS.items() if version and version <= newest)
-    # Silence gRPC's own logging; parti's errors and logs report what matters.
-    return {"GRPC_VERBOSITY": "NONE", "GRPC_EXPERIMENTS": ",".join(off)}
+    return {
+        "GRPC_VERBOSITY": "NONE",  # parti's errors and logs report what matters
+        "GRPC_EXPERIMENTS": ",".join(off),
+        # The system's resolver, as for all other connections. gRPC's own merges the lines of
+        # /etc/hosts that share an alias, and so finds other members under a member's name.
+        "GRPC_DNS_RESOLVER": "native",
+    }
 
 
 def _installed_version() -> tuple[int, int] | None:

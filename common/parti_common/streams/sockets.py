@@ -10,6 +10,8 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 
+from parti_common.net.connecting import connect
+
 # Above this write buffer size, a stream stops fetching frames to send.
 UNWRITTEN_BYTES_HIGH = 256 << 10
 UNWRITTEN_BYTES_LOW = 64 << 10  # Below this write buffer size, a stream resumes sending.
@@ -19,14 +21,22 @@ Make = Callable[[], asyncio.Protocol]
 
 
 async def dial(
-    host: str, port: int, make: Make, *, context: ssl.SSLContext | None = None, name: str = ""
+    host: str,
+    port: int,
+    make: Make,
+    *,
+    context: ssl.SSLContext | None = None,
+    name: str = "",
+    connect_s: float | None = None,
 ) -> None:
     """Connect to a host by name or address. Raises OSError.
 
     With a context the connection uses TLS, and the server's certificate must be valid for `name`.
+    `connect_s` limits the wait for TCP. Unlike the caller's timeout, its error names the addresses.
     """
     loop = asyncio.get_running_loop()
-    await loop.create_connection(make, host, port, ssl=context, server_hostname=name or None)
+    connected = await connect(host, port, connect_s)
+    await loop.create_connection(make, sock=connected, ssl=context, server_hostname=name or None)
 
 
 async def dial_unix(path: str, make: Make) -> None:

@@ -5,8 +5,11 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable
+from typing import Final
 
-Make = Callable[[], asyncio.Protocol]
+from parti_common.streams.sockets import Make, dial
+
+CONNECT_S: Final = 2.0  # as for the sidecar's streams
 
 
 class Network:
@@ -26,7 +29,7 @@ class Network:
 
     async def dial(self, host: str, port: int, make: Make) -> None:
         """Connect to a member. Raises OSError; the caller sets the timeout."""
-        await asyncio.get_running_loop().create_connection(make, host, port)
+        await dial(host, port, make, connect_s=CONNECT_S)
 
     async def close(self) -> None:
         """Stop accepting links."""

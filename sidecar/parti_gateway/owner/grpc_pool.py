@@ -17,13 +17,12 @@ import asyncio
 import socket
 import struct
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Final, Protocol
 
 from parti_gateway.context import Context
 from parti_gateway.control import ServerGone, Settings
 from parti_gateway.limits import CALLS_PER_CONNECTION_MAX, RESPONSE_HEAD_BYTES_MAX
-from parti_http1.dialling import NOT_LISTENING
+from parti_http1.dialling import NOT_LISTENING, Endpoint, connected_socket
 from parti_http1.pool import DIAL_TIMEOUT_S
 from parti_http2 import errors
 from parti_http2.client import ClientConnection
@@ -313,33 +312,8 @@ class GrpcPool:
 
 async def _connect(settings: Settings) -> socket.socket:
     """Return a socket that is connected to the server. Raises OSError."""
-    host, port = settings.server_host, settings.server_port
-    if settings.server_socket:
-        return await _connect_to(socket.AF_UNIX, settings.server_socket)
-    if host != "localhost":
-        return await _connect_to(socket.AF_INET6 if ":" in host else socket.AF_INET, (host, port))
-    try:
-        return await _connect_to(socket.AF_INET, ("127.0.0.1", port))
-    except ConnectionRefusedError:
-        with suppress(OSError):  # the server may have bound localhost as IPv6
-            return await _connect_to(socket.AF_INET6, ("::1", port))
-        raise
-
-
-async def _connect_to(family: int, address: str | tuple[str, int]) -> socket.socket:
-    made = socket.socket(family, socket.SOCK_STREAM)
-    try:
-        made.setblocking(False)
-        # Closing the socket, also by this process's death, discards what the kernel has queued.
-        made.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        await asyncio.get_running_loop().sock_connect(made, address)
-        if family == socket.AF_UNIX:
-            return made
-        made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if made.getsockname() != made.getpeername():
-            return made
-    except BaseException:
-        made.close()
-        raise
-    made.close()  # TCP self-connect: the kernel picked the target port as the source
-    raise ConnectionRefusedError
+    endpoint = Endpoint(settings.server_host, settings.server_port, settings.server_socket)
+    made = await connected_socket(endpoint)
+    # Closing the socket, also by this process's death, discards what the kernel has queued.
+    made.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    return made

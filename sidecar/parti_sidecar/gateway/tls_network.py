@@ -6,7 +6,8 @@ import asyncio
 import socket
 
 from parti_common.net.credentials import Role, ends_trust, needs_redial
-from parti_gateway.links.network import Make, Network
+from parti_common.streams.sockets import Make, dial
+from parti_gateway.links.network import CONNECT_S, Network
 from parti_sidecar.tls.listener import TlsListener
 from parti_sidecar.tls.reloading import Tls
 from parti_sidecar.tls.stats import ListenerStats
@@ -34,9 +35,8 @@ class TlsNetwork(Network):
         if credentials is None:
             await super().dial(host, port, make)
             return
-        await asyncio.get_running_loop().create_connection(
-            make, host, port, ssl=credentials.client, server_hostname=credentials.cluster
-        )
+        context, name = credentials.client, credentials.cluster
+        await dial(host, port, make, context=context, name=name, connect_s=CONNECT_S)
 
     async def close(self) -> None:
         if self._listener is not None:

@@ -25,6 +25,7 @@ import grpc.aio
 from parti_common.logs import event
 from parti_common.net.addresses import split_address
 from parti_common.net.backoff import Backoff, Schedule
+from parti_common.net.connecting import connect
 from parti_common.net.credentials import Credentials
 from parti_common.net.grpc_transport import Purpose, open_channel
 from parti_proto import peer_pb2
@@ -298,11 +299,9 @@ async def _listens(address: str) -> bool:
     """Return whether the address accepts a TCP connection."""
     host, port = split_address(address)
     try:
-        async with asyncio.timeout(CONNECT_TIMEOUT_S):
-            _, writer = await asyncio.open_connection(host, port)
-    except (OSError, TimeoutError):
+        (await connect(host, port, CONNECT_TIMEOUT_S)).close()
+    except OSError:
         return False
-    writer.close()
     return True
 
 

@@ -34,6 +34,7 @@ from parti_sidecar.rpc.socket_errors import TO_MEMBERS
 from parti_sidecar.rpc.status import failure_of
 
 HANDSHAKE_MS = 2_000
+_CONNECT_SHARE = 0.9  # of the handshake's time, so that a silent address is named in the error
 STREAM_PORT_METHOD = "/parti.v1.Peer/StreamPort"
 STREAM_PATHS = {
     peer_pb2.STREAM_KIND_FRAMES: "/parti.v1.PeerStreams/Raft",
@@ -86,25 +87,26 @@ async def run_stream(
 
     async def dial_frames(make: Make) -> None:
         route.tried = route.blocked = join_address(host, reply.port)
-        await _dial(host, reply.port, credentials, make)
+        await _dial(host, reply.port, credentials, left_ms, make)
         route.blocked = ""
 
     if reply.grpc_streams:
         authority = address if credentials is None else credentials.cluster
         path, tls = STREAM_PATHS[hello.kind].encode(), credentials is not None
         head = request_head(path, authority.encode(), tls=tls, binary=[(HELLO_KEY, body)])
-        dial_call = partial(_dial, host, port, credentials)
+        dial_call = partial(_dial, host, port, credentials, left_ms)
         await run_call(owner, dial_call, head, STREAM_LIMITS, handshake_ms=left_ms)
     else:
         stream = DialledStream(owner, TO_MEMBERS, hello=body, bytes_max=MESSAGE_BYTES_MAX)
         await stream.run(dial_frames, handshake_ms=left_ms)
 
 
-async def _dial(host: str, port: int, credentials: Credentials | None, make: Make) -> None:
-    if credentials is None:
-        await dial(host, port, make)
-    else:
-        await dial(host, port, make, context=credentials.client, name=credentials.cluster)
+async def _dial(
+    host: str, port: int, credentials: Credentials | None, left_ms: int, make: Make
+) -> None:
+    context, name = (credentials.client, credentials.cluster) if credentials else (None, "")
+    connect_s = left_ms * _CONNECT_SHARE / 1000
+    await dial(host, port, make, context=context, name=name, connect_s=connect_s)
 
 
 async def ask_port(

@@ -357,7 +357,7 @@ async def test_members_with_blocked_stream_ports_do_not_reset_each_others_backof
 ) -> None:
     """If a firewall passes only the peer API, each dial would otherwise trigger the other's."""
 
-    async def closed_port(_host: str, _port: int, _make: object) -> None:
+    async def closed_port(_host: str, _port: int, _make: object, **_more: object) -> None:
         raise StreamBrokenError("nobody listens")
 
     monkeypatch.setattr(dialling, "dial", closed_port)
