@@ -221,6 +221,8 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "promtool": Built("debian", unpack_promtool),
     "lua5.1": Packaged("lua5.1"),  # the version of Lua in Argo CD
     "socat": Packaged("socat"),
+    "ip": Packaged("iproute2", "usr/sbin/ip"),
+    "nft": Packaged("nftables", "usr/sbin/nft"),
     "weed": conda_package("seaweedfs", "4.18", "weed"),
     "traefik": conda_package("traefik", "3.7.1", "traefik"),
     "created-id-servers": npm_libraries(

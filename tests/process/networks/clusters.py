@@ -1,0 +1,187 @@
+"""Two clusters on the same hosts: one is called through the SDK, and one through its gateways."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import os
+import subprocess
+import sys
+from contextlib import AsyncExitStack, closing, suppress
+
+import grpc.aio
+import h11
+
+from parti_common.net.addresses import join_address
+from parti_proto import admin_pb2, admin_pb2_grpc
+from parti_shard.keys import partition_of
+from tests.parti_gateway.wire import Peer
+from tests.process.harness import eventually
+from tests.process.history import Outcome, Sent, judge
+from tests.process.load import Sender
+from tests.process.networks.namespaces import ALL_HOSTS, HOSTS, ipv6
+from tests.process.networks.server import WORK_MS
+from tests.process.recorder import boottime_ns, read_executions
+
+PARTITIONS = 6
+START_S = 120.0
+KEYS = {partition_of(b"k%d" % number, PARTITIONS): f"k{number}" for number in range(100)}
+
+
+class Cluster:
+    """A member on each host. Its ports begin at `base_port`."""
+
+    name: str
+    base_port: int
+
+    def __init__(self, network, folder, stack: AsyncExitStack):
+        self.network, self.folder, self.stack = network, folder / self.name, stack
+        self.notes = self.folder / "notes"
+        self.notes.mkdir(parents=True)
+        self.sent: list[Sent] = []
+        self.member_ports = self.base_port + 1, self.base_port + 5  # which other members dial
+        self._processes = []
+
+    def address(self, host, offset):
+        return join_address(ipv6(host), self.base_port + offset)
+
+    async def start(self, lease_ms):
+        """Start the members, and wait until each owns an equal share."""
+        for host in HOSTS:
+            first = ["--bootstrap", f"--partitions={PARTITIONS}", f"--lease-ttl-ms={lease_ms}"]
+            ports = {
+                "peer": 1,
+                "admin": 2,
+                "http": 3,
+                "peer-stream": 4,
+                "gateway-link": 5,
+                "gateway": 6,
+            }
+            self.spawn(
+                host,
+                "parti_sidecar.main",
+                f"--name={host}",
+                f"--data-dir={self.folder / host}",
+                f"--app-address=127.0.0.1:{self.base_port}",
+                f"--advertise-address={host}.test:{self.base_port + 1}",
+                *(f"--{name}-address=[::]:{self.base_port + at}" for name, at in ports.items()),
+                *(first if host == HOSTS[0] else [f"--join={ALL_HOSTS}:{self.base_port + 1}"]),
+                *self.flags(host),
+            )
+            self.start_application(host)
+
+        async def is_spread():
+            with suppress(grpc.aio.AioRpcError):
+                members = await self.members()
+                shares = [(each.role, each.partitions_owned) for each in members]
+                return shares == [("voter", PARTITIONS // len(HOSTS))] * len(HOSTS)
+
+        await eventually(is_spread, f"the cluster {self.name} has formed", START_S)
+
+    def spawn(self, host, module, *arguments, **variables):
+        """Start a process. It ends with the process namespace of the scenario."""
+        command = [*self.network.on(host), sys.executable, "-m", module, *map(str, arguments)]
+        with (self.folder / f"{host}.log").open("ab") as log:
+            process = subprocess.Popen(command, env=os.environ | variables, stdout=log, stderr=log)
+        self._processes.append(process)
+
+    async def _ask(self, method, request):
+        options = [("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1)]
+        async with grpc.aio.insecure_channel(self.address(HOSTS[0], 2), options) as channel:
+            return await getattr(admin_pb2_grpc.AdminStub(channel), method)(request, timeout=10)
+
+    async def members(self):
+        return (await self._ask("ListMembers", admin_pb2.ListMembersRequest())).members
+
+    async def followers(self):
+        return sorted(each.name for each in await self.members() if not each.leader)
+
+    async def owners(self):
+        """Return the host that owns each partition, or "" where none does."""
+        names = {each.member_id: each.name for each in await self.members()}
+        table = await self._ask("ListPartitions", admin_pb2.ListPartitionsRequest())
+        return [names.get(row.owner, "") for row in table.partitions]
+
+    async def round(self, hosts=HOSTS, *, timeout_s, padding=0):
+        """Call every partition through each of the hosts at once.
+
+        Return the pairs of host and partition whose call was not acknowledged.
+        """
+        pairs = list(itertools.product(hosts, range(PARTITIONS)))
+        sent = await asyncio.gather(*(self.call(*pair, timeout_s, padding) for pair in pairs))
+        self.sent += sent
+        outcomes = zip(pairs, sent, strict=True)
+        return {pair for pair, each in outcomes if each.outcome is not Outcome.ACKNOWLEDGED}
+
+    async def until_served(self, hosts=HOSTS, *, within_s=START_S, padding=0):
+        """Wait until the hosts can call every partition."""
+
+        async def is_served():
+            return not await self.round(hosts, timeout_s=2, padding=padding)
+
+        await eventually(is_served, f"{hosts} reach all of the cluster {self.name}", within_s)
+
+    def judge(self):
+        verdict = judge(read_executions(self.notes), self.sent, now_ns=boottime_ns())
+        assert not verdict.faults, f"{self.name}: {verdict}"
+        return verdict
+
+
+class SdkCluster(Cluster):
+    """Workers of the SDK, with a client of the SDK at each member."""
+
+    name, base_port = "sdk", 5100
+
+    def socket(self, host):
+        return f"{self.folder}/{host}.sock"
+
+    def flags(self, host):
+        return [f"--app-socket={self.socket(host)}"]
+
+    def start_application(self, host):
+        variables = {"PARTI_MEMBER": host, "PARTI_ADDRESS": f"127.0.0.1:{self.base_port}"}
+        self.spawn(host, "tests.process.worker", self.notes, **variables)
+
+    async def start(self, lease_ms):
+        await super().start(lease_ms)
+        enter = self.stack.enter_async_context
+        self._senders = {
+            each: await enter(Sender(each, f"unix:{self.socket(each)}")) for each in HOSTS
+        }
+
+    async def call(self, host, partition, timeout_s, padding):
+        order = f"sleep {WORK_MS}" + " " * padding
+        return await self._senders[host].send(partition=partition, order=order, timeout_s=timeout_s)
+
+
+class GatewayCluster(Cluster):
+    """HTTP servers behind gateways. Each request is a POST, which a gateway never repeats."""
+
+    name, base_port = "gateway", 5200
+    _numbers = itertools.count()
+
+    def flags(self, _host):
+        server = f"--gateway-server-url=http://127.0.0.1:{self.base_port + 8}"
+        return ["--gateway-routes=/docs/{key}", server]
+
+    def start_application(self, host):
+        module = "tests.process.networks.server"
+        self.spawn(host, module, self.notes, self.base_port + 8, PARTI_MEMBER=host)
+
+    async def call(self, host, partition, timeout_s, padding):
+        number = next(self._numbers)
+        name, outcome, reason, epoch = f"{host}:{number}", Outcome.UNKNOWN, "NO_ANSWER", 0
+        with suppress(OSError, h11.ProtocolError):  # includes the timeout
+            async with asyncio.timeout(timeout_s):
+                answer = await self._post(host, f"/docs/{KEYS[partition]}/{name}", bytes(padding))
+            reason = answer.headers.get("parti-reason", "OK")
+            if answer.status == 200:
+                outcome, epoch = Outcome.ACKNOWLEDGED, int(answer.headers["epoch"])
+            elif answer.headers["parti-executed"] == "no":
+                outcome = Outcome.REFUSED
+        return Sent(name, host, number, outcome, reason, epoch, in_order=False)
+
+    async def _post(self, host, path, body):
+        peer = Peer(*await asyncio.open_connection(ipv6(host), self.base_port + 6))
+        with closing(peer):
+            return await peer.ask(path, "POST", body=body)

@@ -1,0 +1,59 @@
+"""Real members keep their guarantees on imperfect networks; `scenarios.py` has the assertions.
+
+Each scenario runs in namespaces of its own, so it reaches no other host and leaves nothing behind.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from parti_cli.dev.launching import import_path_environment
+from tests.programs import program
+from tests.support.layout import ROOT
+
+pytestmark = [
+    pytest.mark.process,
+    pytest.mark.external,
+    pytest.mark.skipif(
+        sys.platform != "linux" or os.geteuid() != 0,
+        reason="network namespaces and nftables need root on Linux",
+    ),
+]
+
+UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+SCENARIO_S = 280
+LOG_LINES_SHOWN = 25
+IN_CI = ("ipv6-dropped", "forgotten-connections")
+LONG = ("ipv6-only", "cut-between-followers", "one-way-cut", "large-packets-dropped")
+
+
+@pytest.mark.timeout(SCENARIO_S + 20)
+@pytest.mark.parametrize(
+    "name", [*IN_CI, *(pytest.param(each, marks=pytest.mark.long) for each in LONG)]
+)
+def test_calls_through_the_sdk_and_the_gateway_survive_the_network(name):
+    programs = program("ip"), program("nft")
+    probe = subprocess.run([*UNSHARE, "true"], capture_output=True, text=True, check=False)
+    if probe.returncode:
+        pytest.skip(f"this root cannot make namespaces: {probe.stderr.strip()}")
+    with tempfile.TemporaryDirectory() as folder:  # short, for the paths of unix sockets
+        command = [sys.executable, "-m", "tests.process.networks.scenarios", name, folder]
+        try:
+            ended = subprocess.run(
+                [*UNSHARE, *command, *programs],
+                env=import_path_environment(),
+                cwd=ROOT,
+                timeout=SCENARIO_S,
+                check=False,
+            )
+        finally:
+            for log in sorted(Path(folder).glob("*/*.log")):
+                lines = log.read_text().splitlines()[-LOG_LINES_SHOWN:]
+                sys.stdout.write("\n".join([f"--- {log}", *lines, ""]))
+    assert ended.returncode == 0, "the scenario's traceback is in the captured stderr"
