@@ -69,6 +69,7 @@ async def test_a_slow_but_steady_reader_is_not_stalled(rig, reader):
     client.writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 32 << 10)
     server = await rig.owner.accept()
     if reader == "client":
+        await server.read_request()
         server.send(response(bytes(LARGE)))
     for _ in range(4):  # about 8 kB a second
         await round_trips(rig, 50)
