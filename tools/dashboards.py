@@ -49,7 +49,7 @@ def cluster() -> dict[str, Any]:
             "cluster", 'label_values(parti_members{namespace="$namespace"}, parti_dev_cluster)'
         ),
     )
-    panels = (*_OWNERSHIP, *_MESSAGES, *_CONSENSUS, *_PROCESSES, *_GATEWAY, *_ENTITIES)
+    panels = (*_OWNERSHIP, *_MESSAGES, *_CONSENSUS, *_PROCESSES, *_GATEWAY, *_ENTITIES, *_FEEDS)
     return _dashboard("parti-cluster", "parti: a cluster", choices, panels)
 
 
@@ -146,11 +146,12 @@ _MESSAGES: Final = (
     ),
     Panel(
         "Workers",
-        "Application processes that attached, and those that disconnected without draining.",
+        "Application processes that attached, that disconnected without draining, or are missing.",
         "short",
         (
             (f"sum(increase(parti_workers_attached_total{_OF}[$__rate_interval]))", "attached"),
             (f"sum(increase(parti_workers_lost_total{_OF}[$__rate_interval]))", "lost"),
+            (f"parti_worker_missing{_OF} > 0", "missing at {{pod}}"),
         ),
     ),
 )
@@ -173,6 +174,12 @@ _CONSENSUS: Final = (
         "Committed, but not yet in the table of the pod.",
         "short",
         ((f"parti_raft_apply_lag_entries{_OF}", "{{pod}}"),),
+    ),
+    Panel(
+        "Failing links",
+        "Links between members that cannot be opened or keep breaking. Empty if all work.",
+        "short",
+        ((f"parti_link_failing{_OF}", "{{pod}} to {{peer}}"),),
     ),
 )
 
@@ -257,15 +264,59 @@ _ENTITIES: Final = (
     ),
     Panel(
         "Entity failures",
-        "Refused calls, failed reminders and tells, failed and fenced writes to the database.",
+        "Refused and failed calls, failed reminders and tells, crashes, failed and fenced writes.",
         "ops",
-        _entity_rates("busy", "due_failures", "store_failures", "fenced"),
+        _entity_rates(
+            "busy", "call_failures", "due_failures", "crashes", "store_failures", "fenced"
+        ),
     ),
     Panel(
         "Entities in memory",
         "By pod.",
         "short",
         ((f"parti_entity_awake{_OF}", "{{pod}}"),),
+    ),
+    Panel(
+        "Database failing",
+        "1 for a pod that cannot use the database of entities.",
+        "short",
+        ((f"parti_entity_database_failing{_OF}", "{{pod}}"),),
+    ),
+    Panel(
+        "Reminders and tells that keep failing",
+        "By kind; each has failed at least three times in a row.",
+        "short",
+        ((f"sum by (kind) (parti_entity_due_failing{_OF})", "{{kind}}"),),
+    ),
+    Panel(
+        "Lateness of reminders and tells",
+        "How overdue the oldest one is that runs or waits, by pod.",
+        "s",
+        ((f"parti_entity_due_late_seconds{_OF}", "{{pod}}"),),
+    ),
+)
+
+_FEEDS: Final = (
+    Panel(
+        "Feed lag",
+        "Records that wait at the broker, by feed. Empty without feeds.",
+        "short",
+        ((f"sum by (feed) (parti_feed_lag_records{_OF})", "{{feed}}"),),
+    ),
+    Panel(
+        "Stalled partitions of feeds",
+        "Partitions in which reading or a record fails.",
+        "short",
+        ((f"sum by (feed) (parti_feed_stalled_partitions{_OF})", "{{feed}}"),),
+    ),
+    Panel(
+        "Records that feeds did not handle",
+        "Dead letters, and how often the broker had deleted unread records, since the start.",
+        "short",
+        (
+            (f"sum by (feed) (parti_feed_dead_letters{_OF})", "{{feed}}: dead letters"),
+            (f"sum by (feed) (parti_feed_gaps{_OF})", "{{feed}}: gaps"),
+        ),
     ),
 )
 

@@ -48,13 +48,15 @@ class Policy(_message.Message):
     def __init__(self, strategy: _Optional[str] = ..., rebalance: _Optional[bool] = ..., moves_in_flight_max: _Optional[int] = ..., partition_cooldown_ms: _Optional[int] = ..., coalesce_quiet_ms: _Optional[int] = ..., coalesce_max_ms: _Optional[int] = ..., voters_max: _Optional[int] = ..., voter_replace_after_ms: _Optional[int] = ..., move_deadline_ms: _Optional[int] = ..., load_aware: _Optional[bool] = ..., move_patience_ms: _Optional[int] = ..., load_by: _Optional[str] = ...) -> None: ...
 
 class GetStatusRequest(_message.Message):
-    __slots__ = ("explain_partition",)
+    __slots__ = ("explain_partition", "health")
     EXPLAIN_PARTITION_FIELD_NUMBER: _ClassVar[int]
+    HEALTH_FIELD_NUMBER: _ClassVar[int]
     explain_partition: int
-    def __init__(self, explain_partition: _Optional[int] = ...) -> None: ...
+    health: bool
+    def __init__(self, explain_partition: _Optional[int] = ..., health: _Optional[bool] = ...) -> None: ...
 
 class Status(_message.Message):
-    __slots__ = ("cluster_id", "member_id", "name", "version", "state", "raft_role", "term", "leader", "commit_index", "applied_index", "session", "lease_remaining_ms", "worker_attached", "partitions", "partitions_owned", "partitions_free", "partitions_revoking", "parked_messages", "in_flight_messages", "policy", "mode", "lease_ttl_ms", "drained", "apply_lag", "protocol_version", "config_index", "incarnation", "tls", "level", "newest_level", "partitions_unsplit", "former_partitions", "worker_ignores_splits", "move_waits_for", "worker_item_sets", "troubles", "database_problem", "partitions_starting")
+    __slots__ = ("cluster_id", "member_id", "name", "version", "state", "raft_role", "term", "leader", "commit_index", "applied_index", "session", "lease_remaining_ms", "worker_attached", "partitions", "partitions_owned", "partitions_free", "partitions_revoking", "parked_messages", "in_flight_messages", "policy", "mode", "lease_ttl_ms", "drained", "apply_lag", "protocol_version", "config_index", "incarnation", "tls", "level", "newest_level", "partitions_unsplit", "former_partitions", "worker_ignores_splits", "move_waits_for", "worker_item_sets", "troubles", "database_problem", "partitions_starting", "health")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -93,6 +95,7 @@ class Status(_message.Message):
     TROUBLES_FIELD_NUMBER: _ClassVar[int]
     DATABASE_PROBLEM_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_STARTING_FIELD_NUMBER: _ClassVar[int]
+    HEALTH_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     member_id: int
     name: str
@@ -131,7 +134,22 @@ class Status(_message.Message):
     troubles: _containers.RepeatedCompositeFieldContainer[Trouble]
     database_problem: str
     partitions_starting: int
-    def __init__(self, cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., name: _Optional[str] = ..., version: _Optional[str] = ..., state: _Optional[str] = ..., raft_role: _Optional[str] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., session: _Optional[int] = ..., lease_remaining_ms: _Optional[int] = ..., worker_attached: _Optional[bool] = ..., partitions: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., partitions_free: _Optional[int] = ..., partitions_revoking: _Optional[int] = ..., parked_messages: _Optional[int] = ..., in_flight_messages: _Optional[int] = ..., policy: _Optional[_Union[Policy, _Mapping]] = ..., mode: _Optional[str] = ..., lease_ttl_ms: _Optional[int] = ..., drained: _Optional[bool] = ..., apply_lag: _Optional[int] = ..., protocol_version: _Optional[int] = ..., config_index: _Optional[int] = ..., incarnation: _Optional[int] = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., level: _Optional[int] = ..., newest_level: _Optional[int] = ..., partitions_unsplit: _Optional[int] = ..., former_partitions: _Optional[_Iterable[int]] = ..., worker_ignores_splits: _Optional[bool] = ..., move_waits_for: _Optional[str] = ..., worker_item_sets: _Optional[_Union[_app_pb2.ItemSets, _Mapping]] = ..., troubles: _Optional[_Iterable[_Union[Trouble, _Mapping]]] = ..., database_problem: _Optional[str] = ..., partitions_starting: _Optional[int] = ...) -> None: ...
+    health: Health
+    def __init__(self, cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., name: _Optional[str] = ..., version: _Optional[str] = ..., state: _Optional[str] = ..., raft_role: _Optional[str] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., session: _Optional[int] = ..., lease_remaining_ms: _Optional[int] = ..., worker_attached: _Optional[bool] = ..., partitions: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., partitions_free: _Optional[int] = ..., partitions_revoking: _Optional[int] = ..., parked_messages: _Optional[int] = ..., in_flight_messages: _Optional[int] = ..., policy: _Optional[_Union[Policy, _Mapping]] = ..., mode: _Optional[str] = ..., lease_ttl_ms: _Optional[int] = ..., drained: _Optional[bool] = ..., apply_lag: _Optional[int] = ..., protocol_version: _Optional[int] = ..., config_index: _Optional[int] = ..., incarnation: _Optional[int] = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., level: _Optional[int] = ..., newest_level: _Optional[int] = ..., partitions_unsplit: _Optional[int] = ..., former_partitions: _Optional[_Iterable[int]] = ..., worker_ignores_splits: _Optional[bool] = ..., move_waits_for: _Optional[str] = ..., worker_item_sets: _Optional[_Union[_app_pb2.ItemSets, _Mapping]] = ..., troubles: _Optional[_Iterable[_Union[Trouble, _Mapping]]] = ..., database_problem: _Optional[str] = ..., partitions_starting: _Optional[int] = ..., health: _Optional[_Union[Health, _Mapping]] = ...) -> None: ...
+
+class Health(_message.Message):
+    __slots__ = ("problems",)
+    PROBLEMS_FIELD_NUMBER: _ClassVar[int]
+    problems: _containers.RepeatedCompositeFieldContainer[Problem]
+    def __init__(self, problems: _Optional[_Iterable[_Union[Problem, _Mapping]]] = ...) -> None: ...
+
+class Problem(_message.Message):
+    __slots__ = ("kind", "text")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    text: str
+    def __init__(self, kind: _Optional[str] = ..., text: _Optional[str] = ...) -> None: ...
 
 class TlsState(_message.Message):
     __slots__ = ("mode", "certificate_sha256", "trusted_sha256", "expires_unix_ms", "plain_connections", "complaint", "outdated_streams")
@@ -162,7 +180,7 @@ class Trouble(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., failures: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
 
 class Member(_message.Message):
-    __slots__ = ("member_id", "name", "address", "zone", "role", "leader", "session", "intent", "draining", "ready", "capacity", "partitions_owned", "match_index", "last_heard_ms", "version", "caught_up", "set_zone", "set_capacity", "not_taken", "trouble", "owned_not_taken", "sender")
+    __slots__ = ("member_id", "name", "address", "zone", "role", "leader", "session", "intent", "draining", "ready", "capacity", "partitions_owned", "match_index", "last_heard_ms", "version", "caught_up", "set_zone", "set_capacity", "not_taken", "trouble", "owned_not_taken", "sender", "health")
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
@@ -185,6 +203,7 @@ class Member(_message.Message):
     TROUBLE_FIELD_NUMBER: _ClassVar[int]
     OWNED_NOT_TAKEN_FIELD_NUMBER: _ClassVar[int]
     SENDER_FIELD_NUMBER: _ClassVar[int]
+    HEALTH_FIELD_NUMBER: _ClassVar[int]
     member_id: int
     name: str
     address: str
@@ -207,7 +226,8 @@ class Member(_message.Message):
     trouble: str
     owned_not_taken: int
     sender: bool
-    def __init__(self, member_id: _Optional[int] = ..., name: _Optional[str] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., role: _Optional[str] = ..., leader: _Optional[bool] = ..., session: _Optional[int] = ..., intent: _Optional[_Union[Intent, str]] = ..., draining: _Optional[bool] = ..., ready: _Optional[bool] = ..., capacity: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., match_index: _Optional[int] = ..., last_heard_ms: _Optional[int] = ..., version: _Optional[str] = ..., caught_up: _Optional[bool] = ..., set_zone: _Optional[str] = ..., set_capacity: _Optional[int] = ..., not_taken: _Optional[int] = ..., trouble: _Optional[str] = ..., owned_not_taken: _Optional[int] = ..., sender: _Optional[bool] = ...) -> None: ...
+    health: Health
+    def __init__(self, member_id: _Optional[int] = ..., name: _Optional[str] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., role: _Optional[str] = ..., leader: _Optional[bool] = ..., session: _Optional[int] = ..., intent: _Optional[_Union[Intent, str]] = ..., draining: _Optional[bool] = ..., ready: _Optional[bool] = ..., capacity: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., match_index: _Optional[int] = ..., last_heard_ms: _Optional[int] = ..., version: _Optional[str] = ..., caught_up: _Optional[bool] = ..., set_zone: _Optional[str] = ..., set_capacity: _Optional[int] = ..., not_taken: _Optional[int] = ..., trouble: _Optional[str] = ..., owned_not_taken: _Optional[int] = ..., sender: _Optional[bool] = ..., health: _Optional[_Union[Health, _Mapping]] = ...) -> None: ...
 
 class ListMembersRequest(_message.Message):
     __slots__ = ("ask_members",)
@@ -336,7 +356,7 @@ class GetTrafficReply(_message.Message):
     def __init__(self, members: _Optional[_Iterable[_Union[MemberTraffic, _Mapping]]] = ..., total: _Optional[_Union[Traffic, _Mapping]] = ...) -> None: ...
 
 class MemberTraffic(_message.Message):
-    __slots__ = ("member_id", "name", "traffic", "http_port", "worker_attached", "load_partition", "load_per_s", "gateway")
+    __slots__ = ("member_id", "name", "traffic", "http_port", "worker_attached", "load_partition", "load_per_s", "gateway", "health")
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     TRAFFIC_FIELD_NUMBER: _ClassVar[int]
@@ -345,6 +365,7 @@ class MemberTraffic(_message.Message):
     LOAD_PARTITION_FIELD_NUMBER: _ClassVar[int]
     LOAD_PER_S_FIELD_NUMBER: _ClassVar[int]
     GATEWAY_FIELD_NUMBER: _ClassVar[int]
+    HEALTH_FIELD_NUMBER: _ClassVar[int]
     member_id: int
     name: str
     traffic: Traffic
@@ -353,7 +374,8 @@ class MemberTraffic(_message.Message):
     load_partition: _containers.RepeatedScalarFieldContainer[int]
     load_per_s: _containers.RepeatedScalarFieldContainer[float]
     gateway: GatewayTraffic
-    def __init__(self, member_id: _Optional[int] = ..., name: _Optional[str] = ..., traffic: _Optional[_Union[Traffic, _Mapping]] = ..., http_port: _Optional[int] = ..., worker_attached: _Optional[bool] = ..., load_partition: _Optional[_Iterable[int]] = ..., load_per_s: _Optional[_Iterable[float]] = ..., gateway: _Optional[_Union[GatewayTraffic, _Mapping]] = ...) -> None: ...
+    health: Health
+    def __init__(self, member_id: _Optional[int] = ..., name: _Optional[str] = ..., traffic: _Optional[_Union[Traffic, _Mapping]] = ..., http_port: _Optional[int] = ..., worker_attached: _Optional[bool] = ..., load_partition: _Optional[_Iterable[int]] = ..., load_per_s: _Optional[_Iterable[float]] = ..., gateway: _Optional[_Union[GatewayTraffic, _Mapping]] = ..., health: _Optional[_Union[Health, _Mapping]] = ...) -> None: ...
 
 class GatewayTraffic(_message.Message):
     __slots__ = ("requests_per_s", "failed_per_s", "http_connections", "websockets", "waiting", "server_connections")

@@ -31,6 +31,10 @@ CASES = {
         {"parti_entity_call_failures_total{}": "0+5x15", "parti_entity_turns_total{}": "7x15"},
         {"parti_entity_call_failures_total{}": "0+1x15", "parti_entity_turns_total{}": "0+99x15"},
     ),
+    "PartiMessagesFailing": (
+        {"parti_messages_failed_total{}": "0+5x15", "parti_messages_accepted_total{}": "0+99x15"},
+        {"parti_messages_failed_total{}": "0x15", "parti_messages_accepted_total{}": "0+99x15"},
+    ),
     "PartiRemindersLate": (
         {"parti_entity_due_late_seconds{}": "0+30x15"},
         {"parti_entity_due_late_seconds{}": "1x12 600x2"},
@@ -53,6 +57,14 @@ CASES = {
     ),
 }
 
+# For each alert: the counter of failures, and the counter that it is compared with.
+SHARES = {
+    "PartiMessagesFailing": ("parti_messages_failed_total{}", "parti_messages_accepted_total{}"),
+    "PartiCallsFailing": ("parti_entity_call_failures_total{}", "parti_entity_turns_total{}"),
+    "PartiRequestsFailing": tuple(reversed(responses("500"))),
+    "PartiOutcomesUnknown": ('parti_messages_failed_total{reason="owner_lost"}', "up{}"),
+}
+
 
 def promtool(folder, *arguments):
     values = {"monitoring": {"prometheusRule": {"enabled": True}}}
@@ -65,12 +77,19 @@ def promtool(folder, *arguments):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def case(alert, series, *, fires):
+def evaluate(folder, tests):
+    """Run promtool's unit tests on the chart's alerts."""
+    document = {"rule_files": ["rules.yaml"], "evaluation_interval": "1m", "tests": tests}
+    (folder / "tests.yaml").write_text(yaml.safe_dump(document))
+    promtool(folder, "test", "rules", "tests.yaml")
+
+
+def case(alert, series, *, fires, minute=15):
     firing = f'ALERTS{{alertname="{alert}",alertstate="firing"}}'
     labels = '{namespace="shop",parti_dev_cluster="orders"}'
     check = {
         "expr": f"count by (namespace, parti_dev_cluster) ({firing})",
-        "eval_time": "15m",
+        "eval_time": f"{minute}m",
         "exp_samples": [{"labels": labels, "value": 1}] if fires else [],
     }
     given = [
@@ -87,7 +106,13 @@ def test_every_rule_and_template_is_valid(tmp_path):
 @pytest.mark.parametrize("title", CASES)
 def test_an_alert_fires_only_for_a_lasting_or_large_failure(tmp_path, title):
     alert, (failing, sound) = title.split()[0], CASES[title]
-    tests = [case(alert, failing, fires=True), case(alert, sound, fires=False)]
-    document = {"rule_files": ["rules.yaml"], "evaluation_interval": "1m", "tests": tests}
-    (tmp_path / "tests.yaml").write_text(yaml.safe_dump(document))
-    promtool(tmp_path, "test", "rules", "tests.yaml")
+    evaluate(tmp_path, [case(alert, failing, fires=True), case(alert, sound, fires=False)])
+
+
+@pytest.mark.parametrize("alert", SHARES)
+def test_an_alert_does_not_begin_after_its_outage_has_ended(tmp_path, alert):
+    failures, others = SHARES[alert]
+    short = {failures: "0 0 90 180 270x20", others: "0+99x24"}
+    lasting = {failures: "0+90x24", others: "0+99x24"}
+    quiet = [case(alert, short, fires=False, minute=minute) for minute in range(5, 22)]
+    evaluate(tmp_path, [*quiet, case(alert, lasting, fires=True, minute=20)])

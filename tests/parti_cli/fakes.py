@@ -56,6 +56,7 @@ class FakeCluster(admin_pb2_grpc.AdminServicer, app_pb2_grpc.RouterServicer):
                 ready=True,
                 partitions_owned=3 if member != M3 else 1,
                 last_heard_ms=-1 if member == M3 else 5,
+                health=admin_pb2.Health(),
             )
             for member, name in NAMES.items()
         ]

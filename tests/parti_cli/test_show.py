@@ -58,7 +58,7 @@ def test_members_json_has_every_documented_field(run_json: RunJson) -> None:
     assert set(first) == {
         "member_id", "name", "address", "zone", "role", "leader", "session", "intent", "draining",
         "ready", "capacity", "partitions_owned", "match_index", "caught_up", "last_heard_ms",
-        "version", "not_taken", "trouble",
+        "version", "not_taken", "trouble", "problems",
     }  # fmt: skip
     assert first["intent"] is None
     assert (first["last_heard_ms"], last["last_heard_ms"]) == (5, None)
@@ -140,3 +140,21 @@ def test_ping_is_repeated_count_times(run: Run, cluster: FakeCluster) -> None:
         == ["partition 3: m2 answered in 1.50 ms (epoch 2, 1 hop away)"] * 2
     )
     assert [request.partition for request in cluster.asked] == [3, 3]
+
+
+def test_members_and_stats_name_the_members_with_a_problem(run: Run, cluster: FakeCluster) -> None:
+    for member in cluster.members[:2]:
+        member.health.problems.add(kind="of a newer version", text="it rains")
+    cluster.members[1].health.problems.add(kind="no lease", text="no lease: lapsed")
+    listed = run("members")
+    assert listed.stderr == "m2: no lease: lapsed\nm1, m2: it rains\n"
+    assert "no lease" in listed.stdout.splitlines()[2]
+    assert "m1, m2: it rains" in run("stats").stdout
+
+
+def test_the_problems_of_an_older_member_are_unknown(
+    run: Run, run_json: RunJson, cluster: FakeCluster
+) -> None:
+    cluster.members[1].ClearField("health")
+    assert [row["problems"] for row in run_json("members")] == [[], None, []]
+    assert run("members").stderr.startswith("m2: problems unknown")

@@ -69,6 +69,9 @@ class DirectLinks:
     def hold_forwards(self, members: Iterable[MemberId]) -> None:
         assert not (self.closed and list(members)), "no links are opened after the end"
 
+    def failing(self) -> dict[MemberId, str]:
+        return {}
+
     def outdated(self) -> int:
         return 0
 

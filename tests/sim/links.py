@@ -280,6 +280,9 @@ class SimLinks:
             if link is not None:
                 link.hurry()
 
+    def failing(self) -> dict[MemberId, str]:
+        return {}
+
     def outdated(self) -> int:
         return 0
 

@@ -1,6 +1,8 @@
 # Alerts, by group. The template adds runbook_url: the section of docs/runbooks.md with the alert's
 # name. Series of sidecars carry the labels namespace, pod and parti_dev_cluster, from the PodMonitor
 # that the operator makes; series of the operator about a cluster carry namespace and cluster.
+# A share of failures must also be exceeded in the last two minutes. Otherwise an outage
+# that has ended would stay in the longer window, and the alert would begin after it.
 parti-clusters:
   - alert: PartiNoLeader
     expr: sum by (namespace, parti_dev_cluster) (parti_raft_leader) == 0
@@ -45,27 +47,38 @@ parti-clusters:
     expr: >-
       sum by (namespace, parti_dev_cluster) (rate(parti_messages_failed_total[5m]))
       / sum by (namespace, parti_dev_cluster) (rate(parti_messages_accepted_total[5m])) > 0.01
+      and sum by (namespace, parti_dev_cluster) (rate(parti_messages_failed_total[2m]))
+      / sum by (namespace, parti_dev_cluster) (rate(parti_messages_accepted_total[2m])) > 0.01
     for: 5m
     labels: {severity: critical}
     annotations:
       summary: "{{ $value | humanizePercentage }} of the messages of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} fail"
       description: Senders get errors. The label reason of parti_messages_failed_total says which.
   - alert: PartiDatabaseFailing
-    expr: sum by (namespace, parti_dev_cluster) (parti_entity_database_failing) > 0
+    expr: parti_entity_database_failing > 0
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: "{{ $value }} pods of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} cannot use their database"
+      summary: "{{ $labels.namespace }}/{{ $labels.pod }} cannot use the database of entities"
       description: Calls of entities fail, or a new pod cannot start. The condition Degraded of the PartiCluster names the cause.
   - alert: PartiCallsFailing
     expr: >-
       sum by (namespace, parti_dev_cluster) (rate(parti_entity_call_failures_total[5m]))
       / sum by (namespace, parti_dev_cluster) (rate(parti_entity_call_failures_total[5m]) + rate(parti_entity_turns_total[5m])) > 0.05
+      and sum by (namespace, parti_dev_cluster) (rate(parti_entity_call_failures_total[2m]))
+      / sum by (namespace, parti_dev_cluster) (rate(parti_entity_call_failures_total[2m]) + rate(parti_entity_turns_total[2m])) > 0.05
     for: 5m
     labels: {severity: critical}
     annotations:
       summary: "{{ $value | humanizePercentage }} of the entity calls of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} fail"
       description: Methods raise unexpected errors or time out. The application's log names them.
+  - alert: PartiRemindersFailing
+    expr: sum by (namespace, parti_dev_cluster, kind) (parti_entity_due_failing) > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $value }} reminders or tells of {{ $labels.kind }} in {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} keep failing"
+      description: They are retried until they succeed or are cancelled, and no caller sees their errors.
   - alert: PartiRemindersLate
     expr: max by (namespace, parti_dev_cluster) (parti_entity_due_late_seconds) > 60
     for: 5m
@@ -80,19 +93,23 @@ parti-clusters:
       summary: "A call keeps killing the application of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }}"
       description: The application died more than once during the same call, reminder or tell. Each death interrupts all calls of its pod.
   - alert: PartiRequestsFailing
-    # The second ratio serves sidecars of 0.3, which do not count status codes.
+    # The part after `or` serves sidecars of 0.3, which do not count status codes.
     expr: >-
       sum by (namespace, parti_dev_cluster) (rate(parti_gateway_responses_total{code=~"5..|UNKNOWN|INTERNAL|UNAVAILABLE|DATA_LOSS"}[5m]))
       / sum by (namespace, parti_dev_cluster) (rate(parti_gateway_responses_total[5m])) > 0.01
+      and sum by (namespace, parti_dev_cluster) (rate(parti_gateway_responses_total{code=~"5..|UNKNOWN|INTERNAL|UNAVAILABLE|DATA_LOSS"}[2m]))
+      / sum by (namespace, parti_dev_cluster) (rate(parti_gateway_responses_total[2m])) > 0.01
       or sum by (namespace, parti_dev_cluster) (rate(parti_gateway_requests_total{outcome=~"lost|unavailable"}[5m]))
       / sum by (namespace, parti_dev_cluster) (rate(parti_gateway_requests_total[5m])) > 0.01
+      and sum by (namespace, parti_dev_cluster) (rate(parti_gateway_requests_total{outcome=~"lost|unavailable"}[2m]))
+      / sum by (namespace, parti_dev_cluster) (rate(parti_gateway_requests_total[2m])) > 0.01
     for: 5m
     labels: {severity: critical}
     annotations:
       summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} fail"
       description: Clients get server errors, from the application or from the gateway itself.
   - alert: PartiOutcomesUnknown
-    expr: sum by (namespace, parti_dev_cluster) (increase(parti_messages_failed_total{reason=~"owner_lost|worker_lost|connection_lost"}[15m])) > 0
+    expr: sum by (namespace, parti_dev_cluster) (increase(parti_messages_failed_total{reason=~"owner_lost|worker_lost|connection_lost"}[5m])) > 0
     for: 15m
     labels: {severity: warning}
     annotations:
@@ -131,6 +148,13 @@ parti-clusters:
     annotations:
       summary: "{{ $labels.namespace }}/{{ $labels.pod }} has had no lease for minutes"
       description: The pod serves nothing. It cannot reach the leader, or the leader has no majority.
+  - alert: PartiLinkFailing
+    expr: parti_link_failing > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "The link from {{ $labels.namespace }}/{{ $labels.pod }} to {{ $labels.peer }} fails"
+      description: The peer is down, or the network between the two drops packets. If the peer owns partitions, this pod's messages for them fail.
   - alert: PartiMemberLags
     expr: min_over_time(parti_raft_apply_lag_entries[5m]) > 1000
     for: 5m
@@ -152,6 +176,13 @@ parti-clusters:
     annotations:
       summary: "The sidecar of {{ $labels.namespace }}/{{ $labels.pod }} does not get enough processor time"
       description: Its timers run {{ $value | humanizeDuration }} late, which puts its lease in danger.
+  - alert: PartiWorkerMissing
+    expr: parti_worker_missing > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "The application of {{ $labels.namespace }}/{{ $labels.pod }} has gone and is not back"
+      description: The pod serves nothing. Its partitions have moved if another pod has a worker.
   - alert: PartiWorkersCrash
     expr: increase(parti_workers_lost_total[30m]) > 2
     labels: {severity: warning}

@@ -13,6 +13,7 @@ from parti_cli.connection import AdminConnection
 from parti_cli.params.members import format_id, list_members, named
 from parti_cli.params.numbers import Whole
 from parti_cli.params.options import PARTITION, Settings, admin_options
+from parti_common.text.problems import ProblemKind, problem_lines, unreported_line
 from parti_proto import admin_pb2, app_pb2
 
 __all__ = ["explain", "members", "partitions", "phase_name", "ping", "plan", "stats"]
@@ -36,8 +37,8 @@ def stats(settings: Settings) -> None:
     """Show the cluster at a glance, seen by one member.
 
     JSON: {cluster_id, incarnation, mode, partitions: {total, owned, free, revoking, unsplit},
-    leader, members, ready, member: {member_id, name, version, state, raft_role, term, commit_index,
-    applied_index, session, apply_lag, drained, lease_remaining_ms, worker_attached,
+    leader, members, ready, problems, member: {member_id, name, version, state, raft_role, term,
+    commit_index, applied_index, session, apply_lag, drained, lease_remaining_ms, worker_attached,
     parked_messages, in_flight_messages, tls: {mode, certificate_sha256, trusted_sha256,
     expires_unix_ms, plain_connections, outdated_streams, complaint} or null}}.
     """
@@ -69,10 +70,17 @@ def stats(settings: Settings) -> None:
                 f"{status.in_flight_messages} in flight, {status.parked_messages} parked",
             ),
             ("  TLS", _tls(status)),
+            *(("problem", text) for text in problem_lines(all_members)),
         ]
     )
+    _note_unreported(all_members)
     if not status.cluster_id:
         output.note("This member has no cluster yet: see `parti bootstrap --help`.")
+
+
+def _note_unreported(all_members: list[admin_pb2.Member]) -> None:
+    if text := unreported_line(all_members):
+        output.note(text)
 
 
 def _state(status: admin_pb2.Status) -> str:
@@ -130,6 +138,7 @@ def _stats_json(
         "leader": _id_or_none(status.leader),
         "members": len(all_members),
         "ready": sum(item.ready for item in all_members),
+        "problems": problem_lines(all_members),
         "member": {"member_id": format_id(status.member_id)}
         | {name: getattr(status, name) for name in copied}
         | {"tls": _tls_json(status)},
@@ -146,12 +155,12 @@ def _tls_json(status: admin_pb2.Status) -> dict[str, object] | None:
 @click.command()
 @admin_options
 def members(settings: Settings) -> None:
-    """List all members.
+    """List all members, and below them what is wrong at each.
 
     JSON: [{member_id, name, address, zone, role, leader, session, intent, draining, ready,
     capacity, partitions_owned, match_index, caught_up, last_heard_ms, version, not_taken,
-    trouble}]; not_taken counts the partitions that its application failed to accept; trouble is
-    the error for one of them.
+    trouble, problems: [{kind, text}]}]; not_taken counts the partitions that its application failed
+    to accept; trouble is the error for one of them; problems is null if they are unknown.
     """
     with settings.admin() as admin:
         all_members = list_members(admin, ask_members=True)
@@ -165,9 +174,13 @@ def members(settings: Settings) -> None:
             reported = f": {item.trouble}" if item.trouble else ""
             text = f"its application failed to accept {item.not_taken} partitions{reported}"
             output.note(f"{item.name}: {text}")
+    for text in problem_lines(all_members):
+        output.note(text)
+    _note_unreported(all_members)
 
 
 def _member_json(item: admin_pb2.Member) -> dict[str, object]:
+    problems = [{"kind": each.kind, "text": each.text} for each in item.health.problems]
     return {
         "member_id": format_id(item.member_id),
         "name": item.name,
@@ -187,10 +200,13 @@ def _member_json(item: admin_pb2.Member) -> dict[str, object]:
         "version": item.version,
         "not_taken": item.not_taken,
         "trouble": item.trouble or None,
+        "problems": problems if item.HasField("health") else None,
     }
 
 
 def _readiness(item: admin_pb2.Member) -> str:
+    if any(each.kind == ProblemKind.NO_LEASE for each in item.health.problems) and item.session:
+        return "no lease"
     if item.ready:
         return "yes"
     if not item.session:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from parti_proto import app_pb2
+
 # A message header that marks a call from the HTTP call route or the CLI. Workers of 0.2 ignore it,
 # whereas they would refuse a new field of the call. Newer workers add a `code` to a refusal, and
 # refuse a reused id.
@@ -17,6 +19,10 @@ CANCEL_SUFFIX: Final = "|cancel"
 REPAIR_PREFIX: Final = "|"
 REPAIRS_VARIABLE: Final = "PARTI_ENTITY_REPAIRS"  # "true" lets a worker or host accept repairs
 
-# The fields of the message `EntityCounts` that are current values. The others are increases.
+# The fields of the message `EntityCounts` that are single numbers.
+ENTITY_NUMBERS: Final = tuple(
+    field.name for field in app_pb2.EntityCounts.DESCRIPTOR.fields if field.message_type is None
+)
+# Those of them that are current values. The others are increases.
 ENTITY_GAUGES: Final = ("awake", "receipt_bytes", "due_late_seconds")
 DATABASE_PROBLEM_CHARS_MAX: Final = 500  # of the text in `Worker.ReportDatabase`

@@ -1,4 +1,4 @@
-"""Asks members directly whether their worker is attached, for `ListMembers`.
+"""Asks members directly about their worker and their problems, for `ListMembers`.
 
 A member reports a lost worker to the leader only after a grace period, because the report moves
 partitions. Users who list the members should see the loss at once.
@@ -9,31 +9,48 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
+from parti_common.text.problems import unanswered
 from parti_proto import admin_pb2
 from parti_shard.ids import MemberId
+from parti_sidecar.app_api.table_messages import member_name, table_of
 from parti_sidecar.peer_api.member_calls import ASK_TIMEOUT_S, CALLS_AT_ONCE, status_at
 from parti_sidecar.running.sidecar import RunningSidecar
 
 
-async def confirm_ready(
-    sidecar: RunningSidecar, reply: admin_pb2.ListMembersReply, remaining_s: float | None
+async def ask_members(
+    sidecar: RunningSidecar,
+    reply: admin_pb2.ListMembersReply,
+    own_status: admin_pb2.Status,
+    remaining_s: float | None,
 ) -> None:
-    """Clear `ready` for members that report no worker. On timeout, keep the leader's value."""
-    calls = asyncio.Semaphore(CALLS_AT_ONCE)
+    """Fill in each member's `health`, and clear `ready` for those that report no worker.
 
-    async def confirm(row: admin_pb2.Member) -> None:
-        async with calls:
-            row.ready = not await _denies_worker(sidecar, MemberId(row.member_id))
-
+    A member that does not answer keeps the leader's value of `ready`.
+    """
+    calls, loop = asyncio.Semaphore(CALLS_AT_ONCE), asyncio.get_running_loop()
+    silent = unanswered(member_name(table_of(sidecar), sidecar.me))
     # Limit the wait, so that the caller gets the member list in time even if a member is frozen.
     allowed_s = ASK_TIMEOUT_S if remaining_s is None else min(ASK_TIMEOUT_S, remaining_s / 2)
+    half_time_s = loop.time() + allowed_s / 2
+
+    async def ask(row: admin_pb2.Member) -> None:
+        if row.member_id == sidecar.me:
+            _fill(row, own_status)
+            return
+        async with calls:
+            if loop.time() < half_time_s:  # a member that is asked later has no fair chance
+                row.health.CopyFrom(silent)
+            status = await status_at(sidecar, MemberId(row.member_id), health=True)
+        if status is not None:
+            _fill(row, status)
+
     with suppress(TimeoutError):
         async with asyncio.timeout(allowed_s):
-            await asyncio.gather(*(confirm(row) for row in reply.members if row.ready))
+            await asyncio.gather(*map(ask, reply.members))
 
 
-async def _denies_worker(sidecar: RunningSidecar, member: MemberId) -> bool:
-    if member == sidecar.me and sidecar.router is not None:
-        return not sidecar.router.worker_attached
-    status = await status_at(sidecar, member)
-    return status is not None and not status.worker_attached
+def _fill(row: admin_pb2.Member, status: admin_pb2.Status) -> None:
+    row.ready = row.ready and status.worker_attached
+    row.ClearField("health")
+    if status.HasField("health"):
+        row.health.CopyFrom(status.health)

@@ -38,7 +38,7 @@ from parti_sidecar.admin_api.levels import (
     raise_ordered,
     refuse_if_held,
 )
-from parti_sidecar.admin_api.readiness import confirm_ready
+from parti_sidecar.admin_api.readiness import ask_members
 from parti_sidecar.admin_api.replies import (
     members_view,
     partition_view,
@@ -101,7 +101,12 @@ class AdminService:
     async def get_status(
         self, request: admin_pb2.GetStatusRequest, _context: grpc.aio.ServicerContext
     ) -> admin_pb2.Status:
+        return self._status(request)
+
+    def _status(self, request: admin_pb2.GetStatusRequest) -> admin_pb2.Status:
         status = status_of(self._sidecar, self._version)
+        if request.health and (health := self._survey.own_health()) is not None:
+            status.health.CopyFrom(health)
         status.database_problem = self._database_problem()
         if request.HasField("explain_partition"):
             status.move_waits_for = local_wait(self._sidecar, request.explain_partition)
@@ -116,7 +121,8 @@ class AdminService:
         # This member asks the others itself: that spares the leader, which may also run version
         # 0.1.
         if request.ask_members:
-            await confirm_ready(self._sidecar, view, context.time_remaining())
+            own = self._status(admin_pb2.GetStatusRequest(health=True))
+            await ask_members(self._sidecar, view, own, context.time_remaining())
         return view
 
     async def _members_from_leader(

@@ -145,6 +145,13 @@ class Driver:
         """Return the number of outgoing streams that still use superseded TLS credentials."""
         return self.links.outdated() if self.links is not None else 0
 
+    def failing_links(self) -> dict[str, str]:
+        """Return the names of the members to which a link fails, each with how it fails."""
+        if self.links is None or self.member is None:
+            return {}
+        members, failing = self.member.table.members, self.links.failing()
+        return {members[each].name: how for each, how in failing.items() if each in members}
+
     def _renew_links(self) -> None:
         if self.links is not None:
             self.links.renew()
@@ -379,13 +386,14 @@ class Driver:
 
     def cluster_page(self) -> ClusterPage:
         """Return the data for the status page."""
-        return cluster_page(self.member, self.config.name, self.membership.state)
+        return cluster_page(self.member, self.config.name, self.membership.state, self.now_ms())
 
     def reading(self) -> MemberReading | None:
         """Return the member's state for one metrics scrape, or None before there is a member."""
         if self.member is None:
             return None
-        return reading(self.member, self._table_meter, self.store_watchers.watchers, self.now_ms())
+        watchers, links = self.store_watchers.watchers, tuple(self.failing_links())
+        return reading(self.member, self._table_meter, watchers, self.now_ms(), links)
 
     def _forget_member(self, member: MemberId) -> None:
         """Close a removed member's links, but keep its address to notify it of the removal."""

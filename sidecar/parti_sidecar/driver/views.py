@@ -2,24 +2,28 @@
 
 from __future__ import annotations
 
-from parti_shard.ids import MemberId
+from parti_shard.ids import NO_MEMBER, MemberId
 from parti_shard.member.member import Member
 from parti_shard.placement.eligibility import Standing
 from parti_shard.state_machine.commands import MemberRecord
 from parti_shard.state_machine.table import Phase
 from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
 from parti_sidecar.metrics.exposition import MemberReading, StoreReading
-from parti_sidecar.metrics.feeds import owned_checkpoints
+from parti_sidecar.metrics.feeds import feeds_of
 from parti_sidecar.metrics.items import items_by_set, unserved_items
 from parti_sidecar.metrics.meters import TableMeter
-from parti_sidecar.running.member_states import is_ready, raft_role
+from parti_sidecar.running.member_states import has_lost_worker, is_ready, raft_role
 
 
-def cluster_page(member: Member | None, name: str, state: str) -> ClusterPage:
+def cluster_page(member: Member | None, name: str, state: str, now_ms: int) -> ClusterPage:
     """Return the data for the status page."""
     if member is None:
         return ClusterPage("", name, state, 0, 0, 0, 0, 0, ())
     table = member.table
+    if state == "ready" and member.replica.leader == NO_MEMBER:
+        state = "no leader"
+    elif state == "ready" and not member.lease_remaining_ms(now_ms):
+        state = "no lease"
     return ClusterPage(
         cluster_id=table.cluster_id,
         name=name,
@@ -54,7 +58,13 @@ def _row(member: Member, each: MemberId, record: MemberRecord) -> MemberRow:
     )
 
 
-def reading(member: Member, table_meter: TableMeter, watchers: int, now_ms: int) -> MemberReading:
+def reading(
+    member: Member,
+    table_meter: TableMeter,
+    watchers: int,
+    now_ms: int,
+    failing_links: tuple[str, ...] = (),
+) -> MemberReading:
     """Return the member's state for one metrics scrape."""
     table, raw = member.table, member.replica.raw
     lease_until_ms = member.session.holder.live_until_ms
@@ -83,9 +93,9 @@ def reading(member: Member, table_meter: TableMeter, watchers: int, now_ms: int)
         newest_level=member.leadership.level_upgrade.newest_level,
         partitions_unsplit=len(table.splits.pending),
         member_loads=_loads(member),
-        feeds=owned_checkpoints(
-            member.store, lambda p: p < table.partitions and table.owner[p] == member.me
-        ),
+        feeds=feeds_of(member),
+        failing_links=failing_links,
+        worker_missing=has_lost_worker(member),
         items=items,
         items_unserved=_unserved_items(member, items),
         commands_rejected={

@@ -222,6 +222,12 @@ OWNERSHIP = (
         "Time until this member's lease ends; 0 without a lease.",
         of_member(lambda member: member.lease_margin_ms / 1000),
     ),
+    gauge(
+        "parti_link_failing",
+        "1 while this member's link to the peer cannot be opened or keeps breaking; else absent.",
+        of_member_by(lambda member: by_name(dict.fromkeys(member.failing_links, 1))),
+        "peer",
+    ),
     counter(
         "parti_commands_rejected_total",
         "Table commands that no longer applied when they were reached; harmless.",
@@ -372,6 +378,11 @@ GATE = (
         "Application processes that disconnected without notice.",
         of_member(lambda member: member.router.workers_lost),
     ),
+    gauge(
+        "parti_worker_missing",
+        "1 while no application process is attached, if one was attached before.",
+        of_member(lambda member: int(member.worker_missing)),
+    ),
     counter(
         "parti_handovers_cut_off_total",
         "Partitions taken from a worker that did not release them in time.",
@@ -519,6 +530,12 @@ ENTITIES = (
         "parti_entity_database_failing",
         "1 while the worker cannot use the database of entities, also before it has attached.",
         of_process_by(_database_failing),
+    ),
+    gauge(
+        "parti_entity_due_failing",
+        "Reminders and tells at the worker that have failed at least three times in a row.",
+        of_process_by(lambda sources: by_name(sources.rpc.due_failing)),
+        "kind",
     ),
     gauge(
         "parti_entity_due_late_seconds",

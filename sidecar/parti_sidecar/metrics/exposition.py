@@ -92,6 +92,8 @@ class MemberReading(msgspec.Struct, frozen=True):
     members: int
     level: int  # the cluster's format level
     newest_level: int  # the newest format level that this version supports
+    failing_links: Sequence[str] = ()  # the names of the members that they lead to
+    worker_missing: bool = False
     partitions_unsplit: int = 0
     partitions_announced: int = 0
     load_per_second: float = 0.0

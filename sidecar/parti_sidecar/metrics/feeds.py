@@ -14,9 +14,18 @@ from parti_common.formats.checkpoints import (
 )
 from parti_kv.limits import RANGE_ITEMS_MAX
 from parti_kv.store import KvStore
+from parti_shard.member.member import Member
 
 # Limits the pages of checkpoints that a scrape reads, because it blocks the event loop.
 PAGES_MAX = 64
+
+
+def feeds_of(member: Member) -> dict[str, list[Checkpoint]]:
+    """Return the checkpoints of the member's partitions by feed."""
+    table = member.table
+    return owned_checkpoints(
+        member.store, lambda p: p < table.partitions and table.owner[p] == member.me
+    )
 
 
 def owned_checkpoints(store: KvStore, owns: Callable[[int], bool]) -> dict[str, list[Checkpoint]]:

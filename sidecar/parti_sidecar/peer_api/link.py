@@ -23,6 +23,7 @@ from parti_shard.ids import MemberId
 from parti_sidecar.peer_api.dialling import HANDSHAKE_MS, Route, run_stream
 from parti_sidecar.peer_api.duplicate_identity import is_refusal_of_copy
 from parti_sidecar.peer_api.handshake import LocalPeer
+from parti_sidecar.peer_api.link_health import LinkHealth
 from parti_sidecar.rpc.grpc_streams import StreamBrokenError
 from parti_sidecar.rpc.message_stream import Duplex
 from parti_sidecar.running.peers import PeerSidecar
@@ -33,7 +34,6 @@ RETRY_FIRST_MS = 50
 RETRY_LAST_MS = 2_000
 REFUSED_FIRST_MS = 500
 REFUSED_LAST_MS = 10_000
-UNREACHABLE_AFTER_MS = 5_000  # warn only after this long, which a normal restart stays below
 STEADY_AFTER_MS = 2_000  # a link that lasted this long resets the backoff
 # How long sending first pauses for outstanding answers before a redial. It doubles with each
 # attempt, until the slowest handler can finish.
@@ -69,6 +69,10 @@ class LinkStats:
     snapshots_failed: int = 0
 
 
+def _loop_ms() -> float:
+    return asyncio.get_running_loop().time() * 1000
+
+
 def retry_schedule(*, refused: bool) -> Schedule:
     """Return the pauses between attempts; they are longer after the peer refused the handshake."""
     if refused:
@@ -91,7 +95,7 @@ class MemberLink(ABC):
         self._backoff = Backoff()
         self._warned = False
         self._route = Route()
-        self._failing_since: float | None = None
+        self._health = LinkHealth()
         # The TLS credentials with which the current stream was dialled.
         self._dialled_with: Credentials | None = None
         self._replaced = False  # this side ended the stream in order to redial
@@ -112,6 +116,11 @@ class MemberLink(ABC):
         return self._stream is not None and needs_redial(
             self._dialled_with, self.sidecar.credentials
         )
+
+    @property
+    def problem(self) -> str:
+        """How the link fails, as the end of a sentence about it; empty if it does not."""
+        return self._health.problem(_loop_ms())
 
     def renew(self, after_s: float = 0.0) -> None:
         """Redial the stream after `after_s` seconds if its credentials are outdated."""
@@ -135,7 +144,7 @@ class MemberLink(ABC):
             raise BadFrameError("an ACCEPTED frame from a member must be empty")
         self.stats.opened += 1
         self._warned = False
-        self._failing_since = None
+        self._health.opened(_loop_ms())
         self._stream = stream
         self.renew()  # the credentials may have changed since it was dialled
 
@@ -159,13 +168,13 @@ class MemberLink(ABC):
         """Clean up after a stream failed or could not be opened; not called on `close`."""
 
     async def _keep(self) -> None:
-        loop = asyncio.get_running_loop()
         try:
             while True:
-                idle_since = loop.time()
-                await self.wanted()
-                if (loop.time() - idle_since) * 1000 >= UNREACHABLE_AFTER_MS:
-                    self._failing_since = None  # the peer may have been reachable meanwhile
+                # A failing link is dialled even without demand, so that its report ends with it.
+                if not (self.problem and self._leads_to_a_member):
+                    idle_since_ms = _loop_ms()
+                    await self.wanted()
+                    self._health.was_idle(_loop_ms() - idle_since_ms)
                 await self._try_once()
         except asyncio.CancelledError:
             raise
@@ -184,9 +193,7 @@ class MemberLink(ABC):
             self.stats.failed += 1
             self.broken()
             refused = _is_permanent(error.failure)
-            if self._failing_since is None:
-                self._failing_since = loop.time()
-            self._log_failure(error, refused=refused)
+            self._record_failure(error, refused=refused)
             if error.failure.reason is Reason.LEFT_BEHIND:
                 self.sidecar.membership.left_behind(f"{self.member:016x}")
             elif is_refusal_of_copy(error.failure):
@@ -241,7 +248,7 @@ class MemberLink(ABC):
             raise StreamBrokenError("the member's address is not known")
         handshake = self._local.handshake(self.member)
         hello = peer_pb2.StreamHello(handshake=handshake, kind=self.kind)
-        blocked = self._route.blocked if self._fails_for_long else ""
+        blocked = self._route.blocked if self._health.is_unreachable else ""
         self._dialled_with = self.sidecar.credentials
         await run_stream(
             self,
@@ -254,18 +261,22 @@ class MemberLink(ABC):
         )
 
     @property
-    def _fails_for_long(self) -> bool:
-        since, now = self._failing_since, asyncio.get_running_loop().time()
-        return since is not None and (now - since) * 1000 >= UNREACHABLE_AFTER_MS
+    def _leads_to_a_member(self) -> bool:
+        member = self.sidecar.member
+        return member is not None and self.member in member.table.members
 
-    def _log_failure(self, error: PartiError, *, refused: bool) -> None:
+    def _record_failure(self, error: PartiError, *, refused: bool) -> None:
         self.stats.refused += refused
-        should_warn = refused or self._fails_for_long
-        level = logging.WARNING if should_warn and not self._warned else logging.DEBUG
-        self._warned |= should_warn
+        text = "link to peer failed" if refused else "cannot reach a member"
+        if self._health.failed(_loop_ms(), str(error)):
+            text, level = "the link to a member keeps breaking", logging.WARNING
+        else:
+            should_warn = refused or self._health.is_unreachable
+            level = logging.WARNING if should_warn and not self._warned else logging.DEBUG
+            self._warned |= should_warn
         event(
             log,
-            "link to peer failed" if refused else "cannot reach a member",
+            text,
             level=level,
             link=peer_pb2.StreamKind.Name(self.kind),
             peer=f"{self.member:016x}",

@@ -49,10 +49,14 @@ async def call_member(
 
 
 async def status_at(
-    sidecar: RunningSidecar, member: MemberId, explain_partition: int | None = None
+    sidecar: RunningSidecar,
+    member: MemberId,
+    explain_partition: int | None = None,
+    *,
+    health: bool = False,
 ) -> admin_pb2.Status | None:
     """Ask another member for its status; None if it does not answer."""
-    request = admin_pb2.GetStatusRequest(explain_partition=explain_partition)
+    request = admin_pb2.GetStatusRequest(explain_partition=explain_partition, health=health)
     try:
         status = await call_member(
             sidecar, member, _STATUS_METHOD, request, admin_pb2.Status, ASK_TIMEOUT_S

@@ -47,6 +47,10 @@ class MemberLinks(Links, Protocol):
         """Return the number of streams that were dialled with superseded TLS credentials."""
         ...
 
+    def failing(self) -> dict[MemberId, str]:
+        """Return the members to which a link fails, each with how it fails."""
+        ...
+
     def renew(self) -> None:
         """Redial the streams whose TLS credentials are outdated."""
         ...
@@ -121,6 +125,11 @@ class PeerLinks:
         """Return the number of streams that were dialled with superseded TLS credentials."""
         links = (*self._frames.values(), *self._forwards.values())
         return sum(link.is_outdated for link in links)
+
+    def failing(self) -> dict[MemberId, str]:
+        """Return the members to which a link fails, each with how it fails."""
+        links = (*self._frames.values(), *self._forwards.values())
+        return {link.member: problem for link in links if (problem := link.problem)}
 
     def renew(self) -> None:
         """Redial the outdated streams, staggered to spread the cost of the handshakes."""

@@ -38,6 +38,7 @@ from parti_sidecar.process.open_files import (
     http_connections_for,
     unauthenticated_for,
 )
+from parti_sidecar.process.problems import OwnProblems
 from parti_sidecar.process.supervisor import Supervisor
 from parti_sidecar.running.peers import PeerSidecar
 from parti_sidecar.tls.listeners import TlsListeners
@@ -63,6 +64,10 @@ class SidecarDriver(PeerSidecar, SidecarView, Protocol):
 
     async def stop(self) -> None:
         """Stop the driver and close the storage; safe even if it never started."""
+        ...
+
+    def failing_links(self) -> dict[str, str]:
+        """Return the names of the members to which a link fails, each with how it fails."""
         ...
 
     def reading(self) -> MemberReading | None:
@@ -100,7 +105,7 @@ class Sidecar:
         self._http = HttpServer(callers_max, config.payload_bytes_max)
         self._data_paths = DataPaths(KvCalls(driver), UnarySends(driver), self._http.local.held_max)
         self._watches = Watches(driver, lambda: history_id_of(driver))
-        self._survey = Survey(driver)
+        self._survey = Survey(driver, OwnProblems(driver, meters.rpc, driver.failing_links).health)
         self._flush_spans: Callable[[], None] | None = None
         self._add_routes(self._http)
 

@@ -11,7 +11,11 @@ from bisect import bisect_left
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
-from parti_common.formats.entity_calls import DATABASE_PROBLEM_CHARS_MAX, ENTITY_GAUGES
+from parti_common.formats.entity_calls import (
+    DATABASE_PROBLEM_CHARS_MAX,
+    ENTITY_GAUGES,
+    ENTITY_NUMBERS,
+)
 from parti_proto import app_pb2
 
 DATABASE_REPORT_SECONDS = 60  # a worker whose database hangs reports about every 35 s
@@ -61,6 +65,7 @@ class RpcMeter:
         self.bugs = 0  # handlers that raised an unexpected exception
         # What entity workers have reported, by field of `EntityCounts`; empty for other workers.
         self.entities: dict[str, int] = {}
+        self.due_failing: dict[str, int] = {}  # reminders and tells that keep failing, by kind
         self._database_report = ("", 0.0)  # the problem, and the time at which it expires
 
     @property
@@ -76,7 +81,8 @@ class RpcMeter:
 
     def entities_reported(self, counts: app_pb2.EntityCounts) -> None:
         """Add the increases of an entity worker's counters, and replace its gauges."""
-        for name in counts.DESCRIPTOR.fields_by_name:
+        self.due_failing = dict(counts.due_failing)
+        for name in ENTITY_NUMBERS:
             before = 0 if name in ENTITY_GAUGES else self.entities.get(name, 0)
             self.entities[name] = before + getattr(counts, name)
 

@@ -39,6 +39,11 @@ def ready_missing(member: Member | None, now_ms: int) -> tuple[str, ...]:
     return tuple(missing)
 
 
+def has_lost_worker(member: Member) -> bool:
+    """Return whether a worker was attached before but none is now. Some members never have one."""
+    return member.router.stats.workers_attached > 0 and not member.router.worker_attached
+
+
 def is_ready(member: Member, each: MemberId) -> bool:
     """Return whether member `each` has a session and a worker; only the leader knows about others.
 

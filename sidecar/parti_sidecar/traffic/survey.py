@@ -1,4 +1,4 @@
-"""Collect the whole cluster's traffic by polling the other members. It needs no leader.
+"""Collect the whole cluster's traffic and problems by polling the members. It needs no leader.
 
 All viewers share one polling round. Rounds are less frequent in a large cluster, so that this
 member averages `CALLS_PER_S` calls per second regardless of the cluster's size.
@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import copy
+from collections.abc import Callable
 from typing import Final
 
+from parti_common.text.problems import unanswered
 from parti_proto import admin_pb2
-from parti_shard.errors import PartiError
+from parti_shard.errors import PartiError, Reason
 from parti_shard.ids import MemberId
 from parti_sidecar.app_api.table_messages import member_name, table_of
 from parti_sidecar.peer_api.member_calls import ASK_TIMEOUT_S, CALLS_AT_ONCE, call_member
@@ -29,7 +31,12 @@ _METHOD: Final = "/parti.v1.Admin/GetTraffic"
 class Survey:
     """Polls and caches the members' traffic. `http_port` is set once the HTTP server listens."""
 
-    def __init__(self, sidecar: RunningSidecar) -> None:
+    def __init__(
+        self,
+        sidecar: RunningSidecar,
+        own_health: Callable[[], admin_pb2.Health | None] = lambda: None,
+    ) -> None:
+        self.own_health = own_health
         self.http_port = 0
         self.gateway: admin_pb2.GatewayTraffic | None = None  # kept up to date by the gateway
         self._sidecar = sidecar
@@ -98,11 +105,17 @@ class Survey:
                     admin_pb2.GetTrafficReply,
                     ASK_TIMEOUT_S,
                 )
-        except PartiError:
-            return self._unknown(member)
+        except PartiError as error:
+            too_old = error.failure.reason is Reason.PROTOCOL_VERSION  # it lacks the method
+            return self._unknown(member) if too_old else self._silent(member)
         # Another member may now have this address, so check the id.
         own = (each for each in reply.members if each.member_id == member)
-        return next(own, self._unknown(member))
+        return next(own, self._silent(member))
+
+    def _silent(self, member: MemberId) -> admin_pb2.MemberTraffic:
+        found = self._unknown(member)
+        found.health.CopyFrom(unanswered(member_name(table_of(self._sidecar), self._sidecar.me)))
+        return found
 
     def _unknown(self, member: MemberId) -> admin_pb2.MemberTraffic:
         name = member_name(table_of(self._sidecar), member)
@@ -121,4 +134,5 @@ class Survey:
             load_partition=loads.keys(),
             load_per_s=loads.values(),
             gateway=self.gateway,
+            health=self.own_health(),
         )

@@ -119,3 +119,16 @@ def test_a_row_is_not_claimed_from_a_poll_that_began_before_its_change_was_saved
     (poll,) = agenda.begin_polls(9, Room(1, 10))
     assert agenda.claim(poll, page, room)
     assert agenda.next_poll_ms(room) == 5, "a full page may have left rows of the same time"
+
+
+async def test_a_reminder_is_reported_from_its_third_failure_until_it_succeeds() -> None:
+    async with Sandbox(Ticker) as box:
+        ticker, reported = box.entity(Ticker, "a"), []
+        await ticker.begin("bug")
+        for span in (60, 1, 2, 4):
+            await box.advance(span)
+            reported.append(box.worker._calls.scheduler.failing())
+        assert reported == [{}, {}, {"Ticker": 1}, {"Ticker": 1}]
+        await ticker.repair()
+        await box.advance(8)
+        assert box.worker._calls.scheduler.failing() == {}

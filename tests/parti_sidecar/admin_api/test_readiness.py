@@ -9,7 +9,14 @@ from typing import Any
 
 import pytest
 
-from parti_proto.admin_pb2 import ListMembersReply, ListMembersRequest, Member, Status
+from parti_proto.admin_pb2 import (
+    Health,
+    ListMembersReply,
+    ListMembersRequest,
+    Member,
+    Problem,
+    Status,
+)
 from parti_shard.ids import MemberId
 from parti_sidecar.admin_api import readiness, service
 from parti_sidecar.peer_api.member_calls import status_at
@@ -17,21 +24,23 @@ from tests.parti_sidecar.api_clients import Client
 from tests.parti_sidecar.stub_sidecar import FakeCluster, StubSidecar
 
 Answer = Callable[[int], Awaitable[Status | None]]
-HOST: Any = SimpleNamespace(me=0, router=None)
+HOST: Any = SimpleNamespace(
+    me=0, member=SimpleNamespace(table=SimpleNamespace(members={}, partitions=1))
+)
 
 
-async def confirmed(
+async def asked(
     monkeypatch: pytest.MonkeyPatch,
     heard: list[bool],
     answer: Answer,
     remaining_s: float | None = None,
-) -> list[bool]:
-    monkeypatch.setattr(readiness, "status_at", lambda _sidecar, member: answer(member))
+) -> list[Member]:
+    monkeypatch.setattr(readiness, "status_at", lambda _sidecar, member, **_: answer(member))
     rows = (Member(member_id=number, ready=ready) for number, ready in enumerate(heard, 1))
     reply = ListMembersReply(members=rows)
     async with asyncio.timeout(10):
-        await readiness.confirm_ready(HOST, reply, remaining_s)
-    return [row.ready for row in reply.members]
+        await readiness.ask_members(HOST, reply, Status(), remaining_s)
+    return list(reply.members)
 
 
 @pytest.mark.parametrize(
@@ -49,7 +58,26 @@ async def test_only_the_member_itself_can_take_its_readiness_away(
     async def answer(_member: int) -> Status | None:
         return said
 
-    assert await confirmed(monkeypatch, [heard], answer) == [ready]
+    assert [row.ready for row in await asked(monkeypatch, [heard], answer)] == [ready]
+
+
+@pytest.mark.parametrize(
+    ("said", "kinds"),
+    [
+        pytest.param(Status(health=Health()), [], id="healthy"),
+        pytest.param(Status(health=Health(problems=[Problem(kind="x")])), ["x"], id="a problem"),
+        pytest.param(None, ["no answer"], id="cannot be reached"),
+        pytest.param(Status(), None, id="an older version is neither healthy nor broken"),
+    ],
+)
+async def test_a_member_is_listed_with_the_problems_that_it_reports(
+    monkeypatch: pytest.MonkeyPatch, said: Status | None, kinds: list[str] | None
+) -> None:
+    async def answer(_member: int) -> Status | None:
+        return said
+
+    [row] = await asked(monkeypatch, [False], answer)
+    assert ([x.kind for x in row.health.problems] if row.HasField("health") else None) == kinds
 
 
 @pytest.mark.parametrize(("own_limit_s", "remaining_s"), [(0.05, None), (0.05, 600), (600, 0.1)])
@@ -65,8 +93,9 @@ async def test_frozen_members_delay_neither_the_list_nor_other_members_answers(
         return Status(member_id=member)
 
     monkeypatch.setattr(readiness, "ASK_TIMEOUT_S", own_limit_s)
-    ready = await confirmed(monkeypatch, [True] * 200, answer, remaining_s)
-    assert ready == [False] + [True] * 199
+    rows = await asked(monkeypatch, [True] * 200, answer, remaining_s)
+    assert [row.ready for row in rows] == [False] + [True] * 199
+    assert {row.member_id for row in rows if row.health.problems} <= waiting
     assert len(waiting) <= readiness.CALLS_AT_ONCE
 
 
@@ -75,10 +104,10 @@ async def test_members_are_asked_on_request_only_and_within_the_callers_time(
 ) -> None:
     allowed_s: list[float] = []
 
-    async def note(_sidecar: object, _reply: object, remaining_s: float) -> None:
+    async def note(_sidecar: object, _reply: object, _own: object, remaining_s: float) -> None:
         allowed_s.append(remaining_s)
 
-    monkeypatch.setattr(service, "confirm_ready", note)
+    monkeypatch.setattr(service, "ask_members", note)
     await client.open("Admin.ListMembers", ListMembersRequest())
     assert not allowed_s
     request = ListMembersRequest(ask_members=True)

@@ -35,12 +35,12 @@ def missing(harness: Harness, member: MemberId) -> str:
 
 
 def page_of(harness: Harness, member: MemberId) -> ClusterPage:
-    return cluster_page(harness.up(member), "m", member_state(harness.up(member)))
+    return cluster_page(harness.up(member), "m", member_state(harness.up(member)), harness.now_ms)
 
 
 def test_a_member_of_no_cluster_shows_that_it_waits() -> None:
     assert "bootstrap this member" in ready_missing(None, 0)[0]
-    page = cluster_page(None, "me", "waiting")
+    page = cluster_page(None, "me", "waiting", 0)
     assert (page.name, page.state, page.cluster_id, page.members) == ("me", "waiting", "", ())
 
 

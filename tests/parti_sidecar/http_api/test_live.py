@@ -15,7 +15,8 @@ from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.state_machine.commands import Cause, Split
 from parti_shard.state_machine.history import Change, PartitionChange
 from parti_sidecar.config.settings import PageControls, SidecarConfig
-from parti_sidecar.http_api.live.cluster_page import ClusterPage
+from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
+from parti_sidecar.http_api.live.markup import parts
 from parti_sidecar.http_api.live.moves import LastMoves
 from parti_sidecar.http_api.live.partition_map import partition_map
 from parti_sidecar.http_api.live.routes import VIEWERS_MAX, LivePage
@@ -157,3 +158,15 @@ def test_the_map_shows_owners_targets_and_the_load_from_both_owners_of_a_move() 
         "heaviest": 100,
         "unit": "messages/s",
     }
+
+
+def test_an_older_member_is_shown_as_neither_healthy_nor_broken() -> None:
+    row = MemberRow(
+        "m1", f"{1:016x}", "", "voter", is_leader=True, state="ready", partitions_owned=1
+    )
+    page = ClusterPage("c1", "m1", "ready", 1, 1, 1, 0, 0, (row,))
+    old = admin_pb2.MemberTraffic(member_id=1, name="m1", traffic={}, worker_attached=True)
+    shown = parts(page, admin_pb2.GetTrafficReply(members=[old]), (), 0)
+    assert shown["problems"] == ""
+    assert shown["unreported"].startswith("m1: problems unknown")
+    assert '"badge ">has a worker' in shown["members"]

@@ -18,7 +18,7 @@ from parti_proto import app_pb2, peer_pb2
 from parti_shard.errors import Failure, Reason
 from parti_shard.ids import MemberId
 from parti_shard.member.router import Router
-from parti_sidecar.peer_api import dialling, link, raft_link
+from parti_sidecar.peer_api import dialling, link, link_health, raft_link
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.outbound_links import PeerLinks
 from parti_sidecar.rpc.grpc_streams import StreamBrokenError
@@ -282,7 +282,7 @@ async def test_a_link_that_was_up_for_long_does_not_warn_at_its_first_failure(
     loop = asyncio.get_running_loop()
     async with Client(cluster.nodes[0].bound.app) as client:
         await _send(client, b"first")
-        monkeypatch.setattr(link, "UNREACHABLE_AFTER_MS", 200)
+        monkeypatch.setattr(link_health, "UNREACHABLE_AFTER_MS", 200)
         opened_s = loop.time()
         await until(lambda: loop.time() > opened_s + 0.2, "a link older than the limit")
         await _open_newer_stream(cluster.nodes[1])
@@ -290,6 +290,18 @@ async def test_a_link_that_was_up_for_long_does_not_warn_at_its_first_failure(
     assert "cannot reach a member" not in [
         r.msg for r in caplog.records if r.levelname == "WARNING"
     ]
+
+
+async def test_the_report_of_a_failing_link_ends_even_if_nothing_more_is_sent(
+    cluster: FakeCluster, one: StubSidecar, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(link_health, "UNREACHABLE_AFTER_MS", 0)
+    node, links = cluster.nodes[1], _links(one)
+    await node.servers.stop(grace_ms=0)
+    links.send(TWO, [b"lost"], [])
+    await until(lambda: TWO in links.failing(), "the report")
+    await node.start(replace(ANY_PORTS, peer=node.bound.peer))
+    await until(lambda: not links.failing(), "its end")
 
 
 async def _open_newer_stream(node: Node) -> None:

@@ -16,7 +16,7 @@ from parti_common.net.addresses import split_address
 from parti_common.net.listening_sockets import stop_listening
 from parti_shard.ids import MemberId
 from parti_sidecar.config.settings import GrpcServer, SidecarConfig
-from parti_sidecar.peer_api import link, outbound_links
+from parti_sidecar.peer_api import link_health, outbound_links
 from parti_sidecar.process.grpc_servers import ApiAddresses, ApiSettings
 from tests.parti_sidecar.stub_sidecar import ANY_PORTS, FakeCluster
 from tests.support.waiting import until
@@ -77,7 +77,7 @@ async def test_streams_that_cannot_be_reached_are_named_at_both_ends(
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    monkeypatch.setattr(link, "UNREACHABLE_AFTER_MS", 100)
+    monkeypatch.setattr(link_health, "UNREACHABLE_AFTER_MS", 100)
     cluster, port = firewall
     one = cluster.nodes[0].sidecar
     links = one.links

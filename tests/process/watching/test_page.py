@@ -7,29 +7,26 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import re
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
-from playwright.async_api import Browser, Locator, Page, async_playwright, expect
+from playwright.async_api import Browser, Locator, Page, expect
 
 from parti import Client, Message, Outgoing, Worker
 from parti_cli.dev.cluster import DevCluster
 from parti_cli.dev.launching import OWN_PROGRAM
 from parti_proto import app_pb2
 from tests.process.harness import eventually
-from tests.programs import program
+from tests.process.watching.conftest import WAIT_MS
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 
-WAIT_MS = 60_000
 MARKUP = "<img src=x>"
 KEYS = {"cart/1042": 24, "cart/77": 12, "sensor/köln-3": 7, MARKUP: 4, "report/" + "7f" * 60: 2}
 POSITIVE = re.compile(r"^[\d.,]*[1-9]")
-ONLY_LOOPBACK = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
 # Nothing has to be scrolled sideways, and no text is too small.
 READABLE = """() => ![...document.querySelectorAll('html, dd, section, section > div, th, td, p')]
   .some(each => each.scrollWidth > each.clientWidth + 1
@@ -52,16 +49,6 @@ async def load(client: Client, keys: dict[str, int]) -> None:
     while True:
         await client.send_many(messages)
         await asyncio.sleep(0.1)  # its pace
-
-
-@pytest.fixture
-async def browser() -> AsyncIterator[Browser]:
-    chromium = program("chromium")
-    expect.set_options(timeout=WAIT_MS)
-    async with async_playwright() as driver:
-        started = await driver.chromium.launch(executable_path=chromium, args=[ONLY_LOOPBACK])
-        yield started
-        await started.close()
 
 
 @pytest.fixture
@@ -197,9 +184,8 @@ async def silence_is_shown(page: Page, cluster: DevCluster) -> None:
 
 
 async def test_the_page_works_on_a_desktop_and_on_a_phone(
-    browser: Browser, cluster: DevCluster, tmp_path: Path
+    browser: Browser, cluster: DevCluster, pictures: Path
 ) -> None:
-    pictures = Path(os.environ.get("PARTI_SCREENSHOTS", tmp_path))
     await top_agrees(cluster)
     desk = await browser.new_page(viewport={"width": 1200, "height": 800})
     phone = await browser.new_page(

@@ -81,6 +81,8 @@ DUE_BYTES_MAX: Final = 64 << 20
 BACKLOG_ROWS_MIN: Final = 8
 DUE_MESSAGE_TIMEOUT_S: Final = 600.0
 DUE_RETRIES: Final = Schedule(1_000, 512_000)
+DUE_FAILURES_REPORTED: Final = 3  # failures in a row from which a reminder or tell is reported
+DUE_FAILING_MAX: Final = 1_024  # such reminders and tells that are counted, per partition
 # For a reminder or tell whose turn never finished. The longest pause is 4 to 9 hours.
 CRASH_RETRIES: Final = Schedule(15_000, 15_360_000, jitter=(1, 2), growth=4)
 CRON_MISSED_MAX: Final = 1_000  # `missed_ticks` stops counting here

@@ -12,13 +12,15 @@ from string import Template
 from typing import Final
 
 from parti_common.text.escapes import visible
+from parti_common.text.problems import problem_lines, unreported_line
 from parti_common.text.traffic import UNKNOWN, key_text, latency_text, rate_text
 from parti_proto import admin_pb2
 from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
 from parti_sidecar.http_api.live.moves import Move
 
 TOP_SHOWN: Final = 8
-_TONES: Final = {"ready": "good", "has a session": "", "no session": "bad"}
+PROBLEMS_SHOWN: Final = 8
+_TONES: Final = {"ready": "good", "has a session": "", "has a worker": "", "no session": "bad"}
 # Column titles and their CSS classes: `n` marks numbers, and `wide` is hidden on phones.
 _MEMBERS: Final = {
     "Member": "",
@@ -95,7 +97,9 @@ def parts(
     ]
     rows = [_member(each, reported.get(each.member_id)) for each in members]
     return {
-        "summary": escape(_summary(page)),
+        "summary": escape(_summary(page, traffic)),
+        "problems": _problems(traffic),
+        "unreported": escape(unreported_line(traffic.members)),
         "figures": _figures(page, total),
         "notes": "".join(_tag("p", note) for note in _notes(traffic)),
         "members": _table(_MEMBERS, rows, "No members."),
@@ -107,14 +111,24 @@ def parts(
     }
 
 
-def _summary(page: ClusterPage) -> str:
+def _summary(page: ClusterPage, traffic: admin_pb2.GetTrafficReply) -> str:
     if not page.cluster_id:
         return f"State: {page.state}. This member is not in a cluster yet."
+    has_problems = any(each.health.problems for each in traffic.members)
+    state = "degraded" if has_problems and page.state == "ready" else page.state
     return (
         f"{page.partitions} partitions, {page.partitions_free} free, {page.partitions_revoking} on "
-        f"the move. Cluster {page.cluster_id}, state: {page.state}, term {page.term}, "
+        f"the move. Cluster {page.cluster_id}, state: {state}, term {page.term}, "
         f"table index {page.table_index}."
     )
+
+
+def _problems(traffic: admin_pb2.GetTrafficReply) -> str:
+    """Render the banner's lines; it is empty, and therefore hidden, without any."""
+    lines = problem_lines(traffic.members)
+    if len(lines) > PROBLEMS_SHOWN:
+        lines[PROBLEMS_SHOWN:] = [f"and {len(lines) - PROBLEMS_SHOWN} more: see `parti members`"]
+    return "".join(_tag("p", line) for line in lines)
 
 
 def _figures(page: ClusterPage, total: admin_pb2.Traffic) -> str:
@@ -150,8 +164,12 @@ def _member(row: MemberRow, reported: admin_pb2.MemberTraffic | None) -> Sequenc
     if reported is not None and reported.traffic.measured_ms:
         own = reported.traffic
         rates = rate_text(own.sent_per_s), rate_text(own.delivered_per_s), latency_text(own.p99_us)
-    state = _state(row, reported)
-    badge = _tag("span", state, class_=f"badge {_TONES.get(state, 'warn')}")
+    if reported is not None and reported.health.problems:
+        state, tone = reported.health.problems[0].kind, "bad"
+    else:
+        state = _state(row, reported)
+        tone = _TONES.get(state, "warn")
+    badge = _tag("span", state, class_=f"badge {tone}")
     role = "leader" if row.is_leader else row.role
     return name, row.member_id, row.address, role, badge, row.partitions_owned, *rates
 
@@ -169,10 +187,14 @@ def _gateways(traffic: admin_pb2.GetTrafficReply) -> str:
 
 
 def _state(row: MemberRow, reported: admin_pb2.MemberTraffic | None) -> str:
-    """Return a member's displayed state. Off the leader, readiness is the member's own report."""
-    if row.state != "has a session" or reported is None or not reported.HasField("traffic"):
+    """Return the state of a member without problems. Readiness is the member's own report."""
+    asked = reported is not None and reported.HasField("traffic")
+    if row.state not in ("has a session", "ready") or reported is None or not asked:
         return row.state
-    return "ready" if reported.worker_attached else "no worker"
+    if not reported.worker_attached:
+        return "no worker"
+    # A member of an older version cannot tell whether it also has a lease and working links.
+    return "ready" if reported.HasField("health") else "has a worker"
 
 
 def _sending(entry: admin_pb2.TopEntry, total: admin_pb2.Traffic) -> Sequence[object]:

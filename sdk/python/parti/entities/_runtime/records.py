@@ -34,6 +34,7 @@ class Holding:
     taken_ms: int
     agenda: Agenda = field(default_factory=Agenda)
     cells: dict[EntityId, Cell] = field(default_factory=dict)
+    failing: set[DueId] = field(default_factory=set)  # reminders and tells that keep failing
     dropped: bool = False
     subscriptions: int = 0
 
@@ -93,6 +94,7 @@ class Effect:
     due: dict[DueId, Due | None] = field(default_factory=dict)
     # Reminders and tells whose attempt count is saved while they stay queued in memory.
     attempts: list[Due] = field(default_factory=list)
+    failing: DueId | None = None  # the reminder or tell that this turn ran, if it keeps failing
     # The stored revision of the loaded state, set on the first write that is based on it.
     revision: bytes | None = None
     receipts: Sequence[Receipt] = ()

@@ -40,7 +40,7 @@ from parti.entities._runtime.shared import SharedCalls
 from parti.entities._runtime.streaming.generators import Generators
 from parti.entities._runtime.turns import Turns
 from parti.entities.stores import Store, store_at
-from parti_common.formats.entity_calls import ENTITY_GAUGES
+from parti_common.formats.entity_calls import ENTITY_GAUGES, ENTITY_NUMBERS
 from parti_proto import app_pb2
 
 
@@ -203,11 +203,11 @@ class EntityWorker(Worker):
         if attachment is None or not attachment.welcomed or attachment.assignments.closing:
             return
         self._common.counts.due_late_seconds = self._calls.scheduler.late_ms() // 1000
-        names = app_pb2.EntityCounts.DESCRIPTOR.fields_by_name
-        now = {name: getattr(self._common.counts, name) for name in names}
+        now = {name: getattr(self._common.counts, name) for name in ENTITY_NUMBERS}
         report = {name: value - self._reported.get(name, 0) for name, value in now.items()}
         self._reported = {name: now[name] for name in now.keys() - ENTITY_GAUGES}
-        attachment.outbox.report(app_pb2.EntityCounts(**report))
+        failing = dict.fromkeys(self._calls.kinds, 0) | self._calls.scheduler.failing()
+        attachment.outbox.report(app_pb2.EntityCounts(**report, due_failing=failing))
 
     async def _take(self, partition: int, epoch: int, lineage: Lineage) -> None:
         await self._calls.holdings.take(lineage.partitions, partition, epoch)

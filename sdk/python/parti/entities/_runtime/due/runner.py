@@ -88,6 +88,8 @@ class DueTurns:
                 pause_ms = limits.DUE_RETRIES.step_ms(plan.failures)
                 plan.failures, plan.error = plan.failures + 1, _summary(error)
                 effect.due[row[:3]] = _moved(row, plan, self.common.now_ms() + pause_ms)
+                if plan.failures >= limits.DUE_FAILURES_REPORTED:
+                    effect.failing = row[:3]
                 text += f" and runs again in {pause_ms / 1000:g} s"
             self.common.warn(title, text, error)
         return effect

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
+from collections import Counter
 from collections.abc import Sequence
 
 from parti._errors import PartiError
@@ -52,8 +53,12 @@ class Scheduler:
         self._wake.set()
 
     def saved(self, effect: Effect) -> None:
-        """Notify the owners of the rows that a turn has saved."""
+        """Notify the owners of the rows that a turn has saved, and note which keep failing."""
         holding = effect.cell.holding
+        if holding.failing:
+            holding.failing.difference_update(effect.due)
+        if effect.failing and len(holding.failing) < limits.DUE_FAILING_MAX:
+            holding.failing.add(effect.failing)
         for row in filter(None, effect.due.values()):
             key_hash = row.hash_high << 32 | row.hash_low
             if holding.holds(key_hash):
@@ -62,6 +67,10 @@ class Scheduler:
                 modulus = holding.fence.modulus
                 self._hints.setdefault((modulus, key_hash % modulus), row)
                 self._wake.set()
+
+    def failing(self) -> dict[str, int]:
+        """Return, by kind, the number of reminders and tells that keep failing here."""
+        return Counter(kind for holding in self._held.values() for kind, _, _ in holding.failing)
 
     def late_ms(self) -> int:
         """Return how overdue the oldest reminder or tell is that runs or waits here."""

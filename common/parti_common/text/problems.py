@@ -1,0 +1,54 @@
+"""Format the problems that members report, for the live page, `parti members` and `parti stats`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import StrEnum
+from typing import Final
+
+from parti_proto import admin_pb2
+
+NAMES_SHOWN_MAX: Final = 8
+
+
+class ProblemKind(StrEnum):
+    """The values of `Problem.kind`. Newer members may report others."""
+
+    NO_ANSWER = "no answer"
+    NO_LEADER = "no leader"
+    NO_LEASE = "no lease"
+    NO_WORKER = "no worker"
+    DATABASE = "database fails"
+    LINK = "link fails"
+    FEED = "feed stalled"
+    REMINDERS = "reminders fail"
+
+
+def unanswered(asker: str) -> admin_pb2.Health:
+    """Return the health of a member that did not answer the member named `asker`."""
+    text = f"no answer to {asker}: down, overloaded or cut off"
+    return admin_pb2.Health(problems=[admin_pb2.Problem(kind=ProblemKind.NO_ANSWER, text=text)])
+
+
+def problem_lines(members: Iterable[admin_pb2.Member | admin_pb2.MemberTraffic]) -> list[str]:
+    """Return a line for each distinct problem that names its members, gravest kinds first."""
+    names: dict[tuple[int, str], list[str]] = {}
+    ranks = {kind.value: rank for rank, kind in enumerate(ProblemKind)}
+    for member in members:
+        for problem in member.health.problems:
+            rank = ranks.get(problem.kind, len(ranks))
+            names.setdefault((rank, problem.text), []).append(member.name)
+    return [f"{_listed(of)}: {text}" for (_, text), of in sorted(names.items())]
+
+
+def unreported_line(members: Iterable[admin_pb2.Member | admin_pb2.MemberTraffic]) -> str:
+    """Return a line that names the members whose problems are unknown, or "" if there are none."""
+    names = [member.name for member in members if not member.HasField("health")]
+    return f"{_listed(names)}: problems unknown (an older version, or not asked)" if names else ""
+
+
+def _listed(names: list[str]) -> str:
+    # Sort by length first, so that "m2" comes before "m10".
+    shown = sorted(names, key=lambda name: (len(name), name))[:NAMES_SHOWN_MAX]
+    more = len(names) - len(shown)
+    return ", ".join(shown) + (f" and {more} more" if more else "")

@@ -1,0 +1,76 @@
+"""Lists what is wrong at this member, for the live page, `parti members` and `parti stats`.
+
+Each problem has a metric and an alert that read the same state. The role `reader` sees these texts,
+so they name members, kinds and feeds, but quote no key or record.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from itertools import islice
+from typing import Final
+
+from parti_common.text.problems import ProblemKind
+from parti_proto import admin_pb2
+from parti_shard.ids import NO_MEMBER
+from parti_shard.member.member import Member
+from parti_sidecar.metrics.feeds import feeds_of
+from parti_sidecar.rpc.meter import RpcMeter
+from parti_sidecar.running.member_states import has_lost_worker
+from parti_sidecar.running.sidecar import RunningSidecar
+
+PROBLEMS_MAX: Final = 16  # per member, so that the reports of a large cluster fit into one reply
+TEXT_CHARS_MAX: Final = 400
+FEEDS_FRESH_MS: Final = 2_000  # reading the checkpoints of many partitions takes long
+
+
+class OwnProblems:
+    """Builds this member's `Health`. `failing_links` returns each link's failure by peer name."""
+
+    def __init__(
+        self, sidecar: RunningSidecar, meter: RpcMeter, failing_links: Callable[[], dict[str, str]]
+    ) -> None:
+        self._sidecar = sidecar
+        self._meter = meter
+        self._failing_links = failing_links
+        self._stalled: list[str] = []
+        self._stalled_until_ms = 0
+
+    def health(self) -> admin_pb2.Health | None:
+        """Return the problems, gravest first; None before this member is in a cluster."""
+        member = self._sidecar.member
+        if member is None:
+            return None
+        return admin_pb2.Health(
+            problems=[
+                admin_pb2.Problem(kind=kind, text=text[:TEXT_CHARS_MAX])
+                for kind, text in islice(self._problems(member), PROBLEMS_MAX)
+            ]
+        )
+
+    def _problems(self, member: Member) -> Iterator[tuple[ProblemKind, str]]:
+        if member.replica.leader == NO_MEMBER:
+            text = "no leader: a quorum of the voters is down or cannot be reached"
+            yield ProblemKind.NO_LEADER, text
+        if not member.lease_remaining_ms(self._sidecar.now_ms()):
+            yield ProblemKind.NO_LEASE, "no lease: no leader has confirmed it lately"
+        if has_lost_worker(member):
+            yield ProblemKind.NO_WORKER, "no worker: the application has gone and is not back"
+        if problem := self._meter.database_problem:
+            yield ProblemKind.DATABASE, f"the database of entities fails: {problem}"
+        for peer, failure in sorted(self._failing_links().items()):
+            yield ProblemKind.LINK, f"the link to {peer} {failure}"
+        for feed in self._stalled_feeds(member):
+            yield ProblemKind.FEED, f"feed {feed} is stalled: see `parti feeds list {feed}`"
+        for kind, count in sorted(self._meter.due_failing.items()):
+            if count:
+                text = f"reminders or tells of {kind} keep failing"
+                yield ProblemKind.REMINDERS, f"{text}: see `parti entities reminders {kind}`"
+
+    def _stalled_feeds(self, member: Member) -> list[str]:
+        now_ms = self._sidecar.now_ms()
+        if now_ms >= self._stalled_until_ms:
+            feeds = feeds_of(member)
+            self._stalled = [name for name in feeds if any(each.error for each in feeds[name])]
+            self._stalled_until_ms = now_ms + FEEDS_FRESH_MS
+        return self._stalled
