@@ -291,3 +291,19 @@ def test_wrong_declarations_name_their_cause() -> None:
 
     with pytest.raises(TypeError, match="plain, which is no method"):
         parti.EntityWorker(Stranger, store=MemoryStore())
+
+
+async def test_a_waiting_turn_runs_in_its_place_although_its_reader_has_left(box: Sandbox) -> None:
+    SCRIPTS[:] = ["second"]
+    chat = box.entity(Chat, "k")
+    first = asyncio.create_task(chat.add_slowly("first"))
+    await GATES["first"].reached.wait()
+    reader = asyncio.create_task(rest(ask(box)))
+    await until(lambda: box.sidecar.running_count == 2)
+    third = asyncio.create_task(chat.add("third"))
+    await until(lambda: box.sidecar.running_count == 3)
+    reader.cancel()
+    await until(lambda: any(task.cancelling() for task in asyncio.all_tasks() - {reader}))
+    GATES["first"].open.set()
+    await asyncio.gather(first, third)
+    assert await saved(box) == ["first", "second", "third"]

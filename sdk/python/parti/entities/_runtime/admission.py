@@ -66,7 +66,7 @@ class Admission:
             self.memory.keep_until_saved(conversion)
 
 
-async def acquire_turn(cell: Cell) -> None:
+async def acquire_turn(cell: Cell, *, despite_cancellation: bool = False) -> None:
     """Acquire an entity's lock, or raise BusyError if its queue is both long and slow.
 
     A long queue that moves quickly is admitted, so that a burst of calls keeps its order.
@@ -78,7 +78,7 @@ async def acquire_turn(cell: Cell) -> None:
     waiting = cell.users - cell.shared_calls - cell.subscriptions
     if waiting <= limits.CALLS_PER_SLOW_ENTITY_MAX:
         cell.slow = cell.slow and 2 * waiting > limits.CALLS_PER_SLOW_ENTITY_MAX
-        await cell.lock.acquire()
+        await cell.lock.acquire(despite_cancellation=despite_cancellation)
         return
     if not cell.slow:
         with contextlib.suppress(TimeoutError):

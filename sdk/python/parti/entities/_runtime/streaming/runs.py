@@ -2,8 +2,8 @@
 
 A run keeps its chunks, as its receipt will. So a caller that joins late reads them from the start,
 and a slow reader never holds the entity's lock. When the last caller leaves, the turn is cancelled.
-A resumable turn continues instead: it keeps its entity in memory, and the release of its partition
-waits for it as for a handler.
+A resumable turn continues instead, also if it still waits for its entity: it keeps its entity in
+memory, and the release of its partition waits for it as for a handler.
 """
 
 from __future__ import annotations
@@ -106,12 +106,12 @@ class Runs:
                 await _stop(run.task)
 
     async def _start(self, run: Run) -> Run:
-        request = run.request
+        request, resumable = run.request, bool(run.request.target.method.resumable)
         if request.name:
             self._runs[request.cell, request.name] = run
         try:
             # Queue for the lock in the caller's task, so that no later call overtakes this one.
-            await acquire_turn(request.cell)
+            await acquire_turn(request.cell, despite_cancellation=resumable)
             self._check_room(request)
         except BaseException:
             self._forget(run)
@@ -120,12 +120,14 @@ class Runs:
             run.notify()
         run.task = asyncio.create_task(self._turn(request, run), name="parti-entity-turn")
         run.task.add_done_callback(lambda _: self._forget(run))
-        if request.target.method.resumable:
+        if resumable:
             self._resumable_count += 1
             self._memory.enter(request.cell.holding, request.cell.id)
             end_of(request.message).adopt(run.task)
             run.task.add_done_callback(functools.partial(self._resumable_ended, run))
         run.task.add_done_callback(run.notify)
+        if resumable and (caller := asyncio.current_task()) and caller.cancelling():
+            raise asyncio.CancelledError  # its reader has left while it waited
         return run
 
     def _check_room(self, request: Request) -> None:
