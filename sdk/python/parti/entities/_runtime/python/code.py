@@ -17,7 +17,7 @@ from parti.entities._model.methods import Method
 from parti.entities._model.values.codec import warn_once
 from parti.entities._runtime.code import RefusedError, Target
 from parti.entities._runtime.common import logger
-from parti.entities._runtime.python import instances
+from parti.entities._runtime.python import indexes, instances
 from parti.entities._runtime.python.generator_turns import pass_chunks
 from parti.entities._runtime.python.time_limit import within
 from parti.entities._runtime.records import Cell, Effect
@@ -78,15 +78,20 @@ class PythonCode:
             instances.acquire(cell, kind, self._surroundings)
         if cell.is_new and cell.unsaved is None:
             state = cell.state  # with what `__init__` has assigned
-        private = {} if cell.instance is None else instances.private_attributes(cell.instance)
+        live = cell.instance
+        private = {} if live is None else instances.private_attributes(live)
         entity = new_entity(kind, cell.id[1], self._surroundings)
         vars(entity).update(kind.state.decode(state), **private)
         instances.unlock(cell, entity)
         ACTIVITY.set(call)
         try:
             result = await getattr(entity, method.name)(*arguments[0], **arguments[1])
-        except EntityError as error:
-            return error_answer(error, msgpack=msgpack)
+            reply = method.answer(result, msgpack=msgpack)
+        except Exception as error:
+            await indexes.until_confirmed(cell, kind, method.name, live)
+            if isinstance(error, EntityError):
+                return error_answer(error, msgpack=msgpack)
+            raise
         finally:
             call.running = False
             instances.lock(entity)
@@ -95,7 +100,8 @@ class PythonCode:
             raise _changed_state(method)
         if len(vars(entity)) > len(kind.fields):
             _warn_of_assignments(method, instances.private_attributes(entity), private)
-        return method.answer(result, msgpack=msgpack)
+        await indexes.until_confirmed(cell, kind, method.name, live)
+        return reply
 
     async def _first_chunk(
         self, cell: Cell, state: bytes, target: Target, call: SharedCall, *, msgpack: bool
@@ -124,13 +130,15 @@ class PythonCode:
         kind: Kind = target.kind
         method: Method = target.method
         entity, state = new_entity(kind, cell.id[1], self._surroundings), b""
+        live: Any = None
 
         async def refresh() -> None:
-            nonlocal state
+            nonlocal state, live
             if cell.instance is None and kind.has_init:
                 instances.acquire(cell, kind, self._surroundings)
             state = await anext(states)
-            private = {} if cell.instance is None else instances.private_attributes(cell.instance)
+            live = cell.instance
+            private = {} if live is None else instances.private_attributes(live)
             vars(entity).update(kind.state.decode(state), **private)
             instances.unlock(cell, entity)
 
@@ -151,7 +159,9 @@ class PythonCode:
             async with closing_chunks(getattr(entity, method.name)(*args, **kwargs)) as chunks:
                 async for chunk in chunks:
                     check()
-                    yield method.answer(chunk, msgpack=msgpack)
+                    reply = method.answer(chunk, msgpack=msgpack)
+                    await indexes.until_confirmed(cell, kind, method.name, live)
+                    yield reply
             check()
         except EntityError as error:
             yield error_answer(error, msgpack=msgpack)
