@@ -15,6 +15,7 @@ Clients and workers connect only to their pod's sidecar (`PARTI_ADDRESS`, defaul
 Use `SyncClient` in programs without asyncio, and `parti.testing` in unit tests.
 """
 
+import importlib
 from typing import TYPE_CHECKING
 
 from parti import feeds, kv
@@ -53,6 +54,7 @@ from parti._worker import Worker
 from parti_common.formats.items import ItemSpec
 
 if TYPE_CHECKING:
+    from parti import entities as entities
     from parti.entities import (
         Entity,
         EntityError,
@@ -68,11 +70,10 @@ else:
 
     def __getattr__(name: str) -> object:
         """Import the entity API on first use, because every CLI command imports this module."""
-        if name not in __all__:
+        if name not in (*__all__, "entities"):
             raise AttributeError(f"module 'parti' has no attribute {name!r}")
-        from parti import entities  # noqa: PLC0415
-
-        return getattr(entities, name)
+        module = importlib.import_module("parti.entities")
+        return module if name == "entities" else getattr(module, name)
 
 
 __all__ = [
