@@ -23,6 +23,7 @@ class SentCall:
         self._call = call
         self._payload = msgspec.json.encode(call.envelope)
         self._now = asyncio.get_running_loop().time
+        self.other_arguments = False  # as the worker's answer says
         self.attempts = Attempts(self._now(), call.timeout_ms / 1000)
 
     def message(self) -> SendRequest:
@@ -38,12 +39,15 @@ class SentCall:
 
     def response_for(self, result: outcomes.Answer | Failure) -> HttpResponse:
         """Return the response for the last attempt's result."""
+        self.other_arguments |= isinstance(result, outcomes.Answer) and result.other_arguments
         return self.with_id(outcomes.response_for(result, self.attempts))
 
     def with_id(self, response: HttpResponse) -> HttpResponse:
-        """Return the response with the header that names the call's id."""
+        """Return the response with the headers that name the call's id and report its reuse."""
         name = self._call.envelope.id
         if not (name.isascii() and name.isalnum()):  # `quote` is slow even if it changes nothing
             name = quote(name, safe="")
         headers = (*response.headers, (ID_HEADER, name))
+        if self.other_arguments:
+            headers += (("parti-other-arguments", "true"),)
         return msgspec.structs.replace(response, headers=headers)

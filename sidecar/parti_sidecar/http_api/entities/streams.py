@@ -19,7 +19,7 @@ from parti_server.http import events
 from parti_server.http.exchange import Pieces
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_sidecar.app_api.reply_stream import ReplyStream
-from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
+from parti_sidecar.app_api.unary_sends import Outcome, UnarySends
 from parti_sidecar.http_api.entities import outcomes
 from parti_sidecar.http_api.entities.requests import EntityCall
 from parti_sidecar.http_api.entities.sent_call import SentCall
@@ -33,17 +33,16 @@ async def stream_call(
 ) -> Pieces:
     """Yield the response of a streamed call, and its events behind the one with the id `after`."""
     sent, begun = SentCall(call), False
-    opening = sent.with_id(events.opening(call.timeout_ms / 1000))
     while True:
         problem = None
-        async with aclosing(_attempt(sends, sent.message(), after)) as results:
+        async with aclosing(_attempt(sends, sent, after)) as results:
             async for result in results:
                 if not isinstance(result, bytes):
                     problem = result
                     break
                 if not begun:
                     begun = True
-                    yield opening
+                    yield sent.with_id(events.opening(call.timeout_ms / 1000))
                 yield result
         if problem is None or begun:
             break
@@ -56,12 +55,12 @@ async def stream_call(
 
 
 async def _attempt(
-    sends: UnarySends, message: SendRequest, after: str
+    sends: UnarySends, sent: SentCall, after: str
 ) -> AsyncGenerator[bytes | outcomes.Answer | Failure, None]:
     """Make one attempt; yield each chunk's encoded events, and last anything but a success."""
     ids = EventIds[outcomes.Answer](after, subscription=False)
     try:
-        with ReplyStream(sends, message) as reply:
+        with ReplyStream(sends, sent.message()) as reply:
             while chunks := await reply.read():
                 for payload in chunks:
                     if not payload:  # the worker confirms a subscription
@@ -71,6 +70,7 @@ async def _attempt(
                     if isinstance(result, Failure) or not result.ok:
                         yield result
                         return
+                    sent.other_arguments |= result.other_arguments
                     yield _encoded(ids.add(result, bytes(result.ok), result.revision), after)
     except PartiError as error:
         yield _MOVED if error.failure.reason is Reason.CANCELLED else error.failure

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from parti.entities import _limits as limits
+from parti.entities._model import inner_calls
 from parti.entities._model.logs import Logs
 from parti.entities._model.wire import Call
 from parti_common.formats.entity_calls import ROUTE_HEADER
@@ -92,6 +93,7 @@ class SharedCall:
     running: bool = True
     # How many nested calls this call has made, by target method and entity key.
     call_counts: dict[tuple[str, str], int] = field(default_factory=dict)
+    sequences: dict[tuple[str, str], inner_calls.Sequence] = field(default_factory=dict)
     changes: Callable[[], AsyncIterator[None]] | None = None  # set if the method is a generator
 
     @property

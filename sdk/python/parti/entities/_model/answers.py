@@ -55,6 +55,7 @@ class Answer(msgspec.Struct):
     exact: bytes = b""
     exacts: list[bytes] = []  # the same for each item, if the result lists a generator's chunks
     revision: str = ""  # in a subscription: names the state from which the result was computed
+    other_arguments: bool = False  # it answers an earlier inner call with this id
 
     def raised(self, called: type) -> EntityError:
         """Return the error to raise. Its constructor is not called, as its signature is unknown."""
@@ -94,11 +95,11 @@ def as_asked(reply: bytes, *, msgpack: bool) -> bytes:
     return to_json({k: v for k, v in ANY.unpack(reply).items() if k not in ("exact", "exacts")})
 
 
-def with_revision(reply: bytes, revision: str) -> bytes:
-    """Return an encoded answer with the field `revision` added. Older callers ignore it."""
+def with_field(reply: bytes, name: str, value: object) -> bytes:
+    """Return an encoded answer with a further field. Older callers ignore it."""
     if is_msgpack(reply):  # the first byte of a small map holds its number of fields
-        return b"%c%b%b%b" % (reply[0] + 1, reply[1:], pack("revision"), pack(revision))
-    return b'%b,"revision":"%b"}' % (reply[:-1], revision.encode())
+        return b"%c%b%b%b" % (reply[0] + 1, reply[1:], pack(name), pack(value))
+    return b"%b,%b:%b}" % (reply[:-1], to_json(name), to_json(value))
 
 
 def join_chunks(chunks: list[bytes]) -> bytes:

@@ -18,6 +18,7 @@ from parti._errors import Executed, PartiError, Reason
 from parti.entities import _limits as limits
 from parti.entities._model import activity
 from parti.entities._model.events import AS_EVENTS
+from parti.entities._model.inner_calls import Place, Sequence
 from parti.entities._model.kinds import kind_for
 from parti.entities._model.methods import Method
 from parti.entities._model.sending import Caller, Received, Transport
@@ -79,10 +80,18 @@ class Proxy:
 
     async def _call(self, method: Method, /, *args: object, **kwargs: object) -> Any:
         call = await self._new_call(method, args, kwargs)
+        place = self._place(method, call)
         try:
+            if place is not None:
+                await self._wait(place, call)
             received = await self._caller.ask(call)
+            if place is not None:
+                place.answered(other_arguments=received.answer.other_arguments)
         except _UNREADABLE as error:
             _unreadable(method, error)
+        finally:
+            if place is not None:
+                place.leave()
         return self._result(method, received)
 
     def _stream(self, method: Method, /, *args: object, **kwargs: object) -> Any:
@@ -98,13 +107,21 @@ class Proxy:
             each = (
                 caller.subscribe(call, after or "") if method.shared else caller.follow(call, after)
             )
+            place = self._place(method, call)
             try:
+                if place is not None:
+                    await self._wait(place, call)
                 async with aclosing(each):
                     async for name, received, first in each:
+                        if place is not None:
+                            place.answered(other_arguments=received.answer.other_arguments)
                         value = self._result(method, received)
                         yield value if after is None else Event(name, value, first)
             except _UNREADABLE as error:
                 _unreadable(method, error)
+            finally:
+                if place is not None:
+                    place.leave()
 
         def generator(after: str | None) -> Any:
             return read(after) if self._block is None else self._block.iterate(read(after))
@@ -125,6 +142,20 @@ class Proxy:
         if not call.id:
             call.id, call.generated = os.urandom(12).hex(), True
         return call
+
+    def _place(self, method: Method, call: Call) -> Place | None:
+        """Return the place of a turn whose id is derived, or None for any other call."""
+        if not call.depth or method.shared or self._call_id:
+            return None
+        outer, target = activity.current(), (call.call, self._caller.key)
+        if not isinstance(outer, activity.SharedCall) or outer.call.id == "":
+            return None
+        title = f"{call.call} of {self._caller.key!r}"
+        return Place(outer.sequences.setdefault(target, Sequence(title)))
+
+    async def _wait(self, place: Place, call: Call) -> None:
+        await place.wait()
+        call.until_ms = max(call.until_ms, self._caller.deadline_ms())
 
     def _result(self, method: Method, received: Received) -> Any:
         """Return the decoded result of an answer, or raise the entity's error."""

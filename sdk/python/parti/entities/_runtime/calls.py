@@ -16,7 +16,7 @@ from parti._serving.handler import GiveBack
 from parti._values import Message
 from parti.entities import _limits as limits
 from parti.entities._model import wire
-from parti.entities._model.answers import answer
+from parti.entities._model.answers import answer, with_field
 from parti.entities._runtime.admission import BusyError
 from parti.entities._runtime.code import (
     CANCEL,
@@ -80,7 +80,8 @@ class Calls:
         try:
             if target is None:
                 return await self.due.run(message, cell)
-            return await self._runner(target)(Request(message, call, target, msgpack, cell))
+            request = Request(message, call, target, msgpack, cell)
+            return _marked(await self._runner(target)(request), request)
         except Exception as error:  # noqa: BLE001 - raised again unless the call did not run
             return self._failed(message, error)
         finally:
@@ -101,9 +102,13 @@ class Calls:
         cell = self._enter(message, target.kind.name, key)
         request = Request(message, call, target, wire.is_msgpack(message.payload), cell)
         try:
+            chunk = None
             async with aclosing(self.generators.chunks(request)) as chunks:
                 async for chunk in chunks:
-                    yield chunk
+                    yield _marked(chunk, request)
+            if chunk is None and request.other_arguments:  # no chunk could tell the caller
+                text = f"the id of {call.call} was used with other arguments: give the call an id"
+                yield self._not_run(message, RefusedError(text, entity_calls.CONFLICT))
         except Exception as error:  # noqa: BLE001 - raised again unless the call did not run
             yield self._failed(message, error)
         finally:
@@ -157,3 +162,8 @@ class Calls:
         if isinstance(error, RefusedError) and entity_calls.ROUTE_HEADER in message.headers:
             return answer(msgpack=msgpack, refused=text, code=error.code)
         return answer(msgpack=msgpack, refused=text)
+
+
+def _marked(reply: bytes, request: Request) -> bytes:
+    """Return an answer that tells a shared method if it belongs to a call with other arguments."""
+    return with_field(reply, "other_arguments", value=True) if request.other_arguments else reply

@@ -44,6 +44,7 @@ class Repeats:
         if first == request.digest or len(first) != len(request.digest):
             return
         self._common.counts.reused_ids += 1
+        request.other_arguments = call.depth > 0
         text = (
             f"call_id {call.id!r} of {call.call} for {request.cell.id[1]!r} was reused with other"
         )

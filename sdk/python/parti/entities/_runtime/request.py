@@ -22,7 +22,8 @@ class Request:
     msgpack: bool  # the call is MessagePack; otherwise it is JSON, and so is its answer
     cell: Cell
     name: bytes = b""  # the id of its receipt; empty if the call has no id
-    digest: bytes = b""  # the hash of its arguments; empty if the SDK generated the id
+    digest: bytes = b""  # the hash of its arguments; empty if the id is random
+    other_arguments: bool = False  # it is an inner call whose id had other arguments before
 
     def identify(self) -> None:
         """Set `name` and `digest`, before the method runs and may modify its arguments.
@@ -33,7 +34,7 @@ class Request:
         if call.id == "":
             return
         self.name = receipt_id(self.message.key, call)
-        if call.generated:
+        if call.generated and not call.depth:  # a derived id may name another call in a repeat
             return
         if self.msgpack:
             self.digest = self.target.method.digest(self.target.arguments)

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from parti._serving.handler import GiveBack
 from parti.entities._model.activity import SharedCall
-from parti.entities._model.answers import answer, as_asked, split_chunks, with_revision
+from parti.entities._model.answers import answer, as_asked, split_chunks, with_field
 from parti.entities._runtime.admission import Admission
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.logs import open_logs
@@ -82,6 +82,6 @@ class Generators:
             try:
                 async with aclosing(watch):
                     async for chunk in watch:
-                        yield with_revision(chunk, states.revision)
+                        yield with_field(chunk, "revision", states.revision)
             except GiveBack as given_back:
                 yield answer(msgpack=msgpack, unknown=f"subscribe again: {given_back}")
