@@ -69,6 +69,8 @@ class Host:
         self.application, self.worker = application, worker
         self.counts.attaches += 1
         event(_log, "serving entities", kinds=",".join(manifest.kinds))
+        for text in manifest.warnings:
+            event(_log, "the application's set-up is faulty", level=logging.WARNING, reason=text)
         running = asyncio.create_task(worker.run())
         watching = asyncio.create_task(worker.watch_application())
         stopping = asyncio.create_task(self._stopping.wait())

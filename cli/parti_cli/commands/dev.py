@@ -15,7 +15,7 @@ import click
 from parti_cli import output
 from parti_cli.commands.backup import restore_option
 from parti_cli.dev.cluster import START_TIMEOUT_S, STOP_TIMEOUT_S, DevCluster, Part
-from parti_cli.dev.entity_host import check_entities, entities_option
+from parti_cli.dev.entity_host import check_entities, entities_option, host_warnings
 from parti_cli.dev.gateway import check_worker, gateway_flags, gateway_option
 from parti_cli.dev.launching import application_environment, log_tail
 from parti_cli.dev.logs import PARTS, check_members, show_logs
@@ -186,6 +186,9 @@ def up(  # noqa: PLR0913 - one for each option
     if command and not reload:
         tries.append(("reload", ""))
     output.note("Try: " + "; ".join(cluster.files.command(*each) for each in tries))
+    for member in cluster.members()[:1]:  # all members run the same application
+        for warning in host_warnings(cluster.files, member.name):
+            output.note(f"the entity host of {member.name} warns: {warning}")
     _fail_if_workers_exited(cluster, ended)
 
 

@@ -11,7 +11,7 @@ from parti_cli.dev.launching import OWN_PROGRAM, import_path_environment, repair
 from parti_cli.dev.processes import Process, spawn
 from parti_cli.dev.state import ClusterFiles, ClusterState, MemberState
 
-__all__ = ["OWN_DATABASE", "check_entities", "entities_option", "start_host"]
+__all__ = ["OWN_DATABASE", "check_entities", "entities_option", "host_warnings", "start_host"]
 
 # Stands for the SQLite file in the cluster's directory, whose path changes if the directory moves.
 OWN_DATABASE = "sqlite"
@@ -65,3 +65,13 @@ def start_host(files: ClusterFiles, state: ClusterState, member: MemberState) ->
         environment=tuning | repairs_environment() | environment,
         directory=state.worker_directory or None,
     )
+
+
+def host_warnings(files: ClusterFiles, member: str) -> list[str]:
+    """Return the warnings in the log of a member's host, without their times."""
+    try:
+        lines = files.log(member, "host").read_text("utf-8", "replace").splitlines()
+    except FileNotFoundError:
+        return []
+    found = (line.partition(" WARNING ")[2].strip() for line in lines)
+    return list(dict.fromkeys(filter(None, found)))
