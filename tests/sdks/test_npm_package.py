@@ -29,6 +29,18 @@ COUNTER = """
 const Counter = entity("Counter", { state: { n: 0 }, turns: { add: (c) => ++c.state.n } });
 const added = new Sandbox(Counter).entity(Counter, "a").add();
 """
+DECLARED = """
+import { entity, log } from "parti";
+import { z } from "zod";
+export const Shelf = entity("Shelf", {
+  state: { items: [] as { name: string }[] },
+  logs: { sold: log<{ name: string }>() },
+  turns: { add: (c, name: string, count: number) => c.state.items.push({ name }) + count },
+  shared: { all: (c) => c.state, items: (c) => c.state.items, sold: (c) => c.logs.sold.read(0) },
+  watches: { first: (c) => c.state.items[0] },
+  args: { add: [z.string(), z.number().default(1)] },
+});
+"""
 PRINT = "added.then((n) => console.log(n.toFixed(1)));\n"
 
 
@@ -111,6 +123,15 @@ def examples(tmp_path_factory):
     printed = output(["sh", "-ec", "".join(blocks(README, "sh"))], folder, PARTI=str(clone), **NPM)
     assert re.search(r"\bpass 1\b", printed), printed
     return folder
+
+
+def test_the_examples_compile_with_the_settings_of_tsc_init(examples, tmp_path):
+    (tmp_path / "node_modules").symlink_to(examples / "node_modules")
+    for path in examples.glob("*.mts"):
+        shutil.copy(path, tmp_path)
+    (tmp_path / "declared.mts").write_text(DECLARED)
+    output(["sh", "-ec", "npx tsc --init --types node; npx tsc"], tmp_path, **NPM)
+    assert "DeepReadonly" in (tmp_path / "declared.d.mts").read_text()
 
 
 def shown(folder: Path) -> dict[str, list[str]]:

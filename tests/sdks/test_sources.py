@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import graphlib
 import json
+import re
 
 import pytest
 
@@ -20,6 +22,16 @@ def test_the_sdks_have_the_version_of_parti_and_depend_on_nothing():
     assert package["version"] == SEMVER
     assert [name for name in package if "ependencies" in name] == ["devDependencies"]
     assert "require" not in (GO / "go.mod").read_text()
+
+
+def test_the_files_of_typescript_import_each_other_in_one_direction():
+    """Imports of types count too."""
+    imports = {
+        path.stem: re.findall(r'from "\./([\w-]+)\.js"', path.read_text())
+        for path in (TYPESCRIPT / "src").glob("*.ts")
+    }
+    order = list(graphlib.TopologicalSorter(imports).static_order())  # raises for a cycle
+    assert order.index("logs") < order.index("entity") < order.index("caller")
 
 
 @pytest.mark.external

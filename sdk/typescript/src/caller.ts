@@ -1,10 +1,12 @@
 /** Typed calls of entities, shared by the client and the sandbox. */
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
-import { type Calls, type Kind, methodsOf, type Mode } from "./entity.js";
+import { type CallOptions, type Calls, type Kind, methodsOf, type Mode } from "./entity.js";
 import { PartiError } from "./errors.js";
 import { type Headers, normalized, traceHeaders } from "./headers.js";
-import { invocations } from "./invocation.js";
+import type { Line } from "./protocol.js";
+import type { Place } from "./sequences.js";
 import { argumentsToJson, checkedKey } from "./values.js";
 
 const CALL_TIMEOUT_MS = 30_000;
@@ -13,16 +15,30 @@ const AS_EVENTS = Symbol.for("parti.events");
 
 type AsEvents<T> = (after: string) => AsyncGenerator<Event<T>, void>;
 
-export interface CallOptions {
-  /** A repeat under the same id gets the first answer and has no second effect. */
-  id?: string;
-  /** The default is 30 seconds. */
-  timeoutMs?: number;
-  /** Stops the wait. The call may still run. */
-  signal?: AbortSignal;
-  /** The method reads them as `c.headers`, with their names in lower case. */
-  headers?: Record<string, string>;
+/**
+ * @internal The run of a method, as the calls that it makes need it. All copies of this package in a
+ * process share it, so later versions must keep these members.
+ */
+export interface Parent {
+  readonly line: Line;
+  readonly title: string;
+  readonly running: boolean;
+  readonly interrupted: boolean;
+  readonly isShared: boolean;
+  readonly leftMs: number;
+  readonly environment: { caller: () => Caller };
+  gotUndefined: boolean;
+  derivedId(kind: string, method: string, key: string): string;
+  /** Copies of 0.4 lack it. */
+  placeOf?(kind: string, method: string, key: string): Place;
+  interrupt(error: unknown): void;
 }
+
+const INVOCATIONS = Symbol.for("parti.invocations");
+const globals = globalThis as { [INVOCATIONS]?: AsyncLocalStorage<Parent> };
+
+/** @internal The run of the method that started the current asynchronous code. */
+export const invocations = (globals[INVOCATIONS] ??= new AsyncLocalStorage<Parent>());
 
 /** A chunk of a stream or a result of a subscription, as `events` yields it. */
 export interface Event<T> {
@@ -51,6 +67,8 @@ export interface Call {
   keepsUndefined?: boolean;
   /** Set if the reader can handle a reply that starts over: the id of its last event, or "". */
   after?: string;
+  /** Set for a turn whose id is derived from a shared method's. */
+  place?: Place;
 }
 
 /** Something through which entities are called: a `Client` or a `Sandbox`. */
@@ -65,14 +83,29 @@ export abstract class Caller {
     key: string,
     options: CallOptions | string = {},
   ): Calls<Methods> {
+    return this.entityFor(() => invocations.getStore(), kind, key, options);
+  }
+
+  /** @internal Returns the methods of an entity, whose calls belong to the run that `outer` gives. */
+  entityFor<Methods>(
+    outer: () => Parent | undefined,
+    kind: Kind<Methods>,
+    key: string,
+    options: CallOptions | string = {},
+  ): Calls<Methods> {
     const given = typeof options === "string" ? { id: options } : options;
     const keepsUndefined = kind.code !== undefined;
     return methodsOf((method, args) => {
       const mode = kind.modes.get(method);
       const generated = (mode === "shared" && given.id === undefined) || undefined;
-      const more = { keepsUndefined, generated } as const;
-      const prepared = () => ({ ...prepare(kind.name, method, key, args, given), ...more });
-      if (mode !== "stream" && mode !== "watch") return this.#call(prepared);
+      const prepared = (): Call => {
+        const parent = outer();
+        const call = prepare({ kind: kind.name, method, key }, args, given, parent);
+        const counted = call.depth && !given.id && mode !== "shared" && mode !== "watch";
+        const place = counted ? parent?.placeOf?.(kind.name, method, key) : undefined;
+        return { ...call, keepsUndefined, generated, place };
+      };
+      if (mode !== "stream" && mode !== "watch") return this.#call(prepared, outer());
       const open = (after?: string) => this.#stream(() => ({ ...prepared(), after }), mode);
       return Object.defineProperty(valuesOf(open()), AS_EVENTS, { value: open });
     }) as Calls<Methods>;
@@ -92,23 +125,36 @@ export abstract class Caller {
     return this.performCancel({ kind: kind.name, method, key: checkedKey(key), id, ...rest });
   }
 
-  async #call(prepared: () => Call): Promise<unknown> {
+  async #call(prepared: () => Call, outer: Parent | undefined): Promise<unknown> {
     const call = prepared();
     try {
-      const [result, outer] = [await this.perform(call), invocations.getStore()];
+      if (call.place) await call.place.wait();
+      const result = await this.perform(call);
       if (outer?.isShared && result === undefined) outer.gotUndefined = true;
       return result;
     } catch (error) {
       throw identified(error, call);
+    } finally {
+      call.place?.leave();
     }
   }
 
   async *#stream(prepared: () => Call, mode: Mode): AsyncGenerator<Event<unknown>, void> {
     const call = prepared();
     try {
-      yield* mode === "watch" ? this.performWatch(call) : this.performStream(call);
+      if (!call.place) {
+        yield* mode === "watch" ? this.performWatch(call) : this.performStream(call);
+        return;
+      }
+      await call.place.wait();
+      for await (const event of this.performStream(call)) {
+        call.place.leave();
+        yield event;
+      }
     } catch (error) {
       throw identified(error, call);
+    } finally {
+      call.place?.leave();
     }
   }
 
@@ -145,7 +191,12 @@ function identified(error: unknown, call: Call): unknown {
   return error;
 }
 
-function prepare(kind: string, method: string, key: string, args: unknown[], o: CallOptions): Call {
+function prepare(
+  { kind, method, key }: Pick<Call, "kind" | "method" | "key">,
+  args: unknown[],
+  o: CallOptions,
+  outer: Parent | undefined,
+): Call {
   const call: Call = {
     kind,
     method,
@@ -158,7 +209,6 @@ function prepare(kind: string, method: string, key: string, args: unknown[], o: 
     headers: o.headers && normalized(o.headers),
   };
   if (o.id === "") throw new TypeError("the id of a call cannot be empty: leave it out");
-  const outer = invocations.getStore();
   if (outer?.interrupted) throw new Error(`${outer.title} has failed, and cannot call ${kind}`);
   if (!outer?.running) return { ...call, id: o.id ?? randomUUID() };
   if (!outer.isShared) {

@@ -1,11 +1,10 @@
 /** The client of a sidecar's HTTP API. */
 
-import { type Call, type CallOptions, Caller, type Event } from "./caller.js";
-import type { Calls, Kind } from "./entity.js";
+import { type Call, Caller, type Event, invocations } from "./caller.js";
+import type { CallOptions, Calls, Kind } from "./entity.js";
 import { PartiError } from "./errors.js";
 import { follow, readEvents, RECONNECT_MS } from "./events.js";
 import { httpHeaders } from "./headers.js";
-import { invocations } from "./invocation.js";
 import { acquire, type Holder, type Lock, type LockOptions, tryAcquire } from "./locks.js";
 import { Store } from "./store.js";
 import type { Request, RequestOptions } from "./transport.js";
@@ -190,7 +189,8 @@ export function defaultClient(): Client {
 
 /**
  * Returns the methods of an entity, as `Client.entity` does, through the sidecar at `PARTI_URL`.
- * In a shared method, its calls get ids that stay the same when the method's call is repeated.
+ * A shared method uses `c.call` instead: this function finds the method that calls it through the
+ * asynchronous context, which a queue or a limiter can change.
  */
 export function call<Methods>(
   kind: Kind<Methods>,
@@ -213,7 +213,10 @@ function callRequest(call: Call): Request {
   const path = `/v1/entities/${escape(kind, "kind")}/${escape(method, "method")}`;
   const retries = { timeoutMs, signal, repeatable: true, unqueued: depth > 0 };
   const query = { key, id, generated, depth };
-  return { method: "POST", path, query, headers, body: args, ...retries };
+  const onHeaders: Request["onHeaders"] = (received) => {
+    if (received["parti-other-arguments"]) call.place?.differs();
+  };
+  return { method: "POST", path, query, headers, body: args, onHeaders, ...retries };
 }
 
 function message(path: string, to: Target, body: Bytes, options: SendOptions): Request {

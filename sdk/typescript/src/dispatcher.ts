@@ -4,14 +4,15 @@ import { createHash } from "node:crypto";
 import { setTimeout } from "node:timers";
 import { setImmediate as nextIteration } from "node:timers/promises";
 import { types } from "node:util";
-import type { Caller } from "./caller.js";
+import { type Caller, invocations } from "./caller.js";
 import type { Code, Kind, Method } from "./entity.js";
 import { EntityError } from "./errors.js";
-import { type Environment, Invocation, invocations } from "./invocation.js";
+import { type Environment, Invocation } from "./invocation.js";
 import { Logger } from "./logger.js";
 import type { Fetch } from "./logs.js";
 import type { Line } from "./protocol.js";
 import { validatedArguments } from "./schema.js";
+import { droppedFields } from "./schema-state.js";
 import {
   argumentsToJson,
   checkParsed,
@@ -26,6 +27,8 @@ import {
 const BATCH_LINES = 64;
 const FAILURE_CHARS_MAX = 1000;
 const LATE_WRITE_CHECK_MS = 1000;
+const DROPPED_FIELD =
+  "is dropped, because the argument's schema lacks it. Deploy a field before callers send it";
 
 type Body = Method["run"];
 
@@ -90,7 +93,7 @@ export class Dispatcher implements Environment {
     }
     try {
       if (suspect) checkParsed(line.args, `${title}: args`);
-      line.args = validatedArguments(method.schemas, line.args, `${title}: args`);
+      line.args = this.#checkedArguments(line, method);
     } catch (error) {
       return failure("refused", error instanceof TypeError ? error.message : String(error));
     }
@@ -111,6 +114,17 @@ export class Dispatcher implements Environment {
     } finally {
       invocation.end();
     }
+  }
+
+  /** Returns the arguments as their schemas put them out, and warns of the fields that they drop. */
+  #checkedArguments(line: Line, { schemas }: Method): unknown[] {
+    const args = validatedArguments(schemas, line.args, `${line.kind}.${line.method}: args`);
+    for (const [n, given] of schemas ? line.args.entries() : []) {
+      for (const field of droppedFields(given, args[n], `${line.method}: args[${n}]`)) {
+        this.log.field(line, field, DROPPED_FIELD);
+      }
+    }
+    return args;
   }
 
   async #run(c: Invocation, code: Code, body: Body): Promise<string> {

@@ -8,6 +8,18 @@ import { checkedName } from "./values.js";
 const RESUMABLE = Symbol.for("parti.resumable");
 const ANYTHING: Schema = { "~standard": { version: 1, validate: (value) => ({ value }) } };
 
+/** The options of a call. */
+export interface CallOptions {
+  /** A repeat under the same id gets the first answer and has no second effect. */
+  id?: string;
+  /** The default is 30 seconds. */
+  timeoutMs?: number;
+  /** Stops the wait. The call may still run. */
+  signal?: AbortSignal;
+  /** The method reads them as `c.headers`, with their names in lower case. */
+  headers?: Record<string, string>;
+}
+
 /** What every method of an entity can read. */
 export interface Context {
   /** The key that identifies this entity within its kind. */
@@ -56,8 +68,14 @@ export interface Turn<State, Name extends string = string, Logs = unknown> exten
 export interface Shared<State, Logs = unknown> extends Context {
   readonly state: DeepReadonly<State>;
   readonly logs: Logs;
+  /**
+   * Returns the methods of an entity: `await c.call(Cart, key).add(2)`. Its calls get ids that stay
+   * the same when this method is repeated, also if a queue or a limiter starts them.
+   */
+  call<Methods>(kind: Kind<Methods>, key: string, options?: CallOptions | string): Calls<Methods>;
 }
 
+/** A value whose properties cannot be assigned, at any depth. */
 export type DeepReadonly<T> = { readonly [K in keyof T]: DeepReadonly<T[K]> };
 
 /** The methods of a kind as a turn tells them: without their results. */
@@ -86,6 +104,35 @@ type WithoutContext<Methods> = {
     : never;
 };
 
+/** What a caller passes for a parameter: the input of its schema, which may convert it. */
+type Input<S, Parameter> = S extends {
+  readonly "~standard": { readonly types?: { input: infer In; output: infer Out } | undefined };
+}
+  ? [Out] extends [In]
+    ? In | Parameter
+    : In
+  : Parameter;
+
+type Inputs<A, Schemas> = {
+  [N in keyof A]: N extends keyof Schemas ? Input<Schemas[N], A[N]> : A[N];
+};
+
+/** Makes the last arguments optional if their schemas accept `undefined`, as with a default. */
+type WithOptional<A> = A extends [...infer Head, infer Last]
+  ? undefined extends Last
+    ? [...Extract<WithOptional<Head>, unknown[]>, Last?]
+    : A
+  : A;
+
+/** The methods with the arguments that their schemas accept. */
+type Checked<Methods, Args> = {
+  [K in keyof Methods]: K extends keyof Args
+    ? Methods[K] extends (...args: infer A) => infer R
+      ? (...args: Extract<WithOptional<Inputs<A, Args[K]>>, unknown[]>) => R
+      : never
+    : Methods[K];
+};
+
 type Subscriptions<Methods> = {
   [K in keyof Methods]: Methods[K] extends (context: never, ...args: infer A) => infer R
     ? (...args: A) => AsyncIterable<Awaited<R>>
@@ -108,7 +155,7 @@ type ArgumentSchemas<Methods> = {
 
 /** In a shared method, `this` is its own kind with the types of its turns. */
 // eslint-disable-next-line @typescript-eslint/no-generated-empty-object-type
-type OwnKind<Turns> = ThisType<Kind<WithoutContext<Turns>, WithoutContext<Turns>>>;
+type OwnKind<Turns> = ThisType<Kind<Turns, Turns>>;
 
 /** The code of a kind. */
 export interface Definition<
@@ -119,6 +166,7 @@ export interface Definition<
   Watches,
   Given = State,
   Logs = unknown,
+  Args = unknown,
 > {
   /**
    * The state of a new entity, and the default of each field that a saved state lacks. It can also
@@ -138,11 +186,15 @@ export interface Definition<
   turns?: Turns &
     Record<Name, Handler<Turn<NoInfer<State>, NoInfer<Name>, TurnLogs<NoInfer<Logs>>>>>;
   /** Methods that only read the state. They run concurrently. */
-  shared?: Shareds & SharedMethods<NoInfer<State>, NoInfer<Logs>> & OwnKind<NoInfer<Turns>>;
+  shared?: Shareds &
+    SharedMethods<NoInfer<State>, NoInfer<Logs>> &
+    OwnKind<NoInfer<Checked<WithoutContext<Turns>, Args>>>;
   /** Shared methods whose subscribers get the result at once, and again after each saved turn. */
-  watches?: Watches & SharedMethods<NoInfer<State>, NoInfer<Logs>> & OwnKind<NoInfer<Turns>>;
+  watches?: Watches &
+    SharedMethods<NoInfer<State>, NoInfer<Logs>> &
+    OwnKind<NoInfer<Checked<WithoutContext<Turns>, Args>>>;
   /** Standard Schemas that check the arguments of methods: `{ add: [z.number()] }`. */
-  args?: NoInfer<ArgumentSchemas<Turns & Shareds & Watches>>;
+  args?: Args & NoInfer<ArgumentSchemas<Turns & Shareds & Watches>>;
 }
 
 /** A kind of entity, with the types of its methods and of those among them that are turns. */
@@ -185,12 +237,13 @@ export function entity<
   Shareds,
   Watches,
   Logs = unknown,
+  const Args = unknown,
 >(
   name: string,
-  definition: Definition<State, Name, Turns, Shareds, Watches, Schema<State> | State, Logs>,
+  definition: Definition<State, Name, Turns, Shareds, Watches, Schema<State> | State, Logs, Args>,
 ): Kind<
-  WithoutContext<Turns> & WithoutContext<Shareds> & Subscriptions<Watches>,
-  WithoutContext<Turns>
+  Checked<WithoutContext<Turns> & WithoutContext<Shareds> & Subscriptions<Watches>, Args>,
+  Checked<WithoutContext<Turns>, Args>
 > {
   const { state, version = 1, upgrade } = definition;
   if (!Number.isInteger(version) || version < 1) {

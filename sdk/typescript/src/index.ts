@@ -1,9 +1,20 @@
 /** The TypeScript SDK of parti. `parti/testing` has the sandbox for unit tests. */
 
-export { type Caller, type CallOptions, type Event, events } from "./caller.js";
+export { type Caller, type Event, events } from "./caller.js";
 export { call, Client, type Reply, type SendOptions, type Target } from "./client.js";
 export { entity, remote, resumable } from "./entity.js";
-export type { Calls, Context, Definition, Kind, Reminder, Shared, Tells, Turn } from "./entity.js";
+export type {
+  CallOptions,
+  Calls,
+  Context,
+  DeepReadonly,
+  Definition,
+  Kind,
+  Reminder,
+  Shared,
+  Tells,
+  Turn,
+} from "./entity.js";
 export { EntityError, type Executed, LockLost, PartiError } from "./errors.js";
 export type { Holder, Lock, LockOptions } from "./locks.js";
 export { type Log, log, type LogDefinition, type LogOptions, type ReadonlyLog } from "./logs.js";

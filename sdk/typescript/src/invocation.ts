@@ -1,27 +1,19 @@
 /** One run of an entity's method: the context that the method gets, and what it has changed. */
 
-import { AsyncLocalStorage } from "node:async_hooks";
 import { setImmediate } from "node:timers";
-import type { Caller } from "./caller.js";
-import type { Code, Kind, Reminder, Tells, Turn } from "./entity.js";
+import type { Caller, Parent } from "./caller.js";
+import type { CallOptions, Calls, Code, Kind, Reminder, Tells, Turn } from "./entity.js";
 import { methodsOf } from "./entity.js";
 import type { Headers } from "./headers.js";
 import type { Logger } from "./logger.js";
-import { type Fetch, OpenLog } from "./logs.js";
+import { type Fetch, OpenLog, type Owner } from "./logs.js";
 import type { Line, ReminderLine, TellLine } from "./protocol.js";
 import { validatedArguments } from "./schema.js";
-import type { Loaded } from "./state.js";
+import type { Loaded } from "./schema-state.js";
+import { type Place, Sequence } from "./sequences.js";
 import { argumentsToJson, checkedKey, checkedName, isPlainObject } from "./values.js";
 
 const SPAN_MS_MAX = 1000 * 365 * 86_400_000;
-const INVOCATIONS = Symbol.for("parti.invocations");
-const globals = globalThis as { [INVOCATIONS]?: AsyncLocalStorage<Invocation> };
-
-/**
- * The invocation whose method started the current asynchronous code. All copies of this package in
- * a process share it, so later versions must keep the members that `prepare` and `call` use.
- */
-export const invocations = (globals[INVOCATIONS] ??= new AsyncLocalStorage<Invocation>());
 
 /** What an application gives to each invocation. */
 export interface Environment {
@@ -32,7 +24,7 @@ export interface Environment {
   log: Logger;
 }
 
-export class Invocation implements Turn<unknown> {
+export class Invocation implements Turn<unknown>, Parent, Owner {
   /** Whether the method has begun and not ended. */
   running = false;
   /** Whether the caller has stopped waiting. */
@@ -45,7 +37,6 @@ export class Invocation implements Turn<unknown> {
   onInterrupt?: (error: unknown) => void;
   readonly reminders: ReminderLine[] = [];
   readonly tells: TellLine[] = [];
-  /** The size of the entries that the turn has appended to all logs. */
   appendedBytes = 0;
   readonly #deadline: number;
   #state: unknown;
@@ -53,9 +44,11 @@ export class Invocation implements Turn<unknown> {
   /** The JSON of the state when the turn ended, until a later change of it has been logged. */
   #finalJson?: string;
   #lateCheck?: NodeJS.Immediate;
-  #deleted = false;
+  /** The JSON of the state that `deleteState` has made, whose defaults may be computed. */
+  #blankJson: string | undefined;
   #logs?: Record<string, OpenLog>;
   #counts?: Map<string, number>;
+  #sequences?: Map<string, Sequence>;
   #controller?: AbortController;
   #timer?: NodeJS.Timeout;
 
@@ -171,6 +164,20 @@ export class Invocation implements Turn<unknown> {
     return `${this.line.id ?? ""}-${count}`;
   }
 
+  /** Returns the place of a turn among the calls with derived ids that have the same target. */
+  placeOf(kind: string, method: string, key: string): Place {
+    const title = `${kind}.${method} of ${JSON.stringify(key)}`;
+    const sequence = this.#sequences?.get(title) ?? new Sequence(title);
+    (this.#sequences ??= new Map()).set(title, sequence);
+    return sequence.next();
+  }
+
+  /** It is bound, so that a method can take it from its context: `async pay({ call })`. */
+  get call() {
+    return <Methods>(kind: Kind<Methods>, key: string, o?: CallOptions | string): Calls<Methods> =>
+      this.environment.caller().entityFor(() => this, kind, key, o);
+  }
+
   remind(method: string, reminder: Reminder): void {
     this.requireTurn("remind");
     this.reminders.push({
@@ -197,7 +204,7 @@ export class Invocation implements Turn<unknown> {
   deleteState(): void {
     this.requireTurn("deleteState");
     this.load(null);
-    this.#deleted = true;
+    this.#blankJson = this.#loaded?.save(this.#loaded.state);
     for (const each of Object.values(this.logs)) each.clear();
   }
 
@@ -214,13 +221,13 @@ export class Invocation implements Turn<unknown> {
     if (!isPlainObject(this.#state)) throw new TypeError("state must be a plain object");
     const json = this.#loaded?.save(this.#state) ?? "null";
     this.#finalJson = json;
-    return this.#deleted && json === this.code?.shape.defaults ? "null" : json;
+    return json === this.#blankJson ? "null" : json;
   }
 
   /** Returns the fields of the answer with the changes of logs, each after a comma. */
   logChanges(): string {
     const changes = this.#logs ? OpenLog.changes(Object.values(this.#logs)) : "";
-    return this.#deleted ? `,"deleted":true${changes}` : changes;
+    return this.#blankJson ? `,"deleted":true${changes}` : changes;
   }
 
   /** Logs if the state has changed since the turn ended, because that change is lost. */

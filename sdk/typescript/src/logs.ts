@@ -1,6 +1,5 @@
 /** Logs: the lists of an entity whose entries are saved apart from its state. */
 
-import type { Invocation } from "./invocation.js";
 import type { Entry, Line } from "./protocol.js";
 import { Transport } from "./transport.js";
 import { checkParsed, parseExactly, toJson, withinLimit } from "./values.js";
@@ -49,19 +48,33 @@ export function log<T>(options: LogOptions<T> = {}): LogDefinition<T> {
   return { "~log": options };
 }
 
+/** @internal The run of a method, as its logs need it. */
+export interface Owner {
+  readonly line: Line;
+  readonly title: string;
+  readonly running: boolean;
+  readonly leftMs: number;
+  readonly signal: AbortSignal;
+  readonly code: { version: number } | undefined;
+  readonly environment: { fetchEntries: Fetch };
+  /** The size of the entries that the turn has appended to all logs. */
+  appendedBytes: number;
+  requireTurn(what: string): void;
+}
+
 /** @internal Returns the JSON `{"entries":[...]}` of saved entries within the bounds of a line. */
-export type Fetch = (c: Invocation, name: string, start: number, limit: number) => Promise<string>;
+export type Fetch = (c: Owner, name: string, start: number, limit: number) => Promise<string>;
 
 /** @internal A log as one run of a method sees it. It collects the changes of a turn. */
 export class OpenLog implements Log<unknown> {
-  readonly #c: Invocation;
+  readonly #c: Owner;
   readonly #name: string;
   readonly #options: LogOptions<unknown>;
   #saved: NonNullable<Line["logs"]>[string];
   #first: number;
   #appended: string[] = [];
 
-  constructor(c: Invocation, name: string, options: LogOptions<unknown>) {
+  constructor(c: Owner, name: string, options: LogOptions<unknown>) {
     [this.#c, this.#name, this.#options] = [c, name, options];
     const bounds = c.line.logs?.[name];
     if (!bounds) throw new Error(`the host has sent no bounds of ${this.#title}`);

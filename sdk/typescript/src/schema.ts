@@ -9,9 +9,14 @@ export interface Schema<Output = unknown> {
   };
 }
 
+interface Issue {
+  message: string;
+  path?: (PropertyKey | { key: PropertyKey })[];
+}
+
 interface Result {
   value?: unknown;
-  issues?: { message: string; path?: (PropertyKey | { key: PropertyKey })[] }[];
+  issues?: Issue[];
   then?: Promise<unknown>["then"];
 }
 
@@ -28,9 +33,20 @@ export function validated(schema: Schema, value: unknown, name: string): unknown
     throw new TypeError(`the schema of ${name} is asynchronous, or threw: check it in the method`);
   }
   if (!result.issues) return result.value;
-  const { path = [], message = "it is invalid" } = result.issues[0] ?? {};
-  const keys = path.map((step) => (typeof step === "object" ? step.key : step));
-  throw new TypeError(`${pathName(name, keys)} does not match its schema: ${message}`);
+  const [issue = { message: "it is invalid" }] = result.issues;
+  const field = pathName(name, keysOf(issue));
+  throw new TypeError(`${field} does not match its schema: ${issue.message}`);
+}
+
+/** @internal Returns the paths of all parts of a value that a schema refuses. */
+export function issuePaths(schema: Schema, value: unknown): PropertyKey[][] {
+  const result = schema["~standard"].validate(value) as Result;
+  void result.then?.(undefined, () => undefined);
+  return result.issues?.map(keysOf) ?? [];
+}
+
+function keysOf({ path = [] }: Issue): PropertyKey[] {
+  return path.map((step) => (typeof step === "object" ? step.key : step));
 }
 
 /** @internal Returns the arguments as their schemas put them out. Throws if one is wrong. */

@@ -8,21 +8,10 @@
  * may be a new field or a deleted entry, so a turn that deletes one records that under `REMOVED_KEY`.
  */
 
-import { isSchema, pathName, type Schema, validated } from "./schema.js";
+import { isSchema, pathName, type Schema } from "./schema.js";
+import type { Fields, Loaded, Path, Warn } from "./schema-state.js";
+import { define, loadWithSchema, parsed, UNREAD } from "./schema-state.js";
 import { isPlainObject, stringify, toJson } from "./values.js";
-
-type Fields = Record<string, unknown>;
-type Path = (string | number)[];
-
-/** Receives the name of a saved field and what happens to it. */
-export type Warn = (field: string, problem: string) => void;
-
-/** The state of one run of a method. */
-export interface Loaded {
-  state: Fields;
-  /** Returns the JSON to save for the state that a turn leaves. Throws if it would lose data. */
-  save: (state: Fields) => string;
-}
 
 /** The declared state of a kind. */
 export interface Shape {
@@ -39,9 +28,6 @@ const REMOVED_KEY = "~parti.removed";
 const DEFAULTED =
   "is missing from the saved state, and gets its default. That is right for a new field. If it " +
   "is an entry of a map that parti 0.3 or another language deleted, give the state a schema";
-const UNREAD =
-  "is saved, but this code does not read it. It is kept; if it was renamed, raise version and " +
-  "convert it in upgrade, and if it is optional, declare it in state";
 const REMOVED =
   "is saved, although state does not declare the field. If newer code owns it, give the state " +
   "a schema, which keeps it";
@@ -174,111 +160,13 @@ function trackReads(state: Fields, keys: string[]): Set<string> {
   return unread;
 }
 
-/** A saved field that a schema has left out of its output. */
-interface Unknown {
-  /** The object of the loaded state to which the field belongs. */
-  holder: Fields;
-  path: Path;
-  key: string;
-  value: unknown;
-}
-
 function schemaShape(schema: Schema, kind: string): Shape {
-  // The copy keeps entities from sharing the objects that a schema has as defaults.
-  const parse = (saved: unknown, name: string) => {
-    const output = validated(schema, saved, name);
-    if (!isPlainObject(output)) throw new TypeError(`the state of ${kind} must be a plain object`);
-    return JSON.parse(toJson(output, name)) as Fields;
+  return {
+    defaults: stringify(parsed(schema, {}, `the default of ${kind}'s state`)),
+    load: (saved, warn) => loadWithSchema(schema, splitRemoved(saved)[0], warn),
+    upgrade: (saved, convert) =>
+      parsed(schema, convert(splitRemoved(saved)[0]), "the upgraded state"),
   };
-  const defaults = stringify(parse({}, `the default of ${kind}'s state`));
-  const read = (saved: Fields, name: string) => {
-    const state = parse(saved, name);
-    const unknown = [...findUnknown(saved, state, [])];
-    for (const { holder, key, value } of unknown) define(holder, key, value);
-    return { state, unknown };
-  };
-  const load: Shape["load"] = (saved, warn) => {
-    const { state, unknown } = read(splitRemoved(saved)[0], "the saved state");
-    const keepers = groupByField(unknown).map(([name, fields]) => {
-      warn(name, UNREAD);
-      return keeper(state, name, fields);
-    });
-    const save = (left: Fields) => {
-      for (const keep of keepers) keep(left);
-      const json = toJson(left, "state");
-      const again = read(JSON.parse(json) as Fields, "state").state;
-      const changed = firstDifference(JSON.parse(json), again, []);
-      if (!changed) return json;
-      const remedy = "save a value that the schema puts out unchanged";
-      throw new TypeError(`${pathName("state", changed)} would be read differently: ${remedy}`);
-    };
-    return { state, save };
-  };
-  const upgrade: Shape["upgrade"] = (saved, convert) =>
-    parse(convert(splitRemoved(saved)[0]), "the upgraded state");
-  return { defaults, load, upgrade };
-}
-
-function* findUnknown(saved: unknown, read: unknown, path: Path): Generator<Unknown> {
-  if (Array.isArray(saved) && Array.isArray(read)) {
-    for (const [n, item] of saved.entries()) yield* findUnknown(item, read[n], [...path, n]);
-  } else if (isPlainObject(saved) && isPlainObject(read)) {
-    for (const [key, value] of Object.entries(saved)) {
-      if (!Object.hasOwn(read, key)) yield { holder: read, path, key, value };
-      else if (typeof value === "object") yield* findUnknown(value, read[key], [...path, key]);
-    }
-  }
-}
-
-/** Groups the same field of all items of an array, under a name such as `state.items[].note`. */
-function groupByField(unknown: Unknown[]): [string, Unknown[]][] {
-  const groups = new Map<string, Unknown[]>();
-  for (const field of unknown) {
-    const name = pathName("state", [...field.path, field.key]).replace(/\[\d+\]/g, "[]");
-    if (!groups.get(name)?.push(field)) groups.set(name, [field]);
-  }
-  return [...groups];
-}
-
-/**
- * Returns a function that puts an unknown field back into an object that a turn has replaced. An
- * item of an array has no identity, so it throws if a new item may have replaced one with the field.
- */
-function keeper(loaded: Fields, name: string, fields: Unknown[]): (left: Fields) => void {
-  const [{ path, key, value }] = fields as [Unknown];
-  const before = new Set(objectsAt(loaded, path));
-  return (left) => {
-    const after = new Set(objectsAt(left, path));
-    const lacking = [...after].filter((each) => !before.has(each) && !Object.hasOwn(each, key));
-    if (path.every((step) => typeof step === "string")) {
-      for (const object of lacking) define(object, key, value);
-    } else if (lacking.length && fields.some(({ holder }) => !after.has(holder))) {
-      if ([...after].filter((each) => Object.hasOwn(each, key)).length >= fields.length) return;
-      const remedy = "change items in place, or raise version if the field was removed";
-      throw new TypeError(`the turn would lose ${name}, which this code does not read: ${remedy}`);
-    }
-  };
-}
-
-/** Returns the objects at a path, where a number stands for every item of an array. */
-function objectsAt(state: Fields, path: Path): Fields[] {
-  const step = (value: unknown, key: string | number): unknown[] =>
-    typeof key === "string" ? [valueAt(value, [key])] : Array.isArray(value) ? value : [];
-  return path
-    .reduce<unknown[]>((values, key) => values.flatMap((value) => step(value, key)), [state])
-    .filter(isPlainObject);
-}
-
-function firstDifference(a: unknown, b: unknown, path: Path): Path | undefined {
-  if (a === b) return undefined;
-  if (!a || !b || typeof a !== "object" || typeof b !== "object") return path;
-  if (Array.isArray(a) !== Array.isArray(b)) return path;
-  for (const key of new Set([...Object.keys(a), ...Object.keys(b)])) {
-    const inner = [...path, Array.isArray(a) ? Number(key) : key];
-    const found = firstDifference((a as Fields)[key], (b as Fields)[key], inner);
-    if (found) return found;
-  }
-  return undefined;
 }
 
 function valueAt(value: unknown, path: Path): unknown {
@@ -287,12 +175,6 @@ function valueAt(value: unknown, path: Path): unknown {
 
 function has(object: Fields, key: string | number): boolean {
   return Object.hasOwn(object, key) && object[key] !== undefined;
-}
-
-/** Sets a field. An assignment would not create one named `__proto__`. */
-function define(object: Fields, key: string, value: unknown): void {
-  const options = { writable: true, enumerable: true, configurable: true };
-  Object.defineProperty(object, key, { value, ...options });
 }
 
 function copyOf(value: unknown): unknown {

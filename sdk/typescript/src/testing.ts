@@ -333,8 +333,9 @@ function orFailed<T>(work: () => T): T {
 }
 
 function requireSameArguments(receipt: { args?: string }, call: Call): void {
-  if ((receipt.args ?? call.args) === call.args || call.depth) return;
-  throw new PartiError(`the id ${call.id} was used with other arguments`, "CONFLICT", "no");
+  if ((receipt.args ?? call.args) === call.args) return;
+  if (call.depth) call.place?.differs();
+  else throw new PartiError(`the id ${call.id} was used with other arguments`, "CONFLICT", "no");
 }
 
 function nameOf({ kind, key }: Entity): string {

@@ -46,6 +46,8 @@ export interface Request extends RequestOptions {
   unqueued?: boolean;
   /** Is called before each attempt. */
   onAttempt?: () => void;
+  /** Receives the headers of each response. */
+  onHeaders?: (headers: IncomingMessage["headers"]) => void;
 }
 
 export interface Response {
@@ -135,6 +137,7 @@ export class Transport {
         outgoing.on("error", lost).end(body);
         outgoing.on("response", (message) => {
           const status = message.statusCode ?? 0;
+          request.onHeaders?.(message.headers);
           if (status === 200 || request.accept?.includes(status)) read(message).then(resolve, lost);
           else readResponse(message).then((response) => reject(failureOf(response)), lost);
         });
@@ -158,10 +161,10 @@ export function isTransient(error: unknown): boolean {
 }
 
 /** Parses JSON from the sidecar. Throws if a number in it was rounded. */
-export function parseJson(json: string): unknown {
+export function parseJson(json: string, name = "result"): unknown {
   try {
     const { value, suspect } = parseExactly(json);
-    if (suspect) checkParsed(value, "result");
+    if (suspect) checkParsed(value, name);
     return value;
   } catch (error) {
     throw new PartiError((error as Error).message, "INVALID_ARGUMENT", "yes");
@@ -204,7 +207,8 @@ function readResponse(message: IncomingMessage): Promise<Response> {
 function failureOf({ status, headers, body }: Response): Error {
   const text = body.toString();
   try {
-    if (status === 422 || headers["parti-reason"]) return errorOf(parseJson(text) as object);
+    if (status === 422 || headers["parti-reason"])
+      return errorOf(parseJson(text, "the error") as object);
   } catch (error) {
     return error as Error;
   }

@@ -1,6 +1,6 @@
 /** Ties an uncaught error to the method whose code raised it, so that the process survives. */
 
-import { invocations } from "./invocation.js";
+import { invocations } from "./caller.js";
 
 const MARK = Symbol.for("parti.uncaughtListener");
 

@@ -8,6 +8,9 @@ const KEY_BYTES_MAX = 1024;
 const NAME_BYTES_MAX = 512;
 const VALUE_BYTES_MAX = 1 << 20;
 
+/** @internal The key under which an object of a state notes the values that its schema replaced. */
+export const REPLACED = Symbol.for("parti.replaced");
+
 interface Fault {
   path: string;
   problem: string;
@@ -126,7 +129,9 @@ function faultOfObject(object: object, depth: number, voids: boolean): Fault | u
     const what = type ? `an instance of ${type}` : "an object without a prototype";
     return lossy(what, "a plain object, an array or a string");
   }
-  if (Object.getOwnPropertySymbols(object).length) return lossy("keyed by a symbol", "strings");
+  if (Object.getOwnPropertySymbols(object).some((key) => key !== REPLACED)) {
+    return lossy("keyed by a symbol", "strings");
+  }
   for (const key of Object.keys(object)) {
     if (!key.isWellFormed()) return lossy("keyed by a lone surrogate", "whole text");
     const fault = object[key] === undefined ? undefined : findFault(object[key], depth + 1, voids);

@@ -170,3 +170,26 @@ test("streams: a subscriber sees each saved turn", async () => {
   }
   assert.deepEqual(seen, [0, 2, 4]);
 });
+
+test("a repeated shared method fails instead of taking one call for another", async () => {
+  const cases: [first: number[], repeat: number[], fails: boolean, total: number][] = [
+    [[1], [1, 100], false, 101],
+    [[1, 100], [1, 100], false, 101],
+    [[1], [2], false, 1],
+    [[1], [100, 1], true, 1],
+    [[1, 100], [1, 7], true, 101],
+  ];
+  for (const [first, repeat, fails, total] of cases) {
+    for (const streams of [false, true]) {
+      const { key } = fresh();
+      const run = (amounts: number[]) => {
+        const headers = { amounts: JSON.stringify(amounts) };
+        return caller.entity(Probe, key, { id: "order", headers }).addAll(streams);
+      };
+      await run(first);
+      if (fails) await assert.rejects(run(repeat), /another order.*its own id/);
+      else await run(repeat);
+      assert.equal((await caller.entity(Probe, `${key} other`).read()).count, total);
+    }
+  }
+});

@@ -1,5 +1,6 @@
 // The entities that the tests run in a sandbox, behind the HTTP server, and in a cluster.
 
+import assert from "node:assert/strict";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { call, entity, EntityError, log, remote, resumable } from "../src/index.js";
@@ -38,6 +39,9 @@ export const Probe = entity("Probe", {
       await sleep(1);
       return (c.state.count = before + 1);
     },
+    async *trickle(c, n: number) {
+      yield (c.state.count += n);
+    },
     keep: (c, value: unknown) => (c.state.kept = value),
     fail(c, expected: boolean) {
       c.state.count = 100;
@@ -75,6 +79,18 @@ export const Probe = entity("Probe", {
     },
   },
   shared: {
+    /** Adds amounts to another entity at once. A header gives them, so that a repeat can differ. */
+    async addAll(c, streams: boolean): Promise<null> {
+      const other = c.call(Probe, `${c.key} other`);
+      const amounts = JSON.parse(c.headers.amounts ?? "") as number[];
+      const add = async (n: number) => {
+        if (!streams) await other.add(n);
+        else for await (const count of other.trickle(n)) assert(count > 0);
+      };
+      const failure = (await Promise.allSettled(amounts.map(add))).find((x) => "reason" in x);
+      if (failure) throw new EntityError(String(failure.reason));
+      return null;
+    },
     read: (c) => c.state,
     change: (c) => (c.state.ticks as number[]).push(1),
     addTwice: async (c) => [await call(Self, c.key).add(1), await call(Self, c.key).add(1)],

@@ -5,6 +5,7 @@ import { parseCron } from "../src/cron.js";
 import { call, entity, events, log, remote, resumable } from "../src/index.js";
 import { Sandbox } from "../src/testing.js";
 import { Probe } from "./kinds.js";
+import { until } from "./support.js";
 
 const HOUR = 3_600_000;
 
@@ -203,4 +204,26 @@ test("the attempts of a reminder share a turn id, and its runs do not", async ()
   await assert.rejects(sandbox.advance(HOUR));
   for (const ms of [1000, HOUR]) await sandbox.advance(ms);
   assert.deepEqual([ids.length, ids[0] === ids[1], ids[1] === ids[2]], [3, true, false]);
+});
+
+test("c.call belongs to its method, also if another method's code starts it", async () => {
+  const queue: (() => unknown)[] = [];
+  const Bank = entity("Bank", {
+    state: { n: 0 },
+    turns: { add: (c, n: number) => (c.state.n += n) },
+  });
+  const User = entity("User", {
+    state: {},
+    shared: {
+      pay: (c) => new Promise((done) => queue.push(() => done(c.call(Bank, "b").add(100)))),
+      work: () => void queue.pop()?.(),
+    },
+  });
+  const sandbox = new Sandbox(Bank, User);
+  for (let attempt = 0; attempt < 2; attempt++) {
+    const paying = sandbox.entity(User, "bob", "order").pay();
+    await until(() => queue.length > 0);
+    await sandbox.entity(User, "alice").work();
+    assert.equal(await paying, 100);
+  }
 });

@@ -1,0 +1,217 @@
+/**
+ * The state of a kind that has a schema. Saving it keeps what the schema does not show:
+ *
+ * - A saved field that the schema leaves out is put back as a property of its object. So it follows
+ *   the object through moves and copies, and never passes to another object.
+ * - A saved value that the schema replaces, as a fallback does, is saved again unless the turn
+ *   changes it. The object notes it under `REPLACED`, which a spread copies too.
+ */
+
+import { issuePaths, pathName, type Schema, validated } from "./schema.js";
+import { isPlainObject, REPLACED, stringify, toJson } from "./values.js";
+
+export type Fields = Record<string, unknown>;
+export type Path = (string | number)[];
+
+/** Receives the name of a saved field and what happens to it. */
+export type Warn = (field: string, problem: string) => void;
+
+/** The state of one run of a method. */
+export interface Loaded {
+  state: Fields;
+  /** Returns the JSON to save for the state that a turn leaves. Throws if it would be changed. */
+  save: (state: Fields) => string;
+}
+
+export const UNREAD =
+  "is saved, but this code does not read it. It is kept; if it was renamed, raise version and " +
+  "convert it in upgrade, and if it is optional, declare it in state";
+const DROPPED =
+  "is possible, because a turn has dropped its object and made another. To keep what this code " +
+  "does not read, change the object or copy it with { ...object }";
+const KEPT =
+  "is read as another value by the schema. The saved value stays until a turn changes it";
+const OVERWRITTEN = "is saved as the schema has read it, because a turn has changed a part of it";
+
+/** A field of an object that a schema has left out or replaced. */
+interface Difference {
+  /** The object of the schema's output. */
+  holder: Fields;
+  name: string;
+  key: string;
+  given: unknown;
+  isUnknown: boolean;
+}
+
+/** By key: the saved value, and the JSON of the value that the code got for it. */
+type Replaced = ReadonlyMap<string, { name: string; given: unknown; shown: string }>;
+type Marked = Fields & { [REPLACED]?: Replaced };
+
+/** Returns a schema's output as JSON data, which shares no object with the schema's defaults. */
+export function parsed(schema: Schema, saved: unknown, name: string): Fields {
+  const output = validated(schema, saved, name);
+  if (!isPlainObject(output)) throw new TypeError(`${name} must be a plain object`);
+  return JSON.parse(toJson(output, name)) as Fields;
+}
+
+/** Returns the state for saved fields. */
+export function loadWithSchema(schema: Schema, saved: Fields, warn: Warn): Loaded {
+  const { state, differences } = readSaved(schema, saved);
+  const replaced = differences.filter(({ isUnknown }) => !isUnknown);
+  for (const { name, isUnknown } of differences) warn(name, isUnknown ? UNREAD : KEPT);
+  for (const difference of replaced) mark(difference);
+  const before = differences.length ? objectsIn(state) : undefined;
+  const save = (left: Marked) => {
+    if (left !== state) keepTopLevel(state, left, differences);
+    const json = toJson(left, "state");
+    if (before) warnOfDropped(differences, before, objectsIn(left), warn);
+    const differenceAfter = (text: string) =>
+      firstDifference(JSON.parse(json), read(schema, JSON.parse(text), "state").state, []);
+    if (replaced.length) {
+      const restored = stringify(withSavedValues(left, warn));
+      if (succeeds(() => !differenceAfter(restored))) return restored;
+      for (const { name } of replaced) warn(`the changed ${name}`, OVERWRITTEN);
+    }
+    const changed = differenceAfter(json);
+    if (!changed) return json;
+    const remedy = "save a value that the schema puts out unchanged";
+    throw new TypeError(`${pathName("state", changed)} would be read differently: ${remedy}`);
+  };
+  return { state, save };
+}
+
+/** Returns the names of the fields that a schema's output lacks, such as `args[0].note`. */
+export function droppedFields(given: unknown, output: unknown, name: string): string[] {
+  return [...compare(given, output, name)].flatMap((each) => (each.isUnknown ? [each.name] : []));
+}
+
+/** Reads a saved state. Go saves an empty slice or map as `null`, which a schema may refuse. */
+function readSaved(schema: Schema, saved: Fields): ReturnType<typeof read> {
+  try {
+    return read(schema, saved, "the saved state");
+  } catch (error) {
+    const copy = structuredClone(saved);
+    const nulls = issuePaths(schema, copy).flatMap((path) => {
+      const holder = path
+        .slice(0, -1)
+        .reduce<unknown>((at, k) => (at as Fields | null | undefined)?.[k as string], copy);
+      const key = path.at(-1) as string;
+      return (holder as Fields | null | undefined)?.[key] === null ? [{ holder, key, path }] : [];
+    });
+    for (const { holder, key } of nulls) define(holder as Fields, key, []);
+    const refused = new Set(issuePaths(schema, copy).map((path) => pathName("", path)));
+    for (const { holder, key, path } of nulls) {
+      if (refused.has(pathName("", path))) define(holder as Fields, key, {});
+    }
+    if (!nulls.length || issuePaths(schema, copy).length) throw error;
+    return read(schema, copy, "the saved state");
+  }
+}
+
+function read(schema: Schema, saved: unknown, name: string) {
+  const state = parsed(schema, saved, name);
+  const differences = [...compare(saved, state, "state")];
+  for (const { holder, key, given, isUnknown } of differences) {
+    if (isUnknown) define(holder, key, given);
+  }
+  return { state, differences };
+}
+
+/** Yields the fields that differ in a schema's output. All items of an array have one name. */
+function* compare(input: unknown, output: unknown, outer: string): Generator<Difference> {
+  if (Array.isArray(input) && Array.isArray(output)) {
+    for (const [n, item] of input.entries()) yield* compare(item, output[n], `${outer}[]`);
+  } else if (isPlainObject(input) && isPlainObject(output)) {
+    for (const [key, given] of Object.entries(input)) {
+      const isUnknown = !Object.hasOwn(output, key);
+      if (isUnknown || isReplaced(given, output[key])) {
+        yield { holder: output, name: `${outer}.${key}`, key, given, isUnknown };
+      } else if (typeof given === "object") yield* compare(given, output[key], `${outer}.${key}`);
+    }
+  }
+}
+
+/** Returns whether two values differ in more than the fields of their objects. */
+function isReplaced(a: unknown, b: unknown): boolean {
+  if (a === b || (isPlainObject(a) && isPlainObject(b))) return false;
+  if (!Array.isArray(a) || !Array.isArray(b) || a.length !== b.length) return true;
+  return a.some((item, index) => isReplaced(item, b[index]));
+}
+
+/** Notes a replaced value at its object, until any value is assigned, even the fallback itself. */
+function mark({ holder, name, key, given }: Difference): void {
+  const [marked, value] = [holder as Marked, holder[key]];
+  marked[REPLACED] = new Map(marked[REPLACED]).set(key, { name, given, shown: stringify(value) });
+  const set = (next: unknown) => {
+    marked[REPLACED] = new Map([...(marked[REPLACED] ?? [])].filter(([each]) => each !== key));
+    define(holder, key, next);
+  };
+  Object.defineProperty(holder, key, { get: () => value, set });
+}
+
+/** Gives a state that a turn has assigned what the loaded one has kept: both are the one entity. */
+function keepTopLevel(loaded: Marked, left: Marked, differences: Difference[]): void {
+  for (const { holder, key, given, isUnknown } of differences) {
+    if (isUnknown && holder === loaded && !Object.hasOwn(left, key)) define(left, key, given);
+  }
+  if (loaded[REPLACED]) left[REPLACED] ??= loaded[REPLACED];
+}
+
+/** Returns a copy that has the saved form of each replaced value that the turn has left alone. */
+function withSavedValues(value: unknown, warn: Warn): unknown {
+  if (Array.isArray(value)) return value.map((item) => withSavedValues(item, warn));
+  if (!isPlainObject(value)) return value;
+  const entries = Object.entries(value).map(([key, part]) => {
+    const replaced = (value as Marked)[REPLACED]?.get(key);
+    if (replaced && part !== undefined && stringify(part) === replaced.shown) {
+      return [key, replaced.given];
+    }
+    if (replaced && typeof part === "object") warn(`the changed ${replaced.name}`, OVERWRITTEN);
+    return [key, withSavedValues(part, warn)];
+  });
+  return Object.fromEntries(entries);
+}
+
+/** Warns if a turn has dropped an object with kept data, and made one that lacks that data. */
+function warnOfDropped(kept: Difference[], before: Set<Fields>, after: Set<Fields>, warn: Warn) {
+  const made: Marked[] = [...after].filter((each) => !before.has(each));
+  const dropped = kept.filter(({ holder }) => !after.has(holder));
+  const byName = new Map(dropped.map((each) => [each.name, each]));
+  for (const { holder, name, key, isUnknown } of byName.values()) {
+    const resembles = (each: Fields) => Object.keys(each).some((k) => Object.hasOwn(holder, k));
+    const lacks = (each: Marked) => !(isUnknown ? Object.hasOwn(each, key) : each[REPLACED]);
+    if (made.some((each) => resembles(each) && lacks(each))) warn(`the loss of ${name}`, DROPPED);
+  }
+}
+
+function objectsIn(value: unknown, found = new Set<Fields>()): Set<Fields> {
+  if (isPlainObject(value)) found.add(value);
+  if (value && typeof value === "object") for (const x of Object.values(value)) objectsIn(x, found);
+  return found;
+}
+
+function succeeds(check: () => boolean): boolean {
+  try {
+    return check();
+  } catch {
+    return false;
+  }
+}
+
+function firstDifference(a: unknown, b: unknown, path: Path): Path | undefined {
+  if (a === b) return undefined;
+  if (!a || !b || typeof a !== "object" || typeof b !== "object") return path;
+  if (Array.isArray(a) !== Array.isArray(b)) return path;
+  for (const key of new Set([...Object.keys(a), ...Object.keys(b)])) {
+    const inner = [...path, Array.isArray(a) ? Number(key) : key];
+    const found = firstDifference((a as Fields)[key], (b as Fields)[key], inner);
+    if (found) return found;
+  }
+  return undefined;
+}
+
+/** Sets a field. An assignment would not create one named `__proto__`. */
+export function define(object: Fields, key: string, value: unknown): void {
+  const options = { writable: true, enumerable: true, configurable: true };
+  Object.defineProperty(object, key, { value, ...options });
+}

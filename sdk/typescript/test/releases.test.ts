@@ -1,0 +1,183 @@
+// Generated releases: old code edits what new code has saved, and new code reads the result. The
+// truth is the new code's plain state with the same edits. PARTI_SEED replays one seed.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { z } from "zod";
+import { entity, type Schema } from "../src/index.js";
+import { Sandbox } from "../src/testing.js";
+import { captureLog } from "./support.js";
+
+const SEEDS = process.env.PARTI_SEED ? [Number(process.env.PARTI_SEED)] : [...Array(400).keys()];
+
+interface Item {
+  name: string;
+  n: number;
+  plan: string;
+  home: { city: string; zip?: string };
+  note?: string;
+}
+interface State {
+  list: Item[];
+  byKey: Record<string, Item>;
+  last: Item;
+  credit?: number;
+}
+type Pick = (count: number) => number;
+
+function schemaOf(isNew: boolean): Schema<State> {
+  const added = (name: string) => (isNew ? { [name]: z.string().default("none") } : {});
+  const item = z.object({
+    name: z.string(),
+    n: z.number(),
+    plan: z.enum(isNew ? ["free", "pro", "team"] : ["free", "pro"]).catch("free"),
+    home: z.object({ city: z.string(), ...added("zip") }),
+    ...added("note"),
+  });
+  return z.object({
+    list: z.array(item).default([]),
+    byKey: z.record(z.string(), item).default({}),
+    last: item.prefault(fresh(() => 0) as never),
+    ...(isNew ? { credit: z.number().default(0) } : {}),
+  }) as unknown as Schema<State>;
+}
+
+/** Returns an item as old code constructs it. Few values occur, so that many items look alike. */
+function fresh(pick: Pick): Item {
+  return { name: `n${pick(2)}`, n: pick(2), plan: "pro", home: { city: `c${pick(2)}` } };
+}
+
+const at = (s: State, pick: Pick): Item => s.list[pick(s.list.length)] ?? s.last;
+
+const EDITS: ((s: State, pick: Pick) => unknown)[] = [
+  (s, pick) => at(s, pick).n++,
+  (s, pick) => (at(s, pick).plan = pick(2) ? "free" : "pro"),
+  (s, pick) => (at(s, pick).home = fresh(pick).home),
+  (s, pick) => (at(s, pick).home = { ...at(s, pick).home, city: "moved" }),
+  (s, pick) => s.list.push(fresh(pick)) > 3 && s.list.shift(),
+  (s, pick) => s.list.splice(pick(3), 1, fresh(pick)),
+  (s, pick) => (s.list = s.list.filter(() => pick(3))),
+  (s) => s.list.reverse(),
+  (s, pick) => (s.last = fresh(pick)),
+  (s, pick) => (s.last = s.list.pop() ?? fresh(pick)),
+  (s, pick) => (s.byKey[`k${pick(3)}`] = s.list.shift() ?? fresh(pick)),
+  (s, pick) => s.list.unshift(s.byKey.k0 ?? fresh(pick)) && delete s.byKey.k0,
+  (s, pick) => ([s.byKey.k1, s.last] = [s.last, s.byKey.k1 ?? fresh(pick)]),
+];
+
+function picker(seed: number): Pick {
+  let value = seed + 1;
+  return (count) => ((value = (Math.imul(value, 1664525) + 1013904223) >>> 0) >>> 12) % count;
+}
+
+function release(state: Schema<State>, change: (c: { state: State }) => unknown) {
+  const turns = { run: (c: { state: State }) => void change(c) };
+  return entity("Shop", { state, turns, shared: { read: (c) => c.state as unknown } });
+}
+
+test("after any edits of old code, new code reads each value with its own object", async (t) => {
+  captureLog(t);
+  const [older, newer] = [schemaOf(false), schemaOf(true)];
+  for (const seed of SEEDS) {
+    const pick = picker(seed);
+    const item = (id: number): Item => {
+      const home = { city: `c${pick(2)}`, zip: `zip ${id}` };
+      return { ...fresh(pick), plan: pick(2) ? "team" : "free", home, note: `note ${id}` };
+    };
+    const byKey = { k0: item(4), k1: item(5) };
+    const truth: State = { list: [1, 2, 3].map(item), byKey, last: item(6), credit: 7 };
+    const New = release(newer, (c) => (c.state = structuredClone(truth)));
+    const sandbox = new Sandbox(New);
+    await sandbox.entity(New, "a").run();
+    for (let turn = pick(3); turn >= 0; turn--) {
+      const edit = (state: State) => {
+        const own = picker(1000 * seed + turn);
+        for (let count = own(3); count >= 0; count--) EDITS[own(EDITS.length)]?.(state, own);
+        // Last, because a copy cannot notice that the fallback itself is assigned to it.
+        if (own(3) === 0) state.list = state.list.map((each) => ({ ...each, n: each.n + 1 }));
+      };
+      const Old = release(older, (c) => {
+        edit(c.state);
+        if (seed % 2) c.state = { list: c.state.list, byKey: c.state.byKey, last: c.state.last };
+      });
+      sandbox.restart(Old);
+      await sandbox.entity(Old, "a").run();
+      edit(truth);
+    }
+    sandbox.restart(New);
+    const expected = (newer as z.ZodType).parse(truth);
+    assert.deepEqual(await sandbox.entity(New, "a").read(), expected, `PARTI_SEED=${seed}`);
+  }
+});
+
+test("a turn that rebuilds an object is saved, with a warning that names the field", async (t) => {
+  const log = captureLog(t);
+  const New = release(schemaOf(true), (c) => (c.state.last.note = "paid"));
+  const Old = release(schemaOf(false), (c) => (c.state.last = fresh(() => 1)));
+  const sandbox = new Sandbox(New);
+  await sandbox.entity(New, "a").run();
+  sandbox.restart(Old);
+  await sandbox.entity(Old, "a").run();
+  assert.match(log.join(), /the loss of state\.last\.note is possible/);
+});
+
+test("an argument's unknown field is dropped with a warning", async (t) => {
+  const log = captureLog(t);
+  const turns = { add: (_: unknown, lines: { name: string }[]) => lines };
+  const Cart = entity("Cart", {
+    state: {},
+    turns,
+    args: { add: [z.array(z.object({ name: z.string() }))] },
+  });
+  const line = { name: "tea", coupon: "half" };
+  assert.deepEqual(await new Sandbox(Cart).entity(Cart, "a").add([line]), [{ name: "tea" }]);
+  assert.match(log.join(), /add: args\[0\]\[\]\.coupon is dropped/);
+});
+
+test("a schema reads Go's null as an empty list or map, and as nothing else", async () => {
+  const saved = { tags: null, rows: [{ byKey: null }], maybe: null, n: 1 as number | null };
+  const Go = entity("Page", { state: saved, turns: { set: (c, n: 1 | null) => (c.state.n = n) } });
+  const state = z.object({
+    tags: z.array(z.string()).default([]),
+    rows: z.array(z.object({ byKey: z.record(z.string(), z.number()) })).default([]),
+    maybe: z.array(z.string()).nullable().default([]),
+    n: z.number().default(0),
+  });
+  const Page = entity("Page", { state, shared: { read: (c) => c.state } });
+  const sandbox = new Sandbox(Go);
+  await Promise.all([sandbox.entity(Go, "a").set(1), sandbox.entity(Go, "b").set(null)]);
+  sandbox.restart(Page);
+  const expected = { tags: [], rows: [{ byKey: {} }], maybe: null, n: 1 };
+  assert.deepEqual(await sandbox.entity(Page, "a").read(), expected);
+  await assert.rejects(sandbox.entity(Page, "b").read(), /does not match its schema/);
+});
+
+test("deleteState deletes an entity whose default is computed", async () => {
+  let made = 0;
+  const Session = entity("Session", {
+    state: z.object({ id: z.number().default(() => ++made) }),
+    turns: { begin: (c) => c.state.id, end: (c) => c.deleteState() },
+    shared: { id: (c) => c.state.id },
+  });
+  const session = new Sandbox(Session).entity(Session, "a");
+  assert.equal(await session.begin(), await session.id());
+  await session.end();
+  assert.notEqual(await session.id(), await session.id());
+});
+
+test("callers pass the inputs of an argument's schema", async () => {
+  const Room = entity("Room", {
+    state: {},
+    turns: { book: (_, from: Date, nights: number) => from.getUTCFullYear() + nights },
+    shared: {
+      async again(c) {
+        return await c.call(this, c.key).book("2028-01-01");
+      },
+    },
+    args: { book: [z.string().transform((text) => new Date(text)), z.number().default(1)] },
+  });
+  const room = new Sandbox(Room).entity(Room, "a");
+  assert.deepEqual([await room.book("2027-01-01", 2), await room.again()], [2029, 2029]);
+  // @ts-expect-error: a Date is the schema's output
+  await assert.rejects(room.book(new Date()), /instance of Date/);
+});
