@@ -34,28 +34,34 @@ func (c *cancelled[C, A]) decodeList(list []json.RawMessage) (err error) {
 	if len(list) == 0 {
 		return errors.New("the method needs the list of chunks")
 	}
-	c.arg, err = decodeArguments[A](list[1:])
+	c.arg, _, err = decodeArguments[A](list[1:])
 	return cmp.Or(err, decode(list[0], &c.chunks, "chunks", false))
 }
 
-// decodeArguments reads the argument list of a call into a method's one argument.
-func decodeArguments[A any](list []json.RawMessage) (arg A, err error) {
+// decodeArguments reads the argument list of a call into a method's one argument. It also returns
+// the paths of the fields that the argument's type lacks.
+func decodeArguments[A any](list []json.RawMessage) (arg A, dropped []string, err error) {
 	switch pointer := any(&arg).(type) {
 	case interface{ decodeList([]json.RawMessage) error }:
 		err = pointer.decodeList(list)
-		return arg, err
+		return arg, nil, err
 	case *Args:
-		return arg, decode(show(list), &arg, "args", true)
+		return arg, nil, decode(show(list), &arg, "args", true)
 	case *None:
 		if len(list) > 0 {
 			err = fmt.Errorf("the method accepts no argument, not %d", len(list))
 		}
-		return arg, err
+		return arg, nil, err
 	}
 	if len(list) != 1 {
-		return arg, fmt.Errorf("the method accepts one argument, not %d", len(list))
+		return arg, nil, fmt.Errorf("the method accepts one argument, not %d", len(list))
 	}
-	return arg, decode(list[0], &arg, "args[0]", true)
+	var probe A
+	if decode(list[0], &probe, "args[0]", true) == nil {
+		return probe, nil, nil // the usual case: it has no unknown field
+	}
+	dropped, err = decodeKnown(list[0], nil, &arg, "args[0]", true)
+	return arg, dropped, err
 }
 
 // encodeArguments returns the argument list for a method's one argument.
@@ -74,7 +80,7 @@ func encodeArguments[A any](arg A, use purpose) (data json.RawMessage, err error
 		// A tell or reminder that its method refuses would be saved, and retried for ever.
 		var list []json.RawMessage
 		must(json.Unmarshal(data, &list))
-		_, err = decodeArguments[A](list)
+		_, _, err = decodeArguments[A](list)
 	}
 	return data, err
 }

@@ -12,6 +12,8 @@ import (
 	"strings"
 )
 
+const noSuchField = "has no field of exactly that name: add a json tag"
+
 // decode reads JSON into *pointer. It returns a *lossError if a number, a null or the length of a
 // list was changed and, with whole, if a field of the data has no place in the type.
 func decode(data []byte, pointer any, name string, whole bool) error {
@@ -70,7 +72,7 @@ func compareJSON(given, kept any, whole bool) *lossError {
 				return loss.in("." + name)
 			}
 			if whole && object != nil && !present && !isEmpty(given[name]) {
-				return &lossError{"." + name, "has no field of exactly that name: add a json tag"}
+				return &lossError{"." + name, noSuchField}
 			}
 		}
 	}

@@ -96,7 +96,7 @@ func TestEntitiesRefuseWrongCalls(t *testing.T) {
 	call("add", "1").fails(t, refused, "string")
 	call("add", nil).fails(t, refused, "null")
 	call("erase", 1).fails(t, refused, "no argument")
-	call("keep", map[string]int{"Unknown": 1}).fails(t, refused, "Unknown")
+	call("keep", map[string]int{"BIG": 1}).fails(t, refused, "BIG differs from the field Big")
 	call("keep", map[string]int64{"Any": 1<<53 + 1}).fails(t, refused, ".Any is 9007199254740993")
 	of(add.Call(ctx, via, "", 1)).fails(t, refused, "key")
 	of(keep.Call(ctx, via, key, Value{Text: strings.Repeat("x", 1<<20)})).fails(t, refused, "bytes")

@@ -53,7 +53,8 @@ func ReasonOf(err error) string {
 type EntityError struct {
 	// Code is the name by which callers tell errors apart; in Python, the class name.
 	Code string `json:"error"`
-	// Args is plain data that travels with the error.
+	// Args is plain data that travels with the error. A number arrives as a float64, but an integer
+	// beyond 2^53 - 1 as an int64, a uint64 or a json.Number.
 	Args []any `json:"args,omitempty"`
 }
 

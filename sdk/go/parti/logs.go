@@ -155,6 +155,9 @@ func (l *Log[E]) encode(entries []E, position int) (texts []json.RawMessage, err
 	texts = make([]json.RawMessage, len(entries))
 	for index := range entries {
 		texts[index], err = encode(&entries[index], l.title()+indexStep(position+index), saved)
+		if err == nil {
+			texts[index] = withUnknown(&entries[index], texts[index], nil, l.title())
+		}
 		if err == nil && !isPlain(reflect.TypeFor[E]()) {
 			_, err = l.decode(texts[index], position+index)
 		}
@@ -177,6 +180,9 @@ func (l *Log[E]) decode(data json.RawMessage, position int) (value E, err error)
 		warnOnce("this code does not read a field of saved entries; if it was renamed, use WithUpgrade", path)
 	}
 	err = decode(known, &value, l.title()+indexStep(position), false)
+	if err == nil && reader.unknown != nil && mayHaveExtra(reflect.TypeFor[E]()) {
+		noteUnknown(&value, data)
+	}
 	return value, err
 }
 
@@ -221,9 +227,9 @@ func (in *invocation) addLogChanges(done *answer) {
 }
 
 // with sets a key of a map, which it creates if it is nil, and returns the map.
-func with[V any](all map[string]V, key string, value V) map[string]V {
+func with[K comparable, V any](all map[K]V, key K, value V) map[K]V {
 	if all == nil {
-		all = map[string]V{}
+		all = map[K]V{}
 	}
 	all[key] = value
 	return all

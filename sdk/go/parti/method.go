@@ -3,12 +3,16 @@ package parti
 // This file has the typed handles through which methods are called.
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"iter"
+	"math"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -51,6 +55,7 @@ type call struct {
 	after   string // the id of the last event that it has seen
 	// generated is set for a shared method without a chosen id, whose arguments the host then does not save.
 	generated bool
+	place     *place // set for a turn whose id is derived from a shared method's
 }
 
 // CallOption changes a call of an entity.
@@ -86,7 +91,7 @@ func (m *Method[A, R]) Call(ctx context.Context, via Caller, key string, arg A, 
 		return zero, err
 	}
 	data, err := to.call(ctx, c)
-	if err != nil {
+	if err = cmp.Or(c.leave(), err); err != nil {
 		return zero, c.identify(err)
 	}
 	return decodeResult[R](c, data)
@@ -149,12 +154,17 @@ func (s *Stream[A, C]) Events(ctx context.Context, via Caller, key string, arg A
 
 func (s *Stream[A, C]) events(ctx context.Context, via Caller, key string, arg A, options []CallOption) iter.Seq2[Event[C], error] {
 	return func(yield func(Event[C], error) bool) {
-		to, c, err := newCall(ctx, via, s.target, key, arg, options)
-		if c.watch = s.watch; err == nil {
+		mode := func(c *call) { c.watch = s.watch }
+		to, c, err := newCall(ctx, via, s.target, key, arg, append([]CallOption{mode}, options...))
+		if err == nil {
 			err = to.stream(ctx, c, func(e rawEvent) bool {
+				if c.leave() != nil {
+					return false
+				}
 				chunk, err := decodeResult[C](c, e.Value)
 				return yield(Event[C]{e.ID, chunk, e.First}, err) && err == nil
 			})
+			err = cmp.Or(c.leave(), err)
 		}
 		if err != nil {
 			yield(Event[C]{}, c.identify(err))
@@ -169,11 +179,13 @@ func newCall[A any](ctx context.Context, via Caller, t target, key string, arg A
 		apply(&c)
 	}
 	to, outer := via.route(ctx)
-	if err = cmp.Or(err, checkText(key, "the key of an entity", keyBytesMax)); err == nil && outer != nil {
-		err = outer.nest(&c)
-	}
-	if err != nil {
+	if err = cmp.Or(err, checkText(key, "the key of an entity", keyBytesMax)); err != nil {
 		return nil, c, invalid(err)
+	}
+	if outer != nil {
+		if err := outer.nest(ctx, &c); err != nil {
+			return nil, c, err
+		}
 	}
 	if c.id == "" {
 		c.id, c.generated = rand.Text(), t.shared
@@ -200,8 +212,38 @@ func (c call) identify(err error) error {
 // decodeEntityError returns the error in a JSON object with "error" and "args".
 func decodeEntityError(data []byte) error {
 	var raised EntityError
-	if err := decode(data, &raised, "the error", false); err != nil {
-		return newError("INVALID_ARGUMENT", ExecutedYes, "%s: %w", raised.Code, err)
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.UseNumber()
+	if err := decoder.Decode(&raised); err != nil {
+		return newError("INVALID_ARGUMENT", ExecutedYes, "the error %s: %w", raised.Code, err)
 	}
+	withNumbers(raised.Args)
 	return &raised
+}
+
+// withNumbers replaces each json.Number in a tree by a float64. An integer that this would round
+// becomes an int64 or a uint64, or else stays a json.Number.
+func withNumbers(value any) any {
+	switch value := value.(type) {
+	case []any:
+		for index, item := range value {
+			value[index] = withNumbers(item)
+		}
+	case map[string]any:
+		for key, item := range value {
+			value[key] = withNumbers(item)
+		}
+	case json.Number:
+		number, err := value.Float64()
+		if err == nil && (strings.ContainsAny(string(value), ".eE") || math.Abs(number) <= exactIntegerMax) {
+			return number
+		}
+		if signed, err := value.Int64(); err == nil {
+			return signed
+		}
+		if unsigned, err := strconv.ParseUint(string(value), 10, 64); err == nil {
+			return unsigned
+		}
+	}
+	return value
 }

@@ -154,7 +154,7 @@ func (c *comparison) differBehind(a, b reflect.Value) *lossError {
 
 func (c *comparison) differInFields(a, b reflect.Value) *lossError {
 	for index := range a.NumField() {
-		if f := a.Type().Field(index); f.Name != "_" && f.Tag.Get("json") != "-" {
+		if f := a.Type().Field(index); f.Name != "_" && f.Type != extraType && f.Tag.Get("json") != "-" {
 			if loss := c.differ(readable(a.Field(index)), readable(b.Field(index))); loss != nil {
 				return loss.in("." + f.Name)
 			}

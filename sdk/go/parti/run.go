@@ -23,7 +23,8 @@ func (k *Kind[S]) load(l *line, whole bool) (S, stored, error) {
 	}
 	state, before, err := decodeState[S](data, k.defaults, whole)
 	for _, path := range before.unknown {
-		const message = "this code does not read a saved field, and keeps it; if it was renamed, use WithVersion"
+		const message = "this code does not read a saved field, and keeps it; if it was renamed, use WithVersion, " +
+			"and if it is new, embed parti.Extra in its struct so that it cannot pass to another one"
 		warnOnce(message, k.name+strings.TrimPrefix(path, "state"))
 	}
 	return state, before, err
@@ -31,7 +32,11 @@ func (k *Kind[S]) load(l *line, whole bool) (S, stored, error) {
 
 // prepare decodes the argument and the state, or else returns the answer.
 func prepare[S, A any](kind *Kind[S], in *invocation) (arg A, state S, before stored, refusal *answer) {
-	arg, err := decodeArguments[A](in.line.Args)
+	arg, dropped, err := decodeArguments[A](in.line.Args)
+	for _, path := range dropped {
+		const message = "this code does not read a field of an argument, and drops it; deploy a field before callers send it"
+		warnOnce(message, in.title()+": "+path)
+	}
 	if err != nil {
 		return arg, state, before, &answer{Refused: in.title() + ": " + err.Error()}
 	}
@@ -64,7 +69,7 @@ func turnOf[S, A, R any](kind *Kind[S], run func(*Turn[S], A) (R, error)) runner
 		if t.blank != nil {
 			before = stored{}
 		}
-		if done.State, err = encodeState(&t.State, before, kind.defaults); err != nil {
+		if done.State, err = encodeState(&t.State, before, kind); err != nil {
 			return done, err
 		}
 		if string(done.State) == string(t.blank) {

@@ -258,9 +258,13 @@ func (s *Sandbox) receipt(c call) *receipt {
 
 // checkArguments returns an error if the id of a call was first used with other arguments.
 func checkArguments(first json.RawMessage, c call) error {
-	if first != nil && c.depth == 0 && string(first) != string(c.args) {
+	if first == nil || string(first) == string(c.args) {
+		return nil
+	}
+	if c.depth == 0 {
 		return newError("CONFLICT", ExecutedNo, "the id %s was used with other arguments", c.id)
 	}
+	c.place.noteOtherArguments()
 	return nil
 }
 

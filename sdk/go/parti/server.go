@@ -60,10 +60,33 @@ func Handler(kinds ...AnyKind) http.Handler {
 	routes := http.NewServeMux()
 	routes.HandleFunc("GET /parti/manifest", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = w.Write(d.manifest)
+		if canFlush(w) {
+			_, _ = w.Write(d.manifest)
+		} else { // the host logs it too
+			_, _ = w.Write(withFields(objectOf(d.manifest), fields{"warnings": show([]string{noFlush})}))
+		}
 	})
 	routes.HandleFunc("POST /parti/turns", d.serveTurns)
-	return routes
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !canFlush(w) {
+			warnOnce(noFlush, fmt.Sprintf("%T", w))
+		}
+		routes.ServeHTTP(w, r)
+	})
+}
+
+const noFlush = "the handler's ResponseWriter cannot Flush, so chunks and answers wait for the slowest " +
+	"turn of their request: give the middleware's ResponseWriter a method Unwrap"
+
+// canFlush reports whether http.ResponseController finds a way to flush, without flushing.
+func canFlush(w http.ResponseWriter) bool {
+	switch w := w.(type) {
+	case http.Flusher, interface{ FlushError() error }:
+		return true
+	case interface{ Unwrap() http.ResponseWriter }:
+		return canFlush(w.Unwrap())
+	}
+	return false
 }
 
 func (d *dispatcher) serveTurns(w http.ResponseWriter, r *http.Request) {

@@ -19,6 +19,7 @@ type shape struct {
 	unmarshals                bool    // a pointer to the type decodes itself
 	custom                    bool    // any of the three
 	fields                    []field // with those of embedded structs
+	extra                     []int   // the index of the Extra that it embeds, or nil
 	loss                      *lossError
 }
 
@@ -83,6 +84,12 @@ func (s *shape) addFields(t reflect.Type, index []int, behindPointer bool) {
 		}
 		switch {
 		case f.Tag.Get("json") == "-" || f.Name == "_":
+		case inner == extraType && (!f.Anonymous || name != "" || inner != f.Type || behindPointer):
+			s.loss = &lossError{"." + f.Name, "must be embedded as parti.Extra, without a name, a tag or a pointer"}
+		case inner == extraType:
+			if s.extra == nil {
+				s.extra = f.Index
+			}
 		case f.Anonymous && name == "" && inner.Kind() == reflect.Struct && len(index) < depthMax:
 			s.addFields(inner, f.Index, behindPointer || inner != f.Type)
 		case !f.IsExported():

@@ -21,12 +21,10 @@ const warningsMax = 4096
 
 type fields = map[string]json.RawMessage
 
-// stored is a saved state with data that this code does not know. Its zero value stands for a
-// state without such data.
+// stored is what a saved state has that this code does not know. Its zero value stands for nothing.
 type stored struct {
-	data    json.RawMessage // as it was saved
-	known   json.RawMessage // as this code would save it
-	unknown []string        // the paths of the unknown fields
+	records []*record // all structs of the state
+	unknown []string  // the paths of the unknown fields
 }
 
 // decodeState reads a saved state, in which missing fields get their defaults. With whole, it
@@ -42,25 +40,34 @@ func decodeState[S any](data, defaults json.RawMessage, whole bool) (S, stored, 
 	if objectOf(data) == nil {
 		return state, stored{}, errors.New("the saved state is not a JSON object")
 	}
-	reader := stateReader{whole: whole}
-	known := reader.known(reflect.TypeFor[S](), data, defaults, "state")
-	if err := reader.loss.or(decode(known, &state, "state", whole)); err != nil || reader.unknown == nil {
-		return state, stored{}, err
+	unknown, err := decodeKnown(data, defaults, &state, "state", whole)
+	if err != nil || unknown == nil || !whole {
+		return state, stored{unknown: unknown}, err
 	}
-	return state, stored{data, withExponents(reflect.ValueOf(&state), show(&state)), reader.unknown}, nil
+	return state, stored{noteUnknown(&state, data), unknown}, nil
+}
+
+// decodeKnown is decode without the fields that the structs of *pointer lack, whose paths it returns.
+func decodeKnown(data, defaults json.RawMessage, pointer any, name string, whole bool) ([]string, error) {
+	reader := stateReader{whole: whole}
+	known := reader.known(reflect.TypeOf(pointer).Elem(), data, defaults, name)
+	err := reader.loss.or(decode(known, pointer, name, whole))
+	if loss := (*lossError)(nil); errors.As(err, &loss) && loss.problem == noSuchField {
+		// The reader has removed such fields from all other types.
+		err = &lossError{loss.path, "would be lost, because the UnmarshalJSON and MarshalJSON methods of its " +
+			"type do not keep it: let them keep unknown fields, or remove them"}
+	}
+	return reader.unknown, err
 }
 
 // encodeState returns the JSON of a state, with the unknown data of the state that was read.
-func encodeState[S any](state *S, before stored, defaults json.RawMessage) (json.RawMessage, error) {
-	t := reflect.TypeFor[S]()
+func encodeState[S any](state *S, before stored, kind *Kind[S]) (json.RawMessage, error) {
 	data, err := encode(state, "state", saved)
-	if err == nil && before.data != nil {
-		var loss *lossError
-		data, loss = withUnknown(t, before.data, before.known, data)
-		err = loss.in("state").or(nil)
+	if err != nil {
+		return nil, err
 	}
-	if err == nil && !isPlain(t) {
-		if _, _, err = decodeState[S](data, defaults, true); err != nil {
+	if data = withUnknown(state, data, before.records, kind.name); !isPlain(reflect.TypeFor[S]()) {
+		if _, _, err = decodeState[S](data, kind.defaults, true); err != nil {
 			err = fmt.Errorf("the state could not be read again: %w", err)
 		}
 	}
@@ -145,143 +152,6 @@ func (r *stateReader) knownFields(shape *shape, object, defaults fields, path st
 			r.unknown = append(r.unknown, path+"."+key)
 		}
 	}
-}
-
-func hasUnknown(t reflect.Type, data json.RawMessage) bool {
-	var reader stateReader
-	reader.known(t, data, nil, "")
-	return reader.unknown != nil
-}
-
-// withUnknown returns changed with those unknown fields of data whose enclosing parts still exist.
-// Known is data as this code had read it.
-func withUnknown(t reflect.Type, data, known, changed json.RawMessage) (_ json.RawMessage, loss *lossError) {
-	if !hasUnknown(t, data) {
-		return changed, nil
-	}
-	if t = layout(t); t.Kind() == reflect.Slice || t.Kind() == reflect.Array {
-		return listWithUnknown(t.Elem(), data, known, changed)
-	}
-	object, before := objectOf(changed), objectOf(known)
-	if object == nil {
-		return changed, nil
-	}
-	for key, part := range objectOf(data) {
-		var partType reflect.Type
-		if f := shapeOf(t).field(key); f != nil {
-			partType = f.Type
-		} else if t.Kind() == reflect.Map {
-			partType = t.Elem()
-		}
-		switch {
-		case partType == nil:
-			object[key] = part
-		case object[key] != nil:
-			if object[key], loss = withUnknown(partType, part, before[key], object[key]); loss != nil {
-				return nil, loss.in("." + key)
-			}
-		case before[key] == nil && hasUnknown(partType, part): // omitted, because all known fields are zero
-			object[key] = part
-		}
-	}
-	return show(object), nil
-}
-
-func listWithUnknown(item reflect.Type, data, known, changed json.RawMessage) (json.RawMessage, *lossError) {
-	old, list := listOf(data), listOf(changed)
-	if len(list) == 0 {
-		return changed, nil
-	}
-	before := listOf(known)
-	origins, clear := originsOf(item, old, before, list)
-	if !clear {
-		return nil, &lossError{problem: "has items with fields that this code does not know, and changed so that " +
-			"it is unclear to which item they belong: declare these fields, or change one thing in each turn"}
-	}
-	for index, origin := range origins {
-		var loss *lossError
-		if origin >= 0 {
-			if list[index], loss = withUnknown(item, old[origin], before[origin], list[index]); loss != nil {
-				return nil, loss.in(indexStep(index))
-			}
-		}
-	}
-	return show(list), nil
-}
-
-// originsOf returns the former index of each item of a changed list, or -1 for a new item. It
-// returns false if unknown data could be lost or end up at the wrong item.
-func originsOf(item reflect.Type, old, known, changed []json.RawMessage) (origins []int, clear bool) {
-	if len(old) != len(known) {
-		return nil, false
-	}
-	origins = slices.Repeat([]int{-1}, len(changed))
-	unmatched := map[string][]int{}
-	for index, text := range known {
-		if len(changed) >= len(known) && bytes.Equal(text, changed[index]) {
-			origins[index] = index
-		} else {
-			unmatched[string(text)] = append(unmatched[string(text)], index)
-		}
-	}
-	moved := false
-	for index, text := range changed {
-		if former := unmatched[string(text)]; origins[index] < 0 && len(former) > 0 {
-			for _, twin := range former[1:] {
-				if !bytes.Equal(old[twin], old[former[0]]) {
-					return nil, false // they differ only in what this code does not know
-				}
-			}
-			origins[index], unmatched[string(text)] = former[0], former[1:]
-			moved = moved || former[0] != index
-		}
-	}
-	gone := slices.Concat(slices.Collect(maps.Values(unmatched))...)
-	if !slices.Contains(origins, -1) || !slices.ContainsFunc(gone, func(at int) bool { return hasUnknown(item, old[at]) }) {
-		return origins, true
-	}
-	// Items were removed and others added. They are the same items only if they were edited in place.
-	if moved || len(changed) < len(known) || !editedInPlace(gone, origins, known, changed) {
-		return nil, false
-	}
-	for _, at := range gone {
-		origins[at] = at
-	}
-	return origins, true
-}
-
-// editedInPlace reports whether each former item resembles the new one at its index, and more so
-// than any other new one.
-func editedInPlace(gone, origins []int, known, changed []json.RawMessage) bool {
-	added := map[int]any{}
-	for index, origin := range origins {
-		if origin < 0 {
-			added[index] = tree(changed[index])
-		}
-	}
-	for _, at := range gone {
-		former := tree(known[at])
-		own := likeness(former, added[at])
-		for index, other := range added {
-			if index != at && likeness(former, other) >= own {
-				return false
-			}
-		}
-	}
-	return true
-}
-
-// likeness returns the number of equal values under equal keys.
-func likeness(a, b any) (count int) {
-	one, isObject := a.(map[string]any)
-	other, _ := b.(map[string]any)
-	if !isObject && reflect.DeepEqual(a, b) {
-		return 1
-	}
-	for key, part := range one {
-		count += likeness(part, other[key])
-	}
-	return count
 }
 
 // checkDefaults panics if a top-level field has a default that JSON may omit, because a saved zero

@@ -69,7 +69,8 @@ type (
 
 func TestUnknownFieldsStayWithTheirPartOfTheState(t *testing.T) {
 	const a, b, plain = `{"ID":1,"N":0,"x":"a"}`, `{"ID":2,"N":0,"x":"b"}`, `{"ID":3,"N":0}`
-	const list, unclear = `{"Items":[` + a + `,` + b + `]}`, "state.Items has items with fields"
+	const list = `{"Items":[` + a + `,` + b + `]}`
+	logged := captureLog(t)
 	for name, c := range map[string]struct {
 		saved, want string
 		change      func(*order)
@@ -81,18 +82,19 @@ func TestUnknownFieldsStayWithTheirPartOfTheState(t *testing.T) {
 		"reverse":         {list, `[` + b + `,` + a + `]`, func(o *order) { slices.Reverse(o.Items) }},
 		"insert":          {list, `[` + plain + `,` + a + `,` + b + `]`, func(o *order) { o.Items = slices.Insert(o.Items, 0, item{ID: 3}) }},
 		"clear":           {list, `{}`, func(o *order) { o.Items = nil }},
-		"remove and edit": {list, unclear, func(o *order) { o.Items = []item{{2, 7}} }},
-		"swap and edit":   {list, unclear, func(o *order) { o.Items = []item{{2, 7}, {1, 7}} }},
-		"remove a twin":   {`{"Items":[` + a + `,{"ID":1,"N":0,"x":"b"}]}`, unclear, func(o *order) { o.Items = o.Items[1:] }},
+		"remove and edit": {list, `[{"ID":2,"N":7}]`, func(o *order) { o.Items = []item{{2, 7}} }},
+		"swap and edit":   {list, `[{"ID":2,"N":7},{"ID":1,"N":7}]`, func(o *order) { o.Items = []item{{2, 7}, {1, 7}} }},
+		"remove a twin":   {`{"Items":[` + a + `,{"ID":1,"N":0,"x":"b"}]}`, `[{"ID":1,"N":0}]`, func(o *order) { o.Items = o.Items[1:] }},
 		"map": {`{"ByKey":{"a":` + a + `,"b":` + b + `}}`, `{"ByKey":{"b":{"ID":2,"N":7,"x":"b"}}}`, func(o *order) {
 			delete(o.ByKey, "a")
 			o.ByKey["b"].N = 7
 		}},
-		"assign":  {`{"Last":` + a + `,"y":1}`, `{"Last":{"ID":5,"N":0,"x":"a"},"y":1}`, func(o *order) { *o = order{Last: item{ID: 5}} }},
-		"omitted": {`{"Last":{"ID":0,"x":1}}`, `{"Last":{"ID":0,"x":1}}`, func(*order) {}},
+		"assign":  {`{"Last":` + a + `,"y":1}`, `{"Last":{"ID":5,"N":0},"y":1}`, func(o *order) { *o = order{Last: item{ID: 5}} }},
+		"omitted": {`{"Last":{"ID":0,"x":1}}`, `{"Last":{"ID":0,"N":0,"x":1}}`, func(*order) {}},
 	} {
 		t.Run(name, func(t *testing.T) { contains(t, after(parti.NewKind[order]("Gauge"), c.saved, c.change), c.want) })
 	}
+	contains(t, logged.String(), `in the struct field=Gauge.Last.x`)
 }
 
 func TestANewNestedFieldGetsItsDefaultButADeletedKeyOrAnOmittedZeroDoesNot(t *testing.T) {

@@ -151,7 +151,7 @@ type invocation struct {
 	tells         []tell
 	logs          map[string]logView
 	appendedBytes int
-	counts        map[[3]string]int // nested calls by kind, method and key
+	sequences     map[[3]string]*sequence // nested calls by kind, method and key
 }
 
 type invocationKey struct{}
@@ -211,26 +211,21 @@ func (in *invocation) sendChunk(pointer any) error {
 }
 
 // nest gives a call of a running shared method its depth, trace and id, and refuses that of a turn.
-func (in *invocation) nest(c *call) error {
-	in.mutex.Lock()
-	defer in.mutex.Unlock()
+func (in *invocation) nest(ctx context.Context, c *call) error {
 	if in.mode.writes() {
+		in.mutex.Lock()
+		defer in.mutex.Unlock()
 		if in.ended {
 			return nil
 		}
 		const format = "the turn %s cannot wait for %s.%s: use Tell, or call it from a shared method"
-		return fmt.Errorf(format, in.title(), c.kind, c.method)
+		return invalid(fmt.Errorf(format, in.title(), c.kind, c.method))
 	}
 	c.headers = withTrace(c.headers, in.line.Headers)
-	if c.depth = in.line.Depth + 1; c.id == "" {
-		if in.counts == nil {
-			in.counts = map[[3]string]int{}
-		}
-		to := [3]string{c.kind, c.method, c.key}
-		in.counts[to]++
-		c.id = fmt.Sprintf("%s-%d", in.line.ID, in.counts[to])
+	if c.depth = in.line.Depth + 1; c.id != "" {
+		return nil
 	}
-	return nil
+	return in.derive(ctx, c)
 }
 
 // fail reports an unexpected error, and returns its answer.

@@ -43,7 +43,7 @@ def _integer(name: str, value: int, go_type: str = "int64") -> Row:
     go = f"{go_type}({value})"
     if abs(value) < 2**53:
         return Row(name, int, value, str(value), go_type, go)
-    return Row(name, int, value, ABSENT, go_type, go, ("python", "go"), ("python",))
+    return Row(name, int, value, ABSENT, go_type, go, ("python", "go"))
 
 
 def _float(name: str, literal: str) -> Row:

@@ -28,6 +28,7 @@ type NewTerms struct {
 }
 
 type NewCard struct {
+	parti.Extra
 	Tier int `json:"tier"`
 }
 
@@ -46,7 +47,8 @@ func profile(old bool) parti.AnyKind {
 		kind := parti.NewKind[NewProfile]("Profile").WithDefaults(NewProfile{Level: 3, Terms: NewTerms{1, 5}})
 		parti.NewTurn(kind, "edit", func(t *parti.Turn[NewProfile], _ none) ([]int, error) {
 			s := t.State
-			t.State = NewProfile{s.Level, s.Points, NewTerms{s.Terms.Days + 1, s.Terms.Fee}, NewCard{s.Card.Tier + 1}, s.Items[1:]}
+			s.Card.Tier++
+			t.State = NewProfile{s.Level, s.Points, NewTerms{s.Terms.Days + 1, s.Terms.Fee}, s.Card, s.Items[1:]}
 			return []int{s.Level, s.Points, t.State.Terms.Days, s.Terms.Fee}, nil
 		})
 		return kind

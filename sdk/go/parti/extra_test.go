@@ -1,0 +1,169 @@
+package parti_test
+
+// Structs that embed Extra, and the other places in which code meets data of another release.
+
+import (
+	"encoding/json"
+	"errors"
+	"math"
+	"net/http"
+	"net/http/httptest"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/parti-dev/parti/sdk/go/parti"
+)
+
+type extraOrder struct {
+	parti.Extra
+	ID   string
+	N    int
+	Home struct {
+		parti.Extra
+		City string
+	}
+}
+
+func TestWithExtraEachSavedFieldStaysWithItsStruct(t *testing.T) {
+	logged := captureLog(t)
+	for seed := range seeds {
+		if got, want := release(t, seed, 1+int(seed%9), seed%2 == 0, func(o *extraOrder) { o.N++ }); !slices.Equal(got, want) {
+			t.Fatalf("PARTI_SEED=%d:\n got %+v\nwant %+v", seed, got, want)
+		}
+	}
+	equal(t, strings.Contains(logged.String(), "is dropped"), false)
+}
+
+func TestExtraFollowsItsStructThroughALogButIsNotSent(t *testing.T) {
+	captureLog(t)
+	newer, older := parti.NewKind[struct{ Open newOrder }]("Shop"), parti.NewKind[struct{ Open extraOrder }]("Shop")
+	parti.NewLog[newOrder](newer, "done")
+	swap := parti.NewTurn(newer, "swap", func(t *parti.Turn[struct{ Open newOrder }], o newOrder) (newOrder, error) {
+		o, t.State.Open = t.State.Open, o
+		return o, nil
+	})
+	done := parti.NewLog[extraOrder](older, "done")
+	cycle := parti.NewTurn(older, "cycle", func(t *parti.Turn[struct{ Open extraOrder }], _ none) (extraOrder, error) {
+		done.Append(t, t.State.Open)
+		read, err := done.Read(t, 0, -1)
+		t.State.Open = read[0]
+		return read[0], err
+	})
+	sandbox, paid := parti.NewSandbox(newer), newOrder{ID: "a", Note: "paid"}
+	of(swap.Call(t.Context(), sandbox, "a", paid)).ok(t)
+	sandbox.Restart(older)
+	of(cycle.Call(t.Context(), sandbox, "a", none{})).is(t, extraOrder{ID: "a"})
+	sandbox.Restart(newer)
+	of(swap.Call(t.Context(), sandbox, "a", newOrder{})).is(t, paid)
+}
+
+func TestExtraMustBeEmbedded(t *testing.T) {
+	defer func() { contains(t, recover().(string), "state.Rest must be embedded") }()
+	parti.NewKind[struct{ Rest parti.Extra }]("Shop")
+}
+
+func TestAnUnknownFieldOfAnArgumentIsDroppedWithAWarning(t *testing.T) {
+	logged, kind := captureLog(t), parti.NewKind[struct{}]("Shop")
+	parti.NewTurn(kind, "echo", func(_ *parti.Turn[struct{}], o []plainOrder) (string, error) { return o[0].ID, nil })
+	echo := parti.Remote[[]newOrder, string]("Shop", "echo")
+	of(echo.Call(t.Context(), parti.NewSandbox(kind), "a", []newOrder{{ID: "a", Note: "paid"}})).is(t, "a")
+	contains(t, logged.String(), "drops it", "Shop.echo: args[0][*].Note", "args[0][*].Home.Zip")
+}
+
+type ownJSON struct{ City string }
+
+func (o ownJSON) MarshalJSON() ([]byte, error) {
+	return json.Marshal(map[string]string{"City": o.City})
+}
+
+func (o *ownJSON) UnmarshalJSON(data []byte) error {
+	return json.Unmarshal(data, (*struct{ City string })(o))
+}
+
+func TestAFieldThatAMarshalMethodWouldLoseNamesThatMethod(t *testing.T) {
+	got := after(parti.NewKind[struct{ Home ownJSON }]("Gauge"), `{"Home":{"City":"a","Zip":"1"}}`, func(*struct{ Home ownJSON }) {})
+	contains(t, got, "busy", "state.Home.Zip", "MarshalJSON")
+}
+
+func TestEntitiesKeepLargeIntegersInErrors(t *testing.T) {
+	ctx, via, key := fresh(t)
+	_, err := notFound.Call(ctx, via, key, none{})
+	want := []any{1.0, int64(math.MinInt64), []any{uint64(math.MaxUint64)}, map[string]any{"f": 1e19}}
+	if raised := (*parti.EntityError)(nil); !errors.As(err, &raised) || !reflect.DeepEqual(raised.Args, want) {
+		t.Fatalf("%#v", err)
+	}
+}
+
+func TestEntitiesFailARepeatInsteadOfTakingOneCallForAnother(t *testing.T) {
+	for _, c := range []struct {
+		first, repeat string
+		fails         bool
+		total         int
+	}{
+		{"[1]", "[1,100]", false, 101},
+		{"[1]", "[2]", false, 1},
+		{"[1]", "[100,1]", true, 1},
+		{"[1,100]", "[1,7]", true, 101},
+	} {
+		for _, streams := range []bool{false, true} {
+			ctx, via, key := fresh(t)
+			run := func(amounts string) error {
+				_, err := addAll.Call(ctx, via, key, streams, parti.WithID("order"), parti.WithHeaders(map[string]string{"amounts": amounts}))
+				return err
+			}
+			equal(t, run(c.first), nil)
+			if err := run(c.repeat); c.fails {
+				contains(t, err.Error(), "another order", "WithID")
+			} else {
+				equal(t, err, nil)
+			}
+			of(add.Call(ctx, via, key+" other", 0)).is(t, c.total)
+		}
+	}
+}
+
+var (
+	notFound = parti.NewTurn(gauge, "notFound", func(turn, none) (none, error) {
+		return none{}, parti.NewEntityError("NotFound", 1, math.MinInt64, []uint64{math.MaxUint64}, map[string]float64{"f": 1e19})
+	})
+	drip = parti.NewStream(gauge, "drip", func(t turn, n int, send func(int) error) error {
+		t.State.Count += n
+		return send(n)
+	})
+	// A header gives the amounts, so that a repeat can differ.
+	addAll = parti.NewShared(gauge, "addAll", func(s shared, streams bool) (_ none, failures error) {
+		var amounts []int
+		failures = json.Unmarshal([]byte(s.Headers()["amounts"]), &amounts)
+		for _, n := range amounts {
+			var err error
+			if streams {
+				for _, err = range drip.Call(s.Context(), s, s.Key+" other", n) {
+				}
+			} else {
+				_, err = add.Call(s.Context(), s, s.Key+" other", n)
+			}
+			failures = errors.Join(failures, err)
+		}
+		return none{}, failures
+	})
+)
+
+type unwrapping struct{ http.ResponseWriter }
+
+func (u unwrapping) Unwrap() http.ResponseWriter { return u.ResponseWriter }
+
+func TestAMiddlewareThatCannotFlushIsLoggedAndNamedInTheManifest(t *testing.T) {
+	logged := captureLog(t)
+	for _, hides := range []bool{false, true} {
+		response := httptest.NewRecorder()
+		var w http.ResponseWriter = unwrapping{response}
+		if hides {
+			w = struct{ http.ResponseWriter }{response}
+		}
+		parti.Handler(gauge).ServeHTTP(w, httptest.NewRequest("GET", "/parti/manifest", nil))
+		equal(t, strings.Contains(response.Body.String(), `"warnings":["the handler's ResponseWriter cannot Flush`), hides)
+		equal(t, strings.Contains(logged.String(), "cannot Flush"), hides)
+	}
+}
