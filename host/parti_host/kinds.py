@@ -99,6 +99,10 @@ class RemoteKind:
         json = data if is_json_state(data) else state_as_json(data, self.name)
         return state_fields(version, json), b""
 
+    def saved_form(self, state: bytes) -> bytes:
+        """Return the state unchanged. The host itself decides whether a turn has to be saved."""
+        return state
+
     def checked_field(self, name: str, json: bytes) -> bytes:
         """Return a state with this field. The host knows no types, so it accepts any value."""
         return to_json({name: Raw(json)})

@@ -68,7 +68,7 @@ async def test_the_room_returns_its_latest_posts_and_pages(monkeypatch) -> None:
 async def test_the_tests_of_versions_pass(monkeypatch: pytest.MonkeyPatch) -> None:
     page = module(monkeypatch, "versions", "".join(blocks(DOCS / "entity-state.md", "python")))
     tests = [test for name, test in vars(page).items() if name.startswith("test_")]
-    assert len(tests) == 3
+    assert len(tests) == 4
     for test in tests:
         await test()
 

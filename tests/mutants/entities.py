@@ -137,10 +137,10 @@ ENTITIES: Final = (
     Mutant(
         "exact-form-outlives-change",
         "an outdated exact form hides what a worker of 0.2 has saved",
-        "parti/entities/_model/state.py",
-        "StateCodec._split",
-        "if name in forms and digest == xxh3_64_digest(forms[name].plain):",
-        "if name in forms:",
+        "parti/entities/_model/saved_fields.py",
+        "_pop_current",
+        "if name in fields and digest == xxh3_64_digest(fields[name])",
+        "if name in fields",
         (_VALUES + "an_exact_form_is_ignored_after_release_0_2_has_changed_its_field",),
     ),
     Mutant(

@@ -9,9 +9,11 @@ import time
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from itertools import islice
-from typing import Any, NoReturn
+from typing import Any
 
 import click
+import msgspec
+from msgspec import Raw
 
 from parti_cli import output
 from parti_cli.connection import AppConnection
@@ -254,13 +256,13 @@ def _once(settings: Settings, key: str, payload: dict[str, Any], call_id: str | 
 
 
 def _argument(text: str) -> object:
-    def no_constant(name: str) -> NoReturn:
-        raise ValueError(f"JSON has no {name}")
-
+    """Return JSON as it was typed, because only the worker knows which digits a number needs."""
+    written = text.removeprefix("\N{BYTE ORDER MARK}")  # as in a file that Windows has saved
     try:
-        return json.loads(text, parse_constant=no_constant)
-    except ValueError as error:
-        if text.lstrip()[:1] in ("[", "{", '"'):
+        msgspec.json.decode(written, type=Raw)
+        return Raw(msgspec.json.format(written, indent=-1))
+    except (ValueError, msgspec.DecodeError) as error:
+        if written.lstrip()[:1] in ("[", "{", '"'):
             hint = "To pass it as text, write it as a JSON string."
             raise UsageError(f"{text} is not JSON: {error}", hint=hint) from None
         return text
@@ -270,7 +272,7 @@ def _ask(app: AppConnection, settings: Settings, key: str, payload: object) -> A
     """Send a call until it is answered, and return its result."""
     request = app_pb2.SendRequest(
         key=key.encode(),
-        payload=_json(payload).encode(),
+        payload=msgspec.json.encode(payload),
         headers=app_pb2.Headers(values={ROUTE_HEADER: "1"}),
     )
     attempts = Attempts(time.monotonic(), settings.timeout_s)

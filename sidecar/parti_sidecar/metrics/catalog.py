@@ -522,6 +522,7 @@ _COUNTERS = {
     "reused_ids": "Calls of entities that reused an id with other arguments.",
     "call_failures": "Calls of entities whose method failed or timed out; not `EntityError`s.",
     "crashes": "Times that the application died again during the same call, reminder or tell.",
+    "dropped_fields": "Turns that replaced an object which had saved fields unknown to the code.",
 }
 
 ENTITIES = (

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import gc
+import tracemalloc
 from collections import Counter
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
@@ -15,8 +17,10 @@ import pydantic
 import pytest
 
 import parti
+from parti.entities import _limits as limits
 from parti.entities._model.kinds import kind_for
 from parti.entities._model.values import copies
+from parti.entities._model.values.kept import KEPT
 from parti.entities.testing import Sandbox
 
 NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
@@ -100,7 +104,6 @@ async def test_a_change_is_what_the_next_call_and_the_next_owner_see(change):
         for _ in range(2):
             expected = await book.run(change)
             assert await book.described() == expected
-        kind_for(Book).state._kept = copies.KeptCopies()
         await box.move("k")
         assert await book.described() == expected
 
@@ -128,14 +131,48 @@ async def test_neither_a_failed_turn_nor_a_leaked_reference_changes_the_state():
         assert await book.run("nothing") == before
 
 
-def test_kept_copies_are_bounded_by_the_size_of_their_states():
-    kept = copies.KeptCopies()
-    states = [bytes([at]) * (copies.KEPT_BYTES_MAX // 2) for at in range(3)]
-    for state in states[:2]:
-        kept.keep(state, {})
-    kept.get(states[0])
-    kept.keep(states[2], {})
-    assert [kept.get(state) is not None for state in states] == [True, False, True]
+class Drawing(parti.Entity):
+    points: list[dict[str, int]] = []
+    notes: parti.Log[list[Note]]
+
+    async def draw(self, count: int) -> None:
+        self.points = [{"x": x, "y": count} for x in range(count)]
+
+    async def note(self) -> None:
+        self.notes.append([Note(f"{at:50}") for at in range(COUNT)])
+        await self.notes.read(0)
+
+
+def traced_bytes() -> int:
+    gc.collect()
+    return tracemalloc.get_traced_memory()[0]
+
+
+async def test_copies_stay_within_their_memory_and_leave_with_their_entities(monkeypatch):
+    monkeypatch.setattr(limits, "COPIES_BYTES_MAX", budget := 4 << 20)
+    async with Sandbox(Drawing, partitions=1) as box:
+        tracemalloc.start()
+        try:
+            for key in range(12):  # each has 40 kB saved, and 1 MB decoded
+                await box.entity(Drawing, str(key)).draw(4_000)
+            with_copies = traced_bytes()
+            await box.move("0")
+            assert KEPT.size_bytes == 0
+            assert budget / 2 < with_copies - traced_bytes() < budget * 1.25
+        finally:
+            tracemalloc.stop()
+        await box.entity(Drawing, "0").draw(4_000)
+    assert KEPT.size_bytes == 0
+
+
+async def test_the_size_of_a_copy_follows_its_state_and_entries_have_none():
+    async with Sandbox(Drawing) as box:
+        await box.entity(Drawing, "k").note()
+        assert KEPT.size_bytes == 0
+        await box.entity(Drawing, "k").draw(4_000)
+        small = KEPT.size_bytes
+        await box.entity(Drawing, "k").draw(16_000)
+        assert 3 < KEPT.size_bytes / small < 5
 
 
 @dataclass
@@ -203,7 +240,6 @@ async def test_ordinary_state_has_a_change_only_if_its_turn_succeeded(change):
             with contextlib.suppress(parti.HandlerFailed):
                 await stock.described(change)
             assert await stock.described() == expected
-        kind_for(Stock).state._ordinary._kept = copies.KeptCopies()
         await box.move(change)
         assert await stock.described() == expected
 
@@ -212,7 +248,6 @@ async def test_ordinary_state_is_decoded_once_for_all_turns_reads_and_followers(
     async with Sandbox(Stock) as box:
         stock, codec, decoded = box.entity(Stock, "k"), kind_for(Stock).state, []
         await stock.fill()
-        codec._ordinary._kept = copies.KeptCopies()
         await box.move("k")
         decode = codec._decoded
         monkeypatch.setattr(codec, "_decoded", lambda state: decoded.append(1) or decode(state))

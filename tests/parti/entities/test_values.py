@@ -19,6 +19,7 @@ import pytest
 
 import parti
 from parti.entities._model.kinds import kind_for
+from parti.entities._model.unknown_fields import UnknownFields
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import Log
 from tests.support.waiting import until
@@ -33,7 +34,8 @@ def kind_of(hint, default=None, **more):
 
 
 def saved(hint, value):
-    return kind_of(hint).state.encode({"value": value})
+    kind = kind_of(hint)
+    return kind.saved_form(kind.state.encode({"value": value}))
 
 
 def loaded(hint, data, version=1, **more):
@@ -46,9 +48,10 @@ def edited(hint, data, change):
     kind = kind_of(hint)
     before, unknown = kind.restored(1, data)
     values = kind.state.decode(before)
+    carried = UnknownFields(kind.state, values, before, unknown) if unknown else None
     change(values["value"])
     state = kind.state.encode(values)
-    return kind.state.with_unknown(state, before, unknown)[0] if unknown else state
+    return carried.saved_form(values, state)[0] if carried else kind.saved_form(state)
 
 
 @dataclass
@@ -232,13 +235,13 @@ def _renamed(data):
 
 
 @pytest.mark.parametrize("order", [(1, 0), (1,)])
-def test_a_change_that_would_lose_unknown_data_is_refused(order):
+def test_a_constructed_object_has_no_unknown_data_and_the_loss_is_logged(order, caplog):
     def edit_and_move(lines):
         lines[:] = [Line(lines[at].name, 5) for at in order]
 
     data = saved(list[NotedLine], [NotedLine("a", 0, "1"), NotedLine("b", 0, "2")])
-    with pytest.raises(TypeError, match=r"Box\.value would lose"):
-        edited(list[Line], data, edit_and_move)
+    assert b"note" not in edited(list[Line], data, edit_and_move)
+    assert "Box dropped a Line" in caplog.text
 
 
 @pytest.mark.parametrize(
@@ -311,9 +314,6 @@ def test_a_dict_with_dataclass_keys_loads_whatever_the_order_of_its_sets(order):
 def test_preserving_unknown_data_in_a_set_never_changes_its_known_items():
     hint, items = set[Table], [{"guests": [], "note": "a"}, {"guests": [1, 2], "note": "b"}]
     for order in itertools.permutations(items):
-        try:
-            data = edited(hint, pack({"value": order}), lambda value: value.add(Table((9,))))
-        except TypeError as error:
-            assert "Box.value would lose saved data" in str(error)  # noqa: PT017 - either outcome
-        else:
-            assert loaded(hint, data) == {Table(()), Table((1, 2)), Table((9,))}
+        data = edited(hint, pack({"value": order}), lambda value: value.add(Table((9,))))
+        found = unpack(data)["value"]
+        assert sorted(found, key=repr) == sorted([*items, {"guests": [9]}], key=repr)

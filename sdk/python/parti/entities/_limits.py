@@ -53,6 +53,7 @@ RECEIPT_MS_MIN: Final = 2 * CLOCKS_APART_MS_MAX
 REMEMBER_PAUSE_S: Final = 0.05  # receipts for which no call waits are collected this long
 RECEIPTS_BYTES_MAX: Final = 512 << 20
 AWAKE_BYTES_MAX: Final = 256 << 20
+COPIES_BYTES_MAX: Final = 128 << 20  # the estimated memory of a process's decoded copies of states
 YOUNG_OBJECTS: Final = 50_000  # allocations between two runs of the garbage collector
 
 DATABASE_CALL_S_MAX: Final = 15.0

@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Raw
 
 from parti.entities._model.json_forms import checked_json
-from parti.entities._model.values.codec import VALUE_ERRORS
+from parti.entities._model.values.codec import VALUE_ERRORS, Codec, warn_once
 from parti.entities._model.values.paths import unsendable_part
 from parti.entities._model.wire import ANY, Reader, is_msgpack, pack, to_json, within_limit
 
@@ -19,7 +19,7 @@ _DECLARED: Final[dict[str, dict[str, type[EntityError]]]] = {}
 class EntityError(Exception):
     """Base class of expected errors: the turn changes nothing, and the caller gets the same error.
 
-    Its arguments and attributes are sent as plain values. A caller that has not imported the class
+    Its arguments and attributes are sent like results. A caller that has not imported the class
     gets an `EntityError` with the class's name as its first argument.
     """
 
@@ -51,16 +51,22 @@ class Answer(msgspec.Struct):
     unknown: str = ""  # why the outcome is unknown; the caller retries with the same id
     attributes: dict[str, Any] = {}  # the attributes of the error
     module: str = ""  # the module of the error's class, to distinguish classes of one name
-    # An extra encoding of the result, set if ordinary decoding would not restore it exactly.
+    # The exact form of the result, or of an error's arguments and attributes, if they need one.
     exact: bytes = b""
     exacts: list[bytes] = []  # the same for each item, if the result lists a generator's chunks
+    members: bytes = b""  # the table of the unions of the result, or of each chunk
     revision: str = ""  # in a subscription: names the state from which the result was computed
     other_arguments: bool = False  # it answers an earlier inner call with this id
 
     def raised(self, called: type) -> EntityError:
         """Return the error to raise. Its constructor is not called, as its signature is unknown."""
         assert self.error is not None
-        name, arguments = self.error
+        (name, arguments), attributes = self.error, self.attributes
+        if self.exact:
+            try:
+                arguments, attributes = _ERROR_VALUES.read_exact(self.exact)
+            except VALUE_ERRORS as failure:
+                warn_once(f"the error {name} has only plain values, because {failure}")
         known = _DECLARED.get(name, {})
         if name == Cancelled.__name__:
             known = {**known, __name__: Cancelled}
@@ -75,12 +81,15 @@ class Answer(msgspec.Struct):
         error = kind.__new__(kind)
         args = arguments if kind.__name__ == name else (name, *arguments)
         BaseException.__init__(error, *args)  # a frozen dataclass refuses assignments
-        vars(error).update(self.attributes)
+        vars(error).update(attributes)
         return error
 
 
 ANSWERS: Final = Reader(Answer)
 _ITEMS: Final = Reader(list[Raw])
+_ERROR_VALUES: Final = Codec(Any, "a value of an error")
+_MEMBERS_MARK: Final = pack("members")
+_PYTHON_ONLY: Final = ("exact", "exacts", "members")
 
 
 def answer(*, msgpack: bool, **fields: object) -> bytes:
@@ -88,11 +97,17 @@ def answer(*, msgpack: bool, **fields: object) -> bytes:
     return within_limit(pack(fields) if msgpack else to_json(fields), "answer")
 
 
+def result_answer(ok: Raw, exact: bytes, members: bytes) -> bytes:
+    """Encode a result as MessagePack, with those of its further forms that it has."""
+    more = {name: form for name, form in (("exact", exact), ("members", members)) if form}
+    return answer(msgpack=True, ok=ok, **more)
+
+
 def as_asked(reply: bytes, *, msgpack: bool) -> bytes:
     """Return another caller's answer in a form that this caller reads. All callers read JSON."""
     if msgpack or not is_msgpack(reply):
         return reply
-    return to_json({k: v for k, v in ANY.unpack(reply).items() if k not in ("exact", "exacts")})
+    return to_json({k: v for k, v in ANY.unpack(reply).items() if k not in _PYTHON_ONLY})
 
 
 def with_field(reply: bytes, name: str, value: object) -> bytes:
@@ -106,8 +121,17 @@ def join_chunks(chunks: list[bytes]) -> bytes:
     """Return one answer that lists the results of these answers, which have the same encoding."""
     msgpack = bool(chunks) and is_msgpack(chunks[0])
     parts: list[Answer] = [ANSWERS.read(chunk, msgpack=msgpack) for chunk in chunks]
-    more = {"exacts": [part.exact for part in parts]} if any(part.exact for part in parts) else {}
+    more: dict[str, object] = {"members": parts[0].members} if parts and parts[0].members else {}
+    if any(part.exact for part in parts):
+        more["exacts"] = [part.exact for part in parts]
     return answer(msgpack=msgpack, ok=[part.ok for part in parts], **more)
+
+
+def joined_size(chunk: bytes, *, is_first: bool) -> int:
+    """Return the most bytes that a chunk adds in `join_chunks`, which keeps only one table."""
+    if is_first or _MEMBERS_MARK not in chunk or not is_msgpack(chunk):
+        return len(chunk)
+    return len(chunk) - len(ANSWERS.unpack(chunk).members)
 
 
 def split_chunks(reply: bytes, first: int = 0) -> list[bytes]:
@@ -118,9 +142,9 @@ def split_chunks(reply: bytes, first: int = 0) -> list[bytes]:
         return [reply]
     items = _ITEMS.read(whole.ok, msgpack=msgpack)
     pairs = [*zip(items, whole.exacts or [b""] * len(items), strict=True)][first:]
-    return [
-        answer(msgpack=msgpack, ok=x, **({"exact": exact} if exact else {})) for x, exact in pairs
-    ]
+    if not msgpack:
+        return [answer(msgpack=False, ok=item) for item, _ in pairs]
+    return [result_answer(item, exact, whole.members) for item, exact in pairs]
 
 
 def is_cancellation(reply: bytes) -> bool:
@@ -139,11 +163,24 @@ def error_answer(error: EntityError, *, msgpack: bool) -> bytes:
         if not msgpack:
             return Raw(checked_json(value, title))
         try:
-            return Raw(pack(value))
+            ANY.unpack(data := pack(value))  # callers decode it without an annotation
+            return Raw(data)
+        except msgspec.DecodeError:
+            raise TypeError(f"{title} cannot be sent: it has a dict with records as keys") from None
         except VALUE_ERRORS as failure:
             raise TypeError(f"{title} cannot be sent: {failure}{unsendable_part(value)}") from None
 
     if vars(error):
         more["attributes"] = encoded(vars(error), f"an attribute of {name}")
     arguments = encoded(error.args, f"an argument of {name}")
+    if msgpack and (exact := _exact_form(error)):
+        more["exact"] = exact
     return answer(msgpack=msgpack, error=(name, arguments), **more)
+
+
+def _exact_form(error: EntityError) -> bytes:
+    try:
+        return _ERROR_VALUES.send([[*error.args], vars(error)], checked=False)[1]
+    except TypeError as failure:
+        warn_once(f"the error {type(error).__name__} has only plain values, because {failure}")
+        return b""

@@ -15,10 +15,12 @@ from xxhash import xxh3_64_digest
 
 from parti.entities._model.values import unknown
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec
+from parti.entities._model.values.json_values import from_json
 from parti.entities._model.values.paths import check_finite, unsendable_part
 from parti.entities._model.values.plain import pack, to_builtin, to_json, unpack
 
 EXACT_KEY: Final = "_parti"  # the key of a state under which its exact forms are saved
+MEMBERS_KEY: Final = "_parti_members"  # the same for the tables of its unions
 
 _from_json: Final = msgspec.json.Decoder().decode
 _json_fields: Final = msgspec.json.Decoder(dict[str, Raw]).decode
@@ -74,6 +76,7 @@ def _unless_raw(value: Any) -> Any:
 def state_as_json(data: bytes, kind: str) -> bytes:
     """Convert a state that a Python entity saved to JSON."""
     fields = msgspec.msgpack.decode(data, type=dict[str, Raw])
+    fields.pop(MEMBERS_KEY, None)
     if EXACT_KEY in fields:
         raise TypeError(
             f"{kind}.{min(unpack(fields[EXACT_KEY]))} holds a value that only Python can restore, "
@@ -86,6 +89,8 @@ def state_as_msgpack(data: bytes, codecs: Mapping[str, Codec]) -> bytes:
     """Convert a JSON state to MessagePack, guided by the annotations of the known fields."""
     fields = {}
     for name, raw in _json_fields(data).items():
+        if name == MEMBERS_KEY:  # a host of 0.4 converts it like a field
+            continue
         try:
             fields[name] = Raw(_field_as_msgpack(raw, codecs.get(name)))
         except VALUE_ERRORS as error:
@@ -94,15 +99,15 @@ def state_as_msgpack(data: bytes, codecs: Mapping[str, Codec]) -> bytes:
 
 
 def _field_as_msgpack(raw: Raw, codec: Codec | None) -> bytes:
-    value = _from_json(raw)
     if codec is None:
-        return pack(value)
+        return pack(_from_json(raw))
+    value = from_json(raw, codec.hint)
     # Prefer the literal conversion, which keeps nested data that the annotation does not describe.
     with contextlib.suppress(*VALUE_ERRORS):
         codec.unpack(data := pack(value))
         return data
     try:
-        typed = codec.read(raw, msgpack=False)  # decodes base64, and keys that are numbers
+        typed = codec.read_json(raw)  # decodes base64, and keys that are numbers
     except VALUE_ERRORS:
         return pack(value)  # `upgrade` may still convert it; otherwise loading names the field
     if lost := unknown.paths(value, _from_json(to_json(typed))):

@@ -9,12 +9,17 @@ import inspect
 from collections.abc import Callable
 from typing import Any, ClassVar, Final, get_origin, get_type_hints
 
+import msgspec
+
 from parti._arguments import bounded
 from parti.entities import _limits as limits
+from parti.entities._model.loading import Loader
 from parti.entities._model.log_field import LogField, entry_hint
 from parti.entities._model.methods import Declared, Method, is_generator
 from parti.entities._model.saved_fields import json_entry
 from parti.entities._model.state import StateCodec, Values
+from parti.entities._model.values.codec import warn_once
+from parti.entities._model.values.kept import Holder
 
 NAME_ATTRIBUTE: Final = "_parti_kind"
 _KINDS: Final[dict[type, Kind]] = {}
@@ -51,6 +56,7 @@ class Kind:
         for name in self.logs:
             self._add_log(name, entry_hint(hints[name]))
         self.state = StateCodec(self.name, self.fields, {x: self._default(x) for x in self.fields})
+        self._loader = Loader(self.state, "`upgrade`")
 
     def _add_method(self, name: str, function: Any) -> None:
         """Describe a method. A generator with unusable annotations stays an ordinary helper, as it
@@ -90,24 +96,28 @@ class Kind:
                     raise AttributeError(f"{self.name}.{name} is not a field: {text}")
         return {name: attributes[name] for name in self.fields}
 
-    def state_of(self, entity: object, before: bytes = b"") -> bytes:
+    def state_of(self, entity: object, holder: Holder | None = None) -> bytes:
         """Return an entity's encoded state, and convert its fields to their annotated types.
 
-        `before` is the state that the entity had, which spares decoding its unchanged parts.
+        With `holder`, its kept copy spares decoding its unchanged parts.
         """
         # fast path: the entity has no attribute besides its fields
         if [*vars(entity)] == self._names:
-            return self.state.encode(vars(entity), before)
+            return self.state.encode(vars(entity), holder)
         values = self.values_of(entity)
-        state = self.state.encode(values, before)
+        state = self.state.encode(values, holder)
         vars(entity).update(values)
         return state
 
     def restored(self, version: int, data: bytes) -> tuple[bytes, bytes]:
         """Return saved state in this version's form, and the data that this code does not know."""
         if version == self.version:
-            return self.state.load(data, None)
-        return self.state.load(data, lambda raw: self._upgraded(raw, version))
+            return self._loader.load(data, None)
+        return self._loader.load(data, lambda raw: self._upgraded(raw, version))
+
+    def saved_form(self, state: bytes) -> bytes:
+        """Return a state without unknown data as it is saved."""
+        return self.state.saved_form(state)
 
     def _upgraded(self, raw: Values, version: int) -> Values:
         """Return the result of `upgrade`; raise TypeError if it has items for a log.
@@ -128,22 +138,41 @@ class Kind:
         if name not in self.fields:
             raise TypeError(f"its fields are {', '.join(self.fields) or 'none'}")
         try:
-            state, unknown = self.state.load(json_entry(name, json), None)
+            state, unknown = self._loader.load(json_entry(name, json), None)
         except TypeError as error:
             raise TypeError(str(error).partition("; raise `version`")[0]) from None
         if unknown:
             raise TypeError("the value has a field that the annotation lacks")
-        return state
+        return self.saved_form(state)
 
     def _default(self, name: str) -> Callable[[], Any]:
         default: Any = getattr(self.cls, name, dataclasses.MISSING)
-        if isinstance(default, dataclasses.Field):
+        package = type(default).__module__.partition(".")[0]
+        if package == "pydantic" and hasattr(default, "get_default"):  # `pydantic.Field`
+            if default.metadata:
+                text = "to check them, put the value into a pydantic model"
+                warn_once(
+                    f"the constraints in the default of {self.name}.{name} are ignored: {text}"
+                )
+            if not default.is_required():
+                return functools.partial(_pydantic_default, default)
+            default = dataclasses.MISSING
+        elif package == "attr" or isinstance(default, type(msgspec.field())):
+            text = "write the value itself, or `parti.field(function)`"
+            raise TypeError(
+                f"the default of {self.name}.{name} describes a field of {package}: {text}"
+            )
+        elif isinstance(default, dataclasses.Field):
             if default.default_factory is not dataclasses.MISSING:
                 return default.default_factory
             default = default.default
         if default is dataclasses.MISSING or isinstance(default, property | LogField):
             raise TypeError(f"{self.name}.{name} needs a default: a new entity starts with it")
         return functools.partial(copy.deepcopy, default)
+
+
+def _pydantic_default(info: Any) -> Any:
+    return copy.deepcopy(info.get_default(call_default_factory=True, validated_data={}))
 
 
 def kind_for(cls: object) -> Kind:

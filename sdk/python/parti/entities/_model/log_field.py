@@ -7,8 +7,9 @@ from typing import Annotated, Any, Generic, NoReturn, TypeVar, get_args, get_ori
 
 from parti.entities import _limits as limits
 from parti.entities._model import activity
-from parti.entities._model.json_forms import is_json_state
+from parti.entities._model.loading import Loader
 from parti.entities._model.logs import Entry, Logs
+from parti.entities._model.saved_fields import with_tables
 from parti.entities._model.state import StateCodec
 
 T = TypeVar("T")
@@ -82,7 +83,9 @@ class LogField:
         self.name = name
         self.title = f"{kind}.{name}"
         self._cls = cls
-        self._codec = StateCodec(kind, {name: hint}, {name: lambda: None}, of_entries=True)
+        self._codec = StateCodec(kind, {name: hint}, {name: lambda: None}, "an entry")
+        self._loader = Loader(self._codec, "`upgrade_entry`")
+        self.value_codec = self._codec.codecs[name]
 
     def __get__(self, entity: Any, owner: type) -> Any:
         if entity is None:
@@ -96,11 +99,15 @@ class LogField:
 
     def encode(self, entry: object) -> bytes:
         """Return an entry's data; raise TypeError or ValueError if it cannot be saved."""
+        values, unions = {self.name: entry}, self.value_codec.unions
         try:
-            return self._codec.encode({self.name: entry})
+            data = self._codec.encode(values)
         except ValueError:
             text = f"an entry of {self.title} has more than {limits.VALUE_BYTES_MAX} bytes"
             raise ValueError(text) from None
+        if not unions.table:
+            return data
+        return with_tables(data, {self.name: unions.shortened(values[self.name])})
 
     def decode(self, entry: Entry) -> Any:
         """Return an entry's value, which `upgrade_entry` converts if an older class saved it."""
@@ -109,13 +116,7 @@ class LogField:
         def upgrade(raw: dict[str, Any]) -> dict[str, Any]:
             return {self.name: self._cls.upgrade_entry(self.name, raw[self.name], version)}
 
-        if version != self._cls.version:
-            data, _ = self._codec.load(data, upgrade)
-        elif is_json_state(data):
-            data, _ = self._codec.load(data, None)
-        values = self._codec.decode(data)
-        self._codec.warn_of_unknown(data, values)
-        return values[self.name]
+        return self._loader.read(data, None if version == self._cls.version else upgrade)[self.name]
 
 
 def entry_hint(hint: Any) -> Any:

@@ -11,11 +11,11 @@ import msgspec
 from msgspec import Raw
 from xxhash import xxh3_64_digest
 
-from parti.entities._model.answers import ANSWERS, answer
+from parti.entities._model.answers import ANSWERS, answer, result_answer
 from parti.entities._model.json_forms import checked_json
-from parti.entities._model.values.codec import VALUE_ERRORS, Codec
+from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms
 from parti.entities._model.values.compare import SCALARS
-from parti.entities._model.values.plain import pack, to_builtin
+from parti.entities._model.values.plain import pack, to_packable
 from parti.entities._model.wire import Call, ExactForms, Plan, is_msgpack
 
 F = TypeVar("F", bound=Callable[..., Awaitable[object] | AsyncIterator[object]])
@@ -24,7 +24,9 @@ OnCancel = Callable[..., Awaitable[object]]
 Arguments = tuple[list[Any], dict[str, Any]]
 Encoded = tuple[list[Raw], dict[str, Raw], ExactForms]
 
-_pack_sorted: Final = msgspec.msgpack.Encoder(enc_hook=to_builtin, order="sorted").encode
+_pack_sorted: Final = msgspec.msgpack.Encoder(enc_hook=to_packable, order="sorted").encode
+# Follows an argument's name in `Call.exact`, for the table of its unions. Older workers ignore it.
+_MEMBERS_SUFFIX: Final = "|members"
 _SHARED: Final = "_parti_shared"
 _RESUMABLE: Final = "_parti_resumable"  # its value is the function `on_cancel`, or None
 
@@ -140,6 +142,7 @@ class Method:
         for parameter in list(self._signature.parameters.values())[1:]:
             title = f"the argument {parameter.name} of {self.title}"
             self._add(parameter, Codec(hints.get(parameter.name, Any), title))
+        self._takes_records = any(codec.has_records for codec in self._by_position)
 
     def write(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Encoded:
         """Encode arguments; raise TypeError if they do not fit the signature or cannot be sent."""
@@ -149,9 +152,12 @@ class Method:
             return [*map(Raw, map(pack, args))], {}, exact
 
         def encode(name: int | str, value: object) -> Raw:
-            data, form = self._codec(name).send(value, checked=False)
+            codec = self._codec(name)
+            data, form = codec.send(value, checked=False)
             if form:
                 exact[str(name)] = form
+            if codec.unions.table:
+                exact[f"{name}{_MEMBERS_SUFFIX}"] = codec.unions.table
             return Raw(data)
 
         named = {name: encode(name, value) for name, value in kwargs.items()}
@@ -162,21 +168,30 @@ class Method:
         self._bind(call.args, call.kwargs)
         if not (call.args or call.kwargs):
             return [], {}
-        if msgpack and not (call.kwargs or call.exact) and len(call.args) <= len(self._by_position):
+        is_simple = not (call.kwargs or call.exact or self._takes_records)
+        if msgpack and is_simple and len(call.args) <= len(self._by_position):
             try:
                 return [x.unpack(y) for x, y in zip(self._by_position, call.args, strict=False)], {}
             except msgspec.DecodeError:
                 pass  # decoding is repeated below, so that the error names the argument
 
         def decode(name: int | str, data: Raw) -> Any:
-            codec, exact = self._codec(name), call.exact.get(str(name), b"")
+            codec, (_, exact, members) = self._codec(name), _forms(call, name, data)
             try:
-                return codec.receive(data, exact, msgpack=msgpack)
+                value = codec.receive(data, exact, members, msgpack=msgpack)
             except msgspec.DecodeError as error:
                 raise TypeError(f"{codec.title} is wrong: {error}") from None
+            if codec.has_records:
+                codec.warn_of_dropped(data, value, msgpack=msgpack)
+            return value
 
         named = {name: decode(name, data) for name, data in call.kwargs.items()}
         return [decode(at, data) for at, data in enumerate(call.args)], named
+
+    def forms_in(self, plan: Plan) -> list[tuple[Codec, Forms]]:
+        """Return the codec and the saved forms of each argument of a reminder or tell."""
+        given: list[tuple[int | str, Raw]] = [*enumerate(plan.args), *plan.kwargs.items()]
+        return [(self._codec(name), _forms(plan, name, data)) for name, data in given]
 
     def digest(self, arguments: Arguments) -> bytes:
         """Return a hash of decoded arguments, the same whether they are positional or named."""
@@ -201,14 +216,14 @@ class Method:
     def answer(self, result: object, *, msgpack: bool) -> bytes:
         """Encode a result. One that is not as annotated raises TypeError and fails the turn."""
         data, exact = self.result.send(result, checked=True)
-        if exact and msgpack:
-            return answer(msgpack=msgpack, ok=Raw(data), exact=exact)
+        if msgpack and (exact or self.result.unions.table):
+            return result_answer(Raw(data), exact, self.result.unions.table)
         ok = data if msgpack else checked_json(result, self.result.title)
         return answer(msgpack=msgpack, ok=Raw(ok))
 
     def _chunk_value(self, chunk: bytes) -> Any:
         part = ANSWERS.read(chunk, msgpack=is_msgpack(chunk))
-        return self.result.receive(part.ok, part.exact, msgpack=is_msgpack(chunk))
+        return self.result.receive(part.ok, part.exact, part.members, msgpack=is_msgpack(chunk))
 
     def _codec(self, name: int | str) -> Codec:
         if isinstance(name, str):
@@ -234,3 +249,8 @@ class Method:
             raise TypeError(f"{self.title}: {error}") from None
         if not kwargs and len(args) <= len(self._by_position):
             self._fitting_counts.add(len(args))
+
+
+def _forms(call: Call | Plan, name: int | str, data: Raw) -> Forms:
+    more = call.exact
+    return Forms(bytes(data), more.get(str(name), b""), more.get(f"{name}{_MEMBERS_SUFFIX}", b""))

@@ -163,7 +163,7 @@ class Proxy:
         if answer.error is not None:
             raise answer.raised(self._kind.cls)
         try:
-            return method.result.receive(answer.ok, answer.exact, msgpack=msgpack)
+            return method.result.receive(answer.ok, answer.exact, answer.members, msgpack=msgpack)
         except _UNREADABLE as error:
             _unreadable(method, error)
 

@@ -1,20 +1,93 @@
-"""Reads and changes single fields of a saved state, in MessagePack or JSON, without its class."""
+"""The layout of a saved state or entry, which can be read and changed without its class.
+
+A Python entity saves a map from field names to plain forms. The keys `_parti` and `_parti_members`
+add exact forms and tables of unions, each with a digest of its field's plain form. Older releases
+preserve these keys like any field that they do not know, and the digest shows whether they have
+changed the field since. Other languages save a JSON object.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 import msgspec
 from msgspec import Raw
 from xxhash import xxh3_64_digest
 
-from parti.entities._model.json_forms import EXACT_KEY, is_json_state, state_as_json
-from parti.entities._model.wire import pack, to_json, within_limit
+from parti.entities import _limits as limits
+from parti.entities._model.json_forms import EXACT_KEY, MEMBERS_KEY, is_json_state, state_as_json
+from parti.entities._model.values.codec import Forms, warn_once
+from parti.entities._model.values.json_values import has_rounded_number
+from parti.entities._model.wire import pack, state_within_limit, to_json, within_limit
 
+_EXACT_MARK: Final = pack(EXACT_KEY)
+_MEMBERS_MARK: Final = pack(MEMBERS_KEY)
 _json_fields: Final = msgspec.json.Decoder(dict[str, Raw]).decode
 _msgpack_fields: Final = msgspec.msgpack.Decoder(dict[str, Raw]).decode
-_exact_forms: Final = msgspec.msgpack.Decoder(dict[str, tuple[bytes, bytes]]).decode
+_with_digests: Final = msgspec.msgpack.Decoder(dict[str, tuple[bytes, bytes]]).decode
+
+
+def split(data: bytes, kind: str = "") -> dict[str, Forms]:
+    """Return the forms of each field of a MessagePack state. With `kind`, warn of a lost one."""
+    fields = _msgpack_fields(data)
+    exact, outdated = _pop_current(fields, EXACT_KEY)
+    tables, _ = _pop_current(fields, MEMBERS_KEY)
+    for name in outdated if kind else ():
+        text = "which keeps only what the annotation describes"
+        warn_once(f"{kind}.{name} was last saved by parti 0.2, {text}")
+    return {
+        x: Forms(bytes(raw), exact.get(x, b""), tables.get(x, b"")) for x, raw in fields.items()
+    }
+
+
+def joined(forms: Mapping[str, Forms]) -> bytes:
+    """Undo `split`; raise ValueError if the state is too large."""
+    state = state_within_limit(pack({name: Raw(one.plain) for name, one in forms.items()}))
+    if not any(one.exact or one.members for one in forms.values()):
+        return state
+    return within_limit(_packed(forms), "state", limits.EXACT_BYTES_MAX)
+
+
+def may_have_exact(data: bytes) -> bool:
+    """Return False if a state certainly has no exact form, without decoding it."""
+    return _EXACT_MARK in data
+
+
+def with_tables(state: bytes, tables: Mapping[str, bytes]) -> bytes:
+    """Return a state with the tables of its fields' unions."""
+    return _packed({x: one._replace(members=tables.get(x, b"")) for x, one in split(state).items()})
+
+
+def without_tables(data: bytes) -> tuple[bytes, dict[str, bytes]]:
+    """Undo `with_tables`."""
+    if _MEMBERS_MARK not in data:
+        return data, {}
+    fields = _msgpack_fields(data)
+    tables, _ = _pop_current(fields, MEMBERS_KEY)
+    return pack(fields), tables
+
+
+def _pop_current(fields: dict[str, Raw], key: str) -> tuple[dict[str, bytes], list[str]]:
+    """Remove a reserved key. Return its items that still describe their fields, and the others."""
+    if key not in fields:
+        return {}, []
+    items = _with_digests(fields.pop(key))
+    current = {
+        name: item
+        for name, (digest, item) in items.items()
+        if name in fields and digest == xxh3_64_digest(fields[name])
+    }
+    return current, [name for name in items if name not in current]
+
+
+def _packed(forms: Mapping[str, Forms]) -> bytes:
+    fields: dict[str, Any] = {name: Raw(one.plain) for name, one in forms.items()}
+    for name, (plain, exact, members) in forms.items():
+        if exact or members:  # an exact form names its classes, so it needs no table
+            key = EXACT_KEY if exact else MEMBERS_KEY
+            fields.setdefault(key, {})[name] = xxh3_64_digest(plain), exact or members
+    return pack(fields)
 
 
 class _Container(msgspec.Struct):
@@ -24,48 +97,54 @@ class _Container(msgspec.Struct):
 
 
 class SavedFields:
-    """The fields of a saved state, each still encoded. Raises `msgspec.DecodeError`."""
+    """The fields of a state in MessagePack or JSON, still encoded. Raises `msgspec.DecodeError`."""
 
     def __init__(self, data: bytes) -> None:
         self.is_json = is_json_state(data)
-        self.plain: dict[str, Raw] = (_json_fields if self.is_json else _msgpack_fields)(data)
-        # For each field with an exact form: the digest of its plain form, and the exact form.
-        self.exact: dict[str, tuple[bytes, bytes]] = {}
-        if not self.is_json and EXACT_KEY in self.plain:
-            self.exact = _exact_forms(self.plain.pop(EXACT_KEY))
+        if self.is_json:
+            self.forms = {name: Forms(bytes(raw)) for name, raw in _json_fields(data).items()}
+            self.forms.pop(MEMBERS_KEY, None)  # a host of 0.4 converts it like a field
+        else:
+            self.forms = split(data)
+
+    @property
+    def plain(self) -> dict[str, Raw]:
+        """The plain form or the JSON of each field."""
+        return {name: Raw(one.plain) for name, one in self.forms.items()}
 
     def encoded(self, *, exact: bool = True) -> bytes:
-        """Return the state as it is saved, or without its exact forms."""
+        """Return the state as it is saved, or only its plain forms."""
         if self.is_json:
             return to_json(self.plain)
-        return pack({**self.plain, EXACT_KEY: self.exact} if exact and self.exact else self.plain)
+        return _packed(self.forms) if exact else pack(self.plain)
 
     def replace(self, name: str, json: bytes, checked: bytes) -> None:
         """Replace a field by a value, given as JSON and as a state that has this field."""
-        if name == EXACT_KEY:
+        if name in (EXACT_KEY, MEMBERS_KEY):
             raise ValueError("the name is reserved")
-        self.exact.pop(name, None)
         source = SavedFields(checked)
         if self.is_json:
-            self.plain[name] = Raw(json)
-        elif source.is_json:
-            self.plain[name] = Raw(pack(msgspec.json.decode(json)))
+            self.forms[name] = Forms(json)
+        elif not source.is_json:
+            self.forms[name] = source.forms[name]
+        elif has_rounded_number(json):
+            raise ValueError("a number would be rounded: write a decimal as a text, in quotes")
         else:
-            self.plain[name] = source.plain[name]
-            self.exact |= {x: form for x, form in source.exact.items() if x == name}
+            self.forms[name] = Forms(pack(msgspec.json.decode(json)))
 
     def pop_entries(self, name: str) -> list[bytes]:
         """Remove a field that holds a list or nothing, and return its items as entries of a log."""
-        plain, (digest, exact) = self.plain.pop(name), self.exact.pop(name, (b"", b""))
+        plain, exact, members = self.forms.pop(name)
         decode: Any = msgspec.json.decode if self.is_json else msgspec.msgpack.decode
         items: list[Raw] = decode(plain, type=list[Raw] | None) or []
         if self.is_json:
             return [to_json({name: item}) for item in items]
-        forms = items
-        if items and digest == xxh3_64_digest(bytes(plain)):
+        exacts = items
+        if items and exact:
             found = decode(exact, type=list[Raw] | _Container)
-            forms = found.v if isinstance(found, _Container) else found
-        return [_entry(name, bytes(x), bytes(y)) for x, y in zip(items, forms, strict=True)]
+            exacts = found.v if isinstance(found, _Container) else found
+        pairs = zip(map(bytes, items), map(bytes, exacts), strict=True)
+        return [_packed({name: Forms(x, b"" if x == y else y, members)}) for x, y in pairs]
 
 
 def take_lists(
@@ -73,12 +152,19 @@ def take_lists(
 ) -> tuple[bytes, dict[str, list[bytes]]]:
     """Return a state without the fields that have become logs, and the entries of each."""
     fields, entries = SavedFields(data), {}
-    for name in (name for name in names if name in fields.plain):
+    for name in (name for name in names if name in fields.forms):
         try:
             entries[name] = fields.pop_entries(name)
         except (msgspec.DecodeError, ValueError):
             text = f"{kind}.{name} is a log, but its saved value is not a list"
             raise TypeError(f"{text}: give the log another name") from None
+        size_bytes = sum(len(x) + limits.ROW_BYTES for found in entries.values() for x in found)
+        if size_bytes > limits.TURN_BYTES_MAX:
+            raise TypeError(
+                f"the list {kind}.{name} has {len(entries[name])} items, too many to convert in "
+                "one turn: declare it as a list again, and move it into a log of another name in "
+                "steps"
+            )
     return fields.encoded() if entries else data, entries
 
 
@@ -90,8 +176,3 @@ def json_entry(name: str, value: bytes | Raw) -> bytes:
 def entry_as_json(name: str, data: bytes, kind: str = "log") -> bytes:
     """Return an entry's value as JSON; raise TypeError if only Python can restore it."""
     return bytes(_json_fields(data if is_json_state(data) else state_as_json(data, kind))[name])
-
-
-def _entry(name: str, plain: bytes, exact: bytes) -> bytes:
-    more = {} if exact == plain else {EXACT_KEY: {name: (xxh3_64_digest(plain), exact)}}
-    return pack({name: Raw(plain), **more})

@@ -85,6 +85,10 @@ class ServedKind(Protocol):
         """Return `Cell.state` and `Cell.unknown` for a saved state, in MessagePack or JSON."""
         ...
 
+    def saved_form(self, state: bytes) -> bytes:
+        """Return the data that is saved for a `Cell.state` without unknown fields."""
+        ...
+
     def checked_field(self, name: str, json: bytes) -> bytes:
         """Return a state, as it would be saved, in which a field has a value that a repair sets.
 

@@ -37,6 +37,7 @@ class EntityCounts:
     call_failures: int = 0  # calls whose method raised no `EntityError` but another, or timed out
     crashes: int = 0  # times that the code's process died again during one call, reminder or tell
     due_late_seconds: int = 0  # how overdue the oldest queued reminder or tell was, within 5 s
+    dropped_fields: int = 0  # turns that replaced an object with fields unknown to this code
 
 
 class DatabaseUnavailableError(Exception):

@@ -118,11 +118,6 @@ def lists_as_logs(cell: Cell, kind: ServedKind, row: Row) -> tuple[Row, Effect |
             logs[name] = base._replace(end=base.end + len(entries))
             _write(effect, base, base.end, entries, row.state.version)
             effect.size_bytes += sum(map(len, entries)) + len(entries) * limits.ROW_BYTES
-        if effect.size_bytes > limits.TURN_BYTES_MAX:
-            raise TypeError(
-                f"the list {kind.name}.{name} has {len(entries)} items, too many to convert in one "
-                "turn: declare it as a list again, and move it into a log of another name in steps"
-            )
     row = Row(Saved(row.state.version, data), logs)
     if not effect.states:
         return row, None

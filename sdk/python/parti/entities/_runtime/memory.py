@@ -8,6 +8,7 @@ from collections.abc import Collection
 
 from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
+from parti.entities._model.values.kept import KEPT
 from parti.entities._runtime.code import NewerStateError, ServedKind
 from parti.entities._runtime.common import Batcher, Common, DatabaseUnavailableError, logger
 from parti.entities._runtime.logs import ENTRY_KIND, Row, check_logs, lists_as_logs
@@ -93,7 +94,7 @@ class Memory:
         state, unknown = (kind.initial(), b"") if row.state is None else kind.restored(*row.state)
         instances.discard(cell)
         cell.state, cell.unknown, cell.is_new = state, unknown, row.state is None
-        cell.in_database = row.state == (kind.version, state)
+        cell.in_database = row.state == (kind.version, kind.saved_form(state))
         cell.saved, cell.logs = row if kind.logs or row.logs else Row(None)
         return conversion
 
@@ -115,6 +116,7 @@ class Memory:
 
     def _sleep(self, cell: Cell) -> None:
         self._not_idle(cell)
+        KEPT.drop(cell)
         del cell.holding.cells[cell.id]
         self._common.counts.awake -= 1
         if cell.instance is not None or cell.tasks:

@@ -24,16 +24,16 @@ def store_from_file(path: str | os.PathLike[str]) -> Store:
         except (OSError, NotTextError) as error:
             raise ValueError(f"cannot read the database's URL from {file}: {error}") from None
 
-    if _split(read())[0] != "postgresql":
+    if split_url(read())[0] != "postgresql":
         return store_at(read())
     from parti.entities.stores.postgres import PostgresStore  # noqa: PLC0415 - an extra
 
-    return PostgresStore(lambda: "://".join(_split(read())))
+    return PostgresStore(lambda: "://".join(split_url(read())))
 
 
 def store_at(url: str | os.PathLike[str]) -> Store:
     """Return the store for `postgresql://...`, `sqlite:///file.db` or the `Path` of such a file."""
-    database, rest = _split(bare(url) if isinstance(url, str) else f"sqlite:///{os.fspath(url)}")
+    database, rest = split_url(bare(url) if isinstance(url, str) else f"sqlite:///{os.fspath(url)}")
     if database == "postgresql":
         from parti.entities.stores.postgres import PostgresStore  # noqa: PLC0415 - an extra
 
@@ -49,7 +49,7 @@ def store_at(url: str | os.PathLike[str]) -> Store:
     raise ValueError("the store's URL must begin with postgresql:// or sqlite:///")
 
 
-def _split(url: str) -> tuple[str, str]:
+def split_url(url: str) -> tuple[str, str]:
     """Return a URL's scheme in its usual spelling, and what follows it."""
     scheme, _, rest = url.partition("://")
     # Drop the driver name from SQLAlchemy's schemes, such as `postgresql+asyncpg`.

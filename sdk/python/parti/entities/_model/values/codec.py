@@ -6,19 +6,21 @@ import contextlib
 import copy
 import functools
 import logging
-from typing import Any, Final
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from msgspec import Raw
 
-from parti.entities._model.values import exact
+from parti.entities._model.values import exact, records, unknown
 from parti.entities._model.values.compare import SCALARS, Comparison, same
-from parti.entities._model.values.conform import Conformer
-from parti.entities._model.values.decoding import Reader
+from parti.entities._model.values.conform import Conformer, MaskedSecretError
+from parti.entities._model.values.decoding import SAVED, Builder, Reader
 from parti.entities._model.values.hints import mentioned
 from parti.entities._model.values.ordinary import check_of
 from parti.entities._model.values.paths import unsendable_part
-from parti.entities._model.values.plain import pack, unpack
+from parti.entities._model.values.plain import pack, to_json, unpack
+from parti.entities._model.values.unions import Unions, names_in
 
 # What encoding or decoding raises for a value that it cannot handle.
 VALUE_ERRORS: Final = (
@@ -40,13 +42,51 @@ def warn_once(text: str) -> None:
     logger.warning(text)
 
 
+class Forms(NamedTuple):
+    """The encodings of one value. `docs/internals/saved-values.md` describes them."""
+
+    plain: bytes
+    exact: bytes = b""  # set only if decoding `plain` would not restore the value
+    members: bytes = b""  # the writer's table of the members of its unions
+
+
 class Codec(Reader):
     """Encodes and decodes one field, parameter or result. `title` names it in error messages."""
 
     def __init__(self, hint: Any, title: str) -> None:
         super().__init__(hint)
         self.title = title
+        self.unions = Unions(hint)
         self._is_ordinary = check_of([hint]) if self.is_native else None
+        classes = {option.cls for _, choices in records.places(hint) for option in choices}
+        hidden = [pair for cls in classes for pair in _hidden_fields(cls)]
+        self._hidden = tuple(f".{name}" for name, _ in hidden)
+        # The plain form lacks a field without which its record cannot be built.
+        self.needs_exact = any(field.required for _, field in hidden)
+        self.has_records = any(records.fields(cls) is not None for cls in classes) or any(
+            hasattr(option.hint, "__required_keys__")
+            for option in records.parts_outside_models(hint)
+        )
+
+    def forms(self, value: Any) -> Forms:
+        """Return the verified encodings of a value that is as annotated."""
+        plain = pack(value)
+        if self.needs_exact or not same(value, self.unpack(plain)):
+            return Forms(plain, self.exact_form(value))
+        return Forms(plain)
+
+    def restore(self, forms: Forms) -> Any:
+        """Return the value that was saved with these encodings, whatever validators do."""
+        if forms.exact:
+            return self.read_exact(forms.exact)
+        if written := self.unions.written(forms.members):
+            return Builder(saved=True, written=written).build(unpack(forms.plain), self.hint)
+        with contextlib.suppress(msgspec.DecodeError):
+            value = self.unpack(forms.plain)
+            if not mentioned(self.hint) or pack(value) == forms.plain:
+                return value
+            return SAVED.build(unpack(forms.plain), self.hint)
+        return self.unpack(forms.plain)
 
     def exact_form(self, value: Any) -> bytes:
         """Return a type-preserving encoding of a value, after checking that it decodes to the
@@ -61,9 +101,9 @@ class Codec(Reader):
             raise TypeError(text)
         return data
 
-    def read_exact(self, data: bytes, *, as_dicts: bool = False) -> Any:
+    def read_exact(self, data: bytes) -> Any:
         """Decode a value from the type-preserving encoding that `exact_form` returned."""
-        return exact.read(unpack(data), mentioned(self.hint), as_dicts=as_dicts)
+        return exact.read(unpack(data), mentioned(self.hint))
 
     def send(self, value: Any, *, checked: bool) -> tuple[bytes, bytes]:
         """Return the plain form of an argument or result, and its exact form if one is needed.
@@ -93,29 +133,88 @@ class Codec(Reader):
         if not checked and type(value) in SCALARS:
             return data, b""
         try:
-            decoded = self.unpack(data)
+            decoded = records.MISSING if self.needs_exact else self.unpack(data)
         except msgspec.DecodeError as error:
             if checked:
                 raise TypeError(f"{self.title} is not as annotated: {error}") from None
             return data, b""
-        if type(value) in SCALARS or same(value, decoded, fields_set=True):
+        is_scalar = type(value) in SCALARS and not self.needs_exact
+        if is_scalar or same(value, decoded, fields_set=True):
             return data, b""
-        with contextlib.suppress(*VALUE_ERRORS):  # `receive` converts what cannot be copied here
-            value = Conformer(may_drop=True).conform(copy.deepcopy(value), self.hint)
         try:
+            value = self._conformed_copy(value)
             return data, b"" if same(value, decoded, fields_set=True) else self.exact_form(value)
         except VALUE_ERRORS as error:
             raise TypeError(f"{self.title} cannot be sent: {error}") from None
 
-    def receive(self, data: bytes | Raw, exact_data: bytes, *, msgpack: bool) -> Any:
-        """Decode what `send` has encoded; raise `msgspec.DecodeError` if it does not fit."""
-        plain = self.unpack(data) if msgpack else self.read(data, msgpack=False)
+    def receive(
+        self, data: bytes | Raw, exact_data: bytes, members: bytes = b"", *, msgpack: bool
+    ) -> Any:
+        """Decode what `send` has encoded; raise `msgspec.DecodeError` if it does not fit.
+
+        `members` is the sender's `unions.table`.
+        """
+        if not msgpack:
+            return self.read_json(data)
+        if not (exact_data or members):
+            return self.unpack(data)
+        try:
+            return self._received(data, exact_data, members)
+        except msgspec.DecodeError:
+            raise
+        except VALUE_ERRORS as error:
+            raise msgspec.ValidationError(f"{type(error).__name__}: {error}") from None
+
+    def unread(
+        self, given: bytes, known: bytes, decode: Callable[[bytes], Any] = unpack
+    ) -> list[str]:
+        """Return the paths of the data that an encoding has, and that this code's own lacks."""
+        paths = [] if given == known else unknown.paths(decode(given), decode(known))
+        return [path for path in paths if not path.endswith(self._hidden)]
+
+    def warn_of_dropped(self, data: bytes | Raw, value: Any, *, msgpack: bool) -> None:
+        """Log a warning if a decoded value lacks an attribute that its encoding has."""
+        with contextlib.suppress(*VALUE_ERRORS):
+            if msgpack:
+                paths = self.unread(bytes(data), pack(value))
+            else:
+                paths = self.unread(bytes(data), to_json(value), msgspec.json.decode)
+            if paths:
+                warn_once(
+                    f"{self.title} has `{paths[0].rpartition('.')[2]:.80}`, which this code does "
+                    "not declare and drops: roll out an attribute before callers send it"
+                )
+
+    def _conformed_copy(self, value: Any) -> Any:
+        try:
+            return Conformer(may_drop=True).conform(copy.deepcopy(value), self.hint)
+        except MaskedSecretError:
+            raise
+        except VALUE_ERRORS:
+            return value  # `receive` converts what cannot be copied here
+
+    def _received(self, data: bytes | Raw, exact_data: bytes, members: bytes) -> Any:
+        if exact_data and self.needs_exact:
+            return Conformer(may_drop=True).conform(self.read_exact(exact_data), self.hint)
+        written = self.unions.written(members)
+        plain = (
+            Builder(written=written).build(unpack(data), self.hint)
+            if written
+            else self.unpack(data)
+        )
         if not exact_data:
             return plain
         try:
-            return Conformer(may_drop=True).conform(self.read_exact(exact_data), self.hint)
+            conformer = Conformer(may_drop=True, keep_classes=bool(members))
+            return conformer.conform(self.read_exact(exact_data), self.hint)
         except exact.UnknownClassError as error:
+            if error.name in names_in(members):
+                raise
             warn_once(f"{self.title} is decoded by its annotation alone, because {error}")
             return plain
-        except VALUE_ERRORS as error:
-            raise msgspec.ValidationError(f"{type(error).__name__}: {error}") from None
+
+
+def _hidden_fields(cls: Any) -> list[tuple[str, records.Field]]:
+    """Return the fields of a record that are read from a plain form, but never written to one."""
+    declared = (records.fields(cls) or {}).items()
+    return [(name, field) for name, field in declared if not records.is_encoded(cls, name)]

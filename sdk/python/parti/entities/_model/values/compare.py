@@ -6,6 +6,7 @@ runs after every turn, so it compares whole columns of values with built-in func
 
 from __future__ import annotations
 
+import contextlib
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable
 from datetime import datetime, time
@@ -13,6 +14,7 @@ from decimal import Decimal
 from itertools import chain
 from operator import attrgetter, is_
 from typing import Any, Final
+from zoneinfo import ZoneInfo
 
 from parti.entities._model.values import records
 from parti.entities._model.values.hints import per_class
@@ -136,8 +138,16 @@ def same(value: object, copy: object, *, fields_set: bool = False) -> bool:
 
 
 def zone_name(moment: datetime | time) -> str | None:
-    """Return the IANA name of the time zone, if it is a `ZoneInfo`."""
-    return getattr(moment.tzinfo, "key", None)
+    """Return the IANA name of a time zone of zoneinfo, dateutil or pytz, if it has one."""
+    zone = moment.tzinfo
+    if zone is None or isinstance(zone, ZoneInfo):
+        return getattr(zone, "key", None)
+    name = getattr(zone, "key", None) or getattr(zone, "zone", None)
+    # Another library's zone comes back as a `ZoneInfo`, unless that would change the offset.
+    with contextlib.suppress(LookupError, TypeError, ValueError, OSError):
+        if name and moment.replace(tzinfo=ZoneInfo(name)).utcoffset() == moment.utcoffset():
+            return str(name)
+    return None
 
 
 def reachable(values: Iterable[Any], *, into_objects: bool = True) -> dict[int, Any]:

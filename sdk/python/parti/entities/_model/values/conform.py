@@ -15,8 +15,8 @@ from typing import Any
 from msgspec import ValidationError
 
 from parti.entities._model.values import records, unknown
-from parti.entities._model.values.compare import is_mutable
-from parti.entities._model.values.decoding import build
+from parti.entities._model.values.compare import is_mutable, reachable
+from parti.entities._model.values.decoding import SAVED, build
 from parti.entities._model.values.hints import (
     ANYTHING,
     Option,
@@ -29,14 +29,21 @@ from parti.entities._model.values.plain import pack, unpack
 from parti.entities._model.values.scalars import as_builtin, base_of, is_numpy
 
 
+class MaskedSecretError(TypeError):
+    """A secret is not as annotated, and its plain form lacks its content."""
+
+
 class Conformer:
     """Converts values to their annotated types, and copies mutable objects that occur twice.
 
     With `to_builtins`, other libraries' scalars and arrays become built-in values, unless the
-    annotation names their class.
+    annotation names their class. With `keep_classes`, a record never becomes one of another class.
     """
 
-    def __init__(self, *, may_drop: bool = False, to_builtins: bool = False) -> None:
+    def __init__(
+        self, *, may_drop: bool = False, to_builtins: bool = False, keep_classes: bool = False
+    ) -> None:
+        self._keep_classes = keep_classes
         self._to_builtins = to_builtins
         self.converted = ""  # describes a conversion whose result is not equal to the original
         self._may_drop = may_drop
@@ -65,14 +72,18 @@ class Conformer:
         plain = unpack(pack(value))
         if isinstance(value, list | tuple | set | frozenset | deque):
             # Convert only the container's type; its items keep their types.
-            result = build(list(value), hint, saved=True)
+            result = SAVED.build(list(value), hint)
         else:
             result = build(plain, hint)
         # Converting to a set may drop duplicate items, which is not an error.
         may_drop = self._may_drop or isinstance(result, set | frozenset)
         if not may_drop and (lost := unknown.paths(plain, unpack(pack(result)))):
             raise ValidationError(f"`{type(result).__name__}` has no place for `{lost[0]}`")
+        is_record = records.fields(type(value)) is not None
+        if self._keep_classes and is_record and records.fields(type(result)) is not None:
+            raise ValidationError(f"it has a `{type(value).__name__}`, which the annotation lacks")
         if result != value:
+            _check_secrets(value, result)
             self.converted = f"{type(value).__name__} to {type(result).__name__}"
         return result
 
@@ -127,6 +138,17 @@ def builtin_for(value: Any, hint: Any) -> Any:
         return value if object in classes or type(value) in classes else value.tolist()
     is_named = any(base_of(cls) and isinstance(value, cls) for cls in classes)
     return value if is_named else as_builtin(value)
+
+
+def _check_secrets(value: Any, converted: Any) -> None:
+    """Raise MaskedSecretError if a conversion has replaced a secret by its mask."""
+    before, after = (
+        [part for part in reachable([one]).values() if hasattr(part, "get_secret_value")]
+        for one in (value, converted)
+    )
+    if lost := [secret for secret in before if secret not in after]:
+        name = type(lost[0]).__name__
+        raise MaskedSecretError(f"converting it to its annotation would mask a {name}")
 
 
 def _matching(value: object, hint: Any) -> Option | None:

@@ -1,11 +1,8 @@
-"""Decoded copies of large states, which spare a turn from decoding what has not changed.
-
-A kept copy is never handed to the application, so it always equals what its bytes decode to.
-"""
+"""Copies decoded values, which spares a turn from decoding what has not changed."""
 
 from __future__ import annotations
 
-from collections import OrderedDict, defaultdict
+from collections import defaultdict
 from collections.abc import Callable
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -24,7 +21,6 @@ from parti.entities._model.values.plain import pack
 
 STATE_BYTES_MIN = 4 << 10  # a smaller state is decoded about as fast as it is copied
 ORDINARY_BYTES_MIN = 32 << 10  # the same for ordinary values, which are decoded faster
-KEPT_BYTES_MAX: Final = 16 << 20  # of the encoded states of one kind
 
 _IMMUTABLE: Final = frozenset({*SCALARS, Decimal, UUID, date, datetime, time, timedelta})
 _all_immutable: Final = _IMMUTABLE.issuperset
@@ -38,36 +34,8 @@ class CannotCopyError(TypeError):
     """A value has a part that only decoding can recreate."""
 
 
-class KeptCopies:
-    """The decoded fields of the most recently used states of one kind."""
-
-    def __init__(self) -> None:
-        self._by_state: OrderedDict[bytes, Values] = OrderedDict()
-        self._size_bytes = 0
-
-    def get(self, state: bytes) -> Values | None:
-        """Return the kept fields of a state. The caller must not change them or pass them on."""
-        values = self._by_state.get(state)
-        if values is not None:
-            self._by_state.move_to_end(state)
-        return values
-
-    def keep(self, state: bytes, values: Values, *, instead_of: bytes = b"") -> None:
-        """Keep the decoded fields of a state, and drop the least recently used ones."""
-        self._drop(instead_of)
-        self._drop(state)
-        self._by_state[state] = values
-        self._size_bytes += len(state)
-        while self._size_bytes > KEPT_BYTES_MAX:
-            self._drop(next(iter(self._by_state)))
-
-    def _drop(self, state: bytes) -> None:
-        if self._by_state.pop(state, None) is not None:
-            self._size_bytes -= len(state)
-
-
-class OrdinaryCopies:
-    """The kept copies of a kind whose states are ordinary, as `ordinary.py` defines it.
+class OrdinaryCopier:
+    """Copies the fields of a kind whose states are ordinary, as `ordinary.py` defines it.
 
     The annotation tells how deep an ordinary value is, so a flat dict or list is copied without a
     look at its items. A field with dataclasses is decoded instead, because that is just as fast.
@@ -78,26 +46,18 @@ class OrdinaryCopies:
         self._names = list(hints)
         self._copiers = {x: _by_annotation(hints[x]) for x in hints if x not in decoded}
         self._rest = Reader(msgspec.defstruct(name, list(decoded.items()))) if decoded else None
-        self._kept = KeptCopies()
-        self.has_containers = any(self._copiers.values())  # without any, nothing is kept
+        self.has_containers = any(self._copiers.values())  # without any, a copy saves nothing
 
-    def get(self, state: bytes) -> Values | None:
-        """Return new values for a state, or None if it has no kept copy."""
-        kept = self._kept.get(state)
-        if kept is None:
-            return None
-        values = self._copied(kept)
+    def copied(self, values: Values) -> Values:
+        """Return a copy of the fields that have no dataclasses."""
+        return {x: copy(values[x]) if copy else values[x] for x, copy in self._copiers.items()}
+
+    def restored(self, kept: Values, state: bytes) -> Values:
+        """Return new values for all fields of a state, from what `copied` has returned for it."""
+        values = self.copied(kept)
         if self._rest is not None:
             values |= msgspec.structs.asdict(self._rest.unpack(state))
         return {name: values[name] for name in self._names}
-
-    def keep(self, state: bytes, values: Values, *, instead_of: bytes = b"") -> None:
-        """Keep a copy of the values of a state. The caller has checked that they are ordinary."""
-        if self.has_containers:
-            self._kept.keep(state, self._copied(values), instead_of=instead_of)
-
-    def _copied(self, values: Values) -> Values:
-        return {x: copy(values[x]) if copy else values[x] for x, copy in self._copiers.items()}
 
 
 def has_records(hint: Any) -> bool:

@@ -1,7 +1,8 @@
 """Decoding of MessagePack and JSON values according to a type annotation.
 
-msgspec does nearly all of it. `build` covers the rest: annotations that msgspec does not support,
-such as `Counter` and unions of dataclasses, and saved records that their validators would change.
+msgspec does nearly all of it. `Builder` covers the rest: annotations that msgspec does not support,
+such as `Counter` and unions of dataclasses, saved records that their validators would change, and
+values whose writer had other members in a union.
 """
 
 from __future__ import annotations
@@ -9,28 +10,35 @@ from __future__ import annotations
 import contextlib
 import functools
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+from enum import Enum
 from typing import Any, Final, get_args
 
 import msgspec
 from msgspec import Raw, ValidationError
 
 from parti.entities._model.values import records
-from parti.entities._model.values.compare import CONTAINERS, SCALARS
+from parti.entities._model.values.compare import CONTAINERS, SCALARS, same
 from parti.entities._model.values.hints import (
     Option,
     cached,
     entry_hints,
     item_hints,
-    members,
     mentioned,
     options,
     per_class,
 )
-from parti.entities._model.values.plain import pack, to_json, unpack
+from parti.entities._model.values.json_values import from_json
+from parti.entities._model.values.plain import RecordKey, has_binary, pack, to_json, unpack
 from parti.entities._model.values.scalars import base_of, is_value_type
+from parti.entities._model.values.unions import Written, maps_among
 
 _SEQUENCES: Final = (list, tuple, set, frozenset, deque)
+# Containers whose items `Builder` converts. It leaves instances of other subclasses as they are.
+_REBUILT: Final = frozenset({*CONTAINERS, Counter, OrderedDict, defaultdict, RecordKey})
+_MISFITS: Final = (ValidationError, TypeError, ValueError)
 
 
 class Reader:
@@ -47,35 +55,180 @@ class Reader:
 
     def read(self, data: bytes | Raw, *, msgpack: bool) -> Any:
         """Decode MessagePack if `msgpack`, else JSON."""
-        if msgpack:
-            return self.unpack(data)
-        if self.is_native:
-            return self._from_json(data)
-        return build(msgspec.json.decode(data), self.hint)
+        return self.unpack(data) if msgpack else self._from_json(data)
+
+    def read_json(self, data: bytes | Raw) -> Any:
+        """Decode JSON that a person or another language wrote, as `json_values.py` describes."""
+        if not self.is_native:
+            return build(from_json(data, self.hint), self.hint)
+        if not self._has_decimals:
+            with contextlib.suppress(ValidationError):
+                return self._from_json(data)
+        return self._from_json(to_json(from_json(data, self.hint)))
 
     @functools.cached_property
     def _from_json(self) -> Callable[[bytes | Raw], Any]:
         """The decoder of JSON. It is built on first use, because many readers never need it."""
         return msgspec.json.Decoder(self.hint, dec_hook=_custom).decode
 
+    @functools.cached_property
+    def _has_decimals(self) -> bool:
+        return any(x.cls is Decimal for _, choices in records.places(self.hint) for x in choices)
 
-def build(raw: Any, hint: Any, *, saved: bool = False) -> Any:
-    """Convert built-in values to the annotated type; raise ValidationError if they do not fit.
 
-    With `saved`, the fields of records keep their values even if validators would change them.
-    """
-    unchanged = _unchanged_types(hint)
-    if unchanged is None or type(raw) in unchanged:
-        return raw
-    if _is_native(hint) and not (saved and type(raw) not in SCALARS):
-        return _convert(raw, hint)
-    choices, failures = options(hint), []
-    for option in sorted(choices, key=lambda x: _distance(raw, x)) if choices[1:] else choices:
+@dataclass(frozen=True, slots=True)
+class Builder:
+    """Converts built-in values to annotated types; raises ValidationError if they do not fit."""
+
+    saved: bool = False  # the fields of records keep their values, whatever validators do
+    written: Written | None = None  # the writer's members of unions, where they are others
+    edited: bool = False  # `upgrade` may have changed the maps that `written` describes
+    ambiguous: list[list[str]] | None = None  # collects the names of members that fit one map
+
+    def build(self, raw: Any, hint: Any, place: str = "") -> Any:
+        """Return the value of an annotation, at a place as `unions.py` defines it."""
+        unchanged = _unchanged_types(hint)
+        if unchanged is None or type(raw) in unchanged:
+            return raw
+        by_parts = (self.saved or self.written) and type(raw) not in SCALARS
+        if _is_native(hint) and not by_parts:
+            return _convert(raw, hint)
+        failures = []
+        for option in self._choices(raw, options(hint), place):
+            try:
+                return self.build_as(raw, option, place)
+            except _MISFITS as error:
+                failures.append(str(error))
+        raise ValidationError("; ".join(dict.fromkeys(failures)))
+
+    def build_as(self, raw: Any, option: Option, place: str = "") -> Any:
+        """Return the value of one member of an annotation."""
+        cls = option.cls
+        if isinstance(raw, cls) and type(raw) not in SCALARS and type(raw) not in _REBUILT:
+            return raw  # an entity's `upgrade` may return objects that are already constructed
+        if records.fields(cls) is not None:
+            return self._record(raw, option)
+        if issubclass(cls, Mapping) and isinstance(raw, dict):
+            return self._mapping(raw, option, place)
+        if isinstance(raw, _SEQUENCES) and _is_sequence(cls):
+            return self._sequence(raw, option, place)
+        if issubclass(cls, Enum) and not _is_native(option.hint):
+            return _enum_member(cls, raw)
+        if cls in (Counter, OrderedDict, defaultdict, deque) or not _is_native(option.hint):
+            raise ValidationError(f"Expected `{cls.__name__}`, got `{type(raw).__name__}`")
+        return _convert(raw, option.hint)
+
+    def field(self, cls: type, raw: Any, hint: Any, place: str = "") -> Any:
+        """Return the value of a record's field, without the record's validators."""
+        if records.is_model(cls) and all(records.fields(one) is None for one in mentioned(hint)):
+            from pydantic import TypeAdapter  # noqa: PLC0415 - optional, and loaded if models exist
+
+            return TypeAdapter(hint).validate_python(raw)
+        return self.build(raw, hint, place)
+
+    def _choices(self, raw: Any, choices: Sequence[Option], place: str) -> Sequence[Option]:
+        """Return the members of a union in the order in which to try them."""
+        if len(choices) > 1:
+            choices = sorted(choices, key=lambda option: _distance(raw, option))
+        if not isinstance(raw, dict):
+            return choices
+        if self.ambiguous is not None and len(fitting := _fitting(raw, choices)) > 1:
+            self.ambiguous.append(fitting)
+        if self.written is None or (self.edited and not self.written.describes(raw, place)):
+            return choices
+        meant = self.written.choices(raw, place, choices)
+        if self.edited:
+            meant = [option for option in meant if _reads_all(raw, option)]
+        return meant or choices
+
+    def _mapping(self, raw: dict[Any, Any], option: Option, place: str) -> Any:
+        key_hint, hint, named = entry_hints(option)
+        if missing := set(getattr(option.hint, "__required_keys__", ())) - raw.keys():
+            if not _is_native(option.hint):
+                raise ValidationError(f"Object missing required field `{min(missing)}`")
+            _convert(raw, option.hint)  # only msgspec sees `NotRequired` in postponed annotations
+        entries = {
+            self._key(key, key_hint, place): self.build(value, named.get(key, hint), place)
+            for key, value in raw.items()
+        }
+        if isinstance(raw, defaultdict) and issubclass(defaultdict, option.cls):
+            return defaultdict(raw.default_factory, entries)
+        if option.cls is defaultdict:
+            factory = options(hint)[0].cls
+            return defaultdict(factory if factory in (*SCALARS, *CONTAINERS) else None, entries)
+        cls = type(raw) if isinstance(raw, option.cls) else option.cls
+        return cls(entries) if cls in (Counter, OrderedDict) else entries
+
+    def _key(self, key: Any, hint: Any, place: str) -> Any:
+        """Decode a mapping's key. JSON stores even numeric keys as strings."""
         try:
-            return _build_as(raw, option, saved=saved)
-        except (ValidationError, TypeError, ValueError) as error:
-            failures.append(str(error))
-    raise ValidationError("; ".join(dict.fromkeys(failures)))
+            return self.build(key, hint, place)
+        except ValidationError:
+            if not isinstance(key, str):
+                raise
+            return msgspec.convert(key, hint, strict=False)
+
+    def _sequence(self, raw: Any, option: Option, place: str) -> Any:
+        cls, hints = option.cls, item_hints(option)
+        fixed = cls is tuple and option.args and Ellipsis not in option.args
+        if fixed and len(raw) != len(option.args):
+            raise ValidationError(f"Expected {len(option.args)} items, got {len(raw)}")
+        items = [self.build(item, hint, place) for item, hint in zip(raw, hints, strict=False)]
+        if hasattr(cls, "_fields"):
+            return cls(*items)
+        if isinstance(raw, deque) and issubclass(deque, cls):
+            return deque(items, raw.maxlen)
+        if issubclass(cls, _SEQUENCES):
+            return cls(items)
+        return items if issubclass(list, cls) else set(items)
+
+    def _record(self, raw: Any, option: Option) -> Any:
+        cls, declared, given = option.cls, records.fields(option.cls) or {}, {}
+        hints = records.field_hints(option)
+        if isinstance(raw, dict):
+            keys = {name: x.key if x.key in raw else name for name, x in declared.items()}
+            given = {name: raw[key] for name, key in keys.items() if key in raw}
+        # Only this class can decode these fields: msgspec and pydantic would guess their members.
+        own = [name for name, x in declared.items() if self._decides(x.key, hints[name])]
+        if records.is_model(cls):
+            record = _model(cls, raw, given)
+            parts = {"root": raw} if cls.__pydantic_root_model__ else given
+            for name in (name for name in own if name in parts):
+                value = self.build(parts[name], hints[name], declared[name].key)
+                if not same(value, getattr(record, name)):
+                    records.assign(record, name, value)
+        elif _is_native(option.hint) and _is_plain(raw) and not (own and given):
+            record = _convert(raw, option.hint)
+        elif isinstance(raw, dict):
+            values = {x: self.build(item, hints[x], declared[x].key) for x, item in given.items()}
+            record = records.create(cls, values)
+            if not isinstance(record, msgspec.Struct):
+                records.run_post_init(record)
+        else:
+            raise ValidationError(f"Expected `{cls.__name__}`, got `{type(raw).__name__}`")
+        if self.saved and given:
+            self._restore(record, given, hints)
+        return record
+
+    def _decides(self, place: str, hint: Any) -> bool:
+        if self.ambiguous is not None:
+            return any(len(maps_among(choices)) > 1 for _, choices in records.places(hint))
+        return self.written is not None and self.written.affects(place, hint)
+
+    def _restore(self, record: Any, saved: dict[str, Any], hints: dict[str, Any]) -> None:
+        """Undo what validators and `__post_init__` did to fields that have a saved value."""
+        declared, encoded = records.fields(type(record)) or {}, unpack(pack(record))
+        for name, raw in saved.items():
+            key = declared[name].key
+            if isinstance(encoded, dict) and encoded.get(key, records.MISSING) != raw:
+                # If the saved value does not fit the field's annotation, a validator has migrated
+                # it, so keep the validator's result.
+                with contextlib.suppress(*_MISFITS):
+                    records.assign(record, name, self.field(type(record), raw, hints[name], key))
+
+
+build: Final = Builder().build
+SAVED: Final = Builder(saved=True)
 
 
 @cached
@@ -91,6 +244,9 @@ def _unchanged_types(hint: Any) -> frozenset[type] | None:
 
 @cached
 def _is_native(hint: Any) -> bool:
+    """Return whether msgspec can decode an annotation."""
+    if any(option.marked for option in records.parts_outside_models(hint)):
+        return False
     try:
         msgspec.msgpack.Decoder(hint, dec_hook=_custom)
     except TypeError:
@@ -105,10 +261,10 @@ def _convert(raw: Any, hint: Any) -> Any:
 def _custom(hint: Any, raw: Any) -> Any:
     """Decode a type that msgspec does not know. msgspec rejects a result of another type."""
     if hasattr(hint, "model_validate_json"):
-        return hint.model_validate_json(to_json(raw))
+        return _validated(hint, raw)
     option = options(hint)[0]
     if option.cls in (Counter, OrderedDict, defaultdict, deque):
-        return _build_as(raw, option, saved=False)
+        return Builder().build_as(raw, option)
     if (base := base_of(option.cls)) in SCALARS:
         return base.__new__(option.cls, _convert(raw, base))
     if type(raw) is str and is_value_type(option.cls):
@@ -128,90 +284,33 @@ def _keys(cls: Any) -> frozenset[str]:
     return frozenset(field.key for field in (records.fields(cls) or {}).values())
 
 
-@cached
-def _field_hints(option: Option) -> dict[str, Any]:
-    hints = {name: field.hint for name, field in (records.fields(option.cls) or {}).items()}
-    return hints if records.is_model(option.cls) else hints | members(option.hint)
+def _reads_all(raw: dict[Any, Any], option: Option) -> bool:
+    return records.fields(option.cls) is None or raw.keys() <= _keys(option.cls)
 
 
-def _build_as(raw: Any, option: Option, *, saved: bool) -> Any:
-    cls = option.cls
-    if isinstance(raw, cls) and type(raw) not in SCALARS and type(raw) not in CONTAINERS:
-        # The value needs no decoding: an entity's `upgrade` may return already constructed objects.
-        return raw
-    if records.fields(cls) is not None:
-        return _record(raw, option, saved=saved)
-    if issubclass(cls, Mapping) and isinstance(raw, dict):
-        return _mapping(raw, option, saved=saved)
-    if isinstance(raw, _SEQUENCES) and _is_sequence(cls):
-        return _sequence(raw, option, saved=saved)
-    if cls in (Counter, OrderedDict, defaultdict, deque) or not _is_native(option.hint):
-        raise ValidationError(f"Expected `{cls.__name__}`, got `{type(raw).__name__}`")
-    return _convert(raw, option.hint)
+def _fitting(raw: dict[Any, Any], choices: Sequence[Option]) -> list[str]:
+    """Return the names of the records in a union that have all keys of a map and accept it."""
+    names = []
+    for option in choices:
+        if records.fields(option.cls) is not None and _reads_all(raw, option):
+            with contextlib.suppress(*_MISFITS):
+                names.append(type(SAVED.build_as(raw, option)).__name__)
+    return names
+
+
+def _enum_member(cls: Any, raw: Any) -> Any:
+    """Return the member of an enum whose values are not all texts or all integers."""
+    number = Decimal(repr(raw)) if type(raw) is float else raw  # JSON may give a decimal so
+    for member in cls:
+        encoded = unpack(pack(member)), msgspec.json.decode(to_json(member))
+        if member.value in (raw, number) or raw in encoded:
+            return member
+    raise ValidationError(f"`{cls.__name__}` has no member with the value {raw!r:.80}")
 
 
 def _is_sequence(cls: Any) -> bool:
     abstract = cls.__module__ == "collections.abc" and issubclass(cls, Collection)
     return issubclass(cls, _SEQUENCES) or (abstract and not issubclass(cls, Mapping))
-
-
-def _mapping(raw: dict[Any, Any], option: Option, *, saved: bool) -> Any:
-    key_hint, hint, named = entry_hints(option)
-    if missing := set(getattr(option.hint, "__required_keys__", ())) - raw.keys():
-        if not _is_native(option.hint):
-            raise ValidationError(f"Object missing required field `{min(missing)}`")
-        _convert(raw, option.hint)  # only msgspec sees `NotRequired` in postponed annotations
-    entries = {
-        _key(key, key_hint): build(value, named.get(key, hint), saved=saved)
-        for key, value in raw.items()
-    }
-    if option.cls is defaultdict:
-        factory = options(hint)[0].cls
-        return defaultdict(factory if factory in (*SCALARS, *CONTAINERS) else None, entries)
-    return option.cls(entries) if option.cls in (Counter, OrderedDict) else entries
-
-
-def _key(key: Any, hint: Any) -> Any:
-    """Decode a mapping's key to its annotated type. JSON stores even numeric keys as strings."""
-    try:
-        return build(key, hint)
-    except ValidationError:
-        return msgspec.convert(key, hint, strict=False)
-
-
-def _sequence(raw: Any, option: Option, *, saved: bool) -> Any:
-    cls, hints = option.cls, item_hints(option)
-    fixed = cls is tuple and option.args and Ellipsis not in option.args
-    if fixed and len(raw) != len(option.args):
-        raise ValidationError(f"Expected {len(option.args)} items, got {len(raw)}")
-    items = [build(item, hint, saved=saved) for item, hint in zip(raw, hints, strict=False)]
-    if hasattr(cls, "_fields"):
-        return cls(*items)
-    if issubclass(cls, _SEQUENCES):
-        return cls(items)
-    return items if issubclass(list, cls) else set(items)
-
-
-def _record(raw: Any, option: Option, *, saved: bool) -> Any:
-    cls, declared = option.cls, records.fields(option.cls) or {}
-    hints, given = _field_hints(option), {}
-    if isinstance(raw, dict):
-        keys = {name: x.key if x.key in raw else name for name, x in declared.items()}
-        given = {name: raw[key] for name, key in keys.items() if key in raw}
-    if records.is_model(cls):
-        record = _model(cls, raw, given)
-    elif _is_native(option.hint) and _is_plain(raw):
-        record = _convert(raw, option.hint)
-    elif isinstance(raw, dict):
-        values = {name: build(value, hints[name], saved=saved) for name, value in given.items()}
-        record = records.create(cls, values)
-        if not isinstance(record, msgspec.Struct):
-            records.run_post_init(record)
-    else:
-        raise ValidationError(f"Expected `{cls.__name__}`, got `{type(raw).__name__}`")
-    if saved and given:
-        _restore(record, given, hints)
-    return record
 
 
 def _is_plain(raw: Any) -> bool:
@@ -223,27 +322,18 @@ def _is_plain(raw: Any) -> bool:
 
 def _model(cls: Any, raw: Any, given: dict[str, Any]) -> Any:
     if _is_plain(raw) and not any(isinstance(x, bytes) for x in given.values()):
-        return cls.model_validate_json(to_json(raw))
+        return _validated(cls, raw)
     record = cls.model_validate(raw)
     for name in raw.keys() & cls.__private_attributes__.keys():
         records.assign(record, name, raw[name])
     return record
 
 
-def _restore(record: Any, saved: dict[str, Any], hints: dict[str, Any]) -> None:
-    """Undo what validators and `__post_init__` did to fields that have a saved value."""
-    declared, encoded = records.fields(type(record)) or {}, unpack(pack(record))
-    for name, raw in saved.items():
-        if isinstance(encoded, dict) and encoded.get(declared[name].key, records.MISSING) != raw:
-            # If the saved value does not fit the field's annotation, a validator has migrated it,
-            # so keep the validator's result.
-            with contextlib.suppress(ValidationError, TypeError, ValueError):
-                records.assign(record, name, _field(type(record), raw, hints[name]))
-
-
-def _field(cls: type, raw: Any, hint: Any) -> Any:
-    if records.is_model(cls) and all(records.fields(one) is None for one in mentioned(hint)):
-        from pydantic import TypeAdapter  # noqa: PLC0415 - optional, and loaded if models exist
-
-        return TypeAdapter(hint).validate_python(raw)
-    return build(raw, hint, saved=True)
+def _validated(cls: Any, raw: Any) -> Any:
+    """Return a pydantic model from its plain form, which is its JSON except for binary bytes."""
+    try:
+        return cls.model_validate_json(to_json(raw))
+    except ValueError:
+        if not has_binary(raw):
+            raise
+        return cls.model_validate(raw, strict=False)

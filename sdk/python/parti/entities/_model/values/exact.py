@@ -10,6 +10,7 @@ Scalars and lists represent themselves. Every other value is a map with these ke
     x  a time zone, a `maxlen`, the default of a `defaultdict`, or a record's undeclared attributes
     h  true if the record's `__post_init__` has to recreate attributes that cannot be saved
     s  the fields of a pydantic model that were set explicitly
+    p  the keys of a record that hold a plain form, because the writer did not know their fields
 
 Reading never imports a module, and creates only records, enums, containers and a few value types.
 """
@@ -35,8 +36,9 @@ import msgspec
 
 from parti.entities._model.values import records
 from parti.entities._model.values.compare import CONTAINERS, SCALARS, is_mutable, same, zone_name
+from parti.entities._model.values.decoding import SAVED
 from parti.entities._model.values.hints import mentioned
-from parti.entities._model.values.plain import pack, unpack
+from parti.entities._model.values.plain import RecordKey, hashable, pack, unpack
 from parti.entities._model.values.scalars import as_builtin, base_of, is_value_type
 
 Scope = tuple[type, ...]  # the classes that the annotation of the enclosing field names
@@ -50,6 +52,11 @@ _FACTORIES: Final = {x.__name__: x for x in (*SCALARS, *CONTAINERS, Counter, Dec
 
 class UnknownClassError(TypeError):
     """A value names a class that this process has not loaded."""
+
+    def __init__(self, module: str, qualname: str) -> None:
+        text = "import it in every process, or name it in the annotation"
+        super().__init__(f"the class {module}.{qualname} is not known: {text}")
+        self.name = qualname.rpartition(".")[2]
 
 
 class Writer:
@@ -98,7 +105,7 @@ class Writer:
     def _container(self, value: Any, scope: Scope) -> dict[str, Any]:
         tag = next(tag for tag, base in _CONTAINERS.items() if isinstance(value, base))
         node: dict[str, Any] = {"t": tag}
-        if type(value) is not _CONTAINERS[tag]:
+        if type(value) not in (_CONTAINERS[tag], RecordKey):
             node["c"] = _name(type(value), scope)
         if not isinstance(value, dict):
             node["v"] = [self.write(item, scope) for item in value]
@@ -146,23 +153,37 @@ class Writer:
         return node
 
 
-def read(node: Any, scope: Scope, *, as_dicts: bool = False) -> Any:
-    """Rebuild a value from the tree that `Writer.write` returned. With `as_dicts`, instances of the
-    annotated class become dicts.
-    """
-    inner = functools.partial(read, scope=scope, as_dicts=as_dicts)
+def read(node: Any, scope: Scope) -> Any:
+    """Rebuild a value from the tree that `Writer.write` returned."""
     if isinstance(node, list):
-        return [*map(inner, node)]
+        return [read(item, scope) for item in node]
     if not isinstance(node, dict):
         return node
+    if node["t"] in _CONTAINERS:
+        return _read_container(node, scope, functools.partial(read, scope=scope))
+    return _read_record(node, scope) if node["t"] == "record" else _read_leaf(node, scope)
+
+
+def read_for_upgrade(node: Any, scope: Scope) -> Any:
+    """Like `read`, but return a record as a dict and an enum as its value if its class is the only
+    annotated one. The same happens to any value whose class is gone or no longer fits.
+    """
+    inner = functools.partial(read_for_upgrade, scope=scope)
+    if isinstance(node, list):
+        return [*map(inner, node)]
+    if not isinstance(node, dict) or ("c" not in node and node["t"] not in _CONTAINERS):
+        return read(node, scope)
     tag, content = node["t"], node["v"]
+    with contextlib.suppress(TypeError, ValueError, msgspec.ValidationError):
+        if tag in _CONTAINERS:
+            return _read_container(node, scope, inner)
+        if not (tag in {"record", "enum"} and node["c"][2]):
+            return read(node, scope)
     if tag in _CONTAINERS:
-        return _read_container(node, scope, inner)
-    if as_dicts and tag in {"record", "enum"} and node["c"][2]:
-        if tag == "enum":
-            return inner(content)
+        return _read_container({x: node[x] for x in node if x != "c"}, scope, inner)
+    if tag == "record":
         return {name: inner(item) for name, item in (content | node.get("x", {})).items()}
-    return _read_record(node, scope) if tag == "record" else _read_leaf(node, scope)
+    return inner(content)
 
 
 def _read_leaf(node: dict[str, Any], scope: Scope) -> Any:
@@ -189,16 +210,17 @@ def _read_leaf(node: dict[str, Any], scope: Scope) -> Any:
 def _read_container(node: dict[str, Any], scope: Scope, inner: Callable[[Any], Any]) -> Any:
     base, content = _CONTAINERS[node["t"]], node["v"]
     cls = _find(node["c"], scope, lambda cls: issubclass(cls, base)) if "c" in node else base
+    items = [] if issubclass(base, dict) else inner(content)
+    if base in (set, frozenset):
+        items = map(hashable, items)
     if base in (tuple, frozenset):
-        return (
-            cls(*inner(content)) if hasattr(cls, "_fields") else base.__new__(cls, inner(content))
-        )
+        return cls(*items) if hasattr(cls, "_fields") else base.__new__(cls, items)
     value = base.__new__(cls)
     if not issubclass(base, dict):
-        base.__init__(value, inner(content), *([node["x"]] if base is deque else []))
+        base.__init__(value, items, *([node["x"]] if base is deque else []))
         return value
     for key, item in content.items() if isinstance(content, dict) else content:
-        base.__setitem__(value, inner(key), inner(item))
+        base.__setitem__(value, hashable(inner(key)), inner(item))
     if isinstance(factory := node.get("x"), str):
         value.default_factory = _FACTORIES[factory]
     elif factory:
@@ -208,20 +230,14 @@ def _read_container(node: dict[str, Any], scope: Scope, inner: Callable[[Any], A
 
 def _read_record(node: dict[str, Any], scope: Scope) -> Any:
     cls = _record_class(node, scope)
-    declared = records.fields(cls) or {}
-
-    def read_fields() -> dict[str, Any]:
-        known = (name for name in node["v"] if name in declared)
-        return {x: read(node["v"][x], mentioned(declared[x].hint) or scope) for x in known}
-
-    record = records.create(cls, read_fields())
+    record = records.create(cls, _read_fields(node, cls, scope))
     extras = {name: read(item, scope) for name, item in node.get("x", {}).items()}
     private = cls.__private_attributes__.keys() if records.is_model(cls) else set()
     hooked = node.get("h") or private - extras.keys() - records.attributes(record).keys()
     if (hooked and issubclass(cls, scope)) or isinstance(record, msgspec.Struct):
         if not isinstance(record, msgspec.Struct):
             records.run_post_init(record)
-        for name, value in read_fields().items():
+        for name, value in _read_fields(node, cls, scope).items():
             if not same(value, getattr(record, name)):
                 records.assign(record, name, value)
     for name, value in extras.items():
@@ -230,6 +246,17 @@ def _read_record(node: dict[str, Any], scope: Scope) -> Any:
     if "s" in node and records.is_model(cls):
         records.assign(record, "__pydantic_fields_set__", set(node["s"]) & _settable(record))
     return record
+
+
+def _read_fields(node: dict[str, Any], cls: type, scope: Scope) -> dict[str, Any]:
+    values, content = {}, node["v"]
+    for name, field in (records.fields(cls) or {}).items():
+        inner = mentioned(field.hint) or scope
+        if field.key in node.get("p", ()) and field.key in content:
+            values[name] = SAVED.field(cls, read(content[field.key], inner), field.hint)
+        elif name in content:
+            values[name] = read(content[name], inner)
+    return values
 
 
 def _record_class(node: dict[str, Any], scope: Scope) -> Any:
@@ -290,8 +317,7 @@ def _find(name: list[Any], scope: Scope, accepts: Callable[[Any], bool]) -> Any:
     if isinstance(loaded, type) and accepts(loaded):
         named.append(loaded)
     if not named:
-        text = "import it in every process, or name it in the annotation"
-        raise UnknownClassError(f"the class {module}.{qualname} is not known: {text}")
+        raise UnknownClassError(module, qualname)
     return next((cls for cls in named if cls.__module__ == module), named[0])
 
 

@@ -3,16 +3,32 @@
 from __future__ import annotations
 
 import functools
+import ipaddress
 import types
 import typing
 from collections.abc import Callable, Iterable
+from datetime import date, datetime
 from itertools import chain, repeat
 from typing import Any, Final, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
+
+import msgspec
 
 T = TypeVar("T")
 
 _CACHED_MAX: Final = 16_384
 _WRAPPERS: Final = (typing.Annotated, typing.Final, typing.Required, typing.NotRequired)
+# Classes of pydantic that have no instances, with the types of their values. A value that was in
+# the future when it was saved must still load, so that is not checked.
+_MARKERS: Final[dict[str, Any]] = {
+    "AwareDatetime": typing.Annotated[datetime, msgspec.Meta(tz=True)],
+    "NaiveDatetime": typing.Annotated[datetime, msgspec.Meta(tz=False)],
+    **dict.fromkeys(("PastDatetime", "FutureDatetime"), datetime),
+    **dict.fromkeys(("PastDate", "FutureDate"), date),
+    "EmailStr": str,
+    "IPvAnyAddress": ipaddress.IPv4Address | ipaddress.IPv6Address,
+    "IPvAnyInterface": ipaddress.IPv4Interface | ipaddress.IPv6Interface,
+    "IPvAnyNetwork": ipaddress.IPv4Network | ipaddress.IPv6Network,
+}
 
 
 class Option(NamedTuple):
@@ -21,6 +37,7 @@ class Option(NamedTuple):
     cls: Any  # `object` if every value is accepted
     args: tuple[Any, ...]
     hint: Any
+    marked: bool = False  # the annotation names one of pydantic's markers instead of this type
 
 
 ANYTHING: Final = Option(object, (), Any)
@@ -54,7 +71,7 @@ def options(hint: Any) -> tuple[Option, ...]:
         return tuple(chain.from_iterable(map(options, args)))
     if origin in _WRAPPERS:
         inner = options(args[0])
-        constrained = origin is typing.Annotated and len(inner) == 1
+        constrained = origin is typing.Annotated and len(inner) == 1 and not inner[0].marked
         return (inner[0]._replace(hint=hint),) if constrained else inner
     if origin is typing.Literal:
         return tuple(Option(cls, (), hint) for cls in dict.fromkeys(map(type, args)))
@@ -62,9 +79,16 @@ def options(hint: Any) -> tuple[Option, ...]:
     if not isinstance(cls, type):  # a NewType, an alias of the `type` statement, or a TypeVar
         target = getattr(cls, "__supertype__", None) or getattr(cls, "__value__", None)
         return options(target) if target else (ANYTHING,)
+    if (meant := stands_for(cls)) is not None:
+        return tuple(option._replace(marked=True) for option in options(meant))
     if cls in (Any, object) or getattr(cls, "_is_protocol", False):
         return (ANYTHING,)
     return (Option(dict if hasattr(cls, "__required_keys__") else cls, args, hint),)
+
+
+def stands_for(cls: type) -> Any:
+    """Return the annotation that a marker class of pydantic stands for, or None."""
+    return _MARKERS.get(cls.__name__) if cls.__module__.startswith("pydantic.") else None
 
 
 @cached

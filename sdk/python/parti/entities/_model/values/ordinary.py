@@ -94,6 +94,8 @@ def _check(hint: Any, depth: int) -> Check:
 def _is_bare(hint: Any) -> bool:
     """Return whether an annotation consists of classes only, without `Annotated` or `Literal`."""
     parts = [option.hint for option in options(hint)]
+    if any(option.marked for option in options(hint)):
+        return False
     wrapped = any(hasattr(one, "__metadata__") for one in (*parts, hint, *get_args(hint)))
     return not wrapped and all(x is None or isinstance(get_origin(x) or x, type) for x in parts)
 

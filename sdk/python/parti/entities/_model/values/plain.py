@@ -6,6 +6,7 @@ from collections import deque
 from typing import Any, Final
 
 import msgspec
+from msgspec import Raw
 
 from parti.entities._model.values.scalars import as_builtin, is_numpy, is_value_type
 
@@ -18,12 +19,64 @@ def to_builtin(value: Any) -> Any:
         return list(value)
     if (builtin := as_builtin(value)) is not value:
         return builtin
-    if is_value_type(type(value)) and not hasattr(value, "get_secret_value"):  # its text is masked
-        return str(value)
+    if is_value_type(type(value)):
+        return str(value)  # of a secret, this is a mask; its exact form has the content
     remedy = ": annotate it as a list, or call `tolist`" if is_numpy(value) and value.ndim else ""
     raise TypeError(f"a value of type {type(value).__name__} cannot be sent or saved{remedy}")
 
 
-pack: Final = msgspec.msgpack.Encoder(enc_hook=to_builtin).encode
-unpack: Final = msgspec.msgpack.Decoder().decode
+def to_packable(value: Any) -> Any:
+    """Like `to_builtin`, but also for a model with bytes that are not text, which JSON lacks."""
+    try:
+        return to_builtin(value)
+    except ValueError:
+        if not hasattr(value, "model_dump"):
+            raise
+        dumped = value.model_dump(by_alias=True, round_trip=True)
+        if not has_binary(dumped):
+            raise
+        return msgspec.to_builtins(dumped, builtin_types=[bytes], enc_hook=to_builtin)
+
+
+def has_binary(value: Any) -> bool:
+    """Return whether built-in containers hold bytes at any depth."""
+    if isinstance(value, dict):
+        return any(map(has_binary, (*value, *value.values())))
+    if isinstance(value, list | tuple | set | frozenset | deque):
+        return any(map(has_binary, value))
+    return isinstance(value, bytes)
+
+
+class RecordKey(dict[Any, Any]):
+    """A record that is a dict's key or a set's item, decoded without its class."""
+
+    __hash__ = object.__hash__  # type: ignore[assignment]
+
+
+def hashable(key: Any) -> Any:
+    """Return a value that was decoded without its annotation in a form that can be a key."""
+    if type(key) in (list, tuple):
+        return tuple(map(hashable, key))
+    return RecordKey(key) if type(key) is dict else key
+
+
+def unpack(data: bytes | Raw) -> Any:
+    """Decode MessagePack to built-in values; raise `msgspec.DecodeError`."""
+    try:
+        return _unpack(data)
+    except msgspec.DecodeError:  # msgspec cannot use a map as a key
+        parts = _parts(data)
+    if isinstance(parts, list):
+        return [*map(unpack, parts)]
+    return {key.value: unpack(item) for key, item in parts.items()}
+
+
+class _Key:
+    def __init__(self, _hint: Any, value: Any) -> None:
+        self.value = hashable(value)
+
+
+_unpack: Final = msgspec.msgpack.Decoder().decode
+_parts: Final = msgspec.msgpack.Decoder(list[Raw] | dict[_Key, Raw], dec_hook=_Key).decode
+pack: Final = msgspec.msgpack.Encoder(enc_hook=to_packable).encode
 to_json: Final = msgspec.json.Encoder(enc_hook=to_builtin).encode

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from parti.entities._model.values.hints import members, per_class
+from parti.entities._model.values.hints import Option, cached, members, options, per_class
 
 MISSING: Final[Any] = object()
 EXTRA: Final = "__pydantic_extra__"
@@ -20,6 +20,7 @@ class Field(NamedTuple):
 
     hint: Any
     key: str  # the field's name in encoded data
+    required: bool  # it has no default
 
 
 @per_class
@@ -32,17 +33,50 @@ def is_model(cls: type) -> bool:
 def fields(cls: Any) -> dict[str, Field] | None:
     """Return the declared fields of a record class, or None for any other class."""
     if is_model(cls):
-        declared = cls.model_fields.items()
-        return {name: Field(x.annotation, x.serialization_alias or name) for name, x in declared}
+        return {
+            name: Field(x.annotation, x.serialization_alias or name, x.is_required())
+            for name, x in cls.model_fields.items()
+        }
     if issubclass(cls, msgspec.Struct):
-        keys = dict(zip(cls.__struct_fields__, cls.__struct_encode_fields__, strict=True))
+        found = _struct_fields(cls)
     elif dataclasses.is_dataclass(cls):
-        keys = {one.name: one.name for one in dataclasses.fields(cls)}
+        absent = dataclasses.MISSING
+        declared = dataclasses.fields(cls)
+        found = [(x.name, x.name, x.default is x.default_factory is absent) for x in declared]
     elif hasattr(cls, "__attrs_attrs__"):
-        keys = {one.name: one.name for one in cls.__attrs_attrs__}
+        found = [(x.name, x.name, _is_nothing(x.default)) for x in cls.__attrs_attrs__]
     else:
         return None
-    return {name: Field(members(cls).get(name, Any), key) for name, key in keys.items()}
+    return {name: Field(members(cls).get(name, Any), key, needed) for name, key, needed in found}
+
+
+@cached
+def field_hints(option: Option) -> dict[str, Any]:
+    """Return the annotations of a record's fields, with a generic class's arguments filled in."""
+    hints = {name: field.hint for name, field in (fields(option.cls) or {}).items()}
+    return hints if is_model(option.cls) else hints | members(option.hint)
+
+
+@cached
+def places(hint: Any) -> list[tuple[str, tuple[Option, ...]]]:
+    """Return the types that each part of an annotation accepts, also within records.
+
+    Each comes with the key of the field that encloses it, or with "" outside of records.
+    """
+    return _places(hint, into_models=True)
+
+
+@cached
+def parts_outside_models(hint: Any) -> list[Option]:
+    """Return all types in an annotation, except for those that pydantic decodes in its models."""
+    return [option for _, choices in _places(hint, into_models=False) for option in choices]
+
+
+def is_encoded(cls: Any, name: str) -> bool:
+    """Return whether a field is part of its record's plain form."""
+    if is_model(cls):
+        return not cls.model_fields[name].exclude
+    return not (name.startswith("_") and hasattr(cls, "__attrs_attrs__"))
 
 
 @per_class
@@ -125,6 +159,37 @@ def run_post_init(record: Any) -> None:
             getattr(record, name)()
 
 
+def _places(hint: Any, *, into_models: bool) -> list[tuple[str, tuple[Option, ...]]]:
+    found, pending = [], [("", hint)]
+    seen: dict[tuple[str, int], Any] = {}  # keeps each annotation, so that its id is not reused
+    for place, part in pending:
+        found.append((place, options(part)))
+        for option in options(part):
+            declared = fields(option.cls)
+            if (name := (place if declared is None else "", id(option.hint))) in seen:
+                continue
+            seen[name] = option.hint
+            if declared is None:
+                named = members(option.hint) if issubclass(option.cls, dict | tuple) else {}
+                inner = (*option.args, *named.values())
+                pending += ((place, one) for one in inner if one is not Ellipsis)
+            elif into_models or not is_model(option.cls):
+                pending += ((x.key, field_hints(option)[name]) for name, x in declared.items())
+    return found
+
+
+def _struct_fields(cls: Any) -> list[tuple[str, str, bool]]:
+    names, defaults = cls.__struct_fields__, cls.__struct_defaults__
+    padded = [msgspec.NODEFAULT] * (len(names) - len(defaults)) + [*defaults]
+    found = zip(names, cls.__struct_encode_fields__, padded, strict=True)
+    return [(name, key, default is msgspec.NODEFAULT) for name, key, default in found]
+
+
+def _is_nothing(default: object) -> bool:
+    """Return whether the default of a field of attrs is its marker for none."""
+    return type(default).__name__ == "_Nothing"
+
+
 def _is_scalar(value: object) -> bool:
     return value is None or isinstance(value, int | float | str | bytes)
 
@@ -142,7 +207,7 @@ def _default(cls: Any, name: str, values: dict[str, Any]) -> Any:
             return field.default
     else:
         default = next(one.default for one in cls.__attrs_attrs__ if one.name == name)
-        if type(default).__name__ != "_Nothing":
+        if not _is_nothing(default):
             return default.factory() if hasattr(default, "factory") else default
     raise TypeError(f"{cls.__name__}.{name} has neither a saved value nor a default")
 

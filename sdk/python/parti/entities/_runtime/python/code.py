@@ -14,9 +14,10 @@ from parti.entities._model.answers import EntityError, answer, error_answer
 from parti.entities._model.entity import Entity, Surroundings, new_entity
 from parti.entities._model.kinds import Kind, kind_for
 from parti.entities._model.methods import Method
+from parti.entities._model.unknown_fields import UnknownFields
 from parti.entities._model.values.codec import warn_once
 from parti.entities._runtime.code import RefusedError, Target
-from parti.entities._runtime.common import logger
+from parti.entities._runtime.common import EntityCounts, logger
 from parti.entities._runtime.python import indexes, instances
 from parti.entities._runtime.python.generator_turns import pass_chunks
 from parti.entities._runtime.python.time_limit import within
@@ -28,11 +29,16 @@ class PythonCode:
     """The `Code` of the classes that an `EntityWorker` was given."""
 
     def __init__(
-        self, classes: tuple[type[Entity], ...], surroundings: Surroundings, timeout_s: float
+        self,
+        classes: tuple[type[Entity], ...],
+        surroundings: Surroundings,
+        timeout_s: float,
+        counts: EntityCounts,
     ) -> None:
         self.kinds = _by_name(classes)
         self._surroundings = surroundings
         self._timeout_s = timeout_s
+        self._counts = counts
         self._large: set[Kind] = set()
 
     async def turn(self, effect: Effect, target: Target, turn: Turn, *, msgpack: bool) -> bytes:
@@ -44,13 +50,20 @@ class PythonCode:
         instances.unlock(cell, entity)
         ACTIVITY.set(turn)
         try:
+            unknown = None
+            if cell.unknown:
+                unknown = UnknownFields(kind.state, vars(entity), cell.state, cell.unknown)
             work = getattr(entity, method.name)(*arguments[0], **arguments[1])
             if method.streams:
                 work = pass_chunks(work, method, turn, msgpack=msgpack)
             result = await within(self._timeout_s, work, method.title)
-            state = kind.state_of(entity, cell.state)
+            state = kind.state_of(entity, cell)
             reply = b"" if method.streams else method.answer(result, msgpack=msgpack)
-            self._record_state(effect, kind, state, turn.blank)
+            if unknown is None or turn.blank is not None:  # `delete_state` deletes that data, too
+                self._record_state(effect, kind, state, None, deleted=state == turn.blank)
+            else:
+                self._record_state(effect, kind, state, unknown.saved_form(vars(entity), state))
+                self._counts.dropped_fields += unknown.dropped
         except BaseException as error:
             instances.roll_back(cell, kind, entity)
             if isinstance(error, asyncio.CancelledError) and not _is_cancelling(turn.task):
@@ -81,7 +94,7 @@ class PythonCode:
         live = cell.instance
         private = {} if live is None else instances.private_attributes(live)
         entity = new_entity(kind, cell.id[1], self._surroundings)
-        vars(entity).update(kind.state.decode(state), **private)
+        vars(entity).update(kind.state.decode(state, cell), **private)
         instances.unlock(cell, entity)
         ACTIVITY.set(call)
         try:
@@ -95,7 +108,7 @@ class PythonCode:
         finally:
             call.running = False
             instances.lock(entity)
-        changed = kind.state.changed(kind.values_of(entity), state)
+        changed = kind.state.changed(kind.values_of(entity), state, cell)
         if changed or (private and instances.discard_if_changed(cell)):
             raise _changed_state(method)
         if len(vars(entity)) > len(kind.fields):
@@ -139,11 +152,11 @@ class PythonCode:
             state = await anext(states)
             live = cell.instance
             private = {} if live is None else instances.private_attributes(live)
-            vars(entity).update(kind.state.decode(state), **private)
+            vars(entity).update(kind.state.decode(state, cell), **private)
             instances.unlock(cell, entity)
 
         def check() -> None:
-            if kind.state.changed(kind.values_of(entity), state):
+            if kind.state.changed(kind.values_of(entity), state, cell):
                 raise _changed_state(method)
 
         async def changes() -> AsyncGenerator[None, None]:
@@ -169,23 +182,24 @@ class PythonCode:
             call.running = False
             instances.lock(entity)
 
-    def _record_state(self, effect: Effect, kind: Kind, state: bytes, blank: bytes | None) -> None:
-        cell, deleted = effect.cell, state == blank
-        unknown = cell.unknown if blank is None else b""  # `delete_state` deletes that data, too
+    def _record_state(
+        self,
+        effect: Effect,
+        kind: Kind,
+        state: bytes,
+        with_unknown: tuple[bytes, bytes] | None,
+        *,
+        deleted: bool = False,
+    ) -> None:
+        cell, (data, unknown) = effect.cell, with_unknown or (b"", b"")
         if deleted:
             effect.states[cell.id] = None
         elif state != cell.state or unknown != cell.unknown or not cell.in_database:
-            data = state
-            if unknown:
-                data, unknown = kind.state.with_unknown(state, cell.state, unknown)
+            data = data or kind.saved_form(state)
             effect.states[cell.id] = Saved(kind.version, data)
             effect.size_bytes += len(data)
-        cell.state, cell.unknown, cell.in_database, cell.is_new = (
-            state,
-            unknown,
-            not deleted,
-            deleted,
-        )
+        cell.state, cell.unknown = state, unknown
+        cell.in_database, cell.is_new = not deleted, deleted
         if len(state) > limits.STATE_BYTES_WARNING and kind not in self._large:
             self._large.add(kind)
             logger.warning("%s %r has %d bytes, which each turn encodes", *cell.id, len(state))

@@ -28,7 +28,7 @@ def acquire(cell: Cell, kind: Kind, surroundings: Surroundings) -> Any:
     if kind.has_init:
         _initialize(cell, kind, entity)
     else:
-        vars(entity).update(kind.state.decode(cell.state))
+        vars(entity).update(kind.state.decode(cell.state, cell))
     return entity
 
 
@@ -44,7 +44,7 @@ def roll_back(cell: Cell, kind: Kind, entity: Any) -> None:
     for name in [name for name in attributes if name not in kind.fields and name[0] != "_"]:
         del attributes[name]
     keep(cell, kind, entity)
-    if cell.instance is not None and not kind.state.matches(attributes, cell.state):
+    if cell.instance is not None and not kind.state.matches(attributes, cell.state, cell):
         discard(cell)
 
 
@@ -53,7 +53,7 @@ def discard_if_changed(cell: Cell) -> bool:
     entity = cell.instance
     if entity is None or is_writable(entity):
         return False
-    if not kind_for(type(entity)).state.changed(vars(entity), cell.state):
+    if not kind_for(type(entity)).state.changed(vars(entity), cell.state, cell):
         return False
     logger.error(
         "a field of %s %r was changed outside a turn, and the change is undone: "
@@ -106,7 +106,7 @@ def refers_to_removed(kind: Kind, entity: object, removed: Iterable[Any]) -> boo
 
 
 def _initialize(cell: Cell, kind: Kind, entity: Any) -> None:
-    values = kind.state.decode(kind.initial() if cell.is_new else cell.state)
+    values = kind.state.decode(kind.initial() if cell.is_new else cell.state, cell)
     vars(entity).update(values)
     unlock(cell, entity)
     try:
@@ -128,7 +128,7 @@ def _restore_saved_fields(cell: Cell, kind: Kind, entity: Any, given: dict[str, 
     would otherwise reset them.
     """
     attributes = vars(entity)
-    for name, saved in kind.state.decode(cell.state).items():
+    for name, saved in kind.state.decode(cell.state, cell).items():
         changed = attributes[name]
         if same(changed, saved):
             continue

@@ -17,7 +17,7 @@ from typing import Any
 from parti._serving.handler import GiveBack
 from parti._values import end_of
 from parti.entities import _limits as limits
-from parti.entities._model.answers import answer, as_asked, split_chunks
+from parti.entities._model.answers import answer, as_asked, joined_size, split_chunks
 from parti.entities._runtime.admission import BusyError, acquire_turn
 from parti.entities._runtime.common import logger
 from parti.entities._runtime.memory import Memory
@@ -38,7 +38,7 @@ class Run:
 
     def add(self, chunk: bytes) -> None:
         """Pass a chunk to the readers; raise ValueError if the receipt could not keep it."""
-        self._size_bytes += len(chunk)
+        self._size_bytes += joined_size(chunk, is_first=not self.chunks)
         if self._size_bytes > limits.CHUNKS_BYTES_MAX:
             raise ValueError(f"the chunks of a turn exceed {limits.CHUNKS_BYTES_MAX} bytes")
         self.chunks.append(chunk)

@@ -1,0 +1,74 @@
+"""Carries the saved data that this code does not read through one turn."""
+
+from __future__ import annotations
+
+from operator import is_
+
+from parti.entities._model import saved_fields
+from parti.entities._model.state import StateCodec, Values
+from parti.entities._model.values.codec import Forms, warn_once
+from parti.entities._model.values.located import objects_in
+from parti.entities._model.values.owners import Owners
+from parti.entities._model.values.unions import names_in
+
+
+class UnknownFields:
+    """Notes an entity's unknown data when a turn begins, and adds it to the turn's new state."""
+
+    def __init__(self, codec: StateCodec, values: Values, state: bytes, unknown: bytes) -> None:
+        """`values` were decoded from `state`, and `unknown` is what `Loader.load` returned."""
+        self._codec = codec
+        self._before = saved_fields.split(state, codec.name)
+        self._stored = saved_fields.split(unknown, codec.name)
+        nested = [name for name in self._stored if name in codec.codecs]
+        self._owners = Owners(values[name] for name in codec.codecs if nested)
+        self._objects = {name: [*objects_in(values[name])] for name in nested}
+        self._unowned = set()  # fields with unknown data outside of records and dicts
+        for name in nested:
+            self._owners.note(values[name], stored := self._stored[name])
+            noted = self._owners.into_plain(values[name], self._before[name].plain)
+            if codec.codecs[name].unread(stored.plain, noted):
+                self._unowned.add(name)
+        self.dropped = False  # the turn has lost unknown data, perhaps by mistake
+
+    def saved_form(self, values: Values, state: bytes) -> tuple[bytes, bytes]:
+        """Return the bytes to save for the turn's state, and the unknown data for the next turn."""
+        codecs = self._codec.codecs
+        forms = saved_fields.split(state, self._codec.name)
+        kept = {name: one for name, one in self._stored.items() if name not in codecs}
+        if self._objects:
+            for cls in self._owners.follow_copies(values[name] for name in codecs):
+                self._warn(f"a {cls.__name__}", "and made a new one", "change or copy the object")
+            for name in codecs:
+                if found := self._with_unknown(name, values[name], forms[name]):
+                    kept[name] = found
+        own = {x: one._replace(members=codecs[x].unions.table) for x, one in forms.items()}
+        return saved_fields.joined(own | kept), saved_fields.joined(kept) if kept else b""
+
+    def _with_unknown(self, name: str, value: object, forms: Forms) -> Forms | None:
+        """Return the forms of a field with its unknown data, or None if it has none."""
+        is_same = name in self._objects and forms == self._before[name]
+        if is_same and all(map(is_, objects_in(value), self._objects[name])):
+            return self._stored[name]
+        if name in self._unowned:
+            self._warn(f"a part of {name}", "by changing it", "declare them")
+        if not (owners := self._owners.among(value)):
+            return None
+        codec, tables = self._codec.codecs[name], [one.members for one in self._stored.values()]
+        plain = self._owners.into_plain(value, forms.plain)
+        # With its unknown fields, a member of a union may look like another, so name its class.
+        members = codec.unions.names.union(*map(names_in, tables))
+        if forms.exact or any(
+            type(x).__name__ in members or self._owners.has_exact(x) for x in owners
+        ):
+            return Forms(
+                plain, self._owners.into_exact(value, forms.exact or codec.exact_form(value))
+            )
+        return Forms(plain, members=codec.unions.extended(tables))
+
+    def _warn(self, what: str, how: str, remedy: str) -> None:
+        self.dropped = True
+        warn_once(
+            f"a turn of {self._codec.name} dropped {what} with saved fields that this code does "
+            f"not read, {how}: to keep such fields, {remedy}"
+        )

@@ -1,0 +1,174 @@
+"""The table of a union's members, with which other code reads a plain form as the same classes.
+
+A plain form has no class names. Its writer has verified that it gets the value back if it takes,
+for each map, the member with the nearest field names. A reader with other classes repeats that
+choice with the writer's table, and then takes its own class of the chosen name.
+
+A table maps each *place*, the key of the enclosing record's field, to the members in the order of
+the annotation. The annotated value itself has the place "".
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Iterable, Sequence
+from typing import Any, Final, Literal, get_args, get_origin
+
+import msgspec
+from xxhash import xxh3_64_intdigest
+
+from parti.entities._model.values import records
+from parti.entities._model.values.compare import reachable
+from parti.entities._model.values.hints import Option
+from parti.entities._model.values.plain import pack
+
+# A class's name and its encoded field names; a dict has none. A shortened table has only a hash of
+# the name for a member that its value does not use, and ends with a digest of the complete list.
+Member = tuple[str, list[str] | None] | int
+Table = dict[str, list[Member]]
+
+_read_table: Final = msgspec.msgpack.Decoder(Table).decode
+_TABLES_CACHED_MAX: Final = 256
+
+
+class UnknownMemberError(LookupError):
+    """A value was saved as a member that the reader's annotation lacks."""
+
+
+class Unions:
+    """The unions of one annotation. `table` is empty if a tag or the type tells all apart."""
+
+    def __init__(self, hint: Any) -> None:
+        self._members: dict[str, list[tuple[str, list[str] | None]]] = {}
+        self._untagged: dict[str, None] = {}
+        for place, choices in records.places(hint):
+            maps, listed = maps_among(choices), self._members.setdefault(place, [])
+            listed += (member for member in map(_member, maps) if member not in listed)
+            if _need_table([option.cls for option in maps]):
+                self._untagged[place] = None
+        self._table: Table = {place: [*self._members[place]] for place in self._untagged}
+        self.table = pack(self._table) if self._table else b""
+        self.names = frozenset(x for place in self._untagged for x, _ in self._members[place])
+        self.written = functools.lru_cache(_TABLES_CACHED_MAX)(self._written)
+
+    def shortened(self, value: Any) -> bytes:
+        """Return the table without the field names of the members that a value does not use."""
+        used = {type(part).__name__ for part in reachable([value]).values()} | {"dict"}
+        table: Table = {}
+        for place in self._untagged:
+            members = self._members[place]
+            if any(name in used for name, _ in members):
+                table[place] = [x if x[0] in used else _hash(x[0]) for x in members]
+                table[place].append(_digest(members))
+        return pack(table) if table else b""
+
+    def extended(self, others: Iterable[bytes]) -> bytes:
+        """Return the table, with other tables' places that lie in fields unknown to this code."""
+        tables = (_read_table(other) for other in others if other)
+        more = {x: found for table in tables for x, found in table.items()}
+        more = {place: found for place, found in more.items() if place not in self._members}
+        return pack(self._table | more) if more else self.table
+
+    def _written(self, table: bytes) -> Written | None:
+        """Return the places of a saved table whose members are not this code's, if any."""
+        saved = _read_table(table) if table else {}
+        own = {place: self._members[place] for place in saved if self._members.get(place)}
+        changed = {x: saved[x] for x, members in own.items() if not _alike(saved[x], members)}
+        names = {place: {name for name, _ in own[place]} for place in changed}
+        return Written(changed, names) if changed else None
+
+
+class Written:
+    """The members that a value's writer had, at the places where the reader has others."""
+
+    def __init__(self, table: Table, own_names: dict[str, set[str]]) -> None:
+        self._table = table
+        self._own_names = own_names
+
+    def affects(self, place: str, hint: Any) -> bool:
+        """Return whether a value of this annotation, at this place, has one of these places."""
+        return any((inner or place) in self._table for inner, _ in records.places(hint))
+
+    def describes(self, raw: dict[Any, Any], place: str) -> bool:
+        """Return whether a map has exactly the keys of one of the writer's records."""
+        return any(raw.keys() == {*(keys or ())} for _, keys in self._candidates(raw, place))
+
+    def choices(self, raw: dict[Any, Any], place: str, own: Sequence[Option]) -> list[Option]:
+        """Return the reader's classes that the writer can have meant by a map, in its order.
+
+        The result is empty if the table says nothing about the map.
+        """
+        found: list[Option] = []
+        for name, keys in self._candidates(raw, place):
+            if named := [option for option in maps_among(own) if _member(option)[0] == name]:
+                found += named
+                if keys is not None and not _has_required(raw, named[0].cls):
+                    break  # it fails because the class has changed, so no later member is meant
+            elif not found and name not in self._own_names[place]:
+                return self._renamed(name, place, own)
+        return found
+
+    def _candidates(self, raw: dict[Any, Any], place: str) -> list[tuple[str, list[str] | None]]:
+        members = [x for x in self._table.get(place, ()) if not isinstance(x, int)]
+        exact = [x for x in members if x[1] is None or raw.keys() == {*x[1]}]
+        return exact or sorted(members, key=lambda x: len(raw.keys() ^ (x[1] or ())))
+
+    def _renamed(self, name: str, place: str, own: Sequence[Option]) -> list[Option]:
+        """Return the classes that the writer lacked, one of which may be the renamed member."""
+        had = {x if isinstance(x, int) else _hash(x[0]) for x in self._table[place]}
+        if new := [x for x in maps_among(own) if _hash(_member(x)[0]) not in had]:
+            return new
+        raise UnknownMemberError(f"it has a `{name}`, which the annotation lacks")
+
+
+def names_in(table: bytes) -> set[str]:
+    """Return the names of the members that an encoded table describes."""
+    members = (x for found in (_read_table(table) if table else {}).values() for x in found)
+    return {member[0] for member in members if not isinstance(member, int)}
+
+
+def maps_among(choices: Iterable[Option]) -> list[Option]:
+    """Return the members of a union whose plain form is a map: records and dicts."""
+    return [x for x in choices if records.fields(x.cls) is not None or issubclass(x.cls, dict)]
+
+
+def _member(option: Option) -> tuple[str, list[str] | None]:
+    declared = records.fields(option.cls)
+    if declared is None:
+        return "dict", None
+    return option.cls.__name__, [field.key for field in declared.values()]
+
+
+def _hash(name: str) -> int:
+    """Return two bytes for a name. A collision only makes the reader refuse a renamed member."""
+    return xxh3_64_intdigest(name.encode()) & 0xFFFF
+
+
+def _digest(members: list[tuple[str, list[str] | None]]) -> int:
+    return xxh3_64_intdigest(pack(members))
+
+
+def _alike(saved: list[Member], own: list[tuple[str, list[str] | None]]) -> bool:
+    return saved == own or saved[-1] == _digest(own)
+
+
+def _has_required(raw: dict[Any, Any], cls: type) -> bool:
+    declared = (records.fields(cls) or {}).items()
+    return all(x.key in raw or name in raw for name, x in declared if x.required)
+
+
+def _need_table(classes: list[Any]) -> bool:
+    """Return whether only their field names tell the maps of several classes apart."""
+    if len(classes) < 2 or all(records.fields(cls) is None for cls in classes):
+        return False
+    configs = (getattr(cls, "__struct_config__", None) for cls in classes)
+    if all(config is not None and config.tag is not None for config in configs):
+        return False
+    first, *others = map(_literals, classes)
+    shared = (key for key in first if all(key in other for other in others))
+    return not any(any(first[key].isdisjoint(other[key]) for other in others) for key in shared)
+
+
+def _literals(cls: type) -> dict[str, set[Any]]:
+    declared = (records.fields(cls) or {}).values()
+    return {x.key: {*get_args(x.hint)} for x in declared if get_origin(x.hint) is Literal}

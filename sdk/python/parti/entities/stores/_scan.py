@@ -1,0 +1,130 @@
+"""Reads the rows of a database in pages, without a right to write and without changing it.
+
+The stores cannot do that, because they create their tables and insist on a primary. Each page is a
+transaction of its own, so a long scan holds no snapshot that would slow the workers' commits.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from parti.entities.stores._interface import Due, Saved
+from parti.entities.stores._urls import split_url
+from parti_common.text.user_input import bare
+
+PAGE_ROWS: Final = 200
+_QUERY_S_MAX: Final = 60.0
+_NEXT_KIND: Final = "SELECT min(kind) FROM parti_entity WHERE kind > $1"
+_STATES: Final = f"""
+SELECT key, version, data FROM parti_entity WHERE kind = $1 AND key > $2 {{}}
+ORDER BY key LIMIT {PAGE_ROWS}
+"""  # noqa: S608 - a constant
+_DUE: Final = f"""
+SELECT kind, key, name, at_ms, call, bucket, hash_high, hash_low FROM parti_due
+WHERE (kind, key, name) > ($1, $2, $3) ORDER BY kind, key, name LIMIT {PAGE_ROWS}
+"""  # noqa: S608 - a constant
+
+
+class Scan(ABC):
+    """The rows of one database."""
+
+    async def kinds(self) -> AsyncIterator[str]:
+        """Yield the names of all kinds that have saved state."""
+        name = ""
+        while name := (await self._fetch(_NEXT_KIND, name))[0][0]:
+            yield name
+
+    async def states(
+        self, kind: str, after: str = "", before: str = ""
+    ) -> AsyncIterator[tuple[str, Saved]]:
+        """Yield the keys and states of a kind, in order; with bounds, only those between them."""
+        query, more = (
+            (_STATES.format("AND key < $3"), [before]) if before else (_STATES.format(""), [])
+        )
+        while True:
+            rows = await self._fetch(query, kind, after, *more)
+            for key, version, data in rows:
+                yield key, Saved(version, data)
+            if len(rows) < PAGE_ROWS:
+                return
+            after = rows[-1][0]
+
+    async def due(self) -> AsyncIterator[Due]:
+        """Yield all reminders and tells."""
+        after = ("", "", "")
+        while rows := [Due(*row) for row in await self._fetch(_DUE, *after)]:
+            for row in rows:
+                yield row
+            after = rows[-1][:3]
+
+    @abstractmethod
+    async def aclose(self) -> None:
+        """Close the connection."""
+
+    @abstractmethod
+    async def _fetch(self, query: str, *values: object) -> Sequence[Any]: ...
+
+
+async def open_scan(url: str) -> Scan:
+    """Connect to the database at `postgresql://...` or `sqlite:///file.db`."""
+    database, rest = split_url(bare(url))
+    if database == "sqlite":
+        return _Sqlite(rest.removeprefix("/"))
+    if database != "postgresql":
+        raise ValueError("the store's URL must begin with postgresql:// or sqlite:///")
+    from parti.entities.stores._postgres_session import Session  # noqa: PLC0415 - an extra
+    from parti.entities.stores._postgres_url import parse_url  # noqa: PLC0415
+
+    target = parse_url(f"postgresql://{rest}", {})
+    *others, last = target.urls
+    for one in others:
+        try:
+            return _Postgres((await Session.connect(one, target)).connection, target.search_path)
+        except OSError:
+            continue  # any host will do, also a standby
+    return _Postgres((await Session.connect(last, target)).connection, target.search_path)
+
+
+class _Sqlite(Scan):
+    def __init__(self, path: str) -> None:
+        import sqlite3  # noqa: PLC0415 - optional
+
+        file = Path(path).expanduser().absolute()
+        if not file.is_file():
+            raise FileNotFoundError(f"there is no database at {file}")
+        self._database = sqlite3.connect(f"{file.as_uri()}?mode=ro", uri=True)
+
+    async def aclose(self) -> None:
+        self._database.close()
+
+    async def _fetch(self, query: str, *values: object) -> Sequence[Any]:
+        return self._database.execute(re.sub(r"\$\d", "?", query), values).fetchall()
+
+
+class _Postgres(Scan):
+    def __init__(self, connection: Any, search_path: str | None) -> None:
+        self._connection = connection
+        self._search_path = search_path
+
+    async def aclose(self) -> None:
+        self._connection.terminate()
+        await asyncio.sleep(0)  # the socket closes in the next loop iteration
+
+    async def _fetch(self, query: str, *values: object) -> Sequence[Any]:
+        connection = self._connection
+        async with asyncio.timeout(_QUERY_S_MAX):
+            # Without statistics, as after a restore, the planner would sort for each page.
+            await connection.execute(
+                "BEGIN READ ONLY; SET LOCAL enable_sort = off; SET LOCAL jit = off"
+            )
+            if self._search_path is not None:
+                setting = "SELECT set_config('search_path', $1, true)"
+                await connection.execute(setting, self._search_path)
+            rows: Sequence[Any] = await connection.fetch(query, *values)
+            await connection.execute("ROLLBACK")
+            return rows

@@ -1,0 +1,283 @@
+"""A change of an application's classes keeps every saved value with its own object and class."""
+
+import dataclasses
+import functools
+import warnings
+from collections import deque
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, make_dataclass
+from datetime import UTC, datetime
+from decimal import Decimal
+from typing import Any, TypedDict
+
+import msgspec
+import pydantic
+import pytest
+
+import parti
+from parti.entities._model.kinds import kind_for
+from parti.entities.testing import Sandbox
+from tests.parti.entities import evolution
+from tests.parti.entities.test_values import edited, kind_of, loaded, pack, saved, unpack
+
+SEEDS = 100
+
+
+async def test_generated_releases_keep_the_rules():
+    results = await evolution.run(0, SEEDS)
+    broken = [(case.seed, verdict) for case, verdict, allowed in results if not allowed]
+    assert not broken, "replay with: python -m tests.parti.entities.evolution SEED SEED+1"
+    assert {verdict for _, verdict, _ in results} == {"right", "lost", "refused"}
+
+
+def record(name, *fields):
+    """Return a dataclass with `cents`, and with these text fields; `note=` has a default."""
+    declared = [(x[:-1], str, "") if x.endswith("=") else (x, str) for x in fields]
+    return make_dataclass(name, [("cents", int), *declared])
+
+
+def model(name, /, **fields):
+    return pydantic.create_model(name, **fields)
+
+
+In, Out, Back = record("In"), record("Out", "note"), record("Back", "why")
+NotedIn = record("In", "note=")
+
+
+def ledger(event):
+    class Ledger(parti.Entity):
+        seen: list[str] = []
+
+        async def book(self, entry):
+            self.seen.append(type(entry).__name__)
+            return entry
+
+        async def later(self, entry):
+            self.remind(Ledger.book, entry, after=60)
+
+        async def each(self, entry):
+            yield entry
+            yield entry
+
+        async def booked(self) -> list[str]:
+            return self.seen
+
+        book.__annotations__ = {"entry": event, "return": event}
+        later.__annotations__ = {"entry": event}
+        each.__annotations__ = {"entry": event, "return": AsyncIterator[event]}
+
+    return Ledger
+
+
+async def test_a_member_keeps_its_class_in_arguments_reminders_results_and_chunks():
+    old, new = ledger(In | Out), ledger(NotedIn | Out)
+    async with Sandbox(old) as box:
+        await box.entity(old, "k").later(Out(1, "rent"))
+        assert await box.entity(new, "k").book(Out(1, "rent")) == Out(1, "rent")
+        for _ in range(2):  # the repeat gets the remembered chunks
+            chunks = box.entity(new, "k", call_id="1").each(Out(1, "rent"))
+            assert [chunk async for chunk in chunks] == [Out(1, "rent")] * 2
+        await box.restart(new)
+        await box.advance(60)
+        await box.entity(old, "k").book(Out(1, "rent"))
+        assert await box.entity(new, "k").booked() == ["Out"] * 3
+
+
+async def test_an_argument_of_a_member_that_the_worker_lacks_is_refused():
+    async with Sandbox(ledger(In | Out)) as box:
+        with pytest.raises(parti.NotExecuted, match="`Back`"):
+            await box.entity(ledger(In | Out | Back), "k").book(Back(1, "broken"))
+
+
+async def test_an_attribute_that_an_argument_loses_is_logged(caplog):
+    async with Sandbox(ledger(In)) as box:
+        await box.entity(ledger(In), "k").book(In(1))
+        assert "drops" not in caplog.text
+        await box.entity(ledger(NotedIn), "k").book(NotedIn(1, "rent"))
+    assert "the argument entry of Ledger.book has `note`" in caplog.text
+
+
+def test_a_member_is_not_taken_for_its_twin_after_it_gained_a_required_field():
+    twin = record("Twin")
+    with pytest.raises(TypeError, match="account"):
+        loaded(record("In", "account") | twin, saved(In | twin, In(1)))
+
+
+def test_each_place_has_its_own_order_of_members():
+    def pair(first):
+        return make_dataclass("Pair", [("left", first | twin), ("right", twin | first)])
+
+    twin = record("Twin")
+    found = loaded(pair(NotedIn), saved(old := pair(In), old(In(1), twin(2))))
+    assert (found.left, found.right) == (NotedIn(1), twin(2))
+
+
+def test_a_renamed_member_is_read_and_a_removed_one_is_refused():
+    data, renamed = saved(list[In | Out], [In(1), Out(2, "rent")]), record("Paid", "note")
+    assert loaded(list[NotedIn | renamed], data) == [NotedIn(1), renamed(2, "rent")]
+    with pytest.raises(TypeError, match="`Out`"):
+        loaded(list[NotedIn], data)
+
+
+@dataclass
+class Exact:
+    cents: Any
+
+
+def test_a_class_that_exists_but_has_left_the_annotation_is_refused():
+    with pytest.raises(TypeError, match="`Exact`"):
+        loaded(In, saved(In | Exact, Exact(1)))
+
+
+def test_a_table_is_ignored_after_an_older_release_has_changed_its_field():
+    data = unpack(saved(In | Back, Back(1, "broken"))) | {"value": {"cents": 1, "why": "new"}}
+    assert loaded(reader := record("In", "why="), pack(data)) == reader(1, "new")
+
+
+def upgraded(hint, data, upgrade):
+    body = {"__annotations__": {"value": hint}, "value": None, "version": 2}
+    body["upgrade"] = classmethod(lambda _cls, raw, _version: upgrade(raw))
+    kind = kind_for(type("Box", (parti.Entity,), body))
+    return kind.state.decode(kind.restored(1, data)[0])["value"]
+
+
+def test_upgrade_keeps_the_classes_and_bounds_of_what_it_edits():
+    def doubled(raw):
+        raw["value"][0]["cents"] *= 2
+        return raw
+
+    data = saved(list[In | Out], [Out(1, "rent")])
+    assert upgraded(list[NotedIn | Out], data, doubled) == [Out(2, "rent")]
+    found = upgraded(deque[In], saved(deque[In], deque([In(1)], 3)), doubled)
+    assert (found, found.maxlen) == (deque([In(2)]), 3)
+
+
+def test_upgrade_gets_a_class_that_is_gone_as_a_dict_and_has_to_convert_it():
+    data = saved(In | (gone := record("Gone")), gone(1))
+    assert upgraded(In | Out, data, lambda raw: {"value": Out(**raw["value"], note="")}).cents == 1
+    with pytest.raises(TypeError, match="Gone"):
+        upgraded(In | Out, data, lambda raw: raw)
+
+
+async def test_a_load_needs_no_write_and_a_list_keeps_its_classes_as_a_log(store):
+    class Old(parti.Entity, name="Book"):
+        events: list[In | Out] = []
+
+        async def add(self, count: int) -> None:
+            self.events += [Out(1, "rent") for _ in range(count)]
+
+    class New(parti.Entity, name="Book"):
+        events: parti.Log[NotedIn | Out]
+
+        async def read(self) -> list[NotedIn | Out]:
+            return await self.events.read(0)
+
+    async with Sandbox(Old, store=store) as box:
+        await box.entity(Old, "k").add(1)
+        await box.restart()
+        writes, commit = [], store.commit
+        store.commit = lambda some: writes.extend(some) or commit(some)
+        await box.entity(Old, "k").add(0)
+        assert writes
+        assert not any(write.states for write in writes)
+        await box.restart(New)
+        assert await box.entity(New, "k").read() == [Out(1, "rent")]
+
+
+async def test_an_argument_with_equal_texts_inherits_nothing_and_the_loss_is_counted():
+    def desk(cls):
+        class Desk(parti.Entity):
+            order: Any = None
+
+            async def put(self, order):
+                self.order, before = order, self.order
+                return before
+
+            put.__annotations__ = {"order": cls, "return": cls | None}
+            __annotations__["order"] = cls | None
+
+        return Desk
+
+    # pydantic's parser gives equal short texts the same identity.
+    old = model("Order", status=(str, "open"), shop=str)
+    new = model("Order", status=(str, "open"), shop=str, paid=(bool, False))
+    async with Sandbox(desk(new)) as box:
+        await box.entity(desk(new), "k").put(new(shop="north", paid=True))
+        await box.restart(desk(old))
+        await box.entity(desk(old), "k").put(old(shop="north"))
+        assert box.worker.entity_counts.dropped_fields == 1
+        await box.restart(desk(new))
+        assert not (await box.entity(desk(new), "k").put(new(shop=""))).paid
+
+
+def test_a_copy_with_values_of_two_objects_inherits_from_neither():
+    old, new = record("Line", "name", "shop"), record("Line", "name", "shop", "note=")
+
+    def mix(lines):
+        lines[0] = dataclasses.replace(lines[1], shop=lines[0].shop)
+
+    data = saved(list[new], [new(1, "ann", "north", "a"), new(2, "bob", "south", "b")])
+    assert [x.note for x in loaded(list[new], edited(list[old], data, mix))] == ["", "b"]
+
+
+def test_the_unknown_keys_of_a_typed_dict_follow_it_and_its_copies():
+    old = TypedDict("Row", {"name": str})  # noqa: UP013 - two classes of one name
+
+    def change(rows):
+        rows[:] = [{"name": "ann"}, {**rows[1]}, rows[0]]
+
+    rows = [{"name": "ann", "age": 1}, {"name": "bob", "age": 2}]
+    data = edited(list[old], pack({"value": rows}), change)
+    assert unpack(data)["value"] == [{"name": "ann"}, *reversed(rows)]
+
+
+def test_unknown_fields_follow_their_objects_beneath_a_serializer_that_sorts():
+    def shelf(item):
+        class Shelf(pydantic.BaseModel):
+            items: list[item]
+
+            @pydantic.field_serializer("items")
+            def by_name(self, items):
+                return sorted(items, key=lambda one: one.name)
+
+        return Shelf
+
+    old, new = model("Item", name=str), model("Item", name=str, note=(str, ""))
+    data = saved(cls := shelf(new), cls(items=[new(name=x, note=x.upper()) for x in "abc"]))
+    data = edited(shelf(old), data, lambda value: setattr(value.items[0], "name", "z"))
+    assert [x["note"] for x in unpack(data)["value"]["items"]] == ["B", "C", "A"]
+
+
+def test_a_plain_unknown_field_in_an_exact_form_gets_its_type_without_validators(caplog):
+    fee = pydantic.field_validator("fee")(lambda value: value + 1)
+    old = model("Item", extra=(Any, None))
+    new = model("Item", extra=(Any, None), fee=(Decimal, 0), at=datetime, __validators__={"": fee})
+    item = new(fee=Decimal(1), at=datetime(2030, 1, 1, tzinfo=UTC))
+    data = edited(old, saved(new, item), lambda value: setattr(value, "extra", {1}))
+    with warnings.catch_warnings(action="error"):
+        found = loaded(new, data)
+    assert (found.extra, found.fee, found.at) == ({1}, Decimal(2), item.at)
+    assert "converted" not in caplog.text
+
+
+def test_a_union_within_an_unknown_field_keeps_its_table():
+    old, new = record("Order"), make_dataclass("Order", [("cents", int), ("event", In | Out)])
+    newer = make_dataclass("Order", [("cents", int), ("event", NotedIn | Out)])
+    data = edited(old, saved(new, new(1, Out(2, "rent"))), lambda x: setattr(x, "cents", 3))
+    assert loaded(newer, data) == newer(3, Out(2, "rent"))
+
+
+def test_unknown_data_without_an_owner_stays_until_its_field_changes(caplog):
+    hint = list[msgspec.defstruct("Row", [("x", int)], array_like=True)]
+    data = pack({"value": [[1, "newer"]]})
+    assert edited(hint, data, lambda _: None) == data
+    assert "dropped" not in caplog.text
+    assert loaded(hint, edited(hint, data, lambda rows: setattr(rows[0], "x", 2)))[0].x == 2
+    assert "Box dropped a part of value" in caplog.text
+
+
+def test_an_entry_has_field_names_only_for_its_own_members():
+    members = [record(f"Event{at}", f"long_field_name_{at}") for at in range(20)]
+    union = functools.reduce(lambda one, other: one | other, members)
+    field = kind_of(parti.Log[union], []).cls.value
+    assert len(field.encode(members[7](1, "a"))) < 200
