@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import shlex
+import socket
+import sys
 import time
 import urllib.error
 import urllib.request
@@ -26,6 +28,18 @@ def wait_until(condition: Callable[[], object]) -> None:
     deadline = time.monotonic() + WAIT_S
     while not condition() and time.monotonic() < deadline:
         time.sleep(0.05)
+
+
+def with_host(application: Sequence[str], store: str, python: str = sys.executable) -> list[str]:
+    """Return a command that runs an application and an entity host as one worker."""
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    host = [
+        *("env", f"PARTI_HOST_APP_URL=http://127.0.0.1:{port}"),
+        *(f"PARTI_HOST_STORE={store}", "PARTI_HOST_HTTP_ADDRESS=127.0.0.1:0"),
+        *(python, *(() if python == sys.executable else ("-I",)), "-m", "parti_host.main"),
+    ]
+    return ["sh", "-c", f"PORT={port} {shlex.join(application)} & exec {shlex.join(host)}"]
 
 
 class Deployment:

@@ -1,0 +1,9 @@
+package main
+
+type Item struct {
+	Base
+	Home struct {
+		City string `json:"city"`
+	} `json:"home"`
+	Note string `json:"note"`
+}
