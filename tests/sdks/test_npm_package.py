@@ -146,7 +146,9 @@ def test_the_examples_of_the_readme_print_what_it_shows(examples, hosted):
     expected = {name: lines for name, lines in shown(examples).items() if name != "send"}
     assert len(expected) >= 7
     for name, lines in expected.items():
-        assert output(["node", f"{name}.mjs"], examples, PARTI_URL=hosted.url).splitlines() == lines
+        printed = output(["node", f"{name}.mjs"], examples, PARTI_URL=hosted.url).splitlines()
+        expected_warning = "state.items[].gift is saved"  # of the rollback in release.mts
+        assert [line for line in printed if expected_warning not in line] == lines
 
 
 def test_the_readme_sends_messages(examples, plain):
