@@ -68,10 +68,10 @@ def start_host(files: ClusterFiles, state: ClusterState, member: MemberState) ->
 
 
 def host_warnings(files: ClusterFiles, member: str) -> list[str]:
-    """Return the warnings in the log of a member's host, without their times."""
+    """Return what a member's host has logged as warnings about its application."""
     try:
         lines = files.log(member, "host").read_text("utf-8", "replace").splitlines()
     except FileNotFoundError:
         return []
-    found = (line.partition(" WARNING ")[2].strip() for line in lines)
+    found = (line.partition(" WARNING ")[2].strip() for line in lines if "the application" in line)
     return list(dict.fromkeys(filter(None, found)))

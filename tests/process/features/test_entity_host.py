@@ -109,6 +109,17 @@ async def test_a_host_without_its_database_is_unready_and_the_status_says_why(tm
         assert re.search("(?m)^parti_entity_database_failing 1", metrics.body)
 
 
+def test_up_shows_what_the_application_reports_about_its_set_up(tmp_path):
+    manifest = {"protocol": 1, "kinds": {"A": {"methods": {}}}, "warnings": ["cannot Flush"]}
+    (tmp_path / "parti").mkdir()
+    (tmp_path / "parti/manifest").write_text(json.dumps(manifest))
+    worker = f"sh -c 'exec {sys.executable} -m http.server -b 127.0.0.1 -d {tmp_path} $PORT'"
+    with claimed_base_port() as port, DevCluster(tmp_path / "dev"):
+        options = ["--dir", str(tmp_path / "dev"), "--base-port", str(port), "-n", "1"]
+        done = parti("dev", "up", *options, "--entities", "--worker", worker)
+    assert re.search("the entity host of m1 warns: .*cannot Flush", done.stderr), done.stderr
+
+
 async def test_only_the_page_itself_may_inspect(cluster):
     url, body = url_of(cluster), b'{"action": "kinds"}'
     head = "content-type: application/json\r\n"
