@@ -7,11 +7,11 @@ import logging
 import click
 import uvloop
 
-from tests.bench.entities import faults, hosted, logs, memory, reminders, speed
+from tests.bench.entities import faults, hosted, logs, memory, primary, reminders, speed
 from tests.released.programs import RELEASES
 from tests.support.postgres import running_postgres, running_replicated
 
-PARTS = ("speed", "memory", "reminders", "logs", "faults", "host-cost", "host-faults")
+PARTS = ("speed", "memory", "reminders", "logs", "primary", "faults", "host-cost", "host-faults")
 
 
 @click.command()
@@ -23,7 +23,7 @@ PARTS = ("speed", "memory", "reminders", "logs", "faults", "host-cost", "host-fa
     "--against", type=click.Choice(list(RELEASES)[1:]), help="speed: compare with this release."
 )
 @click.option("--entries", default=1_000_000, help="logs: the length of the long log.")
-@click.option("--seconds", default=2.0, help="speed: how long to measure each figure.")
+@click.option("--seconds", default=2.0, help="speed, primary: how long to measure each figure.")
 def main(parts, *, calls, pgbouncer, failover, against, entries, seconds) -> None:
     """Measure entities on real clusters and databases; by default, run all parts."""
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
@@ -32,6 +32,7 @@ def main(parts, *, calls, pgbouncer, failover, against, entries, seconds) -> Non
         "memory": lambda postgres: memory.asleep_and_awake(postgres, 100_000),
         "reminders": lambda postgres: reminders.late_and_overdue(postgres, 1_000_000),
         "logs": lambda postgres: logs.short_and_long(postgres, entries),
+        "primary": lambda postgres: primary.ceiling(postgres, seconds),
         "faults": lambda postgres: faults.exact_under_faults(postgres, calls, pooled=pgbouncer),
         "host-cost": lambda postgres: hosted.cost(postgres, 4_000),
         "host-faults": lambda postgres: hosted.exact_under_faults(postgres, calls),

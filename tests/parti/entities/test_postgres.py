@@ -121,7 +121,7 @@ async def test_a_role_without_the_right_to_create_needs_the_schema_prepared(post
     url = postgres.fresh_url()
     schema, restricted = url.rpartition("=")[2], url.replace("parti@", "worker@")
     postgres.sql(f"CREATE ROLE worker LOGIN; GRANT USAGE ON SCHEMA {schema} TO worker")
-    with pytest.raises(PermissionError, match=r"postgres_0_3\.sql"):
+    with pytest.raises(PermissionError, match=r"postgres_routines\.sql"):
         await owner_of(restricted)
     await owner_of(url)
     postgres.sql(f"GRANT ALL ON ALL TABLES IN SCHEMA {schema} TO worker")

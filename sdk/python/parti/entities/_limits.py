@@ -21,6 +21,9 @@ TURN_BYTES_MAX: Final = 16 << 20
 ROW_BYTES: Final = 256  # overhead that is counted for each row, in addition to its data
 VERSION_MAX: Final = 1 << 30  # of a class; the row of an entity with logs has this much more
 LOG_READ_BYTES_MAX: Final = 16 << 20  # the entries that one read of a log returns
+# What a read may load beyond that limit, to save a query for the sizes of a few entries.
+LOG_READ_SLACK_BYTES: Final = 16 << 20
+LOG_READ_BATCH_MAX: Final = 1_024  # entries of one read that one query loads
 LOG_READ_S_MAX: Final = 5.0  # a read waits this long for the database; then its call starts over
 DROPPED_ENTRIES_KEPT_MS: Final = 60_000  # so that calls that are running can still read them
 DELETED_ENTRIES_PER_COMMIT: Final = 1_000
@@ -57,7 +60,7 @@ COPIES_BYTES_MAX: Final = 128 << 20  # the estimated memory of a process's decod
 YOUNG_OBJECTS: Final = 50_000  # allocations between two runs of the garbage collector
 
 DATABASE_CALL_S_MAX: Final = 15.0
-DATABASE_PAUSE_S: Final = 0.1
+DATABASE_RETRIES: Final = Schedule(100, 1_000)
 GIVE_BACK_S: Final = 0.25
 LEASE_PAUSE_S: Final = 0.05
 RETAKE_PAUSE_S: Final = 1.0
@@ -81,6 +84,7 @@ DUE_BYTES_MAX: Final = 64 << 20
 # An entity with this many queued reminders and tells is polled with a query of its own.
 BACKLOG_ROWS_MIN: Final = 8
 DUE_MESSAGE_TIMEOUT_S: Final = 600.0
+STALLED_DUE_RETRIES: Final = Schedule(250, 2_000)  # after a message that ran none of them
 DUE_RETRIES: Final = Schedule(1_000, 512_000)
 DUE_FAILURES_REPORTED: Final = 3  # failures in a row from which a reminder or tell is reported
 DUE_FAILING_MAX: Final = 1_024  # such reminders and tells that are counted, per partition

@@ -37,7 +37,8 @@ class Entry(NamedTuple):
 
 
 SavedLogs = Mapping[str, Bounds]  # by name; replaced as a whole, never modified
-Fetch = Callable[[Sequence[str]], Awaitable[Sequence[Entry | None]]]
+# Returns the entries of the first keys: at least one, and few more than fill this many bytes.
+Fetch = Callable[[Sequence[str], int], Awaitable[Sequence[Entry | None]]]
 
 NO_LOGS: Final[SavedLogs] = MappingProxyType({})
 EMPTY: Final = Bounds("", 0, 0, 0)
@@ -116,11 +117,10 @@ class Logs:
         self._check_size(name, size_bytes)
         entries: list[Entry] = []
         positions = range(start, min(stop, base.end))
-        for at in range(0, len(positions), limits.BATCH_ITEMS_MAX):
-            batch = positions[at : at + limits.BATCH_ITEMS_MAX]
-            for position, entry in zip(
-                batch, await self.fetch([*map(base.key, batch)]), strict=True
-            ):
+        while batch := positions[len(entries) : len(entries) + limits.LOG_READ_BATCH_MAX]:
+            room_bytes = limits.LOG_READ_BYTES_MAX - size_bytes
+            found = await self.fetch([*map(base.key, batch)], room_bytes)
+            for position, entry in zip(batch, found, strict=False):
                 if entry is None:
                     raise EntriesDroppedError(
                         f"the entry {position} of {self.title(name)} was deleted after this call "

@@ -2,7 +2,8 @@
 
 Effects are saved in the order of their turns. A commit with an unknown outcome is retried
 unchanged until the database replies; its fence tokens prevent it from being applied twice. If an
-effect is not saved, no later effect of the same holding is saved.
+effect is not saved, no later effect of the same holding is saved. A commit that the database
+refuses, or keeps aborting although it accepts an empty one, is split until one turn fails alone.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
+from typing import Final
 
 from parti.entities import _limits as limits
 from parti.entities._model.wire import pack
@@ -18,6 +20,10 @@ from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.receipts import Receipt
 from parti.entities._runtime.records import Cell, Effect, Holding, Outcome
 from parti.entities.stores import StoreRefusedError, Write
+from parti.entities.stores._interface import CommitAbortedError
+from parti_common.net.backoff import Backoff
+
+_NO_TOKEN: Final = -2  # neither it nor its successor is ever stored
 
 
 class Committer:
@@ -102,23 +108,40 @@ class Committer:
         """Commit with retries; return the saved writes' tokens and the outcome of all others."""
         writes = [_merged(holding, group) for holding, group in groups.items()]
         tokens, otherwise = frozenset[int](), Outcome.NOT_SAVED
+        backoff, accepts_empty = Backoff(), False
         while not all(holding.dropped for holding in groups):
             try:
                 tokens = await self._common.ask(self._common.database.commit(writes))
             except DatabaseUnavailableError as error:
-                if isinstance(error.__cause__, StoreRefusedError):
+                cause = error.__cause__
+                aborted = isinstance(cause, CommitAbortedError)
+                if isinstance(cause, StoreRefusedError) or (aborted and accepts_empty):
                     if otherwise is Outcome.UNKNOWN:
                         # Do not retry with the same fence tokens: the first attempt may still reach
                         # the database.
                         break
-                    raise error.__cause__ from None
-                self.failure, otherwise = str(error), Outcome.UNKNOWN
-                await asyncio.sleep(limits.DATABASE_PAUSE_S)
+                    self.failure = ""
+                    raise StoreRefusedError(str(cause)) from None
+                if aborted:
+                    self.failure = str(error)
+                else:
+                    self.failure, otherwise = str(error), Outcome.UNKNOWN
+                await asyncio.sleep(backoff.next_s(limits.DATABASE_RETRIES))
+                accepts_empty = aborted and await self._accepts_empty(writes)
             else:
                 self._common.counts.commits += 1
                 break
         self.failure = ""
         return tokens, otherwise
+
+    async def _accepts_empty(self, writes: list[Write]) -> bool:
+        """Return whether a commit succeeds that takes the same locks and changes nothing."""
+        empty = [Write(write.fence._replace(token=_NO_TOKEN)) for write in writes]
+        try:
+            await self._common.ask(self._common.database.commit(empty))
+        except DatabaseUnavailableError:
+            return False
+        return True
 
     async def _isolate(self, effects: list[Effect], why: str) -> None:
         """Bisect a commit that the database rejected, until only the offending turn fails."""

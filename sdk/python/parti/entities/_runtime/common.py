@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import itertools
 import logging
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
@@ -12,7 +13,7 @@ from typing import Any, Generic, TypeVar
 
 from parti._values import Message, end_of
 from parti.entities import _limits as limits
-from parti.entities.stores import OptionalMethods, Store
+from parti.entities.stores import EntityId, OptionalMethods, Store, StoreRefusedError
 
 logger = logging.getLogger("parti.entities")
 
@@ -43,6 +44,11 @@ class EntityCounts:
 class DatabaseUnavailableError(Exception):
     """A database call failed or timed out; its outcome is unknown."""
 
+    def raise_if_refused(self) -> None:
+        """Raise StoreRefusedError if the call's data is the cause, so that a retry cannot help."""
+        if isinstance(self.__cause__, StoreRefusedError):
+            raise StoreRefusedError(str(self.__cause__)) from None
+
 
 @dataclass
 class Common:
@@ -57,6 +63,9 @@ class Common:
 
     def __post_init__(self) -> None:
         self.optional = OptionalMethods.of(self.database)
+        # The reads of all logs share their queries. Each request is a list of entries.
+        self.entries = Batcher(self, _for_all(self.database.load), len)
+        self.entry_sizes = Batcher(self, _for_all(self.optional.stored_sizes), len)
 
     def now_ms(self) -> int:
         return round(self.clock() * 1000)
@@ -110,11 +119,20 @@ class Common:
 
 
 class Batcher(Generic[T, R]):
-    """Combines concurrent requests into one database call, and runs one such call at a time."""
+    """Combines concurrent requests into one database call, and runs one such call at a time.
 
-    def __init__(self, common: Common, call: Callable[[Sequence[T]], Awaitable[R]]) -> None:
+    `rows` returns how many rows a request asks for.
+    """
+
+    def __init__(
+        self,
+        common: Common,
+        call: Callable[[Sequence[T]], Awaitable[R]],
+        rows: Callable[[T], int] = lambda _: 1,
+    ) -> None:
         self._common = common
         self._call = call
+        self._rows = rows
         self._waiting: list[tuple[T, asyncio.Future[R | DatabaseUnavailableError]]] = []
         self._running = False
 
@@ -129,21 +147,38 @@ class Batcher(Generic[T, R]):
             self._common.spawn(self._run())
         result = await future
         if isinstance(result, DatabaseUnavailableError):
-            raise DatabaseUnavailableError(str(result))
+            raise DatabaseUnavailableError(str(result)) from result.__cause__
         return result
 
     async def _run(self) -> None:
         while wanted := [pair for pair in self._waiting if not pair[1].done()]:
-            batch, self._waiting = (
-                wanted[: limits.BATCH_ITEMS_MAX],
-                wanted[limits.BATCH_ITEMS_MAX :],
-            )
-            result: R | DatabaseUnavailableError
-            try:
-                result = await self._common.ask(self._call([item for item, _ in batch]))
-            except DatabaseUnavailableError as error:
-                result = error
-            for _, future in batch:
-                if not future.done():
-                    future.set_result(result)
+            totals = itertools.accumulate(self._rows(item) for item, _ in wanted)
+            fitting = itertools.takewhile(lambda total: total <= limits.BATCH_ITEMS_MAX, totals)
+            count = max(1, len([*fitting]))
+            batch, self._waiting = wanted[:count], wanted[count:]
+            await self._answer(batch)
         self._running = False
+
+    async def _answer(
+        self, batch: list[tuple[T, asyncio.Future[R | DatabaseUnavailableError]]]
+    ) -> None:
+        """Make the call. Bisect a batch that the store refuses, so that one request fails alone."""
+        result: R | DatabaseUnavailableError
+        try:
+            result = await self._common.ask(self._call([item for item, _ in batch]))
+        except DatabaseUnavailableError as error:
+            result = error
+            if len(batch) > 1 and isinstance(error.__cause__, StoreRefusedError):
+                await self._answer(batch[: len(batch) // 2])
+                await self._answer(batch[len(batch) // 2 :])
+                return
+        for _, future in batch:
+            if not future.done():
+                future.set_result(result)
+
+
+def _for_all(
+    query: Callable[[Sequence[EntityId]], Awaitable[R]],
+) -> Callable[[Sequence[Sequence[EntityId]]], Awaitable[R]]:
+    """Return a function that makes one query for several lists of rows, naming each row once."""
+    return lambda lists: query([*dict.fromkeys(itertools.chain(*lists))])

@@ -16,6 +16,7 @@ from parti.entities._runtime.memory import Memory
 from parti.entities._runtime.receipts import Receipts
 from parti.entities._runtime.records import Holding
 from parti.entities.stores import Fence, Taken
+from parti_common.net.backoff import Backoff
 
 
 class FencedError(Exception):
@@ -49,14 +50,14 @@ class Holdings:
     async def take(self, modulus: int, partition: int, epoch: int) -> None:
         """Take a partition; raise FencedError, or DatabaseUnavailableError after retries."""
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + limits.TAKE_S_MAX
+        deadline, backoff = loop.time() + limits.TAKE_S_MAX, Backoff()
         while True:
             try:
                 return await self._take(Fence(modulus, partition, epoch, secrets.randbits(62)))
             except DatabaseUnavailableError:
                 if loop.time() >= deadline:
                     raise
-            await asyncio.sleep(limits.DATABASE_PAUSE_S)
+            await asyncio.sleep(backoff.next_s(limits.DATABASE_RETRIES))
 
     def release(self, partition: int) -> None:
         self._unavailable.pop(partition, None)
@@ -92,6 +93,7 @@ class Holdings:
                 return await self.take(*fence[:3])
             except (DatabaseUnavailableError, FencedError) as error:
                 self._unavailable[fence.partition] = str(error)
+                self._common.warn("retake", f"cannot reload partition {fence.partition}: {error}")
             await asyncio.sleep(limits.RETAKE_PAUSE_S)
 
     async def _take(self, fence: Fence) -> None:

@@ -13,12 +13,13 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import Raw
 
+from parti.entities import _limits as limits
 from parti.entities._model.answers import answer
 from parti.entities._model.saved_fields import SavedFields
 from parti.entities._model.wire import ANY, PLANS, Call, Plan, to_json
 from parti.entities._runtime.code import RefusedError, ServedKind, kind_named
 from parti.entities._runtime.common import Common, DatabaseUnavailableError
-from parti.entities._runtime.logs import ENTRY_KIND, Row
+from parti.entities._runtime.logs import Row, load_entries
 from parti.entities.stores import Due, Saved
 
 PAGE_ROWS: Final = 100
@@ -113,16 +114,17 @@ async def _log(common: Common, row: Row, query: Query) -> object:
         raise RefusedError(f"{query.key!r} has no entries in a log {query.log!r}{others}")
     start = int(query.after[0]) + 1 if query.after[0] else query.start or 0
     start = max(log.first, start if start >= 0 else log.end + start)
-    ids = {x: (ENTRY_KIND, log.key(x)) for x in range(start, min(log.end, start + PAGE_ROWS))}
-    found = await common.ask(common.database.load([*ids.values()]))
-
-    def item(position: int) -> dict[str, object]:
-        if (entry := found.get(ids[position])) is None:
-            raise RefusedError(f"the entry {position} of {query.log} was deleted meanwhile")
-        value = _fields(entry, ENTRY_BYTES_MAX)[query.log]
-        return {"position": position, "version": entry.version, "value": value}
-
-    return _page((item(position), (str(position), "")) for position in ids)
+    positions = range(start, min(log.end, start + PAGE_ROWS))
+    rows: list[tuple[object, tuple[str, str]]] = []
+    while rest := positions[len(rows) :]:
+        entries = await load_entries(common, [*map(log.key, rest)], limits.LOG_READ_BYTES_MAX)
+        for position, entry in zip(rest, entries, strict=False):
+            if entry is None:
+                raise RefusedError(f"the entry {position} of {query.log} was deleted meanwhile")
+            value = _fields(entry, ENTRY_BYTES_MAX)[query.log]
+            item = {"position": position, "version": entry.version, "value": value}
+            rows.append((item, (str(position), "")))
+    return _page(rows)
 
 
 def _fields(saved: Saved, room_bytes: int) -> dict[str, Raw]:

@@ -12,6 +12,8 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import itertools
+import math
 import secrets
 from collections.abc import Sequence
 from typing import Final, NamedTuple
@@ -29,7 +31,8 @@ from parti.entities._model.wire import ANY, Plan, pack
 from parti.entities._runtime.code import NewerStateError, ServedKind
 from parti.entities._runtime.common import Common, DatabaseUnavailableError
 from parti.entities._runtime.records import Cell, Effect, due_row, until_saved
-from parti.entities.stores import Due, Saved, revision_of
+from parti.entities.stores import Due, EntityId, Saved, revision_of
+from parti_common.net.backoff import Backoff
 
 ENTRY_KIND: Final = "~entry"
 # The method of the reminder that deletes rows. A release without logs finds no method of that name,
@@ -184,20 +187,40 @@ def _deletion(log_id: str, start: int, stop: int, at_ms: int) -> bytes:
     return pack(Plan(DELETE_ENTRIES, at_ms, [Raw(pack(x)) for x in (log_id, start, stop)]))
 
 
-async def _fetch(common: Common, cell: Cell | None, keys: Sequence[str]) -> list[Entry | None]:
-    """Load entries; raise GiveBack if the database stays away. A turn passes its `cell`, because
-    the turns before it may not be saved yet.
+async def load_entries(common: Common, keys: Sequence[str], room_bytes: int) -> list[Saved | None]:
+    """Load the entries of the first keys: at least one, and few more than fill `room_bytes`.
+
+    Raises DatabaseUnavailableError.
+    """
+    ids: list[EntityId] = [(ENTRY_KIND, key) for key in keys]
+    unsized = math.ceil((room_bytes + limits.LOG_READ_SLACK_BYTES) / limits.VALUE_BYTES_MAX)
+    if len(ids) > unsized:
+        sizes = await common.entry_sizes.ask(ids) if common.optional.has("stored_sizes") else {}
+        ends = itertools.accumulate(sizes.get(name, limits.VALUE_BYTES_MAX) for name in ids)
+        fitting = sum(end <= room_bytes for end in ends)
+        ids = ids[: fitting + 1 if sizes else unsized]
+    rows = await common.entries.ask(ids)
+    return [rows.get(name) for name in ids]
+
+
+async def _fetch(
+    common: Common, cell: Cell | None, keys: Sequence[str], room_bytes: int
+) -> list[Entry | None]:
+    """Load entries as `load_entries` does; raise GiveBack if the database stays away.
+
+    A turn passes its `cell`, because the turns before it may not be saved yet.
     """
     if cell is not None:
         await until_saved(cell)
-    ids, loop = [(ENTRY_KIND, key) for key in keys], asyncio.get_running_loop()
-    deadline = loop.time() + limits.LOG_READ_S_MAX
+    loop = asyncio.get_running_loop()
+    deadline, backoff = loop.time() + limits.LOG_READ_S_MAX, Backoff()
     while True:
         try:
-            rows = await common.ask(common.database.load(ids))
+            rows = await load_entries(common, keys, room_bytes)
         except DatabaseUnavailableError as error:
+            error.raise_if_refused()
             if loop.time() >= deadline:
                 raise GiveBack(str(error), after=limits.GIVE_BACK_S) from None
-            await asyncio.sleep(limits.DATABASE_PAUSE_S)
+            await asyncio.sleep(backoff.next_s(limits.DATABASE_RETRIES))
         else:
-            return [Entry(*rows[name]) if name in rows else None for name in ids]
+            return [None if row is None else Entry(*row) for row in rows]

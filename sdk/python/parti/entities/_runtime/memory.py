@@ -74,6 +74,7 @@ class Memory:
         try:
             saved = (await self._loads.ask(cell.id)).get(cell.id)
         except DatabaseUnavailableError as error:
+            error.raise_if_refused()
             raise GiveBack(str(error), after=limits.GIVE_BACK_S) from None
         if cell.state:
             return None  # Another call loaded the state first, and turns may have changed it since.

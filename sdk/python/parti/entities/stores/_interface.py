@@ -22,6 +22,10 @@ class StoreRefusedError(Exception):
     """The store rejected the data and changed nothing; a retry would fail the same way."""
 
 
+class CommitAbortedError(Exception):
+    """A commit changed nothing. The cause, such as a timeout, may be its data or the database."""
+
+
 class Fence(NamedTuple):
     """An owner's permission to write for a partition.
 
@@ -206,7 +210,7 @@ class OptionalMethods:
     def of(store: Store) -> OptionalMethods:
         """Return the optional methods of a store, which need not be a subclass of this class."""
         methods = OptionalMethods()
-        for name in ("identity", "kinds", "pending"):
+        for name in ("identity", "kinds", "pending", "stored_sizes"):
             setattr(methods, name, getattr(store, name, None) or getattr(methods, name))
         return methods
 
@@ -233,3 +237,10 @@ class OptionalMethods:
         The commands of `parti entities` for reminders need it.
         """
         raise NotImplementedError
+
+    async def stored_sizes(self, ids: Sequence[EntityId]) -> dict[EntityId, int]:  # noqa: ARG002
+        """Return the size in bytes of each state that `load` would return, without loading it.
+
+        Without sizes, a log is read about 32 entries at a time, in case all of them are large.
+        """
+        return {}

@@ -6,12 +6,13 @@ different server connection and share that connection with other applications.
 
 from __future__ import annotations
 
+import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 from importlib import resources
 from typing import Any, Final
 
-from parti.entities.stores._interface import StoreRefusedError
+from parti.entities.stores._interface import CommitAbortedError, StoreRefusedError
 from parti.entities.stores._postgres_url import UNREADABLE, Target
 
 try:
@@ -23,10 +24,15 @@ logger = logging.getLogger("parti.entities")
 
 # SQLSTATE classes of errors that the data causes: its values, a constraint, its size, a trigger.
 _DATA_ERRORS: Final = ("22", "23", "54", "P0")
+_TIMED_OUT: Final = "57014"
+# Errors that roll a commit back, and whose cause is either its data or the state of the server: a
+# timeout, a lack of memory, a missing right or a broken trigger.
+_ABORTS: Final = (_TIMED_OUT, "53200", "42")
 # The array parameters make asyncpg look up their types now. It changes a session setting to do so,
 # which the rollback of the surrounding transaction undoes.
 _SERVER: Final = """
 SELECT current_setting('transaction_read_only')::bool, pg_backend_pid(),
+    current_setting('synchronous_commit') = 'off',
     set_config('search_path', coalesce($1, current_setting('search_path')), true),
     $2::int[], $3::bigint[], $4::bytea[]
 """
@@ -35,6 +41,28 @@ SELECT quote_ident(name), to_regproc(quote_ident(name) || '.parti_commit') IS NO
     to_regproc(quote_ident(name) || '.parti_pending') IS NOT NULL
 FROM unnest(current_schemas(false)) AS name
 """
+# Whether a quarter of the connections is free, for the server, the database and the role.
+_HAS_ROOM: Final = """
+SELECT bool_and(most < 0 OR 4 * used <= 3 * most) FROM (
+    SELECT current_setting('max_connections')::int
+        - current_setting('superuser_reserved_connections')::int, sum(numbackends)
+    FROM pg_stat_database
+    UNION ALL SELECT datconnlimit, pg_stat_get_db_numbackends(oid)
+    FROM pg_database WHERE datname = current_database()
+    UNION ALL SELECT rolconnlimit, (SELECT count(*) FROM pg_stat_activity WHERE usename = rolname)
+    FROM pg_roles WHERE rolname = session_user) AS limits (most, used)
+"""
+
+
+def is_harmless(error: Exception) -> bool:
+    """Return whether a session can be used after this error of one of its statements."""
+    return isinstance(error, StoreRefusedError) or getattr(error, "sqlstate", "") == _TIMED_OUT
+
+
+def raise_if_aborted(error: Exception) -> None:
+    """Raise CommitAbortedError if this error of a commit's statement is of that sort."""
+    if isinstance(error, asyncpg.PostgresError) and error.sqlstate.startswith(_ABORTS):
+        raise CommitAbortedError(str(error)) from error
 
 
 class Session:
@@ -42,6 +70,7 @@ class Session:
 
     def __init__(self, connection: Any) -> None:
         self.connection = connection
+        self.commits_lazily = False  # the server answers before a commit is on its disk
         self._schema = ""  # the schema's name, quoted for SQL
         self._pooled = True
         self._prepared: dict[str, Any] = {}
@@ -60,7 +89,8 @@ class Session:
         """Reject a standby, choose the schema, and create what is missing in it."""
         connection = self.connection
         await connection.execute("BEGIN")
-        read_only, pid, path, *_ = await connection.fetchrow(_SERVER, search_path, [], [], [])
+        server = await connection.fetchrow(_SERVER, search_path, [], [], [])
+        read_only, pid, self.commits_lazily, path, *_ = server
         if read_only:
             raise ConnectionError("the server is a standby or read-only; entities need the primary")
         schemas = await connection.fetch(_SCHEMAS)
@@ -87,6 +117,28 @@ class Session:
                 raise StoreRefusedError(str(error)) from error
             raise
 
+    async def has_room(self) -> bool:
+        """Return whether the server can spare connections. Those to a pooler take none of its."""
+        try:
+            return self._pooled or bool(await self.connection.fetchval(_HAS_ROOM))
+        except asyncpg.InsufficientPrivilegeError:
+            return False
+
+    async def guarded(self, work: Awaitable[Any]) -> Any:
+        """Await work on this session; on failure or cancellation, close the connection.
+
+        The work runs in its own task, because asyncpg would answer a cancellation by waiting for
+        the server, even a silent one.
+        """
+        running = asyncio.ensure_future(work)
+        try:
+            await asyncio.wait({running})
+            return running.result()
+        except BaseException:
+            self.connection.terminate()
+            await asyncio.gather(running, return_exceptions=True)
+            raise
+
     async def _choose(self, schemas: Sequence[Any], cluster_id: str | None) -> Any:
         """Return the first schema of the search path, unless this cluster's data is further on.
 
@@ -108,8 +160,8 @@ class Session:
         return chosen
 
     async def _run_files(self, base: list[str]) -> None:
-        """Run the `base` files and the additions of later releases, in one transaction."""
-        names = [*base, "postgres_0_3.sql"]
+        """Run the `base` files and the routines, in one transaction."""
+        names = [*base, "postgres_routines.sql"]
         sql = "".join((resources.files(__package__) / name).read_text() for name in names)
         begin = f"BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL search_path = {self._schema};"
         try:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+import logging
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from parti.entities.stores._interface import (
@@ -19,17 +19,20 @@ from parti.entities.stores._interface import (
     filter_of,
     verbatim,
 )
-from parti.entities.stores._postgres_session import Session
+from parti.entities.stores._postgres_pool import Pool
+from parti.entities.stores._postgres_session import Session, raise_if_aborted
 from parti.entities.stores._postgres_url import parse_url
 
 __all__ = ["PostgresStore"]
 
-_CONNECTIONS_MAX: Final = 4
+logger = logging.getLogger("parti.entities")
+
 _IDENTITY: Final = "SELECT {}.parti_identity($1)"
 _ADD_IDENTITY: Final = """INSERT INTO {}.parti_database SELECT 1, $2::text || gen_random_uuid()
 WHERE $1::text NOTNULL ON CONFLICT DO NOTHING"""
 _TAKE: Final = "CALL {}.parti_run_take($1, $2, $3, $4, $5, $6, NULL, NULL, NULL)"
 _COMMIT: Final = f"CALL {{}}.parti_run_commit({', '.join(f'${n}' for n in range(1, 25))}, NULL)"
+_SIZES: Final = "SELECT r_kind, r_key, octet_length(r_data) FROM {}.parti_load($1, $2, $3)"
 _DUE: Final = "SELECT * FROM {}.parti_due_rows($1, $2, $3, $4, $5, $6, $7, $8, $9)"
 
 
@@ -50,8 +53,8 @@ class PostgresStore:
         self._identity = ("", "")  # the database's id, and the URL under which it was read first
         self._urls = list(self._target.urls)  # a host that fails moves to the end
         self._cluster_id: str | None = None
-        self._slots = asyncio.Semaphore(_CONNECTIONS_MAX)
-        self._idle: list[Session] = []
+        self._pool = Pool(self._open_session)
+        self._warned = False
 
     async def identity(self, cluster_id: str) -> str:
         self._cluster_id = cluster_id
@@ -80,12 +83,22 @@ class PostgresStore:
         read_columns = _columns(reads, 4) if reads else [None] * 4
         due_columns = _columns(due, 9) if due else [None] * 9
         arrays = (*read_columns, *_columns(fences, 5), *_columns(states, 5), *due_columns)
-        ((tokens,),) = await self._fetch(_COMMIT, *arrays)
+        try:
+            ((tokens,),) = await self._pool.run(lambda x: x.fetch(_COMMIT, arrays), is_commit=True)
+        except Exception as error:
+            raise_if_aborted(error)
+            raise
         return frozenset(tokens)
 
     async def load(self, ids: Sequence[EntityId]) -> dict[EntityId, Saved]:
         rows = await self._fetch("SELECT * FROM {}.parti_load($1, $2, $3)", *_columns(ids, 2))
         return {(kind, key): verbatim(version, data) for kind, key, version, data in rows}
+
+    async def stored_sizes(self, ids: Sequence[EntityId]) -> dict[EntityId, int]:
+        """Return the size in bytes of each state that `load` would return."""
+        return {
+            (kind, key): size for kind, key, size in await self._fetch(_SIZES, *_columns(ids, 2))
+        }
 
     async def receipts(self, fence: Fence, now_ms: int) -> list[bytes]:
         query = "SELECT {}.parti_receipts($1, $2, $3, $4)"
@@ -125,17 +138,10 @@ class PostgresStore:
         await self._fetch("CALL {}.parti_run_adopt($1, $2)", cluster_id)
 
     async def close(self) -> None:
-        while self._idle:
-            self._idle.pop().connection.terminate()
-        await asyncio.sleep(0)  # sockets close in the next loop iteration
+        await self._pool.close()
 
     async def _fetch(self, statement: str, *values: object) -> Any:
-        async with self._slots:
-            self._idle = [one for one in self._idle if not one.connection.is_closed()]
-            session = self._idle.pop() if self._idle else await self._open_session()
-            rows = await self._guarded(session, session.fetch(statement, values))
-            self._idle.append(session)
-            return rows
+        return await self._pool.run(lambda session: session.fetch(statement, values))
 
     async def _open_session(self) -> Session:
         """Return a session at the first host that is the primary."""
@@ -156,12 +162,18 @@ class PostgresStore:
     async def _open_at(self, url: str) -> Session:
         try:
             session = await Session.connect(url, self._target)
-            await self._guarded(session, session.open(self._target.search_path, self._cluster_id))
+            await session.guarded(session.open(self._target.search_path, self._cluster_id))
             if self._identity[1] not in ("", self._url):
-                await self._guarded(session, self._check_identity(session))
+                await session.guarded(self._check_identity(session))
         except BaseException:
             self._urls.sort(key=lambda one: one == url)
             raise
+        if session.commits_lazily and not self._warned:
+            self._warned = True
+            logger.warning(
+                "PostgreSQL has synchronous_commit=off, so a crash of the database loses turns "
+                "that were answered: set it to on for this role or database"
+            )
         return session
 
     async def _check_identity(self, session: Session) -> None:
@@ -172,21 +184,6 @@ class PostgresStore:
                 f"the changed URL leads to database {found}, but this worker uses database "
                 f"{self._identity[0]}: correct the URL, or restart the worker"
             )
-
-    async def _guarded(self, session: Session, work: Awaitable[Any]) -> Any:
-        """Await work on a session; on failure or cancellation, close it and all idle ones.
-
-        The next call then connects again and finds a new primary. The work runs in its own task,
-        because asyncpg would answer a cancellation by waiting for the server, even a silent one.
-        """
-        running = asyncio.ensure_future(work)
-        try:
-            await asyncio.wait({running})
-            return running.result()
-        except BaseException:
-            session.connection.terminate()
-            await asyncio.gather(running, self.close(), return_exceptions=True)
-            raise
 
 
 def _as_text(entity: EntityId) -> str:

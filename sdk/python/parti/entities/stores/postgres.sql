@@ -1,4 +1,5 @@
--- Creates the entity tables in the first schema of the search path; postgres_0_3.sql must follow.
+-- Creates the entity tables in the first schema of the search path.
+-- postgres_routines.sql must follow.
 -- Every write is a single statement, so a frozen client never holds a lock. Workers of 0.2 use
 -- these tables and call these functions: keep their columns and signatures, and add no overloads.
 

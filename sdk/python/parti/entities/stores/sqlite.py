@@ -79,6 +79,7 @@ _LOAD: Final = """
 SELECT kind, key, version, data FROM ({})
 CROSS JOIN parti_entity ON kind = column1 AND key = column2
 """
+_SIZES: Final = _LOAD.replace("version, data", "length(data)")
 _DELETE_DUE: Final = """
 DELETE FROM parti_due WHERE rowid IN (SELECT parti_due.rowid FROM ({})
     CROSS JOIN parti_due ON kind = column1 AND key = column2 AND name = column3)
@@ -124,6 +125,11 @@ class _Tables(ABC):
 
     async def load(self, ids: Sequence[EntityId]) -> dict[EntityId, Saved]:
         return await self._run(lambda database: _load(database, ids))
+
+    async def stored_sizes(self, ids: Sequence[EntityId]) -> dict[EntityId, int]:
+        """Return the size in bytes of each state that `load` would return."""
+        rows = await self._run(lambda database: _with_values(database, _SIZES, ids))
+        return {(kind, key): size for kind, key, size in rows}
 
     async def receipts(self, fence: Fence, now_ms: int) -> list[bytes]:
         return await self._column(_RECEIPTS, {**fence._asdict(), "now": now_ms})

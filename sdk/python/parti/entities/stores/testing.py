@@ -142,6 +142,10 @@ class StoreContract:
         _expect(await optional.identity("c"), await optional.identity("c"))
         if optional.has("kinds"):
             _expect(await optional.kinds(), ["K"])
+        if optional.has("stored_sizes"):
+            _expect(
+                (await optional.stored_sizes([("K", "a"), ("K", "absent")])).keys(), {("K", "a")}
+            )
         if optional.has("pending"):
             _expect(await optional.pending("K", after=("a", "n"), limit=1), [_row("b")])
 

@@ -22,6 +22,7 @@ from parti.entities._runtime.due.agenda import Poll, Queue, Room
 from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.records import Effect, Holding
 from parti.entities.stores import Due, FilteredWindow, Page, Window
+from parti_common.net.backoff import Backoff
 
 
 class Scheduler:
@@ -34,6 +35,7 @@ class Scheduler:
         self._send = send
         self._running: set[Queue] = set()
         self._sleeps_until_ms = math.inf
+        self._backoff = Backoff()
         self._hints_in_flight = 0
         # The earliest new reminder or tell for each partition whose owner must be notified.
         self._hints: dict[tuple[int, int], Due] = {}
@@ -131,8 +133,9 @@ class Scheduler:
             pages = await self._read([_window(*query) for query in queries], now_ms)
         except DatabaseUnavailableError:
             self.rescan()
-            await asyncio.sleep(limits.DATABASE_PAUSE_S)
+            await asyncio.sleep(self._backoff.next_s(limits.DATABASE_RETRIES))
             return
+        self._backoff.reset()
         for (holding, poll, _), page in zip(queries, pages, strict=True):
             for queue in holding.agenda.claim(poll, page, share):
                 queue.running = True
@@ -158,14 +161,16 @@ class Scheduler:
 
     async def _drain(self, holding: Holding, queue: Queue) -> None:
         """Send messages to an entity until its queue is empty or its partition is gone."""
-        kind, key = queue.entity
+        (kind, key), backoff = queue.entity, Backoff()
         while queue.rows and not holding.dropped:
             await self._send_call(key, Call(kind, due=""), limits.DUE_MESSAGE_TIMEOUT_S)
             stalled = len(queue.rows) == queue.size
             queue.recount()
             self._wake.set()
             if stalled:
-                await asyncio.sleep(limits.GIVE_BACK_S)
+                await asyncio.sleep(backoff.next_s(limits.STALLED_DUE_RETRIES))
+            else:
+                backoff.reset()
         queue.recount()
         queue.running = False
         self._running.remove(queue)
