@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import shutil
 import ssl
 import subprocess
 from contextlib import asynccontextmanager
+from importlib import resources
 
 import pytest
 
@@ -126,6 +128,54 @@ async def test_a_role_without_the_right_to_create_needs_the_schema_prepared(post
     await owner_of(url)
     postgres.sql(f"GRANT ALL ON ALL TABLES IN SCHEMA {schema} TO worker")
     assert await owner_of(restricted) == "c"
+
+
+async def as_in_release_0_4(url):
+    sql = (
+        resources.files("parti.entities.stores") / "postgres_0_3.sql"
+    ).read_text()  # under the former name
+    sql = sql.replace("'enable_sort', 'on'", "'enable_sort', 'off'")
+    await execute(url, f"{sql} COMMENT ON PROCEDURE parti_run_commit IS NULL")
+
+
+@pytest.mark.parametrize("older_routines", [False, True])
+async def test_a_commit_reads_only_the_fences_of_its_own_partitions(postgres, older_routines):
+    url = postgres.fresh_url()
+    await owner_of(url)
+    await execute(
+        url, "INSERT INTO parti_fence SELECT 2000, n, 1, 1 FROM generate_series(1, 999) n"
+    )
+    if older_routines:
+        await as_in_release_0_4(url)
+    plans = "&session_preload_libraries=auto_explain&auto_explain.log_min_duration=0"
+    plans += "&auto_explain.log_nested_statements=on&auto_explain.log_analyze=on"
+    log = postgres.folder / "log"
+    start = len(log.read_text())
+    async with opened(url + plans) as store:
+        assert await store.commit([WRITE]) == {FENCE.token}
+    scans = re.findall(r"Scan.* on parti_fence .*actual.* rows=(\d+)", log.read_text()[start:])
+    assert set(scans) == {"1"}
+
+
+async def test_older_routines_still_serve_a_role_that_may_not_replace_them(postgres, caplog):
+    url = postgres.fresh_url()
+    schema = url.rpartition("=")[2]
+    await owner_of(url)
+    await as_in_release_0_4(url)
+    postgres.sql(f"CREATE ROLE tenant LOGIN; GRANT USAGE ON SCHEMA {schema} TO tenant")
+    postgres.sql(f"GRANT ALL ON ALL TABLES IN SCHEMA {schema} TO tenant")
+    async with opened(url.replace("parti@", "tenant@")) as store:
+        assert await store.commit([WRITE]) == {FENCE.token}
+    assert "run postgres_routines.sql" in caplog.text
+
+
+async def test_replacing_older_routines_changes_no_row(postgres):
+    url = postgres.fresh_url()
+    await owner_of(url)
+    await as_in_release_0_4(url)
+    await execute(url, "DELETE FROM parti_database")
+    await owner_of(url)
+    assert postgres.sql(f"SELECT count(*) FROM {url.rpartition('=')[2]}.parti_database") == "0"
 
 
 async def test_tls_urls_of_providers_connect_and_the_system_roots_are_checked(monkeypatch):

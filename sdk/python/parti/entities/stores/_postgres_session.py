@@ -22,6 +22,8 @@ except ModuleNotFoundError as missing:
 
 logger = logging.getLogger("parti.entities")
 
+_ROUTINES: Final = "postgres_routines.sql"
+_SET_UP_LOCK: Final = "SELECT pg_advisory_xact_lock(hashtext('parti.entities'));"
 # SQLSTATE classes of errors that the data causes: its values, a constraint, its size, a trigger.
 _DATA_ERRORS: Final = ("22", "23", "54", "P0")
 _TIMED_OUT: Final = "57014"
@@ -38,7 +40,8 @@ SELECT current_setting('transaction_read_only')::bool, pg_backend_pid(),
 """
 _SCHEMAS: Final = """
 SELECT quote_ident(name), to_regproc(quote_ident(name) || '.parti_commit') IS NOT NULL,
-    to_regproc(quote_ident(name) || '.parti_pending') IS NOT NULL
+    to_regproc(quote_ident(name) || '.parti_pending') IS NOT NULL,
+    obj_description(to_regproc(quote_ident(name) || '.parti_run_commit'), 'pg_proc') IS NOT NULL
 FROM unnest(current_schemas(false)) AS name
 """
 # Whether a quarter of the connections is free, for the server, the database and the role.
@@ -70,7 +73,7 @@ class Session:
 
     def __init__(self, connection: Any) -> None:
         self.connection = connection
-        self.commits_lazily = False  # the server answers before a commit is on its disk
+        self.warnings: list[str] = []  # about the server, found by `open`
         self._schema = ""  # the schema's name, quoted for SQL
         self._pooled = True
         self._prepared: dict[str, Any] = {}
@@ -90,17 +93,24 @@ class Session:
         connection = self.connection
         await connection.execute("BEGIN")
         server = await connection.fetchrow(_SERVER, search_path, [], [], [])
-        read_only, pid, self.commits_lazily, path, *_ = server
+        read_only, pid, lazy, path, *_ = server
         if read_only:
             raise ConnectionError("the server is a standby or read-only; entities need the primary")
         schemas = await connection.fetch(_SCHEMAS)
         if not schemas:
             raise LookupError(f"no schema of the search path {path} is usable: run CREATE SCHEMA")
-        self._schema, has_tables, up_to_date = await self._choose(schemas, cluster_id)
+        self._schema, has_tables, has_routines, up_to_date = await self._choose(schemas, cluster_id)
         await connection.execute("ROLLBACK")
         self._pooled = pid != connection.get_server_pid()  # poolers invent a process id
-        if not up_to_date:
+        if lazy:
+            self.warnings.append(
+                "PostgreSQL has synchronous_commit=off, so a crash of the database loses turns "
+                "that were answered: set it to on for this role or database"
+            )
+        if not has_routines:
             await self._run_files([] if has_tables else ["postgres.sql"])
+        elif not up_to_date:
+            await self._update_routines()
 
     async def fetch(self, statement: str, values: Sequence[object]) -> Any:
         """Run a statement in which `{}` is the schema, which is also passed as `$1`."""
@@ -161,13 +171,32 @@ class Session:
 
     async def _run_files(self, base: list[str]) -> None:
         """Run the `base` files and the routines, in one transaction."""
-        names = [*base, "postgres_routines.sql"]
-        sql = "".join((resources.files(__package__) / name).read_text() for name in names)
-        begin = f"BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL search_path = {self._schema};"
+        names = [*base, _ROUTINES]
         try:
-            await self.connection.execute(f"{begin}\n{sql}\nCOMMIT")
+            await self._run_script("".join(map(_read, names)))
         except asyncpg.InsufficientPrivilegeError as error:
             remedy = f"run {' and '.join(names)} of {__package__} as the schema's owner"
             raise PermissionError(
                 f"cannot set up schema {self._schema}: {error}; {remedy}"
             ) from None
+
+    async def _update_routines(self) -> None:
+        """Replace the routines of an earlier release if this role may. They still work."""
+        sql = _read(_ROUTINES)
+        try:
+            # Skip the file's start, which would give an id to a database that has none.
+            await self._run_script(_SET_UP_LOCK + sql[sql.index("CREATE OR REPLACE") :])
+        except asyncpg.PostgresError as error:
+            await self.connection.execute("ROLLBACK")
+            self.warnings.append(
+                f"schema {self._schema} has older routines, whose commits get slower with each "
+                f"partition ({error}): run {_ROUTINES} of {__package__} as the schema's owner"
+            )
+
+    async def _run_script(self, sql: str) -> None:
+        begin = f"BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL search_path = {self._schema};"
+        await self.connection.execute(f"{begin}\n{sql}\nCOMMIT")
+
+
+def _read(name: str) -> str:
+    return (resources.files(__package__) / name).read_text()

@@ -54,7 +54,7 @@ class PostgresStore:
         self._urls = list(self._target.urls)  # a host that fails moves to the end
         self._cluster_id: str | None = None
         self._pool = Pool(self._open_session)
-        self._warned = False
+        self._warned: set[str] = set()
 
     async def identity(self, cluster_id: str) -> str:
         self._cluster_id = cluster_id
@@ -168,12 +168,10 @@ class PostgresStore:
         except BaseException:
             self._urls.sort(key=lambda one: one == url)
             raise
-        if session.commits_lazily and not self._warned:
-            self._warned = True
-            logger.warning(
-                "PostgreSQL has synchronous_commit=off, so a crash of the database loses turns "
-                "that were answered: set it to on for this role or database"
-            )
+        for text in session.warnings:
+            if text not in self._warned:
+                self._warned.add(text)
+                logger.warning(text)
         return session
 
     async def _check_identity(self, session: Session) -> None:

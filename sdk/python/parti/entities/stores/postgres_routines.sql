@@ -171,7 +171,12 @@ BEGIN
             tokens := array_replace(tokens, stale, NULL);
         END LOOP;
     END IF;
+    -- To lock the fences in order without a sort, the planner would read all of them.
+    PERFORM set_config('enable_sort', 'on', true);
     saved := parti_commit(moduli, partitions, tokens, untils, receipts,
         s_token, s_kind, s_key, s_version, s_data,
         d_token, d_kind, d_key, d_name, d_at, d_call, d_bucket, d_high, d_low);
 END $$;
+
+-- A worker replaces routines that have no such comment, which are those of 0.3 and 0.4.
+COMMENT ON PROCEDURE parti_run_commit IS 'routines of parti 0.5';
