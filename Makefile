@@ -176,6 +176,7 @@ format: $(STAMP) ## Format and fix what can be fixed
 
 proto: $(STAMP) ## Generate the protobuf code
 	$(BIN)/python tools/generate_protos.py
+	$(BIN)/python tools/generate_go_protos.py
 
 clean: ## Remove everything that the targets above created
 	rm -rf $(VENV) build dist .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache bench-results chaos-results

@@ -13,6 +13,7 @@ from parti_common.version import VERSION
 
 ROOT = Path(__file__).resolve().parent.parent
 GO_MODULE = "github.com/parti-dev/parti/sdk/go"
+GO_WORKER_MODULE = f"{GO_MODULE}-worker"
 SEMVER = VERSION.replace(".dev", "-dev")
 STEP_S = 600
 
@@ -30,16 +31,24 @@ def npm(out: Path) -> None:
 
 
 def go(out: Path) -> None:
-    """Write the Go SDK as a module proxy with one version, for `GOPROXY=file://...`."""
-    source, version = ROOT / "sdk/go", f"v{SEMVER}"
-    folder = out / "go" / GO_MODULE / "@v"
+    """Write the Go modules as a module proxy with one version each, for `GOPROXY=file://...`."""
+    for module in (GO_MODULE, GO_WORKER_MODULE):
+        _go_module(module, out / "go" / module / "@v")
+
+
+def _go_module(module: str, folder: Path) -> None:
+    source, version = ROOT / "sdk" / module.rpartition("/")[2], f"v{SEMVER}"
+    paths = {path.relative_to(source).as_posix(): path for path in source.rglob("*")}
+    paths["LICENSE"] = ROOT / "LICENSE"
+    files = {name: path.read_bytes() for name, path in paths.items() if path.is_file()}
+    # In this tree, one module finds the other in its folder. A published one names its version.
+    text = files["go.mod"].decode().replace(f"\nreplace {GO_MODULE} => ../go\n", "")
+    files["go.mod"] = text.replace(f"{GO_MODULE} v0.0.0", f"{GO_MODULE} {version}").encode()
     folder.mkdir(parents=True)
     (folder / "list").write_text(f"{version}\n")
     (folder / f"{version}.info").write_text(json.dumps({"Version": version}))
-    shutil.copy(source / "go.mod", folder / f"{version}.mod")
-    files = {path.relative_to(source).as_posix(): path for path in source.rglob("*")}
+    (folder / f"{version}.mod").write_bytes(files["go.mod"])
     with zipfile.ZipFile(folder / f"{version}.zip", "w") as archive:
-        for name, path in sorted((files | {"LICENSE": ROOT / "LICENSE"}).items()):
-            if path.is_file():  # a `ZipInfo` has a fixed date, so the archive is reproducible
-                entry = zipfile.ZipInfo(f"{GO_MODULE}@{version}/{name}")
-                archive.writestr(entry, path.read_bytes(), zipfile.ZIP_DEFLATED)
+        for name, data in sorted(files.items()):
+            entry = zipfile.ZipInfo(f"{module}@{version}/{name}")  # its fixed date is reproducible
+            archive.writestr(entry, data, zipfile.ZIP_DEFLATED)

@@ -83,6 +83,7 @@ RUN: dict[str, dict[str, str]] = {
         "console": "examples/test_tutorial.py",
     },
     "examples/docs/README.md": {"sh": "examples/docs/test_browser.py"},
+    "sdk/go-worker/README.md": dict.fromkeys(("go", "sh"), "sdks/test_go_worker_readme.py"),
     "sdk/go/README.md": {"go": "sdks/test_go_readme.py", "sh": "sdks/test_go_readme.py"},
     "sdk/typescript/README.md": dict.fromkeys(("ts", "sh", "json"), "sdks/test_npm_package.py"),
 }

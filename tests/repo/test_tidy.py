@@ -11,7 +11,12 @@ import pytest
 from tests.repo import tidy_rules as rules
 
 ROOT = Path(__file__).parents[2]
-_GENERATED = ("docs/images/", "proto/parti_proto/", "tests/released/stored/")
+_GENERATED = (
+    "docs/images/",
+    "proto/parti_proto/",
+    "sdk/go-worker/partiv1/",
+    "tests/released/stored/",
+)
 _LICENCE = "LICENSE"
 
 Rule = Callable[[str], list[str]]

@@ -15,10 +15,11 @@ from tests.kube.testbed.commands import run
 from tests.programs import BUILD_S, Built, program
 from tests.support.layout import ROOT
 from tests.support.optional import require_external
-from tools.sdk_packages import GO_MODULE
+from tools.sdk_packages import GO_MODULE, GO_WORKER_MODULE
 
 TYPESCRIPT: Final = ROOT / "sdk" / "typescript"
 GO: Final = ROOT / "sdk" / "go"
+GO_WORKER: Final = ROOT / "sdk" / "go-worker"
 _STRICT: Final = ("--strict", "--skipLibCheck", "--module", "nodenext", "--target", "es2022")
 UNOPTIMIZED: Final = "-gcflags=-N -l"  # for `go_app`: many generic instances compile much faster
 
@@ -96,3 +97,32 @@ def go_tests() -> Path:
         run(command, environment=environment, folder=GO / "parti", deadline_s=BUILD_S)
 
     return Built(_digest((GO, "parti/*.go")), build).get("go-sdk-tests")
+
+
+def go_worker_app(source: Path, *flags: str) -> list[str]:
+    """Return the command that runs a Go program of this tree which uses the module for workers.
+
+    It is one static file, unless the flags have `-race`. A folder without a `go.mod` gets the
+    dependencies of that module.
+    """
+    require_external("go")
+
+    def build(home: Path) -> None:
+        folder = source
+        if not (source / "go.mod").exists():
+            folder = home
+            for path in (*source.glob("*.go"), GO_WORKER / "go.sum"):
+                shutil.copy(path, home)
+            needs = (GO_WORKER / "go.mod").read_text().replace("../go", f'"{GO}"')
+            needs = needs.replace(f"module {GO_WORKER_MODULE}", "module app")
+            needs += f"require {GO_WORKER_MODULE} v0.0.0\n"
+            (home / "go.mod").write_text(f'{needs}replace {GO_WORKER_MODULE} => "{GO_WORKER}"\n')
+        options = ["-buildvcs=false", "-trimpath", "-ldflags=-s -w", "-o", home / "go-worker-app"]
+        environment = {**os.environ, "CGO_ENABLED": "1" if "-race" in flags else "0"}
+        command = ["go", "build", *options, *flags]
+        run(command, environment=environment, folder=folder, deadline_s=BUILD_S)
+
+    module = (GO, "parti/*.go"), (GO_WORKER, "**/*.go"), (GO_WORKER, "go.mod")
+    version = _digest(*module, (source, "*.go"), (source, "go.mod"))
+    version += hashlib.sha256(repr(flags).encode()).hexdigest()[:6]
+    return [str(Built(version, build).get("go-worker-app"))]

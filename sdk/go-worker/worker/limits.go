@@ -1,0 +1,61 @@
+package worker
+
+import "time"
+
+// The defaults and limits of this package.
+const (
+	protocolVersion = 1
+	byKey           = 1<<32 - 1 // the partition of a message that is sent by key
+
+	// Frames.
+	frameBytesTarget  = 64 << 10 // a frame takes no more items above this size
+	frameItemsMax     = 1024
+	grpcBytesMax      = 16 << 20
+	grpcWindowBytes   = 1 << 20 // what gRPC buffers for a stream whose reader is slow
+	keyBytesMax       = 1 << 10
+	headersBytesMax   = 4 << 10
+	errorTextBytesMax = 1000
+	streamWindowBytes = 64 << 10 // fixed by the protocol, like the overhead of a chunk
+	chunkOverhead     = 64
+	memoryPieceBytes  = 256 << 10
+
+	// Streams to the sidecar.
+	welcomeTimeout    = 5 * time.Second
+	streamEndTimeout  = time.Second // for the sidecar to end a stream that this side has closed
+	reconnectPause    = 50 * time.Millisecond
+	reconnectPauseMax = 2 * time.Second
+	failuresPerLog    = 16 // of a loop that retries
+
+	// The client.
+	defaultTimeout    = 30 * time.Second
+	timeoutMax        = time.Hour
+	answerGrace       = 50 * time.Millisecond // after a deadline: the answer tells whether it ran
+	retryPause        = 20 * time.Millisecond
+	retryPauseMax     = time.Second
+	unsettledMax      = 65536
+	unsettledBytesMax = 64 << 20
+
+	// The worker.
+	defaultCredits          = 1024
+	defaultPartitionCredits = 256
+	creditsMax              = 65536
+	defaultDrainTimeout     = 30 * time.Second
+	cutOffTimeout           = 5 * time.Second        // for cancelled work to end before Serve returns
+	callbacksMax            = 64                     // concurrent calls of Open and Close
+	preparesMax             = 4                      // concurrent calls of Prepare ahead of a move
+	deadlineGrace           = 250 * time.Millisecond // for handlers, so that the sidecar reports a deadline first
+	chainLinksMax           = 64
+	loadInterval            = time.Second
+	chargeMax               = 1e15
+	failureLogInterval      = time.Second
+	restartPause            = 100 * time.Millisecond // of background work that failed
+	restartPauseMax         = 30 * time.Second
+
+	// Items.
+	itemNameBytesMax  = 512
+	itemWeightMax     = 1_000_000
+	itemValueBytesMax = 12 << 10
+	itemsPerBatch     = 128 // the most actions of one transaction
+	itemReadsMax      = 64  // concurrent reads for one set
+	itemListTimeout   = 5 * time.Second
+)

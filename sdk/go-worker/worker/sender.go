@@ -1,0 +1,279 @@
+package worker
+
+import (
+	"context"
+	"log/slog"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	pb "github.com/parti-dev/parti/sdk/go-worker/partiv1"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+)
+
+// sender keeps one Router.SendStream open. A frame takes the messages that are ready, and never
+// waits for more.
+type sender struct {
+	conn  *grpc.ClientConn
+	close context.CancelFunc
+	wake  chan struct{}
+
+	mu        sync.Mutex
+	queued    []*call
+	sent      map[uint64]*call // each takes a slot of the stream until it is answered
+	lastID    uint64
+	count     int // of the calls in queued and sent
+	bytes     int
+	draining  bool     // the open stream takes no more messages
+	lastError *failure // why no stream is open, or nil
+	closed    bool
+}
+
+// call is one attempt to send a message.
+type call struct {
+	request  *pb.SendRequest
+	deadline time.Time
+	isSent   bool // guarded by sender.mu
+	done     chan struct{}
+	reply    Reply
+	failed   *failure
+}
+
+func (c *call) size() int { return len(c.request.Key) + len(c.request.Payload) }
+
+func startSender(conn *grpc.ClientConn) *sender {
+	ctx, cancel := context.WithCancel(context.Background())
+	s := &sender{conn: conn, close: cancel, wake: make(chan struct{}, 1), sent: map[uint64]*call{}}
+	go s.keepOpen(ctx)
+	return s
+}
+
+// send makes one attempt. The context has a deadline.
+func (s *sender) send(ctx context.Context, request *pb.SendRequest) (Reply, *failure) {
+	c := &call{request: request, done: make(chan struct{})}
+	c.deadline, _ = ctx.Deadline()
+	if failed := s.offer(c); failed != nil {
+		failed.final = true
+		return Reply{}, failed
+	}
+	select {
+	case <-c.done:
+		return c.reply, c.failed
+	case <-ctx.Done():
+	}
+	if isSent := s.withdraw(ctx, c); isSent && ctx.Err() == context.DeadlineExceeded {
+		select {
+		case <-c.done:
+		case <-time.After(answerGrace):
+		}
+	}
+	select {
+	case <-c.done:
+		return c.reply, c.failed
+	default:
+		return Reply{}, unknownOutcome(reasonOfEnd(ctx), "no answer: %w", ctx.Err())
+	}
+}
+
+func errClosed() *failure {
+	failed := notExecuted(pb.Reason_REASON_DRAINING, "the client is closed")
+	failed.final = true
+	return failed
+}
+
+func (s *sender) offer(c *call) *failure {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return errClosed()
+	}
+	if s.count >= unsettledMax || s.bytes+c.size() > unsettledBytesMax {
+		return notExecuted(pb.Reason_REASON_OVERLOADED,
+			"this client holds %d messages (%d bytes) without an outcome, and cannot take %d more bytes", s.count, s.bytes, c.size())
+	}
+	s.count, s.bytes, s.queued = s.count+1, s.bytes+c.size(), append(s.queued, c)
+	notify(s.wake)
+	return nil
+}
+
+// withdraw fails a call whose context has ended unless it was sent, and reports whether it was.
+func (s *sender) withdraw(ctx context.Context, c *call) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if at := slices.Index(s.queued, c); !c.isSent && at >= 0 {
+		s.queued = slices.Delete(s.queued, at, at+1)
+		why := "no sidecar has accepted it"
+		if s.lastError != nil {
+			why = s.lastError.detail.Message
+		}
+		s.settle(c, Reply{}, notExecuted(reasonOfEnd(ctx), "not sent (%s): %w", why, ctx.Err()))
+	}
+	return c.isSent
+}
+
+// settle gives a call its outcome. It needs s.mu.
+func (s *sender) settle(c *call, reply Reply, failed *failure) {
+	s.count, s.bytes, c.reply, c.failed = s.count-1, s.bytes-c.size(), reply, failed
+	close(c.done)
+}
+
+func (s *sender) keepOpen(ctx context.Context) {
+	for pauses := reconnects(); ctx.Err() == nil; {
+		failed := s.runStream(ctx, &pauses)
+		s.streamEnded(failed)
+		if failed.permanent() {
+			s.refuseQueued(failed, false)
+		}
+		pauses.retry(ctx, slog.Default(), "parti: the client is not connected to its sidecar", failed)
+	}
+	s.refuseQueued(errClosed(), true)
+}
+
+// runStream opens a stream and returns the error that ends it.
+func (s *sender) runStream(ctx context.Context, pauses *backoff) *failure {
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var stream pb.Router_SendStreamClient
+	welcome, failed := awaitWelcome(s.conn, cancel, func() (_ *pb.Welcome, err error) {
+		if stream, err = pb.NewRouterClient(s.conn).SendStream(ctx); err != nil {
+			return nil, err
+		}
+		first, err := stream.Recv()
+		return first.GetWelcome(), err
+	})
+	if failed != nil {
+		return failed
+	}
+	*pauses = reconnects()
+	s.mu.Lock()
+	s.draining, s.lastError = false, nil
+	s.mu.Unlock()
+	writer.Go(func() { s.write(ctx, stream, welcome) })
+	for {
+		frame, err := stream.Recv()
+		if err != nil {
+			return fromStatus(err)
+		}
+		if failed := s.answer(frame); failed != nil {
+			return failed
+		}
+	}
+}
+
+func (s *sender) write(ctx context.Context, stream pb.Router_SendStreamClient, welcome *pb.Welcome) {
+	for ctx.Err() == nil {
+		frame, draining := s.take(welcome)
+		switch {
+		case draining:
+			_ = stream.CloseSend() // it never fails
+			return
+		case frame == nil:
+			select {
+			case <-s.wake:
+				runtime.Gosched() // the callers that are ready add their messages to the same frame
+			case <-ctx.Done():
+			}
+		case stream.Send(frame) != nil:
+			return // Recv returns the cause
+		}
+	}
+}
+
+// take moves queued calls to sent and returns their frame, or nil if none can be sent.
+func (s *sender) take(welcome *pb.Welcome) (frame *pb.SendFrame, draining bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	room := min(len(s.queued), frameItemsMax, int(welcome.InFlightMax)-len(s.sent))
+	if s.draining || room <= 0 {
+		return nil, s.draining
+	}
+	frame = &pb.SendFrame{
+		Id: make([]uint64, 0, room), Partition: make([]uint32, 0, room), TimeoutMs: make([]uint32, 0, room),
+		Key: make([][]byte, 0, room), Payload: make([][]byte, 0, room),
+	}
+	for bytes, now := 0, time.Now(); len(s.queued) > 0 && len(frame.Id) < room && bytes < frameBytesTarget; {
+		c := s.queued[0]
+		s.queued[0], s.queued = nil, s.queued[1:]
+		if size, limit := len(c.request.Payload), int(welcome.PayloadBytesMax); size > limit {
+			s.settle(c, Reply{}, tooLarge("payload", size, limit))
+			continue
+		}
+		s.lastID++
+		s.sent[s.lastID], c.isSent, bytes = c, true, bytes+c.size()
+		appendMessage(frame, s.lastID, c.request, c.deadline.Sub(now))
+	}
+	if len(frame.Id) == 0 {
+		return nil, false
+	}
+	return frame, false
+}
+
+func appendMessage(frame *pb.SendFrame, id uint64, request *pb.SendRequest, timeout time.Duration) {
+	at, partition := uint32(len(frame.Id)), uint32(byKey)
+	if request.Partition != nil {
+		partition = *request.Partition
+	}
+	frame.Id, frame.Partition = append(frame.Id, id), append(frame.Partition, partition)
+	frame.Key, frame.Payload = append(frame.Key, request.Key), append(frame.Payload, request.Payload)
+	frame.TimeoutMs = append(frame.TimeoutMs, milliseconds(timeout))
+	if request.Idempotent {
+		frame.IdempotentAt = append(frame.IdempotentAt, at)
+	}
+	if request.Headers != nil {
+		serialized, _ := proto.Marshal(request.Headers) // requestOf has validated them
+		frame.HeadersAt, frame.Headers = append(frame.HeadersAt, at), append(frame.Headers, serialized)
+	}
+}
+
+// answer settles the calls that a frame answers.
+func (s *sender) answer(frame *pb.ResultFrame) *failure {
+	if !areParallel(len(frame.Id), len(frame.Epoch), len(frame.Payload)) {
+		return malformed("results in arrays of different lengths")
+	}
+	failures := map[int]*failure{}
+	for _, each := range frame.Errors {
+		failures[int(each.Position)] = fromDetail(each.Detail)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for at, id := range frame.Id {
+		if c := s.sent[id]; c != nil {
+			delete(s.sent, id)
+			s.settle(c, Reply{element(frame.Payload, at), int64(element(frame.Epoch, at))}, failures[at])
+		}
+	}
+	if s.draining = s.draining || frame.Draining; s.draining || len(s.queued) > 0 {
+		notify(s.wake)
+	}
+	return nil
+}
+
+// streamEnded fails the calls in flight. They may have run, unless the sidecar has ended the stream
+// with DRAINING: then it has answered everything that it executed.
+func (s *sender) streamEnded(cause *failure) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lastError = cause
+	for _, c := range s.sent {
+		if cause.refused() && cause.reason() == pb.Reason_REASON_DRAINING {
+			s.settle(c, Reply{}, new(*cause))
+		} else {
+			s.settle(c, Reply{}, unknownOutcome(pb.Reason_REASON_CONNECTION_LOST,
+				"the stream to the sidecar broke before the answer: %s", cause.detail.Message))
+		}
+	}
+	clear(s.sent)
+}
+
+func (s *sender) refuseQueued(cause *failure, closed bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.queued {
+		s.settle(c, Reply{}, new(*cause))
+	}
+	s.queued, s.closed = nil, closed
+}
