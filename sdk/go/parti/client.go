@@ -132,6 +132,7 @@ func (c *Client) stream(ctx context.Context, what call, yield func(rawEvent) boo
 		return c.subscribe(ctx, r, what.after, yield)
 	}
 	deadline, after, doubt := time.Now().Add(timeLeft(ctx, callTimeout)), what.after, false
+	var backoff reconnects
 	for {
 		first := after == ""
 		if r.header.Del("Last-Event-Id"); !first {
@@ -148,16 +149,18 @@ func (c *Client) stream(ctx context.Context, what call, yield func(rawEvent) boo
 		if doubt && failure.Executed == ExecutedNo {
 			failure.Executed, failure.Message = ExecutedUnknown, "the stream was interrupted; then: "+failure.Message
 		}
-		doubt, r.timeout = failure.Executed != ExecutedNo, time.Until(deadline)-reconnectPause
+		pause := backoff.pause(err)
+		doubt, r.timeout = failure.Executed != ExecutedNo, time.Until(deadline)-pause
 		if !what.resume || !isInterruption(err) || r.timeout <= 0 {
 			return err
 		}
-		_ = sleep(ctx, reconnectPause) // the next request reports an ended context
+		_ = sleep(ctx, pause) // the next request reports an ended context
 	}
 }
 
 // subscribe follows a subscription behind the event with the id last, also across moves.
 func (c *Client) subscribe(ctx context.Context, r request, last string, yield func(rawEvent) bool) error {
+	var backoff reconnects
 	for {
 		first := true
 		err := c.eachChunk(ctx, r, func(e rawEvent) bool {
@@ -171,7 +174,7 @@ func (c *Client) subscribe(ctx context.Context, r request, last string, yield fu
 		if first || !isInterruption(err) {
 			return err
 		}
-		_ = sleep(ctx, reconnectPause) // the next request reports an ended context
+		_ = sleep(ctx, backoff.pause(err)) // the next request reports an ended context
 	}
 }
 

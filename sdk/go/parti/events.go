@@ -8,16 +8,40 @@ import (
 	"encoding/json"
 	"io"
 	"iter"
+	"log/slog"
 	"net/http"
 	"strings"
 	"time"
 )
 
 const (
-	silenceMax     = time.Minute // the sidecar writes to an idle stream more often than this
-	outageMax      = time.Minute // how long a watch or a wait for a lock retries without an answer
-	reconnectPause = 100 * time.Millisecond
+	silenceMax            = time.Minute // the sidecar writes to an idle stream more often than this
+	outageMax             = time.Minute // how long a watch or a wait for a lock retries without an answer
+	reconnectPause        = 100 * time.Millisecond
+	reconnectPauseMax     = 2 * time.Second
+	stableAfter           = time.Second // a stream that lasts this long resets the backoff
+	interruptionsLoggedAt = 4
 )
+
+// reconnects is the backoff of a stream that is opened again whenever it is interrupted.
+type reconnects struct {
+	count    int
+	last     time.Duration
+	openedAt time.Time
+}
+
+// pause returns the pause after an interruption, and warns once if several follow each other.
+func (r *reconnects) pause(cause error) time.Duration {
+	if time.Since(r.openedAt) >= stableAfter {
+		*r = reconnects{}
+	}
+	if r.count++; r.count == interruptionsLoggedAt {
+		slog.Warn("parti: a stream keeps being interrupted, and is opened again", "error", cause)
+	}
+	r.last = min(max(2*r.last, reconnectPause), reconnectPauseMax)
+	r.openedAt = time.Now().Add(r.last)
+	return r.last
+}
 
 type event struct {
 	name, id string
@@ -93,6 +117,7 @@ func (t *transport) each(ctx context.Context, r request, yield func(event) bool)
 // connection it resumes behind the last event's id.
 func follow[T any](ctx context.Context, t *transport, r request) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
+		var backoff reconnects
 		for {
 			answered := false
 			err := t.each(ctx, r, func(got event) bool {
@@ -111,7 +136,7 @@ func follow[T any](ctx context.Context, t *transport, r request) iter.Seq2[T, er
 				yield(*new(T), err)
 				return
 			}
-			_ = sleep(ctx, reconnectPause) // the next request reports an ended context
+			_ = sleep(ctx, backoff.pause(err)) // the next request reports an ended context
 		}
 	}
 }

@@ -88,6 +88,7 @@ func (c *Client) Elect(ctx context.Context, name string, value []byte, options .
 			answeredAt = time.Now()
 		case hasReason(err, "SESSION_OVER"):
 			a.session = 0
+			_ = sleep(ctx, lockRetry)
 		case ctx.Err() == nil && (!isTransient(err) || time.Since(answeredAt) > outageMax):
 			a.release()
 			return nil, err

@@ -98,6 +98,15 @@ func TestAWatchResumesBehindItsLastEvent(t *testing.T) {
 	equal(t, []string{again.Header.Get("Last-Event-ID"), again.URL.Query().Get("after")}, []string{"h:2", ""})
 }
 
+func TestAWatchThatKeepsBeingInterruptedBacksOff(t *testing.T) {
+	t.Parallel()
+	cut := answer("id: h:1\nevent: start\ndata: {}\n\n")
+	client, _ := scripted(t, cut, cut, cut, cut)
+	began := time.Now()
+	collect(client.Store.Watch(t.Context(), "", 1), 9).fails(t, "INTERNAL")
+	equal(t, time.Since(began) >= 1500*time.Millisecond, true)
+}
+
 func TestASubscriptionContinuesAfterAMove(t *testing.T) {
 	const one, two = "data: {\"chunk\":1}\n\n", "data: {\"chunk\":2}\n\n"
 	client, _ := scripted(t, answer(one+"event: error\ndata: {\"reason\":\"OWNER_LOST\"}\n\n"), answer(one+two))

@@ -52,6 +52,8 @@ SWEEP_EVERY_MS_MIN: Final = 10  # shortest interval between checks of the deadli
 RETRY_DELAY_MS: Final = 20  # first retry delay without a hint from the sidecar; doubled, jittered
 RETRY_DELAY_MS_MAX: Final = 1_000
 RETRIES: Final = Schedule(RETRY_DELAY_MS, RETRY_DELAY_MS_MAX)
+QUIET_FAILURES_MAX: Final = 4  # consecutive failures of a watch or a request that are not logged
+RETRY_LOG_EVERY_MS: Final = 10_000
 
 # Streams to the sidecar: connecting, pings and closing.
 CONNECT_MS_MAX: Final = 5_000
@@ -67,8 +69,6 @@ WATCHES_PER_CHANNEL_MAX: Final = 512
 WATCH_LIMITED_MS: Final = 500
 WATCH_RESUME_LIMITED_MS: Final = 60_000  # the same for a watch that has had a reply
 WATCH_STABLE_MS: Final = 1_000  # a call that lasted this long resets the backoff
-WATCH_QUIET_FAILURES: Final = 4  # consecutive failures that are not logged
-WATCH_LOG_EVERY_MS: Final = 10_000
 
 # Named items at a worker.
 ITEM_READ_BATCH: Final = 256  # items of a partition that are read, and then started, together

@@ -3,7 +3,7 @@
 import { type Call, Caller, type Event, invocations } from "./caller.js";
 import type { CallOptions, Calls, Kind } from "./entity.js";
 import { PartiError } from "./errors.js";
-import { follow, readEvents, RECONNECT_MS } from "./events.js";
+import { follow, readEvents, Reconnects } from "./events.js";
 import { httpHeaders } from "./headers.js";
 import { acquire, type Holder, type Lock, type LockOptions, tryAcquire } from "./locks.js";
 import { Store } from "./store.js";
@@ -124,6 +124,7 @@ export class Client extends Caller {
   protected async *performStream(call: Call): AsyncGenerator<Event<unknown>, void> {
     const deadline = performance.now() + call.timeoutMs;
     let [{ after, timeoutMs }, interrupted] = [call, false];
+    const reconnects = new Reconnects();
     for (;;) {
       let first = !after;
       try {
@@ -133,7 +134,8 @@ export class Client extends Caller {
         }
         return;
       } catch (error) {
-        timeoutMs = deadline - performance.now() - RECONNECT_MS;
+        const pauseMs = reconnects.pauseMs(error);
+        timeoutMs = deadline - performance.now() - pauseMs;
         if (call.after === undefined || !isInterruption(error) || timeoutMs <= 0) {
           if (!interrupted || !(error instanceof PartiError) || error.executed !== "no")
             throw error;
@@ -141,8 +143,8 @@ export class Client extends Caller {
           throw new PartiError(text, error.reason, "unknown");
         }
         interrupted ||= (error as PartiError).executed !== "no";
+        await pause(pauseMs, call.signal);
       }
-      await pause(RECONNECT_MS, call.signal);
     }
   }
 
@@ -156,6 +158,7 @@ export class Client extends Caller {
   /** @internal Subscribes again after a move and after each timeout, if there was a result. */
   protected async *performWatch(call: Call): AsyncGenerator<Event<unknown>, void> {
     let last = call.after;
+    const reconnects = new Reconnects();
     for (;;) {
       let answered = false;
       try {
@@ -169,8 +172,8 @@ export class Client extends Caller {
         return;
       } catch (error) {
         if (!answered || !isInterruption(error)) throw error;
+        await pause(reconnects.pauseMs(error), call.signal);
       }
-      await pause(RECONNECT_MS, call.signal);
     }
   }
 

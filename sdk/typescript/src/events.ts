@@ -15,7 +15,27 @@ import {
 export const OUTAGE_MS_MAX = 60_000;
 /** The sidecar writes to an idle stream more often than this. */
 const SILENCE_MS_MAX = 60_000;
-export const RECONNECT_MS = 100;
+const RECONNECT_MS = 100;
+const RECONNECT_MS_MAX = 2000;
+/** A stream that lasts this long resets the backoff. */
+const STABLE_MS = 1000;
+const INTERRUPTIONS_LOGGED_AT = 4;
+
+/** The backoff of a stream that is opened again whenever it is interrupted. */
+export class Reconnects {
+  #count = 0;
+  #openedAt = performance.now();
+
+  /** Returns the pause after an interruption, and warns once if several follow each other. */
+  pauseMs(error: unknown): number {
+    if (performance.now() - this.#openedAt >= STABLE_MS) this.#count = 0;
+    const ms = Math.min(RECONNECT_MS * 2 ** this.#count++, RECONNECT_MS_MAX);
+    if (this.#count === INTERRUPTIONS_LOGGED_AT)
+      console.warn("parti: a stream keeps being interrupted, and is opened again:", error);
+    this.#openedAt = performance.now() + ms;
+    return ms;
+  }
+}
 
 export interface ServerEvent {
   id: string | undefined;
@@ -72,7 +92,9 @@ export async function* follow(
   request: Request,
 ): AsyncGenerator<ServerEvent, never> {
   let next: Request = { ...request, repeatable: true };
+  const reconnects = new Reconnects();
   for (;;) {
+    let cause: unknown = "the sidecar ended it";
     const message = await transport.open(next);
     try {
       for await (const event of readEvents(message, request.signal)) {
@@ -85,8 +107,9 @@ export async function* follow(
       }
     } catch (error) {
       if (!isTransient(error)) throw error;
+      cause = error;
     }
-    await pause(RECONNECT_MS, request.signal);
+    await pause(reconnects.pauseMs(cause), request.signal);
   }
 }
 

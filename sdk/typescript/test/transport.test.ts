@@ -80,6 +80,16 @@ test("a stream without its last event is unknown", async (t) => {
   await assert.rejects(collect(client.stream("a", "b")), { executed: "unknown" });
 });
 
+test("a watch that keeps being interrupted backs off and warns once", async (t) => {
+  const warn = t.mock.method(console, "warn", () => {});
+  const cut = answer("id: h:1\nevent: start\ndata: {}\n\n");
+  const { client } = await scripted(t, cut, cut, cut, cut);
+  const began = performance.now();
+  await assert.rejects(collect(await client.store.watch("")), { reason: "INTERNAL" });
+  assert.ok(performance.now() - began > 1400);
+  assert.equal(warn.mock.callCount(), 1);
+});
+
 test("a watch resumes behind its last event", async (t) => {
   const changes = (n: number) => `id: h:${n}\ndata: {"changes":[{"key":"k","value":"${n}"}]}\n\n`;
   const start = "id: h:1\nevent: start\ndata: {}\n\n";

@@ -138,3 +138,19 @@ async def test_watches_that_fail_after_each_first_reply_back_off_and_share_a_war
             wait.cancel()
         await asyncio.wait(waits)
     assert caplog.text.count("keeps retrying") == 1
+
+
+@pytest.mark.parametrize("reason", [Reason.NO_LEADER, Reason.DEADLINE_EXCEEDED])
+@pytest.mark.parametrize("method", ["open_session", "get"])
+async def test_a_lock_or_a_watch_that_cannot_begin_is_logged(monkeypatch, caplog, method, reason):
+    async def failing(_service, _request, _context) -> None:
+        refuse(reason, "no quorum here")
+
+    monkeypatch.setattr(limits, "QUIET_FAILURES_MAX", 1)
+    monkeypatch.setattr(service.KvService, method, failing)
+    async with real_sidecar.sidecar(monkeypatch) as real, parti.Client(real.address) as client:
+        wait = anext(client.kv.watch()) if method == "get" else client.lock("a").acquire()
+        waiting = asyncio.ensure_future(wait)
+        await until(lambda: "no quorum here" in caplog.text)
+        waiting.cancel()
+        await asyncio.wait({waiting})

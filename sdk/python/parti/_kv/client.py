@@ -83,6 +83,7 @@ class Kv:
         self._keeper: asyncio.Task[None] | None = None
         self.watch_starts = WatchStarts()
         self.lock_watches = LockWatches(sidecar)
+        self.log_retry = sidecar.log_retry
 
     # --- reads -----------------------------------------------------------------------------------
 
@@ -183,6 +184,7 @@ class Kv:
         """Return the store's revision from a linearizable read, retrying like the watch itself."""
         # Read an arbitrary key, since only the store's revision in the reply is needed.
         request = kv_pb2.KvGetRequest(key=b"\0")
+        backoff = transport.Backoff()
         while True:
             try:
                 reply = await self.call("Get", request, kv_pb2.KvGetReply, math.inf)
@@ -190,6 +192,8 @@ class Kv:
                 # Retry if the sidecar's own deadline expired; raise any other error.
                 if error.reason is not Reason.DEADLINE_EXCEEDED:
                     raise
+                await asyncio.sleep(backoff.next_s())
+                self.log_retry("the start of a watch", error, backoff)
             else:
                 return int(reply.store_revision)
 
@@ -301,6 +305,7 @@ class Kv:
                 pause_s = backoff.next_s()
                 if lasting or asyncio.get_running_loop().time() + pause_s >= deadline:
                     raise NotExecuted(failure.message, failure.reason) from None
+                self.log_retry(f"a read of the store ({name})", failure, backoff)
             await asyncio.sleep(pause_s)
 
     async def close(self) -> None:
@@ -327,7 +332,11 @@ class Kv:
                 # Use the longest timeout of any write; each write fails at its own deadline.
                 timeout_s = limits.TIMEOUT_MS_MAX / 1000
                 session = await open_session(
-                    self.channel, limits.KV_SESSION_TTL_MS, timeout_s, asyncio.Event()
+                    self.channel,
+                    limits.KV_SESSION_TTL_MS,
+                    timeout_s,
+                    asyncio.Event(),
+                    self.log_retry,
                 )
             except PartiError as error:
                 for write in self._writes.leave():

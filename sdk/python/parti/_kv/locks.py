@@ -196,7 +196,7 @@ class Lock:
 
     async def _take(self, *, wait: bool) -> bool:
         kv, timeout_s = self._kv, math.inf if wait else TIMEOUT_S
-        session = await open_session(kv.channel, self._ttl_ms, timeout_s, self.lost)
+        session = await open_session(kv.channel, self._ttl_ms, timeout_s, self.lost, kv.log_retry)
         self._session = session
         session.on_expiry = self._report_loss
         link = kv.open_link()

@@ -104,7 +104,13 @@ class Session:
         return bool(reply.alive[0])
 
 
-async def open_session(channel: Any, ttl_ms: int, timeout_s: float, lost: asyncio.Event) -> Session:
+async def open_session(
+    channel: Any,
+    ttl_ms: int,
+    timeout_s: float,
+    lost: asyncio.Event,
+    log_retry: Callable[[str, object, transport.Backoff], None] = lambda *_: None,
+) -> Session:
     """Open a session, retrying until the timeout. `lost` is set when the session is lost."""
     if not limits.KV_SESSION_TTL_MS_MIN <= ttl_ms <= limits.KV_SESSION_TTL_MS_MAX:
         text = f"the ttl must be 1 s to 1 h, not {ttl_ms} ms"
@@ -134,6 +140,7 @@ async def open_session(channel: Any, ttl_ms: int, timeout_s: float, lost: asynci
                 raise NotExecuted(
                     f"cannot open a session in the store: {failure.message}", failure.reason
                 ) from None
+            log_retry("opening a session in the store", failure, backoff)
             await asyncio.sleep(pause_s)
 
 

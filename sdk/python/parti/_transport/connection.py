@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NoReturn, TypeVar
@@ -27,6 +28,8 @@ from parti_common.streams.errors import Side
 from parti_common.streams.frame_stream import FrameStream
 from parti_common.streams.sockets import Make, dial, dial_abstract, dial_unix
 from parti_proto import errors_pb2, stream_pb2
+
+logger = logging.getLogger("parti.client")
 
 Decoded = TypeVar("Decoded", bound=Message)
 
@@ -56,7 +59,7 @@ class Sidecar:
         self.loop = asyncio.get_running_loop()
         self._channel: Any = transport.open_channel(address)
         self._watches: dict[Any, int] = {self._channel: 0}  # all channels, with their watches
-        self.watches_quiet_until_s = 0.0  # limits the rate of their warnings
+        self._quiet_until_s = 0.0
 
     def __reduce__(self) -> NoReturn:
         """Refuse pickling with a clear error; the default one would name a part of the loop."""
@@ -84,6 +87,13 @@ class Sidecar:
         finally:
             if channel in counts:
                 counts[channel] -= 1
+
+    def log_retry(self, what: str, cause: object, backoff: transport.Backoff) -> None:
+        """Warn that a request keeps failing. All requests share one line for each interval."""
+        now_s = self.loop.time()
+        if backoff.failures > limits.QUIET_FAILURES_MAX and now_s >= self._quiet_until_s:
+            self._quiet_until_s = now_s + limits.RETRY_LOG_EVERY_MS / 1000
+            logger.warning("%s has failed and keeps retrying: %s", what, cause)
 
     async def close(self) -> None:
         """Close the channels. Streams are closed by the tasks that run them."""

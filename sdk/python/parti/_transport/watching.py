@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import AsyncGenerator
 from typing import Any
 
@@ -11,11 +10,9 @@ import grpc.aio
 from google.protobuf.message import Message
 
 from parti import _limits as limits
-from parti._errors import PartiError, Reason
+from parti._errors import Reason
 from parti._transport import calls as transport
 from parti._transport.connection import Sidecar
-
-logger = logging.getLogger("parti.client")
 
 
 async def watch(
@@ -52,14 +49,6 @@ async def watch(
         # A call that fails right after its first reply must back off too.
         if now_s() - began_s >= limits.WATCH_STABLE_MS / 1000:
             backoff.reset()
-        if backoff.failures >= limits.WATCH_QUIET_FAILURES:
-            _warn(sidecar, method, failure)
-        await asyncio.sleep(backoff.next_s())
-
-
-def _warn(sidecar: Sidecar, method: str, failure: PartiError | None) -> None:
-    """Log that a watch waits. All watches of a client share one line for each interval."""
-    if (now_s := sidecar.loop.time()) >= sidecar.watches_quiet_until_s:
-        sidecar.watches_quiet_until_s = now_s + limits.WATCH_LOG_EVERY_MS / 1000
-        cause = failure or "the sidecar ended the call"
-        logger.warning("a watch (%s) is interrupted and keeps retrying: %s", method, cause)
+        pause_s = backoff.next_s()
+        sidecar.log_retry(f"a watch ({method})", failure or "the sidecar ended the call", backoff)
+        await asyncio.sleep(pause_s)

@@ -203,8 +203,8 @@ class _Follower:
 
 
 async def _partition_count(client: Client) -> int:
-    """Return the cluster's partition count, or 0 on timeout; each assignment checks it again."""
-    with contextlib.suppress(TimeoutError):
+    """Return the cluster's partition count, or 0 on failure; each assignment checks it again."""
+    with contextlib.suppress(TimeoutError, NotExecuted):
         async with (
             asyncio.timeout(limits.CALL_S_MAX),
             contextlib.aclosing(client.watch_table()) as changes,

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import aclosing
@@ -13,7 +14,7 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, Protocol
 
 from parti._errors import Executed, NotExecuted, PartiError, Reason, UnknownOutcome
-from parti._limits import TIMEOUT_MS_MAX
+from parti._limits import QUIET_FAILURES_MAX, TIMEOUT_MS_MAX
 from parti._sending.pending import LOST_ON_THE_WAY
 from parti._values import Reply
 from parti.entities._model.answers import ANSWERS, Answer
@@ -21,6 +22,8 @@ from parti.entities._model.wire import Call, is_msgpack, pack
 from parti_common.entities.attempts import PAUSES, Attempts, Failed, Failure, failure_in
 from parti_common.entities.event_ids import Event, EventIds
 from parti_common.net.backoff import Backoff
+
+logger = logging.getLogger("parti.entities")
 
 Send = Callable[..., Awaitable[Reply]]  # the signature of `Client.send`
 Stream = Callable[..., AsyncIterator[bytes]]  # that of `Client.stream`; the result has `aclose`
@@ -134,6 +137,9 @@ class Caller:
                     continue
                 if _interruption(error) is None:
                     raise
+                if backoff.failures == QUIET_FAILURES_MAX:
+                    text = "the subscription %s of %r keeps being interrupted without a result: %s"
+                    logger.warning(text, call.call, self.key, error)
             await asyncio.sleep(backoff.next_s(PAUSES))
             attempts, call.until_ms = Attempts(time.monotonic(), self.timeout_s), self.deadline_ms()
 

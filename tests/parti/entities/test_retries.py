@@ -1,0 +1,66 @@
+"""Retries of the entity runtime and its callers back off, and show that they wait."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+import parti
+from parti.entities import _limits as limits
+from parti.entities._model import sending
+from parti.entities._model.wire import Call
+from parti.entities.stores import Fence
+from parti_common.net.backoff import Schedule
+from tests.parti.entities.kinds import Log
+from tests.support.waiting import until
+
+
+class Recorded(Schedule):
+    """A schedule without pauses, which records the number of earlier failures for each."""
+
+    def pause_s(self, failures: int) -> float:
+        self.seen.append(failures)
+        return 0
+
+
+@pytest.mark.parametrize("method", ["commit", "due"])
+async def test_the_pause_grows_while_the_database_fails(box, store, monkeypatch, method):
+    schedule = Recorded(0, 0)
+    schedule.seen = []
+    monkeypatch.setattr(limits, "DATABASE_RETRIES", schedule)
+
+    async def fail(_real):
+        if len(schedule.seen) < 3:
+            store.once[method] = fail
+        raise ConnectionError
+
+    store.once[method] = fail
+    await box.entity(Log, "a").add_later("x", 0)
+    await until(lambda: len(schedule.seen) == 4)
+    assert schedule.seen == [0, 1, 2, 3]
+
+
+async def test_a_partition_that_cannot_be_reloaded_is_logged(box, store, caplog):
+    await box.entity(Log, "a").add()
+    await store.real.take("fake", [Fence(4, parti.partition_of("a", 4), 99, 7)])
+    turn = asyncio.ensure_future(box.entity(Log, "a").add())
+    await until(lambda: "cannot reload partition" in caplog.text)
+    turn.cancel()
+    await asyncio.wait({turn})
+
+
+async def test_a_subscription_that_keeps_being_interrupted_is_logged(monkeypatch, caplog):
+    async def confirmed_and_lost(*_):
+        yield b""
+        raise parti.UnknownOutcome("the worker died", parti.Reason.WORKER_LOST)
+
+    monkeypatch.setattr(sending, "PAUSES", Schedule(1, 1))
+    monkeypatch.setattr(sending.Caller, "_open", confirmed_and_lost)
+    events = sending.Caller(transport=None, key="a", timeout_s=60, headers={}).subscribe(
+        Call("Log.follow"), ""
+    )
+    reading = asyncio.ensure_future(anext(events))
+    await until(lambda: "the worker died" in caplog.text or reading.done())
+    assert reading.cancel()
+    await asyncio.wait({reading})
