@@ -398,4 +398,13 @@ LEASES: Final = (
         "others = [member for member in self.replica.conf_state.voters if member != self.me]",
         (_LEAVING + "a_restarted_member_without_a_leader_asks_all_others",),
     ),
+    Mutant(
+        "renewal-joins-a-round",
+        "a renewal is answered by a round that began before it arrived",
+        "parti_shard/leases/lease.py",
+        "LeaseKeeper.received",
+        "self._waiting[session] = max(seq, self._waiting.get(session, 0))",
+        "next((x.renewals for x in self._rounds.values()), self._waiting)[session] = seq",
+        (_LEASE + "a_renewal_is_never_answered_by_a_round_that_began_before_it",),
+    ),
 )

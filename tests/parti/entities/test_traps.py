@@ -8,10 +8,10 @@ from asyncio import ensure_future, gather
 import pytest
 
 import parti
-from parti.entities.stores import Fence
+from parti.entities.stores import Fence, StoreRefusedError
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import GATES, Log, lines_of
-from tests.parti.entities.tapped import Real, Tapped, execute
+from tests.parti.entities.tapped import Gate, Real, Tapped, execute
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.parametrize(
@@ -147,6 +147,36 @@ async def test_a_row_that_the_database_refuses_fails_alone(box: Sandbox, url: st
     assert await lines_of(box, ["poison", *KEYS]) == [[], *[["x", "x"]] * len(KEYS)]
 
 
+async def test_a_turn_that_built_on_a_refused_turn_runs_again(box: Sandbox, store: Tapped) -> None:
+    log, gate = box.entity(Log, "a"), Gate()
+
+    async def refused(_: Real) -> None:
+        await gate.pass_through()
+        raise StoreRefusedError("picky")
+
+    assert await log.add("saved") == 1
+    store.once["commit"] = refused
+    first = ensure_future(log.add("refused"))
+    await gate.reached.wait()
+    second = ensure_future(log.add_slowly("later"))
+    await GATES["later"].reached.wait()
+    GATES["later"].open.set()
+    # A write of another partition makes the next commit happen, whatever becomes of this one.
+    other = next(k for k in KEYS if box.sidecar.partition_of(k) != box.sidecar.partition_of("a"))
+    beside = ensure_future(box.entity(Log, other).add_slowly("beside"))
+    await GATES["beside"].reached.wait()
+    GATES["beside"].open.set()
+    await lines_of(box, ["b"])  # both turns have ended before this answer arrives
+    retaking = store.hold_call("take")  # until then, the fence accepts another commit
+    gate.open.set()
+    with pytest.raises(parti.HandlerFailed, match="picky"):
+        await first
+    await gather(beside, retaking.reached.wait())
+    retaking.open.set()
+    await second
+    assert await log.read() == ["saved", "later"]
+
+
 async def test_a_tell_that_the_database_refuses_is_postponed(box: Sandbox, url: str) -> None:
     await execute(url, NO_POISON[url[:6]])
     await box.entity(Log, "a").pass_on("poison")
@@ -185,11 +215,15 @@ async def test_a_commit_with_a_lost_answer_at_a_fenced_owner_is_unknown(
     box: Sandbox, store: Tapped
 ) -> None:
     gate = store.hold_answer("commit", lose=True)
-    sent = ensure_future(box.client.send(key="a", payload='{"call": "Log.add", "id": 7}'))
+    sent = ensure_future(
+        box.client.send(key="a", payload='{"call": "Log.add", "id": 7}', timeout=10)
+    )
     await gate.reached.wait()
     await fence_owner(store, "a")
     gate.open.set()
-    assert (await sent).payload.startswith(b'{"unknown":')
+    (reply,) = await gather(sent, return_exceptions=True)
+    assert not isinstance(reply, parti.NotExecuted), "the turn was saved"
+    assert reply.payload.startswith(b'{"unknown":')
     await box.move("a")
     assert await box.entity(Log, "a", call_id="7").add() == 1
 
