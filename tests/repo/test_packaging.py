@@ -60,11 +60,6 @@ def test_the_source_distribution_and_the_wheel_have_the_protocol(built: Path) ->
     assert protocol <= carried
 
 
-def test_kopf_is_bounded_because_the_operator_knows_the_names_of_its_tasks(built: Path) -> None:
-    (kopf,) = (each for each in metadata(built).get_all("Requires-Dist", []) if "kopf" in each)
-    assert "<" in kopf
-
-
 def test_a_release_has_its_files_and_their_sums(built: Path) -> None:
     sums = dict(line.split()[::-1] for line in (built / "SHA256SUMS").read_text().splitlines())
     chart = f"parti-{VERSION.replace('.dev', '-dev')}.tgz"

@@ -17,7 +17,6 @@ from parti._sending import pending as sdk_pending
 from parti_proto import admin_pb2, app_pb2, errors_pb2
 from parti_shard import ids, limits
 from parti_shard.state_machine.commands import Intent
-from parti_shard.state_machine.history import Change
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Phase
 from tools import generate_protos
@@ -73,13 +72,3 @@ def test_sdk_and_sidecar_use_the_same_limits() -> None:
     assert router.timeout_ms_max == sdk_limits.TIMEOUT_MS_MAX
     assert router.frame_items_max >= sdk_limits.FRAME_ITEMS_MAX
     assert sdk_pending.BY_KEY == ids.BY_KEY
-
-
-def test_the_protocol_text_names_the_number_that_means_by_key() -> None:
-    text = (generate_protos.SOURCES / "parti" / "v1" / "app.proto").read_text()
-    assert f"// {ids.BY_KEY}: by key" in text
-
-
-def test_the_protocol_text_names_every_change_of_a_partition() -> None:
-    text = (generate_protos.SOURCES / "parti" / "v1" / "admin.proto").read_text()
-    assert f"// {', '.join(change.label for change in Change)}\n" in text

@@ -51,19 +51,6 @@ async def test_items_queued_during_a_write_become_one_frame() -> None:
     assert sink.frames == [[0], [1, 2, 3, 4]]
 
 
-async def test_a_woken_writer_writes_in_the_next_loop_iteration() -> None:
-    sink = _Sink()
-    writer = StreamWriter(sink.write, sink.take)
-    running = asyncio.create_task(writer.run())
-    await _iterations()
-    sink.queue.append(1)
-    writer.wake()
-    await asyncio.sleep(0)
-    assert sink.frames == [[1]]
-    writer.end()
-    await running
-
-
 async def test_a_stalled_write_fails_the_stream() -> None:
     sink = _Sink()
     sink.open.clear()

@@ -23,6 +23,7 @@ async def test_a_caller_that_repeats_a_refused_request_does_not_fill_the_memory(
         async with grpc.aio.insecure_channel(running.addresses()["app"]) as channel:
             kv = kv_pb2_grpc.KVStub(channel)  # type: ignore[no-untyped-call]
             for _ in range(100):
-                call = kv.Put(request, timeout=30)
-                assert await call.code() is not grpc.StatusCode.OK
+                call = kv.Put(request, timeout=30, wait_for_ready=True)
+                assert await call.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
+                assert str(2 << 20) in await call.details(), "the sidecar has read the whole value"
         assert peak_bytes(running.process.pid) < 256 << 20
