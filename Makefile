@@ -12,7 +12,7 @@ STAMP := $(VENV)/.installed
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo docs test test-all test-deps verify unit quick pure process external long kube scenarios testbed kube-up kube-down mutants fuzz dependencies compiled test-compiled images dist bench format proto clean
+.PHONY: help setup demo docs check test test-all test-deps verify unit quick pure process external long kube scenarios testbed kube-up kube-down mutants model fuzz dependencies compiled test-compiled images dist bench format proto clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
@@ -38,6 +38,11 @@ docs: $(STAMP) ## Build the manual as a site with search, which needs no network
 	rm -rf build/site
 	$(BIN)/python -m tools.build_site build/site
 	@echo "To read it: $(BIN)/python -m http.server --bind 127.0.0.1 --directory build/site"
+
+SINCE ?= HEAD
+check: $(STAMP) ## Lint, types and the tests of the files that differ from SINCE, in about a minute
+	$(BIN)/python tools/check.py $(SINCE)
+	@$(MAKE) --no-print-directory types
 
 test: verify ## All checks, and the tests that need only the virtual environment
 	$(BIN)/python tools/beside.py "$(MAKE) pure" "$(MAKE) quick process"
@@ -107,8 +112,9 @@ process: $(STAMP) ## Tests with real sidecar processes; they need an otherwise i
 
 external: test-deps ## Tests with brokers, PostgreSQL, a browser, other languages or released versions
 	$(BIN)/python -m pytest -n 2 $(SHARED) -m external --ignore=tests/kube
+	$(MAKE) model
 
-long: test-deps ## Long fault scenarios with real processes, which CI does not run
+long: test-deps ## Long fault scenarios with real processes, which run weekly
 	$(BIN)/python -m pytest -m long --ignore=tests/kube
 
 # The nodes' watches and proxies stall for a minute after this test, so only `make scenarios` runs it.
@@ -137,6 +143,9 @@ kube-down: ## Remove the cluster of kube-up
 
 mutants: test-deps ## Check that the tests detect every mutant
 	$(BIN)/python -m tests.mutants
+
+model: ## Check the models of ownership and of a turn with spin, also without each guard
+	@$(PYTHON) -m tests.model
 
 FUZZ_SECONDS ?= 120
 fuzz: $(STAMP) ## Fuzz the HTTP/2 parser and the gateway's gRPC and HTTP for FUZZ_SECONDS each; installs atheris into build/fuzz

@@ -220,10 +220,12 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "nginx": Packaged("nginx-light", "usr/sbin/nginx"),
     "promtool": Built("debian", unpack_promtool),
     "lua5.1": Packaged("lua5.1"),  # the version of Lua in Argo CD
+    "spin": Packaged("spin"),
     "socat": Packaged("socat"),
     "ip": Packaged("iproute2", "usr/sbin/ip"),
     "nft": Packaged("nftables", "usr/sbin/nft"),
     "weed": conda_package("seaweedfs", "4.18", "weed"),
+    "actionlint": conda_package("actionlint", "1.7.12", "actionlint"),
     "traefik": conda_package("traefik", "3.7.1", "traefik"),
     "created-id-servers": npm_libraries(
         "@modelcontextprotocol/sdk@1.32.3", "@tus/file-store@2.1.1", "@tus/server@2.4.5"

@@ -1,0 +1,26 @@
+"""The workflows pass actionlint, and call only targets that the Makefile has."""
+
+from __future__ import annotations
+
+import subprocess
+
+import pytest
+
+from tests.programs import program
+from tests.repo.tidy_rules import unknown_targets
+from tests.support.layout import ROOT
+
+WORKFLOWS = sorted((ROOT / ".github" / "workflows").glob("*.yml"))
+
+
+@pytest.mark.external
+def test_actionlint_accepts_the_workflows():
+    command = [program("actionlint"), *WORKFLOWS]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("workflow", WORKFLOWS, ids=lambda path: path.name)
+def test_a_workflow_makes_only_existing_targets(workflow):
+    makefile = (ROOT / "Makefile").read_text()
+    assert unknown_targets(f"```\n{workflow.read_text()}```", makefile) == []
