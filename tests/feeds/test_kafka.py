@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 
 import pytest
@@ -9,7 +10,7 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.errors import KafkaError
 
 import parti
-from parti.kafka import KafkaTopic, _topic
+from parti.kafka import KafkaTopic, _clients, _topic
 from tests.feeds.memory import Seen, dead_letter_of_first_record
 from tests.feeds.relay import ServiceName
 from tests.process.harness import eventually
@@ -105,3 +106,15 @@ async def test_a_feed_bootstraps_again_when_all_brokers_have_moved(kafka, sideca
                 await publisher.publish("a", "2")
                 await seen.wait(2)
     assert seen.texts == ["1", "2"]
+
+
+async def test_a_cancelled_stop_closes_the_connections_of_a_consumer(kafka):
+    async with consumer_of(kafka, "absent") as consumer:
+        connections = list(consumer._client._conns.values())
+        stopping = asyncio.create_task(_clients._stop(consumer))
+        for _ in range(2):  # the second iteration begins the consumer's own `stop`
+            await asyncio.sleep(0)
+        stopping.cancel()
+        await asyncio.wait({stopping})
+        assert connections
+        assert not any(each.connected() for each in connections)

@@ -14,7 +14,9 @@ from tests.kube.testbed.kubectl import Kubectl
 from tools.render_manifests import ROOT
 
 PAGE = (ROOT / "docs" / "kubernetes.md").read_text(encoding="utf-8")
-OVERLAY = yaml.safe_load(PAGE.partition("```yaml\n")[2].partition("```")[0])
+OVERLAY = yaml.safe_load(
+    PAGE.partition("## Kustomize")[2].partition("```yaml\n")[2].partition("```")[0]
+)
 CLUSTER = """
 apiVersion: parti.dev/v1alpha1
 kind: PartiCluster

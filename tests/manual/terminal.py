@@ -8,7 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.kube.scenarios.console import commands, difference
+from tests.kube.scenarios.console import commands, difference, section
 from tests.manual.pages import fenced, written
 
 COMMAND_DEADLINE_S = 120
@@ -34,8 +34,10 @@ def type_in(folder: Path, command: str, exit_code: int = 0) -> str:
     return done.stderr if exit_code else done.stdout
 
 
-def follow(page: Path, folder: Path) -> None:
-    for language, text in fenced(written(page)):
+def follow(page: Path, folder: Path, without: str = "") -> None:
+    """Follow a page, except for the section with the title `without`."""
+    whole = written(page)
+    for language, text in fenced(whole.replace(section(whole, without), "") if without else whole):
         if language == "python":
             name, _, code = text.removeprefix("# ").partition("\n")
             (folder / name).write_text(code)

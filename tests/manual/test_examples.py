@@ -24,19 +24,11 @@ from tests.programs import program
 
 @pytest.mark.process
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize(
-    "page",
-    [
-        pytest.param("README.md", marks=pytest.mark.external),
-        "docs/getting-started.md",
-        "docs/sdk.md",
-    ],
-)
+@pytest.mark.parametrize("page", ["README.md", "docs/getting-started.md", "docs/sdk.md"])
 def test_a_first_session_prints_what_it_shows(page: str, tmp_path: Path) -> None:
-    if page == "README.md":
-        program("curl")
+    on_the_testbed = "On Kubernetes" if page == "README.md" else ""
     with DevCluster(tmp_path / ".parti" / "dev"):  # stops the cluster if a step fails
-        follow(ROOT / page, tmp_path)
+        follow(ROOT / page, tmp_path, without=on_the_testbed)
     # Nothing that a second run would find may remain, such as a database.
     assert {path.suffix for path in tmp_path.iterdir() if path.is_file()} <= {".py", ""}
 

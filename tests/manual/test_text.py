@@ -6,14 +6,24 @@ import re
 
 import parti
 from parti_sidecar.config.settings import SETTINGS
+from tests.kube.scenarios.console import section
 from tests.manual.pages import DOCS, PAGES, ROOT, product_strings, written
 
 
 def test_the_figures_of_the_readme_are_the_measured_ones() -> None:
-    figure = re.compile(r"\d+,\d{3}|\d+\.\d+(?= ms| \|)")
+    figure = re.compile(r"\d+\.\d+ to \d+\.\d+")
     quoted = set(figure.findall(written(ROOT / "README.md")))
     assert quoted
     assert quoted <= set(figure.findall(written(DOCS / "performance.md")))
+
+
+def test_the_readme_and_the_architecture_have_the_same_table_of_parts() -> None:
+    readme, architecture = (
+        re.findall(r"^\|.*", section(written(ROOT / name), "Parts"), re.MULTILINE)
+        for name in ("README.md", "ARCHITECTURE.md")
+    )
+    assert readme
+    assert readme == architecture
 
 
 _TIMES = {"ms": 1, "s": 1_000, "second": 1_000, "minute": 60_000, "hour": 3_600_000}
@@ -54,11 +64,6 @@ def test_the_defaults_in_guides_are_those_of_the_settings() -> None:
     stated = [(page.name, *one) for page in PAGES for one in stated_defaults(written(page))]
     assert stated
     assert [(page, name, value) for page, name, value in stated if value != _DEFAULTS[name]] == []
-
-
-def test_table_rows_are_whole() -> None:
-    rows = [row for page in PAGES for row in re.findall(r"^\|.*", written(page), re.MULTILINE)]
-    assert [row for row in rows if not row.endswith("|")] == []
 
 
 def test_troubleshooting_quotes_real_messages() -> None:

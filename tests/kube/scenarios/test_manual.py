@@ -1,4 +1,4 @@
-"""The first cluster of docs/kubernetes.md, pasted command by command into a shell."""
+"""The first clusters of README.md and docs/kubernetes.md, pasted into a shell."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from tests.kube.scenarios.installation import Installation
 from tests.kube.testbed import layout, programs
 from tests.kube.testbed.commands import wait_for
 from tests.kube.testbed.kubectl import Kubectl
+from tests.manual.pages import fenced
 from tests.manual.parsers import assert_that_all_parse
 
 COMMAND_DEADLINE_S = 180.0
@@ -35,7 +36,7 @@ def bare(cluster: Cluster, api: Reader, images: Images) -> Iterator[Kubectl]:
     operator.uninstall()
     yield kubectl
     kubectl("delete", "particluster", "--all")
-    kubectl("delete", "pvc", "--all", "--wait=false")  # each is deleted with its last pod
+    kubectl("delete", "pvc", "--all")  # a later cluster of the same name must not find them
     operator.uninstall()
     if was_there:
         operator.install()
@@ -50,11 +51,18 @@ def folder(tmp_path: Path) -> Path:
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.parametrize(
+    ("page", "title"),
+    [("README.md", "On Kubernetes"), ("docs/kubernetes.md", "Your first cluster")],
+)
 def test_every_command_works_as_written_and_prints_what_the_page_says(
-    bare: Kubectl, folder: Path
+    bare: Kubectl, folder: Path, page: str, title: str
 ) -> None:
-    page = (layout.REPOSITORY / "docs" / "kubernetes.md").read_text()
-    pasted = list(commands(section(page, "Your first cluster")))
+    text = section((layout.REPOSITORY / page).read_text(), title)
+    for language, code in fenced(text):
+        if language in ("yaml", "python"):  # its first line names the file
+            (folder / code.removeprefix("# ").partition("\n")[0]).write_text(code)
+    pasted = list(commands(text))
     assert any(one.command.startswith("helm install") for one in pasted)
     for one in pasted:
         assert not difference(one, paste(one, bare, folder))
