@@ -104,28 +104,30 @@ async def test_a_connection_that_stays_silent_after_its_caller_left_is_replaced(
     assert await asyncio.wait_for(taken._fetch(BACKEND), 60) != before
 
 
-@pytest.mark.parametrize("limited", ["ROLE", "DATABASE"])
+@pytest.mark.parametrize(("limited", "later"), [("ROLE", False), ("DATABASE", True)])
 async def test_busy_spares_are_returned_when_other_clients_need_room(
-    postgres, admin, limited, quick_checks, caplog
+    postgres, admin, monkeypatch, limited, later
 ):
+    """The room is checked when a spare is opened, and again at each interval."""
+    monkeypatch.setattr(_postgres_pool, "SPARE_CHECK_S", 0.05 if later else 3600)
     name = f"small_{limited.lower()}"
     await admin.execute(f"CREATE ROLE {name} LOGIN")
     await admin.execute(f"CREATE DATABASE {name} OWNER {name}")
-    await admin.execute(f"ALTER {limited} {name} CONNECTION LIMIT 4")
+    await admin.execute(f"ALTER {limited} {name} CONNECTION LIMIT {100 if later else 4}")
     url = postgres.url.replace("parti@", f"{name}@").replace("/postgres?", f"/{name}?")
     store, backends = store_at(url), set()
+    query = "SELECT pg_backend_pid(), pg_sleep(0.1) WHERE $1::text NOTNULL"
 
     async def read() -> None:
         while True:
-            backends.add(
-                (await store._fetch(BACKEND.replace(" WHERE", ", pg_sleep(0.1) WHERE")))[0][0]
-            )
+            backends.add((await store._fetch(query))[0][0])
 
-    readers = [asyncio.create_task(read()) for _ in range(8)]
-    await until(lambda: "only one connection" in caplog.text)
-    connections = f"pg_stat_activity WHERE usename = '{name}'"
-    await until_counted(admin, connections, 1)
-    assert len(backends) > 1
+    readers = [asyncio.create_task(read()) for _ in range(12)]
+    await until(lambda: len(backends) > 1)
+    if later:
+        await until(lambda: store._pool._size == _postgres_pool.CONNECTIONS_MAX)
+        await admin.execute(f"ALTER {limited} {name} CONNECTION LIMIT 4")
+    await until_counted(admin, f"pg_stat_activity WHERE usename = '{name}'", 1)
     assert not any(reader.done() for reader in readers)
     for reader in readers:
         reader.cancel()
