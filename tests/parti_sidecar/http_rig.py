@@ -25,6 +25,7 @@ from parti_shard.state_machine.commands import Cause, Revoke
 from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.http_api.data import DataPaths
+from parti_sidecar.http_api.ownership import OWNERSHIP_PATH, Ownership
 from parti_sidecar.http_worker.attachment import TICK_S
 from parti_sidecar.http_worker.bridge import Bridge
 from tests.parti_shard.invariants import check_router
@@ -143,6 +144,8 @@ class Rig:
         self.server = HttpServer()
         self.paths = DataPaths(Mock(), self.sends, self.server.local.held_max)
         self.server.add_routes(self.paths.routes)
+        self.ownership = Ownership(sidecar.now_ms)
+        self.server.add_routes(self.paths.guard({OWNERSHIP_PATH: {"GET": self.ownership.watch}}))
         self.address = ""
 
     def send(self, to: int | bytes, payload: bytes = b"", **more: Any) -> Sent:
@@ -221,7 +224,9 @@ async def running(
             config = SidecarConfig(data_dir=Path("unused"), **settings)
             if listens:
                 await app.listen()
-            bridge = asyncio.create_task(Bridge(config, rig.sidecar, rig.verdicts).run())
+            bridge = asyncio.create_task(
+                Bridge(config, rig.sidecar, rig.verdicts, rig.ownership).run()
+            )
             try:
                 rig.address = await rig.server.start("127.0.0.1:0")
                 await rig.attached(int(listens))

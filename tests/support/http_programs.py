@@ -47,6 +47,7 @@ def _java(source: Path, target: Path) -> None:
 _SOURCES: Final = {
     "hello-go": (_go, "examples/http/go"),
     "hello-typescript": (_typescript, "examples/http/typescript"),
+    "http-background": (_typescript, "examples/http/background"),
     "hello-java": (_java, "examples/http/java"),
     "hello-rust": (_rust, "examples/http/rust"),
     "http-ledger": (_go, "tests/process/http_workers/ledger"),

@@ -290,6 +290,20 @@ paths:
           content: &events {text/event-stream: {}}
         "410": *failure
         <<: *failures
+  /v1/ownership:
+    get:
+      operationId: watchOwnership
+      tags: [endless]
+      summary: Stream the epochs and the lease of this sidecar's HTTP worker.
+      responses:
+        "200":
+          description: >-
+            Each event has valid_ms, the end of the lease, counted from before the request was sent.
+            The first event, and each one after a change, also has epochs: the epoch of each owned
+            partition. When the stream ends, the worker owns nothing.
+          content: *events
+        "409": *failure
+        <<: *failures
   /v1/lock:
     get:
       operationId: showLock

@@ -16,6 +16,7 @@ from parti_shard.messages.batches import WorkerInput
 from parti_shard.messages.outboxes import WORKER, Destination
 from parti_shard.owner.memory import ANY_FORMAT
 from parti_sidecar.config.settings import SidecarConfig
+from parti_sidecar.http_api.ownership import Ownership
 from parti_sidecar.http_worker.load import RequestLoad
 from parti_sidecar.http_worker.pool import Pool
 from parti_sidecar.http_worker.schedule import Call, Schedule, credits_for
@@ -35,13 +36,19 @@ class Attachment:
     """
 
     def __init__(
-        self, config: SidecarConfig, sidecar: RunningSidecar, member: Member, verdicts: Counter[str]
+        self,
+        config: SidecarConfig,
+        sidecar: RunningSidecar,
+        member: Member,
+        verdicts: Counter[str],
+        ownership: Ownership,
     ) -> None:
         self.pool: Pool[Call] = Pool(config, sidecar.now_ms, self._wake)
         self._config = config
         self._sidecar = sidecar
         self._member = member
         self._verdicts = verdicts
+        self._ownership = ownership
         self._schedule = Schedule(config)
         self._load = RequestLoad()
         self._streams = StreamedCalls(
@@ -88,6 +95,7 @@ class Attachment:
         sidecar, now_ms = self._sidecar, self._sidecar.now_ms()
         self._take_answers(now_ms)
         self._schedule.give_back()
+        self._ownership.update({}, 0)
         self._report(now_ms)
         sidecar.remove_writer(Destination(WORKER, self._worker))
         self._member.router.detach_worker(self._worker, now_ms)
@@ -128,6 +136,7 @@ class Attachment:
                 self._streams.forget(cut)
             if output.windows:
                 self._streams.pass_windows(output.windows)
+        self._ownership.update(self._schedule.epochs, self._schedule.lease_until_ms)
         if pool.refused:
             self.leave("it refuses connections")
         if not self._detach_reason:

@@ -14,6 +14,7 @@ from collections import Counter
 from parti_http1.health import FAILURES_MAX, POLL_S, HealthCheck
 from parti_server.settings.worker_url import worker_endpoint
 from parti_sidecar.config.settings import SidecarConfig
+from parti_sidecar.http_api.ownership import Ownership
 from parti_sidecar.http_worker.attachment import Attachment
 from parti_sidecar.running.sidecar import RunningSidecar
 
@@ -24,11 +25,16 @@ class Bridge:
     """Probes the HTTP worker and attaches it when healthy. `verdicts` counts request outcomes."""
 
     def __init__(
-        self, config: SidecarConfig, sidecar: RunningSidecar, verdicts: Counter[str]
+        self,
+        config: SidecarConfig,
+        sidecar: RunningSidecar,
+        verdicts: Counter[str],
+        ownership: Ownership,
     ) -> None:
         self._config = config
         self._sidecar = sidecar
         self._verdicts = verdicts
+        self._ownership = ownership
         self._probe_s = min(max(config.worker_timeout_ms / 1000, PROBE_S_MIN), PROBE_S_MAX)
         url, path = config.worker_url, config.worker_health_path
         self._health = HealthCheck(
@@ -44,7 +50,9 @@ class Bridge:
             if not await self._health.poll(asks=self._was_unhealthy):
                 continue
             self._was_unhealthy = False
-            attachment = Attachment(self._config, self._sidecar, member, self._verdicts)
+            attachment = Attachment(
+                self._config, self._sidecar, member, self._verdicts, self._ownership
+            )
             async with asyncio.TaskGroup() as group:
                 watching = group.create_task(self._watch(attachment))
                 await attachment.run()

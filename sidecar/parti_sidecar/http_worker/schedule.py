@@ -113,8 +113,9 @@ class Schedule:
         self._config = config
         self._endpoint = worker_endpoint(config.worker_url)
         self._by_key = config.worker_order is WorkerOrder.KEY
-        self._lease_until_ms = 0
+        self.lease_until_ms = 0
         self._owned: dict[tuple[int, int], OwnedPartition] = {}
+        self._epochs: dict[int, int] | None = None  # cached until `_owned` changes
         self._ready: OrderedDict[Call, None] = OrderedDict()
         self._paused: dict[Call, int] = {}  # calls that back off, with their retry time
         self._preparing: dict[int, Call] = {}  # by partition; the first PREPARES_MAX are started
@@ -131,6 +132,13 @@ class Schedule:
         events = frame.started or frame.released or frame.prepared
         return bool(results.ids or results.chunks or events)
 
+    @property
+    def epochs(self) -> dict[int, int]:
+        """The newest unreleased epoch of each partition; the same object until one changes."""
+        if self._epochs is None:
+            self._epochs = dict(self._owned.keys())
+        return self._epochs
+
     def take_input(self) -> WorkerInput:
         """Return and clear the results and partition events to report to the router."""
         frame = self._input
@@ -141,10 +149,11 @@ class Schedule:
 
     def follow(self, output: WorkerOutput, splits: Splits, now_ms: int) -> set[Call]:
         """Apply a frame from the router, and return the running calls that must be aborted."""
-        self._lease_until_ms = output.lease_until_ms or self._lease_until_ms
+        self.lease_until_ms = output.lease_until_ms or self.lease_until_ms
         for partition, epoch in output.assign:
             requests = EpochRequests(self._endpoint, partition, epoch, splits)
             new = self._owned[partition, epoch] = OwnedPartition(partition, epoch, requests)
+            self._epochs = None
             self._end_prepare(partition)
             if partition not in output.memory_follows:
                 self._assign(new, now_ms)
@@ -222,12 +231,12 @@ class Schedule:
 
     def waiting(self, now_ms: int) -> int:
         """Return how many requests are ready to be sent; 0 without a valid lease."""
-        return len(self._ready) if now_ms < self._lease_until_ms else 0
+        return len(self._ready) if now_ms < self.lease_until_ms else 0
 
     def next_request(self, now_ms: int) -> tuple[Call, bytes] | None:
         """Return the next call to send with its encoded request, or None. Expired messages fail."""
         timeout_ms = self._config.worker_timeout_ms
-        while self._ready and now_ms < self._lease_until_ms:
+        while self._ready and now_ms < self.lease_until_ms:
             call, _ = self._ready.popitem(last=False)
             requests, left_ms = call.owned.requests, min(call.deadline_ms - now_ms, timeout_ms)
             call.running, call.sent_ms = True, now_ms
@@ -413,6 +422,7 @@ class Schedule:
             self._notify(DELETE, owned, now_ms)
             return
         del self._owned[owned.partition, owned.epoch]
+        self._epochs = None
         self._input.released.append((owned.partition, owned.epoch))
         if owned.error:
             self._input.errors[owned.partition] = owned.error

@@ -23,6 +23,7 @@ from parti_sidecar.http_api.entities.calls import EntityCalls
 from parti_sidecar.http_api.kv.routes import kv_routes
 from parti_sidecar.http_api.live.entities import EntitiesSection
 from parti_sidecar.http_api.live.routes import LivePage
+from parti_sidecar.http_api.ownership import OWNERSHIP_PATH, Ownership
 from parti_sidecar.http_api.pages import SidecarView, sidecar_routes
 from parti_sidecar.kv_api.calls import KvCalls
 from parti_sidecar.kv_api.watches import Watches, history_id_of
@@ -105,6 +106,7 @@ class Sidecar:
         self._http = HttpServer(callers_max, config.payload_bytes_max)
         self._data_paths = DataPaths(KvCalls(driver), UnarySends(driver), self._http.local.held_max)
         self._watches = Watches(driver, lambda: history_id_of(driver))
+        self._ownership = Ownership(driver.now_ms, has_worker=bool(config.worker_url))
         self._survey = Survey(driver, OwnProblems(driver, meters.rpc, driver.failing_links).health)
         self._flush_spans: Callable[[], None] | None = None
         self._add_routes(self._http)
@@ -203,7 +205,7 @@ class Sidecar:
         # imported lazily to save memory
         from parti_sidecar.http_worker.bridge import Bridge  # noqa: PLC0415
 
-        bridge = Bridge(self._config, self._driver, self._meters.worker_requests)
+        bridge = Bridge(self._config, self._driver, self._meters.worker_requests, self._ownership)
         self._bridge = self._supervisor.spawn(bridge.run(), "HTTP worker")
 
     def _new_gateway(self) -> GatewayService | None:
@@ -261,6 +263,7 @@ class Sidecar:
         live = LivePage(self._driver, self._driver.cluster_page, self._survey, controls=controls)
         server.add_routes(live.routes)
         server.add_routes(self._data_paths.routes)
+        server.add_routes(self._data_paths.guard({OWNERSHIP_PATH: {"GET": self._ownership.watch}}))
         self._add_entity_routes(server)
         server.add_routes(self._data_paths.guard(kv_routes(KvCalls(self._driver), self._watches)))
         config = self._config

@@ -151,6 +151,6 @@ async def test_only_consecutive_probe_failures_count(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(bridge, "PROBE_S_MAX", 0)
     monkeypatch.setattr(HealthCheck, "probe", probe)
     config = SidecarConfig(data_dir=Path(), worker_url="unix:unused", worker_health_path="/")
-    await bridge.Bridge(config, Mock(now_ms=lambda: 0), Counter())._watch(attachment)
+    await bridge.Bridge(config, Mock(now_ms=lambda: 0), Counter(), Mock())._watch(attachment)
     assert script == []
     attachment.leave.assert_called_once()
