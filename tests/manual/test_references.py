@@ -133,6 +133,8 @@ def test_settings_and_fields_named_on_pages_exist() -> None:
     known = {row.name for row in SETTINGS} | METRICS
     known |= {"now_ms"}  # of the entity host's request lines, which are written as bytes
     known |= {"autovacuum_vacuum_scale_factor"}  # of PostgreSQL
+    known |= {"hot_standby_feedback", "max_connections", "pg_dump", "statement_timeout"}
+    known |= {"synchronous_commit", "connection_limit", "pool_size"}  # the last two: of its drivers
     for values in (Policy, RouterLimits, CoordinatorTimes, Line, Resumable):
         known |= {field.name for field in fields(values)}
     for module in (app_pb2, admin_pb2, errors_pb2):
