@@ -250,6 +250,7 @@ def backup(kubectl: Kubectl, name: str, file: str, keep: str | None, form: str) 
     help="How long to wait, in seconds.",
 )
 @click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@click.option("--dry-run", is_flag=True, help="Make all checks, and change nothing.")
 @kubectl_options
 def restore(kubectl: Kubectl, name: str, file: str, *, yes: bool, **options: Any) -> None:
     """Create NAME from the backup FILE, named as for `parti backup show` and read on this machine.
@@ -257,6 +258,8 @@ def restore(kubectl: Kubectl, name: str, file: str, *, yes: bool, **options: Any
     An existing NAME is deleted first, with its members' disks.
     """
     restore_cluster(kubectl, name, file, ask=not yes, **options)
+    if options["dry_run"]:
+        return
     output.echo(f"particluster/{name} is restored")
     output.note(f"If it has entities, transfer their database: kubectl parti entities {name} adopt")
 

@@ -12,17 +12,23 @@ import tempfile
 from contextlib import closing
 from copy import deepcopy
 from functools import partial, partialmethod
+from pathlib import Path
 
+import msgspec
 import pytest
 import yaml
 from click.testing import CliRunner
 
 from parti.entities.stores import Fence, store_at
 from parti_cli.errors import CliError
-from parti_cli.kube import restore
+from parti_cli.kube import restore, restore_checks
 from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
 from parti_cli.plugin import plugin
+from parti_common.formats.backups import decode_backup, encode_backup
+from parti_kv.limits import STORE_BYTES_MAX
 from parti_operator import names
+from parti_sidecar.process.volume import STORE_PART
+from parti_sidecar.storage.limits import FREE_SPACE_FLOOR_BYTES
 from tests.parti_cli.test_backup import FILE
 
 FROM_GIT = {"url": "s3://bucket/orders", "optional": True}
@@ -46,7 +52,7 @@ class Api:
         self.cluster["status"] = {"clusterID": "old", "selector": "a=b"}
         self.claims = [names.data_claim("orders", 0), names.data_claim("orders", 1), *OTHER_CLAIMS]
         self.uploads, self.patches, self.namespaces = [], [], set()
-        self.invalid = self.refusal = ""
+        self.invalid = self.refusal = self.forbidden = ""
         self.environment = {}
 
     def pod(self):
@@ -82,7 +88,12 @@ class Api:
         self.claims = [name for name in self.claims if name not in rest]
 
     def patch(self, *arguments):
-        self.patches.append(json.loads(arguments[-1].removeprefix("--patch=")))
+        file = Path(arguments[-1].removeprefix("--patch-file="))
+        self.patches.append(json.loads(file.read_text()))
+
+    def auth(self, _can_i, *action):
+        if " ".join(action) == self.forbidden:
+            raise CliError("kubectl exited with code 1")
 
     def exec(self, *arguments, stdin=None):
         if stdin is None:
@@ -162,6 +173,86 @@ def test_nothing_is_deleted_if_the_restore_cannot_work(
     result = run("restore", "orders", "saved", typed=typed)
     assert (result.exit_code, cause in result.stderr) == (1, True)
     assert (api.cluster["metadata"]["uid"], len(api.claims)) == ("old", 4)
+
+
+def backup_with(**summary):
+    saved = msgspec.structs.replace(decode_backup(FILE, "saved").summary, **summary)
+    return b"".join(encode_backup(saved, [b"state"]))
+
+
+def limited(**variable):
+    return {"sidecar": {"env": [{"name": "PARTI_KV_BYTES_MAX", **variable}]}}
+
+
+LARGE = {"store_bytes": 30 << 20}
+NEWER = {"level": 5, "version": "0.6.1"}
+
+
+@pytest.mark.parametrize("options", [["--yes"], ["--dry-run"]], ids=str)
+@pytest.mark.parametrize(
+    ("summary", "spec", "status", "cause"),
+    [
+        ({}, {"sidecar": {"image": "r.example:5000/sidecar:v0.3.2@sha256:0a"}}, {}, "0.3.2 cannot"),
+        ({}, {"sidecar": {"image": "sidecar:stable"}}, {"version": "0.3.0"}, "0.3.0 cannot"),
+        (NEWER, {}, {"version": "0.5.0"}, "needs 0.6"),
+        (NEWER, {"sidecar": {"image": "sidecar:0.10.0"}}, {}, ""),
+        ({"level": 4, "version": "0.5.0"}, {"sidecar": {"image": "sidecar:0.4.0"}}, {}, ""),
+        (LARGE, limited(value="1048576"), {}, "kv_bytes_max is 1048576"),
+        (LARGE, limited(value="30MiB"), {}, ""),
+        (LARGE, limited(valueFrom={}), {}, "cannot tell"),
+        ({"store_bytes": 33 << 20}, {}, {}, f"kv_bytes_max is {32 << 20}"),
+        (LARGE, {"storage": {"size": "90Mi"}}, {}, "a volume of 90Mi"),
+        (LARGE, {"storage": {"size": "50M"}}, {}, "a volume of 50M"),
+        (LARGE, {"storage": {"size": "94Mi"}}, {}, ""),
+        ({}, {}, {"conditions": [{"type": "Degraded", "reason": "InvalidSpec"}]}, "refuses"),
+    ],
+)
+def test_the_backup_is_compared_with_the_spec_before_the_deletion(
+    api, tmp_path, options, summary, spec, status, cause
+):
+    (tmp_path / "saved").write_bytes(backup_with(**summary))
+    api.cluster["spec"] |= spec
+    api.cluster["status"] |= status
+    result = run("restore", "orders", "saved", *options)
+    assert (result.exit_code, cause in result.stderr) == (int(bool(cause)), True)
+    is_kept = (api.cluster["metadata"].get("uid"), len(api.claims)) == ("old", 4)
+    assert is_kept == (bool(cause) or options == ["--dry-run"])
+
+
+def test_a_dry_run_says_what_would_be_deleted_and_asks_nothing(api, tmp_path):
+    result = run("restore", "orders", "saved", "--dry-run")
+    assert (result.exit_code, "its 2 disks" in result.stdout) == (0, True)
+    assert "is restored" not in result.stdout
+    assert (api.patches, api.uploads, list(tmp_path.glob("*.yaml"))) == ([], [], [])
+
+
+@pytest.mark.parametrize(
+    "action", ["create pods --subresource=exec", "delete persistentvolumeclaims"]
+)
+def test_nothing_is_deleted_without_the_permission_for_a_later_step(api, action):
+    api.forbidden = action
+    result = run("restore", "orders", "saved", "--yes")
+    assert (result.exit_code, action in result.stderr) == (1, True)
+    assert api.cluster["metadata"]["uid"] == "old"
+
+
+def test_the_checks_use_the_limits_of_the_sidecar():
+    assert restore_checks.STORE_BYTES_DEFAULT == STORE_BYTES_MAX
+    assert restore_checks.VOLUME_RESERVE_BYTES == FREE_SPACE_FLOOR_BYTES
+    assert restore_checks.VOLUME_STORE_PART == STORE_PART
+
+
+@pytest.mark.parametrize("is_repeated", [False, True])
+def test_the_former_managers_own_their_fields_again(api, tmp_path, is_repeated):
+    owners = [{"manager": "helm"}, {"manager": "hpa", "subresource": "scale"}]
+    api.cluster["metadata"]["managedFields"] = [*owners, {"subresource": "status"}]
+    options = []
+    if is_repeated:
+        api.refusal = "restore: the backup is damaged"
+        assert run("restore", "orders", "saved", "--yes").exit_code == 1
+        api.refusal, api.uploads, options = "", [], ["-f", str(*tmp_path.glob("*.yaml"))]
+    assert run("restore", "orders", "saved", "--yes", *options).exit_code == 0
+    assert api.patches[-1] == {"metadata": {"managedFields": owners}}
 
 
 def test_the_sidecars_refusal_ends_the_wait(api):

@@ -23,6 +23,7 @@ from parti_cli import output
 from parti_cli.commands.backup import backup_to_restore
 from parti_cli.errors import CliError, UsageError
 from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
+from parti_cli.kube.restore_checks import check_permissions, check_spec
 from parti_common.formats.backups import SAVE_S_MAX, Summary
 from parti_common.text.files import NotTextError, read_text
 
@@ -31,40 +32,56 @@ __all__ = ["restore_cluster"]
 POLL_S = 1.0
 UPLOAD_PATH = "/backups/uploaded.backup"
 _SIDECAR = "parti-sidecar"
+_WITH_OWNERS = "--show-managed-fields"
 _KEPT_METADATA = ("name", "namespace", "labels", "annotations", "ownerReferences")
 # The sidecar's refusal of a backup, except that of the file that has not arrived yet.
 _REFUSAL = re.compile(r"restore: (?!cannot read).+")
 
 
 def restore_cluster(
-    kubectl: Kubectl, name: str, source: str, manifest: Path | None, *, ask: bool, timeout_s: float
+    kubectl: Kubectl,
+    name: str,
+    source: str,
+    manifest: Path | None,
+    *,
+    ask: bool,
+    timeout_s: float,
+    dry_run: bool = False,
 ) -> None:
-    """Return when the cluster exists with the backup's state. Raises CliError."""
+    """Return when the cluster exists with the backup's state. Raises CliError.
+
+    With `dry_run`, make the checks, print what would be done, and change nothing.
+    """
     found = backup_to_restore(source)
     summary = found.backup.summary
     given = None if manifest is None else _read_manifest(manifest, name)
     if given is not None and not kubectl.namespace:
         kubectl = replace(kubectl, namespace=given["metadata"].get("namespace", ""))
-    live = _find(kubectl, PARTI_CLUSTERS, name)
+    live = _find(kubectl, PARTI_CLUSTERS, name, _WITH_OWNERS)
     if (original := given or live) is None:
         raise UsageError(f"particluster/{name} does not exist", hint="Give its manifest with -f.")
     wanted = _restoring(original, summary)
-    _check(kubectl, wanted, live)
+    check_spec(wanted["spec"], live, summary)
+    _check_accepted(kubectl, wanted, original)
     claims = _data_claims(kubectl, name)
+    check_permissions(kubectl, has_cluster=bool(live), has_claims=bool(claims))
+    task = f"restore the backup of {summary.taken:%Y-%m-%d %H:%M:%S} UTC ({summary.keys} keys)"
+    if live or claims:
+        task = f"delete the present state of {name} and its {len(claims)} disks, and {task}"
+    if dry_run:
+        output.echo(f"all checks pass; without --dry-run, this would {task}")
+        return
     if ask and (live or claims):
-        question = (
-            f"Delete the present state of {name} and its {len(claims)} disks, and restore the"
-            f" backup of {summary.taken:%Y-%m-%d %H:%M:%S} UTC ({summary.keys} keys)?"
-        )
-        click.confirm(question, abort=True, err=True)
+        click.confirm(f"{task[0].upper()}{task[1:]}?", abort=True, err=True)
     deadline_s = time.monotonic() + timeout_s
-    copy = _save_copy(original)
+    owners = _field_owners(given) or _field_owners(live)
+    copy = _save_copy(original, owners)
     output.note(f"creating particluster/{name}; if this fails, repeat it with -f {copy}")
     _recreate(kubectl, wanted, claims, deadline_s)
     _upload(kubectl, name, found.data, deadline_s)
     own = _own_restore(original)
-    patch = {"spec": {"restore": {**own, "upload": None} if own else None}}
-    kubectl.text("patch", PARTI_CLUSTERS, name, "--type=merge", f"--patch={json.dumps(patch)}")
+    _patch(kubectl, name, {"spec": {"restore": {**own, "upload": None} if own else None}})
+    _return_fields(kubectl, name, owners)
     copy.unlink()
 
 
@@ -80,9 +97,9 @@ def _read_manifest(path: Path, name: str) -> Any:
     raise UsageError(f"{path} has no PartiCluster named {name}")
 
 
-def _find(kubectl: Kubectl, kind: str, name: str) -> Any:
+def _find(kubectl: Kubectl, kind: str, name: str, *options: str) -> Any:
     """Return an object, or None if it does not exist."""
-    text = kubectl.text("get", kind, name, "--ignore-not-found", "-o", "json")
+    text = kubectl.text("get", kind, name, "--ignore-not-found", "-o", "json", *options)
     return json.loads(text.strip() or "null")
 
 
@@ -111,18 +128,11 @@ def _restoring(resource: Any, summary: Summary) -> dict[str, Any]:
     return {**_creatable(resource), "spec": {**spec, **changes}}
 
 
-def _check(kubectl: Kubectl, wanted: Any, live: Any) -> None:
-    """Raise CliError if the restore would fail after the deletion, or delete more than it says."""
-    spec = wanted["spec"]
-    if spec.get("paused") or (spec.get("storage") or {}).get("ephemeral"):
-        raise CliError("a cluster that is paused or has storage.ephemeral cannot be restored")
-    present = live["spec"] if live else {}
-    retention = present.get("storage", {}).get("retention", {})
-    if present.get("volumeClaimTemplates") and retention.get("whenDeleted") == "Delete":
-        raise CliError(
-            "deleting this PartiCluster would delete the volumes of its volumeClaimTemplates",
-            hint="Set spec.storage.retention.whenDeleted to Retain first.",
-        )
+def _check_accepted(kubectl: Kubectl, wanted: Any, original: Any) -> None:
+    """Raise CliError if the operator refuses the spec, or the API server would refuse it."""
+    for row in (original.get("status") or {}).get("conditions", ()):
+        if (row["type"], row.get("reason")) == ("Degraded", "InvalidSpec"):
+            raise CliError(f"the operator refuses this spec: {row.get('message', '')}")
     try:
         _create(kubectl, wanted, "--dry-run=server")
     except CliError as error:
@@ -149,11 +159,38 @@ def _data_claims(kubectl: Kubectl, name: str) -> list[str]:
     return [one for one in claims if re.fullmatch(rf"parti-data-{re.escape(name)}-\d+", one)]
 
 
-def _save_copy(original: Any) -> Path:
+def _field_owners(resource: Any, *, of_status: bool = False) -> list[Any]:
+    """Return the resource's managedFields: those of its status, or all the others."""
+    entries = (resource["metadata"].get("managedFields") or ()) if resource else ()
+    return [each for each in entries if (each.get("subresource") == "status") == of_status]
+
+
+def _return_fields(kubectl: Kubectl, name: str, owners: list[Any]) -> None:
+    """Give the fields back to their former managers, such as Helm.
+
+    The API server gives every field of a new resource to its creator, whatever the request says.
+    Server-side apply would then conflict on each change, and could remove no field.
+    """
+    created = _find(kubectl, PARTI_CLUSTERS, name, _WITH_OWNERS)
+    if entries := [*owners, *_field_owners(created, of_status=True)]:
+        _patch(kubectl, name, {"metadata": {"managedFields": entries}})
+
+
+def _patch(kubectl: Kubectl, name: str, patch: Any) -> None:
+    """Apply a merge patch, through a file because it may exceed the size of an argument."""
+    with tempfile.TemporaryDirectory() as folder:
+        (file := Path(folder) / "patch.json").write_text(json.dumps(patch, default=str))
+        kubectl.text("patch", PARTI_CLUSTERS, name, "--type=merge", f"--patch-file={file}")
+
+
+def _save_copy(original: Any, owners: list[Any]) -> Path:
     """Write the resource to a file, which may be the only whole spec until the restore ends."""
     prefix = f"{original['metadata']['name']}-"
+    resource = _creatable(original)
+    if owners:
+        resource["metadata"]["managedFields"] = owners
     with tempfile.NamedTemporaryFile("w", prefix=prefix, suffix=".yaml", delete=False) as copy:
-        yaml.safe_dump(_creatable(original), copy)
+        yaml.safe_dump(resource, copy)
     return Path(copy.name)
 
 

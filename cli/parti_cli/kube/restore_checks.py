@@ -1,0 +1,122 @@
+"""Check, before anything is deleted, that a PartiCluster will be able to restore a backup.
+
+The sidecar makes the same checks of the backup at its bootstrap, when the old disks are gone.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from parti_cli import output
+from parti_cli.errors import CannotConnectError, CliError
+from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
+from parti_common.formats.backups import Summary
+from parti_common.text.quantities import BYTES, AmbiguousNumberError, read_number
+
+__all__ = ["check_permissions", "check_spec"]
+
+# The first release that accepts an upload, and the newest level that it reads.
+_UPLOAD_VERSION, _UPLOAD_LEVEL = (0, 4), 4
+_VERSION = re.compile(r"v?(0)\.(\d{1,9})\b.*")
+_STORE_VARIABLE = "PARTI_KV_BYTES_MAX"
+# The sidecar's values, which the command line may not import. A test compares them.
+STORE_BYTES_DEFAULT, STORE_BYTES_MIN = 32 << 20, 1 << 20
+VOLUME_RESERVE_BYTES, VOLUME_STORE_PART = 64 << 20, 8
+
+
+def check_spec(spec: Any, live: Any, saved: Summary) -> None:
+    """Raise CliError if the restore would fail after the deletion, or delete more than it says."""
+    if spec.get("paused") or (spec.get("storage") or {}).get("ephemeral"):
+        raise CliError("a cluster that is paused or has storage.ephemeral cannot be restored")
+    present = live["spec"] if live else {}
+    retention = present.get("storage", {}).get("retention", {})
+    if present.get("volumeClaimTemplates") and retention.get("whenDeleted") == "Delete":
+        raise CliError(
+            "deleting this PartiCluster would delete the volumes of its volumeClaimTemplates",
+            hint="Set spec.storage.retention.whenDeleted to Retain first.",
+        )
+    _check_version(spec, live, saved)
+    _check_store(spec, saved)
+    _check_volume(spec, saved)
+
+
+def check_permissions(kubectl: Kubectl, *, has_cluster: bool, has_claims: bool) -> None:
+    """Raise CliError if the user may not take a step that follows the first deletion."""
+    needed = [("patch", PARTI_CLUSTERS), ("get", "pods"), ("create", "pods", "--subresource=exec")]
+    needed += [("delete", PARTI_CLUSTERS)] if has_cluster else []
+    needed += [("delete", "persistentvolumeclaims")] if has_claims else []
+    for action in needed:
+        try:
+            kubectl.text("auth", "can-i", *action)
+        except CannotConnectError:
+            raise
+        except CliError as error:
+            text = f"a restore needs a permission that you lack: {' '.join(action)}"
+            raise CliError(text, hint=f"kubectl auth can-i said: {error.message}") from error
+
+
+def _image(spec: Any) -> str:
+    return str((spec.get("sidecar") or {}).get("image") or "")
+
+
+def _version(text: str) -> tuple[int, ...]:
+    """Return the major and minor number of one of parti's versions; () for any other text."""
+    found = _VERSION.fullmatch(text)
+    return (int(found[1]), int(found[2])) if found else ()
+
+
+def _check_version(spec: Any, live: Any, saved: Summary) -> None:
+    """Compare the backup with the image's tag, and with what the running sidecars report."""
+    image = _image(spec)
+    versions = [image.partition("@")[0].rpartition("/")[2].partition(":")[2]]
+    if live and _image(live["spec"]) == image:
+        versions.append(live.get("status", {}).get("version", ""))
+    known = [text for text in versions if _version(text)]
+    needed: tuple[int, ...] = _UPLOAD_VERSION
+    if saved.level > _UPLOAD_LEVEL:
+        needed = max(needed, _version(saved.version))
+    if too_old := [text for text in known if _version(text) < needed]:
+        raise CliError(
+            f"sidecar version {too_old[0]} cannot restore this backup of level {saved.level},"
+            f" which needs {needed[0]}.{needed[1]} or later",
+            hint="Change spec.sidecar.image, or upgrade parti.",
+        )
+    if image and not known:
+        output.note(f"warning: the version of {image} is unknown, so it is not checked")
+
+
+def _check_store(spec: Any, saved: Summary) -> None:
+    variables = (spec.get("sidecar") or {}).get("env") or ()
+    given = [each for each in variables if each.get("name") == _STORE_VARIABLE]
+    limit = _bytes(given[-1].get("value", "")) if given else STORE_BYTES_DEFAULT
+    if limit is None and saved.store_bytes > STORE_BYTES_MIN:
+        raise CliError(
+            f"cannot tell whether {_STORE_VARIABLE} admits the backup's {saved.store_bytes} bytes",
+            hint="Give it a number as its value in spec.sidecar.env.",
+        )
+    if limit is not None and saved.store_bytes > limit:
+        raise CliError(
+            f"the backup holds {saved.store_bytes} bytes, but kv_bytes_max is {limit}",
+            hint=f"Raise {_STORE_VARIABLE} in spec.sidecar.env.",
+        )
+
+
+def _bytes(text: object) -> int | None:
+    try:
+        return read_number(str(text), int, BYTES)
+    except AmbiguousNumberError:
+        return None
+
+
+def _check_volume(spec: Any, saved: Summary) -> None:
+    size = (spec.get("storage") or {}).get("size")
+    if (volume_bytes := _bytes(size)) is None:
+        return  # the default size holds any store, and the API server refuses a malformed one
+    room_bytes = max(volume_bytes // VOLUME_STORE_PART, volume_bytes - VOLUME_RESERVE_BYTES)
+    if saved.store_bytes > room_bytes:
+        raise CliError(
+            f"the backup holds {saved.store_bytes} bytes, but a volume of {size} has room for"
+            f" a store of {room_bytes}",
+            hint="Raise spec.storage.size.",
+        )
