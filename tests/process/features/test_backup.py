@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 import parti
-from parti.entities.stores import store_at
+from parti.entities.stores import Fence, store_at
 from parti_cli.dev.cluster import DevCluster
 from parti_cli.dev.launching import SIDECAR_COMMAND
 from parti_kv.limits import RECORD_OVERHEAD_BYTES, STORE_BYTES_MAX_MAX
@@ -128,6 +128,29 @@ async def test_an_entity_database_serves_the_restored_cluster_only_after_adopt(
             await store.adopt(status.cluster_id)
             await store.close()
             assert await client.entity(Counter, "a").add() == 3
+
+
+async def test_adopt_clears_the_refusals_of_a_worker_that_owns_nothing(tmp_path: Path) -> None:
+    database = f"sqlite:///{tmp_path}/entities.db"
+    store = store_at(database)
+    await store.take("former", [Fence(1, 0, 1, 1)])
+    with DevCluster(tmp_path / "new") as new:
+        await asyncio.to_thread(new.up, 2, partitions=1)
+        names = ("m1", "m2")
+        first, second = (
+            parti.EntityWorker(Counter, store=database, address=new.addresses(name).app)
+            for name in names
+        )
+
+        def refusing() -> list[bool]:
+            return [bool(new.status(name).troubles) for name in names]
+
+        async with first, second:
+            await eventually(lambda: all(refusing()), "both workers refuse the partition")
+            await store.adopt(new.status("m1").cluster_id)
+            await store.close()
+            await eventually(lambda: not any(refusing()), "no worker refuses it")
+            await eventually(lambda: bool(first.partitions or second.partitions), "it is served")
 
 
 def test_the_sidecar_reports_a_truncated_backup_and_exits_with_2(tmp_path: Path) -> None:

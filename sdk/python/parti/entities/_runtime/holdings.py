@@ -31,6 +31,8 @@ class Holdings:
     ) -> None:
         self.held: dict[int, Holding] = {}
         self.changed = asyncio.Event()  # wakes the scheduler to poll for reminders and tells
+        # A fence that was refused because the database belongs to another cluster.
+        self._refused = asyncio.Queue[Fence](1)
         self._common = common
         self._memory = memory
         self._cluster_id = cluster_id
@@ -58,6 +60,21 @@ class Holdings:
                 if loop.time() >= deadline:
                     raise
             await asyncio.sleep(backoff.next_s(limits.DATABASE_RETRIES))
+
+    async def adopted(self) -> None:
+        """Return when the database, having refused this cluster, has been transferred to it."""
+        # Only `take` tells the database's owner. Epoch 0 displaces no worker.
+        probe = (await self._refused.get())._replace(epoch=0)
+        while True:
+            await asyncio.sleep(limits.RETAKE_PAUSE_S)
+            with contextlib.suppress(DatabaseUnavailableError):  # which `DatabaseHealth` reports
+                taken = await self._common.ask(
+                    self._common.database.take(self._cluster_id(), [probe])
+                )
+                if taken.cluster_id == self._cluster_id():
+                    break
+        if self._refused.full():
+            self._refused.get_nowait()
 
     def release(self, partition: int) -> None:
         self._unavailable.pop(partition, None)
@@ -100,6 +117,8 @@ class Holdings:
         common = self._common
         await self._check_database(record=False)
         taken = await self._takes.ask(fence)
+        if taken.cluster_id != self._cluster_id() and not self._refused.full():
+            self._refused.put_nowait(fence)
         if fence.token not in taken.tokens:
             raise FencedError(_refusal(fence, taken, self._cluster_id()))
         # Record the database's id only now, when it is certain that no other cluster owns the

@@ -166,6 +166,7 @@ class EntityWorker(Worker):
     async def _serve(self) -> None:
         for loop in (self._committer.run, self._calls.scheduler.run, self._tidy):
             self._common.spawn(loop())
+        self._common.spawn(self._reattach_after_adoption())
         self._common.spawn(self._health.run(self.address, lambda: self.cluster_id))
         try:
             await super()._serve()
@@ -189,6 +190,18 @@ class EntityWorker(Worker):
                 wait.cancel()
         if not self._stopping.is_set():
             await super()._attach(sidecar, backoff)
+
+    async def _reattach_after_adoption(self) -> None:
+        """Attach again when the database has been transferred to this cluster.
+
+        The sidecar remembers refused partitions until the worker accepts one or attaches again. A
+        worker whose partitions have all moved away would be offered none for minutes.
+        """
+        holdings = self._calls.holdings
+        while True:
+            await holdings.adopted()
+            if self._attachment is not None and not holdings.held:
+                self._attachment.close(self._drain_timeout_s())
 
     async def _tidy(self) -> None:
         while True:
