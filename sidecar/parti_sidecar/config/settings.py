@@ -400,6 +400,12 @@ class SidecarConfig(GatewaySettings):
         "lets callers on other machines begin a handover with /wait-for-drain?begin=TOKEN",
         default="",
     )
+    drain_source: str = _setting(
+        LABEL,
+        "accept drain_token only from these IP addresses, separated by commas, and from the "
+        "default gateway; empty: from any",
+        default="",
+    )
     termination_grace_ms: int = _ms(
         30_000, "time from the first signal until the supervisor kills the process"
     )

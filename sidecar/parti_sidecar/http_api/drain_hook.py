@@ -6,6 +6,7 @@ outside the pod, so it is open to all clients, and the number of waiting request
 
 With `?begin=TOKEN`, the request itself begins the handover, so the stop does not depend on the
 sidecar's hook, which has to start a process. That needs `drain_token` or a caller on this machine.
+With `drain_source`, the token counts only from the pod's own node (see `kubelet_addresses`).
 The kubelet also runs the hook before it restarts a single container, so the member takes partitions
 again unless the sidecar is told to stop within `RESUME_S` after the response.
 
@@ -32,6 +33,7 @@ from parti_server.http.exchange import (
     plain_response,
 )
 from parti_server.http.local_callers import why_not_local
+from parti_sidecar.http_api.kubelet_addresses import address_of, kubelet_addresses
 
 # How long a request without `begin` waits for a drain to begin; none does if only the application's
 # container restarts.
@@ -63,12 +65,15 @@ class DrainHook:
         drain_ms: int,
         spawn: Callable[[Coroutine[Any, Any, None]], object],
         token: str = "",
+        source: str = "",
     ) -> None:
         self.routes: MixedRoutes = {"/wait-for-drain": {"GET": Direct(self._take)}}
         self._member = member
         self._drain_s = drain_ms / 1000
         self._spawn = spawn
         self._token = token.encode()
+        self._sources = kubelet_addresses(source) if source else None
+        self._is_source_logged = False
         self._waiting = {False: 0, True: 0}  # by whether the request begins the drain
         self._resuming: asyncio.TimerHandle | None = None
 
@@ -87,7 +92,16 @@ class DrainHook:
 
     def _may_begin(self, request: HttpRequest, token: str) -> bool:
         has_token = bool(self._token) and hmac.compare_digest(token.encode(), self._token)
-        return has_token or not why_not_local(request)
+        return not why_not_local(request) or (has_token and self._is_allowed(request.peer))
+
+    def _is_allowed(self, peer: str) -> bool:
+        if self._sources is None or address_of(peer) in self._sources:
+            return True
+        if not self._is_source_logged:
+            self._is_source_logged = True
+            text = "a stop hook does not begin the handover: its caller is not in drain_source"
+            event(_log, text, level=logging.WARNING, caller=peer)
+        return False
 
     async def _answer(self, respond: Respond, *, pauses: bool, begins: bool) -> None:
         loop = asyncio.get_running_loop()

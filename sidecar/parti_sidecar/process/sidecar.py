@@ -267,7 +267,13 @@ class Sidecar:
         self._add_entity_routes(server)
         server.add_routes(self._data_paths.guard(kv_routes(KvCalls(self._driver), self._watches)))
         config = self._config
-        hook = DrainHook(self._driver.membership, config.drain_ms, server.spawn, config.drain_token)
+        hook = DrainHook(
+            self._driver.membership,
+            config.drain_ms,
+            server.spawn,
+            config.drain_token,
+            config.drain_source,
+        )
         server.add_routes(hook.routes)
 
 

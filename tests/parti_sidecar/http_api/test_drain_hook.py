@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import json
+import sys
 from collections import Counter
 
 import pytest
 
 from parti_server.http.exchange import HttpRequest, HttpResponse
-from parti_sidecar.http_api import drain_hook
+from parti_sidecar.http_api import drain_hook, kubelet_addresses
 from tests.parti_operator.virtual_time import now_ms, run_virtual
 
 
@@ -94,6 +95,43 @@ def test_only_the_token_or_a_local_caller_begins_a_drain(token, asked, state, ca
             )
         assert json.loads(answers[0].body) == {"drain": state}
         assert ("before the handover" in caplog.text) == (state != "ended")
+
+    run_virtual(main())
+
+
+@pytest.mark.parametrize(
+    ("peer", "token", "begins"),
+    [
+        ("192.0.2.1", "s3", True),
+        ("::ffff:192.0.2.1", "s3", True),
+        ("10.244.1.1", "s3", True),
+        ("fe80::1%eth0", "s3", True),
+        ("192.0.2.1", "s4", False),
+        ("10.244.1.7", "s3", False),
+        ("10.244.9.9", "s3", False),
+        ("", "s3", False),
+    ],
+)
+def test_with_a_source_the_token_counts_only_from_the_node(
+    peer, token, begins, tmp_path, monkeypatch, caplog
+) -> None:
+    def route(*addresses: tuple[int, ...]) -> str:
+        to, via, mask = (f"{int.from_bytes(bytes(each), sys.byteorder):08X}" for each in addresses)
+        return f"eth0 {to} {via} 0003 0 0 0 {mask} 0 0 0\n"
+
+    default = route((0,) * 4, (10, 244, 1, 1), (0,) * 4)
+    other = route((10, 244, 0, 0), (10, 244, 9, 9), (255, 255, 0, 0))
+    (tmp_path / "route").write_text(f"Iface Destination Gateway\n{default}{other}")
+    (tmp_path / "ipv6_route").write_text(f"{0:032} 00 {0:032} 00 fe80{1:028} 0 0 0 0 eth0\n")
+    monkeypatch.setattr(kubelet_addresses, "ROUTES", tmp_path)
+
+    async def main() -> None:
+        member = Member()
+        async with asyncio.TaskGroup() as group:
+            hook = drain_hook.DrainHook(member, 20_000, group.create_task, "s3", "::2,192.0.2.1")
+            hook._take(request(f"begin={token}", peer), lambda _: None)
+            assert member.begun.is_set() == begins
+        assert ("drain_source" in caplog.text) == (token == "s3" and not begins)
 
     run_virtual(main())
 
