@@ -99,6 +99,11 @@ spec:
           message: partitions may only be multiplied by a whole number, because each partition is split
             into equal parts
           fieldPath: .spec.partitions
+        - rule: '!isQuantity(self.spec.storage.size) || !isQuantity(oldSelf.spec.storage.size) || quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size))
+            >= 0 || (has(oldSelf.status) && has(oldSelf.status.storageSize) && isQuantity(oldSelf.status.storageSize)
+            && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.storageSize)) >= 0)'
+          message: storage.size may only grow, or return to the size in status.storageSize
+          fieldPath: .spec.storage.size
         properties:
           apiVersion:
             type: string
@@ -193,6 +198,23 @@ spec:
                 c.name == self.gateway.container)'
               message: gateway.container must name a container of the template
               fieldPath: .gateway.container
+            - rule: '!has(self.restore) || !self.storage.ephemeral'
+              message: restore cannot be used with storage.ephemeral, because the restored pod is replaced
+                afterwards
+              fieldPath: .restore
+              reason: FieldValueForbidden
+            - rule: '!has(self.sidecar) || !has(self.sidecar.volumeMounts) || self.sidecar.volumeMounts.all(m,
+                has(self.template.spec.volumes) && self.template.spec.volumes.exists(v, v.name == m.name))'
+              message: sidecar.volumeMounts must name volumes of template.spec.volumes
+              fieldPath: .sidecar.volumeMounts
+            - rule: '!has(self.entities) || !has(self.entities.volumeMounts) || self.entities.volumeMounts.all(m,
+                has(self.template.spec.volumes) && self.template.spec.volumes.exists(v, v.name == m.name))'
+              message: entities.volumeMounts must name volumes of template.spec.volumes
+              fieldPath: .entities.volumeMounts
+            - rule: '!has(self.backup) || !has(self.backup.volumeMounts) || self.backup.volumeMounts.all(m,
+                has(self.template.spec.volumes) && self.template.spec.volumes.exists(v, v.name == m.name))'
+              message: backup.volumeMounts must name volumes of template.spec.volumes
+              fieldPath: .backup.volumeMounts
             properties:
               replicas:
                 type: integer
@@ -995,6 +1017,9 @@ spec:
                           type: string
                           maxLength: 4096
                           description: Where the volume appears in the container.
+                          x-kubernetes-validations:
+                          - rule: '!self.matches(''^/(var/lib/parti|etc/parti|etc/parti-tls|etc/parti-database|backups)(/|$)'')'
+                            message: this mountPath is used by the operator
               tracing:
                 type: object
                 required:
@@ -1298,6 +1323,9 @@ spec:
                           type: string
                           maxLength: 4096
                           description: Where the volume appears in the container.
+                          x-kubernetes-validations:
+                          - rule: '!self.matches(''^/(var/lib/parti|etc/parti|etc/parti-tls|etc/parti-database|backups)(/|$)'')'
+                            message: this mountPath is used by the operator
                   logLevel:
                     type: string
                     enum:
@@ -1323,13 +1351,11 @@ spec:
                     minLength: 1
                     maxLength: 32
                     default: 1Gi
-                    description: Size of the volume. It may grow if the storage class allows that.
+                    description: Size of the volume. It may grow if the storage class allows that, and
+                      can be taken back otherwise.
                     x-kubernetes-validations:
                     - rule: isQuantity(self) && quantity(self).compareTo(quantity('16Mi')) >= 0
                       message: storage.size must be a quantity of at least 16Mi, such as 1Gi
-                    - rule: '!isQuantity(self) || !isQuantity(oldSelf) || quantity(self).compareTo(quantity(oldSelf))
-                        >= 0'
-                      message: storage.size may only grow
                   className:
                     type: string
                     maxLength: 253
@@ -1476,6 +1502,17 @@ spec:
                 x-kubernetes-validations:
                 - rule: has(self.claimName) != has(self.url)
                   message: backup needs exactly one of claimName, url
+                - rule: '!has(self.url) || !(self.url.endsWith(''.backup'') || self.url.endsWith(''.gz''))'
+                  message: backup.url must name a directory, not a file
+                  fieldPath: .url
+                - rule: '!has(self.secretName) || has(self.url)'
+                  message: backup.secretName needs url
+                  fieldPath: .secretName
+                  reason: FieldValueForbidden
+                - rule: '!has(self.labels) || !(''parti.dev/cluster'' in self.labels)'
+                  message: the label parti.dev/cluster would make the job's pods members
+                  fieldPath: .labels
+                  reason: FieldValueForbidden
                 properties:
                   schedule:
                     type: string
@@ -1554,6 +1591,9 @@ spec:
                           type: string
                           maxLength: 4096
                           description: Where the volume appears in the container.
+                          x-kubernetes-validations:
+                          - rule: '!self.matches(''^/(var/lib/parti|etc/parti|etc/parti-tls|etc/parti-database|backups)(/|$)'')'
+                            message: this mountPath is used by the operator
               restore:
                 type: object
                 description: The backup from which a new cluster starts. Ignored once the cluster exists.
@@ -1561,6 +1601,21 @@ spec:
                 - rule: '[has(self.claimName), has(self.url), has(self.upload) && self.upload].exists_one(given,
                     given)'
                   message: restore needs exactly one of claimName, url, upload
+                - rule: '!has(self.secretName) || has(self.url)'
+                  message: restore.secretName needs url
+                  fieldPath: .secretName
+                  reason: FieldValueForbidden
+                - rule: '!has(self.path) || has(self.claimName)'
+                  message: restore.path needs claimName
+                  fieldPath: .path
+                  reason: FieldValueForbidden
+                - rule: '!has(self.path) || !self.path.matches(''^/|(^|/)[.][.](/|$)'')'
+                  message: restore.path must be a relative path inside the volume
+                  fieldPath: .path
+                - rule: '!has(self.optional) || !self.optional || has(self.claimName) || has(self.url)'
+                  message: restore.optional needs claimName or url
+                  fieldPath: .optional
+                  reason: FieldValueForbidden
                 properties:
                   claimName:
                     type: string
@@ -1593,6 +1648,13 @@ spec:
                     type: boolean
                     description: Wait for the backup that `kubectl parti restore` uploads. That command
                       sets this field.
+              minReadySeconds:
+                type: integer
+                format: int32
+                minimum: 0
+                maximum: 86400
+                description: How long a new pod must stay ready, with its share of the partitions, before
+                  a rolling update replaces the next pod. Not set means 0.
               disruption:
                 type: object
                 default: {}
@@ -2017,6 +2079,31 @@ spec:
                     type: integer
                     format: int32
                     description: Partitions that the pods being replaced still own.
+                  stopped:
+                    type: object
+                    description: The failure of the revision, which keeps it from further pods.
+                    properties:
+                      pod:
+                        type: string
+                        description: The pod that has failed.
+                      cause:
+                        type: string
+                        description: How it has failed.
+                      quietSince:
+                        type: string
+                        format: date-time
+                        description: Since when no pod of the revision has been unhealthy.
+                  fallback:
+                    type: object
+                    description: What a pod gets that is created although the update has not replaced
+                      it.
+                    properties:
+                      revision:
+                        type: string
+                        description: The last revision with which all pods were ready.
+                      configHash:
+                        type: string
+                        description: Identifies the ConfigMap with the settings of that revision.
                   since:
                     type: string
                     format: date-time
@@ -2028,6 +2115,10 @@ spec:
                   reason:
                     type: string
                     description: What it waits for.
+              storageSize:
+                type: string
+                maxLength: 32
+                description: Size of the smallest claim of the members.
               split:
                 type: object
                 description: A split of the partitions that is wanted or going on.

@@ -79,6 +79,7 @@ spec:
     claimName: backups
     path: full
     optional: false
+  minReadySeconds: 30
   disruption:
     maxUnavailable: 2
   service:

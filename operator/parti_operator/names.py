@@ -113,6 +113,7 @@ GATEWAY_ROUTES_VARIABLE: Final = "PARTI_GATEWAY_ROUTES"
 PORT_VARIABLE: Final = "PORT"  # the port on which an HTTP worker should listen
 WAIT_FOR_DRAIN_PATH: Final = "/wait-for-drain"
 SERVICE_PAUSE_PATH: Final = f"{WAIT_FOR_DRAIN_PATH}?pause=true"
+DRAIN_SOURCE_VARIABLE: Final = "PARTI_DRAIN_SOURCE"
 DRAIN_TOKEN_VARIABLE: Final = "PARTI_DRAIN_TOKEN"  # noqa: S105 - the name of a variable
 READINESS_PATH_VARIABLE: Final = "PARTI_READINESS_PATH"
 DATABASE_VOLUME: Final = f"{VOLUME_PREFIX}database"

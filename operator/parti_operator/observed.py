@@ -77,6 +77,8 @@ class StatefulSetSeen:
     # The storage size in the immutable volume claim template; "" if there is no template.
     claim_size: str
     claim_cluster_id: str = ""  # the cluster ID label in the volume claim template
+    current_revision: str = ""  # the last revision with which all pods were ready
+    falls_back: bool = False  # created pods get `current_revision` instead of the newest
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +112,8 @@ class PodSeen:
     unready_since: str = ""  # since when it is unready although all containers have started
     sidecar_exit_code: int | None = None  # None while the sidecar runs
     application_runs: bool = False  # all regular (non-init) containers are running
+    ready_since: str = ""  # "" while it is not ready
+    last_exit: str = ""  # describes the last exit of one of its containers; "" if there was none
 
 
 @dataclass(frozen=True, slots=True)

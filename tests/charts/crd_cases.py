@@ -38,6 +38,35 @@ BAD_ROUTES = (
     ({"path": "/", "cookie": "sid", "sameSite": "Lax"}, "sameSite needs a route that sets"),
     ({"path": "/", "local": True, "pattern": "a"}, "a local route has no key"),
 )
+_VOLUME: Changes = {"template.spec.volumes": [{"name": "ca", "emptyDir": {}}]}
+_TO_BUCKET = {"schedule": "@daily", "url": "s3://backups/orders"}
+_WITH_MOUNTS: Mapping[str, Changes] = {
+    "sidecar": {},
+    "entities": {**_ENTITIES, "http.port": 8080},
+    "backup": {"backup.schedule": "@daily", "backup.claimName": "backups"},
+}
+
+
+def _mounting(section: str, name: str, path: str) -> Changes:
+    mounts = [{"name": name, "mountPath": path}]
+    return {**_VOLUME, **_WITH_MOUNTS[section], f"{section}.volumeMounts": mounts}
+
+
+# Backups, restores and mounts that the CRD and the operator both refuse, with the CRD's message.
+BAD_STORAGE: tuple[tuple[Changes, str], ...] = (
+    ({"backup": {**_TO_BUCKET, "url": "s3://b/orders.backup"}}, "a directory, not a file"),
+    ({"backup": {**_TO_BUCKET, "url": "s3://b/orders.gz"}}, "a directory, not a file"),
+    ({"backup": {**_TO_BUCKET, "labels": {"parti.dev/cluster": "a"}}}, "the job's pods members"),
+    ({**_WITH_MOUNTS["backup"], "backup.secretName": "key"}, "backup.secretName needs url"),
+    ({"restore": {"claimName": "b", "secretName": "key"}}, "restore.secretName needs url"),
+    ({"restore": {"url": "s3://b", "path": "orders"}}, "restore.path needs claimName"),
+    ({"restore": {"claimName": "b", "path": "/orders"}}, "a relative path"),
+    ({"restore": {"claimName": "b", "path": "a/../.."}}, "a relative path"),
+    ({"restore": {"upload": True, "optional": True}}, "restore.optional needs"),
+    ({"restore": {"claimName": "b"}, "storage.ephemeral": True}, "restore cannot be used"),
+    *((_mounting(each, "other", "/ca"), f"{each}.volumeMounts must") for each in _WITH_MOUNTS),
+    *((_mounting(each, "ca", "/etc/parti/ca"), "used by the operator") for each in _WITH_MOUNTS),
+)
 _WEIGHTLESS = "strategy balanced or weighted-consistent-hash, because the others know no weights"
 
 
@@ -260,6 +289,15 @@ REFUSED_BY_RULES = (
         "exactly one of",
         by_rule=True,
     ),
+    *(
+        Creation(f"bad storage {number}", changes, refusal, by_rule=True)
+        for number, (changes, refusal) in enumerate(BAD_STORAGE)
+    ),
+    *(
+        Creation(f"a mount of {each}", _mounting(each, "ca", "/etc/parties"))
+        for each in _WITH_MOUNTS
+    ),
+    Creation("dots in a path", {"restore": {"claimName": "b", "path": "a..b/c.backup"}}),
     Creation("a long name", {}, "must have at most 52 characters", by_rule=True, name="a" * 53),
     Creation("a name with a digit first", {}, "must begin with a letter", by_rule=True, name="1a"),
     Creation("a name with a dot", {}, "must begin with a letter", by_rule=True, name="a.b"),

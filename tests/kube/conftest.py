@@ -40,6 +40,8 @@ _ORDER = (
     "test_gateway.py",
     "test_ingress.py",
     "test_stops.py",
+    "test_bad_release.py",
+    "test_helm_restore.py",
     "test_entities.py",
     "test_database.py",
     "test_autoscaling.py",

@@ -117,6 +117,14 @@ def test_a_split_can_be_reverted_until_it_has_begun(place: Kubectl) -> None:
     place(*patch, '{"spec": {"partitions": 64}}')
 
 
+def test_a_size_can_be_reverted_while_the_volumes_have_not_grown(place: Kubectl) -> None:
+    place("create", "--filename=-", given=_document({"storage.size": "5Gi"}, "grown"))
+    patch = ("patch", RESOURCE, "grown", "--type=merge", "-p")
+    place(*patch, '{"status": {"storageSize": "2Gi"}}', "--subresource=status")
+    assert "may only grow" in place.refused(*patch, '{"spec": {"storage": {"size": "1Gi"}}}')
+    place(*patch, '{"spec": {"storage": {"size": "2048Mi"}}}')
+
+
 def test_a_table_has_the_columns_of_the_status(place: Kubectl) -> None:
     place("create", "--filename=-", given=_document({}, "shown"))
     status = {"ready": "3/3", "phase": "Ready", "leader": "orders-1", "term": 7}

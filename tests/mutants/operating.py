@@ -174,8 +174,8 @@ OPERATING: Final = (
         "the leader's pod is rolled before others, so leadership moves more than once",
         "parti_operator/plan/rollout/rolling.py",
         "_sort_key",
-        "return not unhealthy, unhealthy and pod.ready, pod.ordinal not in current, leads, -pod.ordinal",
-        "return not unhealthy, unhealthy and pod.ready, pod.ordinal not in current, not leads, -pod.ordinal",
+        "return *health, pod.ordinal not in current, leads, -pod.ordinal",
+        "return *health, pod.ordinal not in current, not leads, -pod.ordinal",
         (_ROLLING + "the_leader_is_last",),
     ),
     Mutant(

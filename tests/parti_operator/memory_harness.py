@@ -19,6 +19,7 @@ from tests.parti_operator.memory_sidecars import Disk, MemorySidecars, Process
 
 NODES = ("node-1", "node-2", "node-3")
 _GRACE_STEPS = 100
+_REVISION_LABEL = "controller-revision-hash"
 
 
 class MemoryHarness:
@@ -33,6 +34,7 @@ class MemoryHarness:
         self._ending: dict[str, int] = {}  # steps since each pod began terminating, by UID
         self._addresses = 0
         self._revisions: dict[tuple[str, int], str] = {}  # by uid and generation
+        self._templates: dict[str, Object] = {}  # by revision
         for name in NODES:
             kube.put(_node(name))
 
@@ -73,14 +75,19 @@ class MemoryHarness:
         metadata, spec = stateful_set["metadata"], stateful_set["spec"]
         namespace = metadata["namespace"]
         revision = self._revision(stateful_set)
+        current = (stateful_set.get("status") or {}).get("currentRevision") or revision
+        partition = (spec["updateStrategy"].get("rollingUpdate") or {}).get("partition", 0)
         for ordinal in range(spec["replicas"]):
-            self._ensure_pod(stateful_set, ordinal, revision)
+            self._ensure_pod(stateful_set, ordinal, current if ordinal < partition else revision)
         own = [pod for pod in self.kube.all(POD, namespace) if _is_owned(pod, metadata["uid"])]
         for pod in own:
             if names.ordinal(pod["metadata"]["name"]) >= spec["replicas"]:
                 self.kube.begin_removal(POD, namespace, pod["metadata"]["name"], force=False)
         ready = sum(1 for pod in own if _is_ready(pod))
+        updated = sum(1 for pod in own if pod["metadata"]["labels"][_REVISION_LABEL] == revision)
+        is_complete = partition and updated == ready == len(own) == spec["replicas"]
         status = {
+            "currentRevision": revision if is_complete else current,
             "observedGeneration": metadata["generation"],
             "replicas": len(own),
             "readyReplicas": ready,
@@ -93,6 +100,7 @@ class MemoryHarness:
         key = (metadata["uid"], metadata["generation"])
         if key not in self._revisions:
             self._revisions[key] = _revision(stateful_set["spec"]["template"])
+            self._templates[self._revisions[key]] = stateful_set["spec"]["template"]
         return self._revisions[key]
 
     def _ensure_pod(self, stateful_set: Object, ordinal: int, revision: str) -> None:
@@ -107,11 +115,11 @@ class MemoryHarness:
         claim = self._ensure_claim(stateful_set, ordinal)
         if claim is not None and "deletionTimestamp" in claim["metadata"]:
             return
-        template = spec["template"]
+        template = self._templates[revision]
         labels = {
             **template["metadata"].get("labels", {}),
             **spec["selector"]["matchLabels"],
-            "controller-revision-hash": revision,
+            _REVISION_LABEL: revision,
         }
         self.kube.put(
             {

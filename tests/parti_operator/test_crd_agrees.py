@@ -18,8 +18,9 @@ from parti_operator import names
 from parti_operator.spec import InvalidSpecError, parse
 from parti_operator.spec.reading import duration_ms
 from parti_operator.spec.rules import RESERVED_VARIABLES
-from tests.charts.crd_cases import BAD_ROUTES
-from tests.parti_operator.defaults import SIDECAR_IMAGE, crd_schema, particluster
+from tests.charts.crd_cases import BAD_ROUTES, BAD_STORAGE
+from tests.charts.crd_cases import resource as changed_resource
+from tests.parti_operator.defaults import SIDECAR_IMAGE, crd_schema, particluster, with_defaults
 from tests.parti_operator.samples import FULL
 
 # Fields that are passed through to Kubernetes without being parsed.
@@ -207,6 +208,13 @@ def test_the_fields_of_routes_are_those_of_the_grammar() -> None:
 @pytest.mark.parametrize("route", [route for route, _ in BAD_ROUTES], ids=str)
 def test_the_parser_refuses_the_routes_that_the_schema_refuses(route: Mapping[str, Any]) -> None:
     assert refused("gateway.routes", [route])
+
+
+@pytest.mark.parametrize("changes", [changes for changes, _ in BAD_STORAGE], ids=str)
+def test_the_parser_refuses_the_backups_and_mounts_that_the_schema_refuses(changes) -> None:
+    given = {**changed_resource(changes), "metadata": particluster()["metadata"]}
+    with pytest.raises(InvalidSpecError, match=r"backup|restore|volumeMounts"):
+        parse(with_defaults(given), SIDECAR_IMAGE)
 
 
 def test_reserved_variables_are_the_same() -> None:

@@ -440,3 +440,16 @@ def test_a_pinned_image_needs_tls_enabled_explicitly() -> None:
         assert rig.harness.apart == []
 
     rig.play(script)
+
+
+def test_a_pod_that_is_down_leaves_the_cluster_encrypted() -> None:
+    rig = TlsRig()
+
+    async def script() -> None:
+        await begun(rig)
+        rig.harness.kill_node("node-3")
+        await rig.until(lambda: rig.status()["ready"] == "2/3", "unready")
+        await asyncio.sleep(10)
+        assert rig.condition() == ("True", "Encrypted")
+
+    rig.play(script)

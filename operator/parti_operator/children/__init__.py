@@ -22,7 +22,8 @@ from parti_operator.children.release_marks import (
     with_pods,
 )
 from parti_operator.children.services import client_service, headless_service
-from parti_operator.children.stateful_set import stateful_set
+from parti_operator.children.stateful_set import stateful_set, strategy_patch, with_fallback
+from parti_operator.children.stop_hooks import with_drain_source
 from parti_operator.children.tls_files import (
     mode_config_map,
     tls_secret_of,
@@ -54,10 +55,13 @@ __all__ = [
     "sidecar_image",
     "spec_hash",
     "stateful_set",
+    "strategy_patch",
     "template_hash",
     "tls_secret_of",
     "tls_secret_of_pod",
     "with_additions",
+    "with_drain_source",
+    "with_fallback",
     "with_pods",
     "written_mode",
 ]

@@ -2,8 +2,8 @@
 
 - `Parallel`: a member needs a majority to become ready, so a cluster whose pods start one by one
   would never recover from a full outage.
-- `OnDelete`: the operator chooses the next pod to replace, the leader last. The controller would
-  follow the ordinals.
+- The update strategy never lets the controller replace a pod: the operator chooses the next one,
+  the leader last. It only decides the revision of created pods (see `plan.rollout.fallback`).
 - The claim template is immutable and keeps its original size and cluster ID; the claims are resized
   and labelled directly.
 - `whenScaled` is `Retain` except while the operator itself scales down. So scaling to 0 by hand,
@@ -21,6 +21,8 @@ from parti_operator import names
 from parti_operator.children.common import child
 from parti_operator.children.pod_template import pod_template
 from parti_operator.spec import ClusterSpec
+
+_ABOVE_ALL_ORDINALS = 10_000
 
 
 def stateful_set(
@@ -58,6 +60,27 @@ def stateful_set(
         component="members",
         body={"spec": spec},
     )
+
+
+def with_fallback(pods: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the StatefulSet changed to create pods from its current revision, not the newest."""
+    strategy = {"type": "RollingUpdate", "rollingUpdate": {"partition": _ABOVE_ALL_ORDINALS}}
+    return {**pods, "spec": {**pods["spec"], "updateStrategy": strategy}}
+
+
+def strategy_patch(wanted: Mapping[str, Any], live: Mapping[str, Any] | None) -> dict[str, Any]:
+    """Return the merge patch that must precede an apply which returns to OnDelete; {} if none.
+
+    An apply keeps `rollingUpdate` if another manager owns it too, such as a backup tool that has
+    restored the StatefulSet. The API server refuses that field beside OnDelete.
+    """
+    strategy, before = (
+        (each or {}).get("spec", {}).get("updateStrategy", {}) for each in (wanted, live)
+    )
+    if live is None or "rollingUpdate" in strategy or "rollingUpdate" not in before:
+        return {}
+    changed = {"updateStrategy": {**strategy, "rollingUpdate": None}}
+    return {"metadata": {"uid": live["metadata"]["uid"]}, "spec": changed}
 
 
 def _own_claim(template: Mapping[str, Any]) -> dict[str, Any]:

@@ -30,7 +30,7 @@ def let_hooks_begin_drain(cluster: ClusterSpec, pod: Mapping[str, Any], sidecar:
     """Add a token to the sidecar and to the default hook of the server, or else of each container.
 
     The sidecar's port is open to all clients, so it demands the token. The token is derived from
-    values that only readers of the PartiCluster know, and that change only with the pods.
+    values that change only with the pods. Readers of pods see it, so `with_drain_source` follows.
     """
     token = digest([cluster.cluster_id, cluster.template])
     defaults = [
@@ -46,6 +46,21 @@ def let_hooks_begin_drain(cluster: ClusterSpec, pod: Mapping[str, Any], sidecar:
         hook["path"] += f"{'&' if '?' in hook['path'] else '?'}begin={token}"
     if hooks:
         sidecar["env"].append({"name": names.DRAIN_TOKEN_VARIABLE, "value": token})
+
+
+def with_drain_source(template: dict[str, Any]) -> dict[str, Any]:
+    """Return the template with a sidecar that accepts the token only from the pod's own node.
+
+    It is returned unchanged if it has no token, or if the user has named the addresses.
+    """
+    sidecar, *others = template["spec"]["initContainers"]
+    given = {variable["name"] for variable in sidecar["env"]}
+    if names.DRAIN_TOKEN_VARIABLE not in given or names.DRAIN_SOURCE_VARIABLE in given:
+        return template
+    node = {"fieldRef": {"fieldPath": "status.hostIP"}}
+    variables = [*sidecar["env"], {"name": names.DRAIN_SOURCE_VARIABLE, "valueFrom": node}]
+    containers = [{**sidecar, "env": variables}, *others]
+    return {**template, "spec": {**template["spec"], "initContainers": containers}}
 
 
 def default_hook(path: str) -> dict[str, Any]:

@@ -44,6 +44,7 @@ _SELECTED_NODE: Final = "volume.kubernetes.io/selected-node"
 _STARTING: Final = frozenset({"ContainerCreating", "PodInitializing"})
 # Pod conditions that turn False when the containers have to be created again.
 _OF_CREATION: Final = ("PodReadyToStartContainers", "Ready")
+_OWN_CONTAINERS: Final = (names.SIDECAR_CONTAINER, names.HOST_CONTAINER)
 _CRASHING: Final = "CrashLoopBackOff"
 # The kubelet alternates between ErrImagePull and ImagePullBackOff while it retries. Report both as
 # the latter, so that the status stays stable.
@@ -154,6 +155,8 @@ def stateful_set_seen(object_: Mapping[str, Any]) -> StatefulSetSeen:
         update_revision=status.get("updateRevision", "") if is_current else "",
         claim_size=_claim_size(spec),
         claim_cluster_id=_claim_cluster_id(spec),
+        current_revision=status.get("currentRevision", ""),
+        falls_back=(spec.get("updateStrategy") or {}).get("type") == "RollingUpdate",
     )
 
 
@@ -175,6 +178,8 @@ def pod_seen(object_: Mapping[str, Any]) -> PodSeen:
         unready_since=_unready_since(status),
         sidecar_exit_code=_sidecar_exit_code(status),
         application_runs=_application_runs(status),
+        ready_since=_ready_since(status),
+        last_exit=_last_exit(status),
     )
 
 
@@ -332,6 +337,25 @@ def _unready_since(status: Mapping[str, Any]) -> str:
     return max(str(moment or "") for moment in moments)
 
 
+def _ready_since(status: Mapping[str, Any]) -> str:
+    ready = _condition(status, "Ready")
+    return str(ready.get("lastTransitionTime") or "") if ready.get("status") == "True" else ""
+
+
+def _last_exit(status: Mapping[str, Any]) -> str:
+    """Describe the exit of a container that should run as long as the pod; "" if none exited."""
+    own = [each for each in _containers(status) if each["name"] in _OWN_CONTAINERS]
+    for container in (*(status.get("containerStatuses") or ()), *own):
+        for state in ("state", "lastState"):
+            if ended := (container.get(state) or {}).get("terminated"):
+                return f"{container['name']}: {_exit_text(ended)}"
+    return ""
+
+
+def _exit_text(ended: Mapping[str, Any]) -> str:
+    return f"it exited with code {ended['exitCode']} ({ended.get('reason') or 'Error'})"
+
+
 def _waiting_problem(container: Mapping[str, Any], waiting: Mapping[str, Any]) -> PodProblem:
     """Describe a waiting container; for a crash loop, by its exit code.
 
@@ -341,7 +365,7 @@ def _waiting_problem(container: Mapping[str, Any], waiting: Mapping[str, Any]) -
     ended = (container.get("lastState") or {}).get("terminated") or {}
     message = found.message
     if found.reason == _CRASHING and ended:
-        message = f"it exited with code {ended['exitCode']} ({ended.get('reason') or 'Error'})"
+        message = _exit_text(ended)
     return PodProblem(_ALIASES.get(found.reason, found.reason), message, str(container["name"]))
 
 

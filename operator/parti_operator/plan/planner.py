@@ -170,7 +170,9 @@ def _withdrawn_intents(state: ClusterState, found: Findings) -> IntentPlan:
 
 def _act(state: ClusterState, found: Findings) -> Plan:
     tls_mode = found.encryption.mode
-    children, child_events = plan_children(state, found.scaling.replicas, found.release, tls_mode)
+    children, child_events = plan_children(
+        state, found.scaling.replicas, found.release, tls_mode, falls_back=found.rolling.falls_back
+    )
     policy = plan_policy(state)
     updates = (*((policy,) if policy is not None else ()), *plan_descriptions(state))
     shrinking = any(action.destructive for action in children)

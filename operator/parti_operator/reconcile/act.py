@@ -32,7 +32,7 @@ from parti_operator.actions import (
     WriteCertificate,
 )
 from parti_operator.admin_client import SidecarAction, SidecarError, Sidecars
-from parti_operator.children import must_be_written, repaired
+from parti_operator.children import must_be_written, repaired, strategy_patch
 from parti_operator.kube.api import (
     CLAIM,
     CRON_JOB,
@@ -149,11 +149,13 @@ class Actor:
         """
         child = dict(action.child)
         key = ChildKey(child["kind"], child["metadata"]["name"])
+        namespace = observation.observed.cluster.ref.namespace
+        if patch := strategy_patch(child, observation.observed.children.get(key)):
+            await self._kube.merge(KINDS[key.kind], namespace, key.name, patch)
         live = await self._kube.apply(child, force=key in observation.observed.children)
         version = {"resourceVersion": live["metadata"]["resourceVersion"]}
         whole = {**child, "metadata": {**child["metadata"], **version}}
         if must_be_written(whole, live):
-            namespace = observation.observed.cluster.ref.namespace
             await self._kube.merge(KINDS[key.kind], namespace, key.name, repaired(whole, live))
 
     async def _write_certificate(self, observation: Observation, action: WriteCertificate) -> None:

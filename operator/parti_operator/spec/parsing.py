@@ -138,7 +138,14 @@ def _read(resource: Mapping[str, Any], sidecar_image: str) -> ClusterSpec:
         service_policies=_service_policies(spec.section("service")),
         gateway=gateway,
         entities=read_entities(spec),
+        min_ready_ms=_min_ready_ms(spec),
     )
+
+
+def _min_ready_ms(spec: Section) -> int:
+    if not spec.has("minReadySeconds"):
+        return 0
+    return spec.number("minReadySeconds", 0, DAY_MS // SECOND_MS) * SECOND_MS
 
 
 def _service_type(section: Section) -> ServiceType:

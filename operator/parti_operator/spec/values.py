@@ -334,6 +334,7 @@ class ClusterSpec:
     restore: Restore | None = None
     gateway: Gateway | None = None
     entities: Entities | None = None
+    min_ready_ms: int = 0
 
     @property
     def server(self) -> Http | None:

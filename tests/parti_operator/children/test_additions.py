@@ -107,6 +107,27 @@ def test_running_pods_with_a_pinned_image_are_not_replaced_for_the_additions(mon
     assert "PARTI_DRAIN_TOKEN" not in sidecar_variables(release.template)
 
 
+def test_the_token_is_limited_to_the_node_unless_the_user_names_the_addresses() -> None:
+    def sources(**sidecar):
+        made = newest(cluster_spec(http=HTTP, sidecar=sidecar))
+        given = made["spec"]["initContainers"][0]["env"]
+        return [each for each in given if each["name"] == "PARTI_DRAIN_SOURCE"]
+
+    assert [each["valueFrom"]["fieldRef"]["fieldPath"] for each in sources()] == ["status.hostIP"]
+    own = [{"name": "PARTI_DRAIN_SOURCE", "value": "169.254.7.127"}]
+    assert sources(env=own) == own
+
+
+def test_running_pods_of_0_4_are_not_replaced_for_the_drain_source(monkeypatch) -> None:
+    cluster = cluster_spec(http=HTTP, sidecar={"image": "sidecar:0.4.0"})
+    with monkeypatch.context() as earlier:
+        earlier.setattr("parti_operator.plan.rollout.release.with_drain_source", lambda same: same)
+        live = written(state(cluster, stateful_set=None))
+    release = plan_release(state(cluster, children=live))
+    assert (release.waits, release.begun) == (False, False)
+    assert "PARTI_DRAIN_SOURCE" not in str(release.template)
+
+
 @pytest.mark.parametrize("mode", [{"gateway": GATEWAY}, {"http": HTTP}])
 @pytest.mark.parametrize(
     ("request_", "path"),

@@ -38,6 +38,18 @@ def test_a_new_pod_is_unready_and_has_no_problem() -> None:
     assert (seen.problem, seen.sidecar_exit_code) == (None, None)
 
 
+def test_a_pod_reports_since_when_it_is_ready_and_the_exit_of_a_lasting_container() -> None:
+    killed = {"terminated": {"exitCode": 137, "reason": "OOMKilled"}}
+    status = {
+        "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": "noon"}],
+        "initContainerStatuses": [_container("migrate", state={"terminated": {"exitCode": 0}})],
+    }
+    seen = facts.pod_seen(_pod(status))
+    assert (seen.ready_since, seen.last_exit) == ("noon", "")
+    status["containerStatuses"] = [_container("app", lastState=killed)]
+    assert facts.pod_seen(_pod(status)).last_exit == "app: it exited with code 137 (OOMKilled)"
+
+
 def test_a_pod_reports_readiness_revision_node_and_deletion() -> None:
     labels = {"controller-revision-hash": "orders-77", "x": "y"}
     seen = facts.pod_seen(

@@ -49,7 +49,8 @@ class Harness(Kubernetes):
 
     def carry_out(self, action: Action) -> None:
         """Run an action. Raises RefusedError if a precondition fails, ForbiddenError if unsafe."""
-        self.log.append(f"{(self.now_ms - START_MS) / 1000:.1f} s: {action}"[:160])
+        shown = f"apply {action.child['kind']}" if isinstance(action, ApplyChild) else action
+        self.log.append(f"{(self.now_ms - START_MS) / 1000:.1f} s: {shown}"[:160])
         match action:
             case SetIntent() | DescribeMember() | SetPolicy() | TransferLeader():
                 self._call_leader(action)
@@ -91,6 +92,7 @@ class Harness(Kubernetes):
             self._check_replicas(int(child["spec"]["replicas"]), guarded=bool(wanted))
             self._check_slot(child, live)
             self.revision = digest(child["spec"]["template"])
+            self.templates[self.revision] = child["spec"]["template"]
         if live is not None and child.get("data") != live.get("data"):
             self._check_unread(key.kind, key.name, "changed")
         uid = found.get("uid") or self.new_uid()

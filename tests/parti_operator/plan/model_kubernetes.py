@@ -25,6 +25,7 @@ from parti_operator.observed import (
     SidecarState,
     StatefulSetSeen,
 )
+from parti_operator.plan.model.timestamps import as_text
 from parti_operator.spec import ClusterSpec, parse
 from tests.parti_operator.defaults import SIDECAR_IMAGE, particluster
 from tests.parti_operator.plan.model_cluster import (
@@ -39,6 +40,8 @@ UID = "5ba1b1e2-3c1f-4c5e-9d59-0a3f1c2d4e5f"
 START_MS = 1_795_000_000_000
 GRACE_TICKS = 12
 NO_NODE = PodProblem("Unschedulable", "no node has its volume")
+CRASH_LOOP = PodProblem("CrashLoopBackOff", container="app")
+BACK_OFF_TICKS = 4  # until the kubelet restarts a crashed application
 EVICTION_TICKS = 3  # until the pods of an unreachable node are evicted
 STATEFUL_SET = ChildKey("StatefulSet", "orders")
 SETTINGS: Mapping[str, Any] = {
@@ -60,6 +63,11 @@ class Pod:
     config_hash: str = ""  # hash of the settings that it expects there
     broken: bool = False  # its application never attaches a worker
     mute: bool = False  # its application works, but its readiness probe fails
+    fragile: bool = False  # its application crashes as soon as it has served a partition
+    crashes: int = 0
+    crashed: int = 0  # ticks until the kubelet has restarted its application
+    was_ready: bool = False
+    since_ms: int = 0  # when its readiness last changed
     age: int = 0
     down: int = 0  # ticks until the kubelet has restarted the containers
     ending: int | None = None  # remaining ticks of the grace period, if terminating
@@ -111,7 +119,11 @@ class Kubernetes:
         self.version = 0
         self._write(particluster(uid=uid, **{**SETTINGS, **spec}))
         self.children: dict[ChildKey, dict[str, Any]] = {}
-        self.revision = ""
+        self.revision = ""  # of the StatefulSet's template
+        self.templates: dict[str, Mapping[str, Any]] = {}  # by revision
+        self.current_revision = ""  # as in the StatefulSet's status
+        self.controller_lags = False  # whether a write to the StatefulSet shows only after a tick
+        self.synced = ""  # the StatefulSet's resource version that its controller has processed
         self.bad_images: set[str] = {"bad"}
         self.mute_images: set[str] = {"mute"}
         self.pods: dict[int, Pod] = {}
@@ -122,6 +134,7 @@ class Kubernetes:
         self.founded: list[str] = []  # pod UID of each bootstrap
         self.uids = 0
         self.log: list[str] = []
+        self.keeps_history = True  # of every tick, for passes that read a stale cache
         self.objects_before = [self.objects()]
         self.replies_before = [self.replies()]
 
@@ -141,12 +154,15 @@ class Kubernetes:
         stateful_set = None
         if STATEFUL_SET in self.children:
             child = self.children[STATEFUL_SET]
+            is_behind = self.controller_lags and self.synced != child["metadata"]["resourceVersion"]
             stateful_set = StatefulSetSeen(
                 uid=child["metadata"]["uid"],
                 resource_version=child["metadata"]["resourceVersion"],
                 replicas=self.replicas,
-                update_revision=self.revision,
+                update_revision="" if is_behind else self.revision,
                 claim_size=self.spec.storage.size,
+                current_revision=self.current_revision,
+                falls_back=self._partition() is not None,
             )
         return Objects(
             resource=self.resource,
@@ -185,6 +201,8 @@ class Kubernetes:
         )
 
     def _pod_seen(self, pod: Pod) -> PodSeen:
+        ready, since = self.is_ready(pod), as_text(pod.since_ms)
+        loops = pod.crashed and pod.crashes > 1
         return PodSeen(
             name=pod.name,
             uid=pod.uid,
@@ -192,9 +210,12 @@ class Kubernetes:
             revision=pod.revision,
             config_hash=pod.config_hash,
             node=pod.node,
-            ready=self.is_ready(pod),
+            ready=ready,
             deleting=pod.ending is not None,
-            problem=None if pod.node else NO_NODE,
+            problem=(CRASH_LOOP if loops else None) if pod.node else NO_NODE,
+            ready_since=since if ready else "",
+            unready_since=since if self.is_running(pod) and not ready else "",
+            last_exit="app: it exited with code 1 (Error)" if pod.crashes else "",
         )
 
     def _claim_seen(self, claim: Claim) -> ClaimSeen:
@@ -233,7 +254,7 @@ class Kubernetes:
     def processes(self) -> list[Process]:
         """Return the sidecars that are running and reachable."""
         return [
-            Process(pod.name, pod.disk, not pod.broken, pod.ending is not None)
+            Process(pod.name, pod.disk, not (pod.broken or pod.crashed), pod.ending is not None)
             for pod in self.pods.values()
             if self.is_running(pod)
         ]
@@ -243,7 +264,7 @@ class Kubernetes:
         return on_line and pod.age > 0 and not pod.down
 
     def is_ready(self, pod: Pod) -> bool:
-        fails = pod.broken or pod.mute
+        fails = pod.broken or pod.mute or pod.crashed
         if fails or pod.age < 2 or not self.is_running(pod) or self.cluster is None:
             return False
         member = self.cluster.members.get(pod.disk.member_id)
@@ -258,12 +279,20 @@ class Kubernetes:
         self._control_pods()
         if self.cluster is not None:
             self.cluster.tick(self.processes())
-        self.objects_before.append(self.objects())
-        self.replies_before.append(self.replies())
+        for pod in self.pods.values():
+            if self.is_ready(pod) != pod.was_ready:
+                pod.was_ready, pod.since_ms = not pod.was_ready, self.now_ms
+        if self.keeps_history:
+            self.objects_before.append(self.objects())
+            self.replies_before.append(self.replies())
 
     def _age(self, pod: Pod) -> None:
         pod.age += bool(pod.node)
         pod.down = max(0, pod.down - 1)
+        pod.crashed = max(0, pod.crashed - 1)
+        serves = self.cluster is not None and self.cluster.owned(pod.disk.member_id)
+        if pod.fragile and serves and self.is_ready(pod):
+            pod.crashes, pod.crashed = pod.crashes + 1, BACK_OFF_TICKS
         if pod.ending is None or self.nodes.get(pod.node, NodeState.READY) is not NodeState.READY:
             return
         if pod.node and pod.node not in self.nodes:
@@ -291,7 +320,24 @@ class Kubernetes:
             if (claim.deleting or scaled_down) and claim.ordinal not in self.pods:
                 del self.claims[claim.ordinal]
 
+    def _partition(self) -> int | None:
+        """Return the partition of the strategy RollingUpdate, or None for OnDelete."""
+        strategy = self.children[STATEFUL_SET]["spec"]["updateStrategy"]
+        return None if strategy["type"] == "OnDelete" else strategy["rollingUpdate"]["partition"]
+
+    def _control_revisions(self) -> None:
+        """Advance the current revision, which the controller does only under RollingUpdate."""
+        self.synced = self.children[STATEFUL_SET]["metadata"]["resourceVersion"]
+        partition = self._partition()
+        assert partition is None or partition >= self.replicas, "the controller would replace pods"
+        done = [p for p in self.pods.values() if p.revision == self.revision and p.ending is None]
+        complete = len(self.pods) == self.replicas == sum(map(self.is_ready, done))
+        if not self.current_revision or (complete and partition is not None):
+            self.current_revision = self.revision
+
     def _control_pods(self) -> None:
+        if STATEFUL_SET in self.children:
+            self._control_revisions()
         for ordinal in range(self.replicas):
             if ordinal not in self.pods:
                 self._start_pod(ordinal)
@@ -310,19 +356,22 @@ class Kubernetes:
             cluster_id = template["metadata"]["labels"][names.CLUSTER_ID_LABEL]
             claim = Claim(self.new_uid(), ordinal, "", cluster_id)
             self.claims[ordinal] = claim
-        image = self.resource["spec"]["template"]["spec"]["containers"][0]["image"]
-        template = self.children[STATEFUL_SET]["spec"]["template"]
+        revision = self.revision if self._partition() is None else self.current_revision
+        template = self.templates[revision]
+        image = template["spec"]["containers"][0]["image"].partition(":")[0]
         volumes = {volume["name"]: volume for volume in template["spec"]["volumes"]}
         self.pods[ordinal] = Pod(
             uid=self.new_uid(),
             ordinal=ordinal,
-            revision=self.revision,
+            revision=revision,
             node=self._place(claim),
             disk=claim.disk,
             config_map=volumes[names.CONFIG_VOLUME]["configMap"]["name"],
             config_hash=template["metadata"]["annotations"][names.CONFIG_HASH_ANNOTATION],
             broken=image in self.bad_images,
             mute=image in self.mute_images,
+            fragile=image == "fragile",
+            since_ms=self.now_ms,
         )
 
     def _place(self, claim: Claim) -> str:
@@ -371,7 +420,8 @@ class Kubernetes:
         if version != self.version:
             raise RefusedError("the PartiCluster has changed")
         if status != self.status:
-            self._write({**self.resource, "status": dict(status)})
+            self.resource = {**self.resource, "status": dict(status)}
+            self.version += 1
 
     def _write(self, resource: dict[str, Any]) -> None:
         self.resource = resource

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -225,16 +224,13 @@ def test_a_newer_revision_replaces_a_pod_that_the_previous_one_broke() -> None:
     assert made.replace == DeletePod("orders-2", "pod-2")
 
 
-def test_a_broken_pod_does_not_wait_for_another_broken_pod() -> None:
-    """orders-2 is updated and unhealthy; orders-1 may still need the update."""
+def test_a_broken_pod_is_replaced_only_while_the_updated_pods_are_available() -> None:
     broken = member(1, ready=False, partitions_owned=0)
-    members = [member(0), broken, member(2, ready=False, partitions_owned=0)]
     pods = {1: pod(1, revision=OLD, ready=False), 2: pod(2, ready=False)}
-    made = roll([0, 1], members, at=2, pods=pods)
+    made = roll([0, 1], [member(0), broken, drained(2, ready=False)], at=2, pods=pods)
+    assert phase(made) == ("Restarting", "orders-2")
+    made = roll([0, 1], [member(0), broken, drained(2)], at=2, pods={1: pods[1]})
     assert phase(made) == ("Restarting", "orders-1")
-    learner = {"role": Role.LEARNER}
-    silent = [member(0), replace(broken, role=Role.LEARNER), dead(2, **learner)]
-    assert phase(roll([0, 1], silent, at=2, pods=pods)) == ("Restarting", "orders-2")
 
 
 def test_a_broken_pod_goes_first() -> None:
@@ -306,6 +302,12 @@ def test_an_unhealthy_leader_transfers_leadership_first() -> None:
     made = roll([0, 1, 2], members, at=0, pods=not_ready(0))
     assert made.transfer == TransferLeader(101)
     assert made.replace is None
+
+
+def test_a_broken_leader_goes_first_if_the_only_owner_has_no_receiver() -> None:
+    members = [member(0, ready=False, partitions_owned=0), member(1, role=Role.LEARNER)]
+    seen = state(members=members, count=2, pods=tuple(not_ready(0, 1).values()))
+    assert phase(plan_rolling(seen, scaling_down=False)) == ("Restarting", "orders-0")
 
 
 def test_unhealthy_pods_do_not_wait_for_each_other() -> None:
@@ -394,7 +396,7 @@ def test_the_status_shows_the_kubernetes_reason() -> None:
     pods = {1: pod(1, ready=False, problem=PodProblem("CrashLoopBackOff", container="app"))}
     made = roll([0, 2], pods=pods)
     assert made.status is not None
-    assert made.status["reason"] == "waits for orders-1: app: CrashLoopBackOff"
+    assert "orders-1 failed: app: CrashLoopBackOff" in made.status["reason"]
 
 
 def test_before_there_is_a_cluster_outdated_pods_are_deleted() -> None:

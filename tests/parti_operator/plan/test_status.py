@@ -240,3 +240,14 @@ def test_the_level_comes_from_the_leader_and_is_kept_without_one() -> None:
     assert status_of(replace(seen, view=replace(seen.view, level=2)))["level"] == 2
     silent = replace(seen, view=None, status={**seen.status, "level": 2})
     assert status_of(silent)["level"] == 2
+
+
+@pytest.mark.parametrize(
+    ("unready", "phase", "ready"), [(1, "Ready", "True"), (3, "Recovering", "False")]
+)
+def test_an_election_keeps_the_cluster_ready_only_while_most_pods_are(
+    unready, phase, ready
+) -> None:
+    pods = tuple(pod(ordinal, ready=ordinal >= unready) for ordinal in range(3))
+    status = status_of(quiet(view=False, pods=pods, status=status_of(quiet())))
+    assert (status["phase"], conditions(status)["Ready"][0]) == (phase, ready)

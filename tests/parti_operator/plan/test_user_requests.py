@@ -141,7 +141,7 @@ def test_a_drain_without_a_target_waits_and_is_reported(harness: Harness) -> Non
     assert harness.cluster is not None
     owned = harness.cluster.owned(harness.pods[2].disk.member_id)
     assert owned == 8
-    work(harness, 2 * STALL_MS_MIN // TICK_MS)
+    work(harness, 3 * STALL_MS_MIN // 2 // TICK_MS)
     assert harness.cluster.owned(harness.pods[2].disk.member_id) == owned
     assert condition(harness, ConditionType.DEGRADED)["reason"] == "DrainStalled"
     assert "no remaining member" in condition(harness, ConditionType.DEGRADED)["message"]

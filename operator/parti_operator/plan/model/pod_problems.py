@@ -80,19 +80,16 @@ class FailingPod:
 
 def failing_pods(state: ClusterState) -> list[FailingPod]:
     """Return the desired pods that are failing, most severe first, then by ordinal."""
-    refused = state.observed.refused_pods
-    absent = (state.pod_name(o) for o in range(state.want) if o not in state.pods)
-    found = [FailingPod(name, refused[name]) for name in absent if name in refused]
-    found += [
-        FailingPod(pod.name, problem)
-        for pod in state.desired_pods
-        if (problem := _pod_problem(state, pod)) is not None
-    ]
+    problems = {o: lasting_problem(state, o) for o in range(state.want)}
+    found = [FailingPod(state.pod_name(o), each) for o, each in problems.items() if each]
     return sorted(found, key=lambda each: _severity(each.problem))
 
 
-def _pod_problem(state: ClusterState, pod: PodSeen) -> PodProblem | None:
+def lasting_problem(state: ClusterState, ordinal: int) -> PodProblem | None:
     """Return the pod's problem, or None if it has none or may still be starting normally."""
+    pod = state.pods.get(ordinal)
+    if pod is None:
+        return state.observed.refused_pods.get(state.pod_name(ordinal))
     lost = _on_lost_node(state, pod)
     if lost is not None or pod.deleting:
         return lost

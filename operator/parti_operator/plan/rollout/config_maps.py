@@ -1,8 +1,8 @@
 """Choose the settings ConfigMap for the pods, and delete the unused ones. Pure.
 
 Each revision has its own ConfigMap (see `children.config_map`), because a roll may take days and
-any sidecar may restart meanwhile. A ConfigMap is kept while a pod or the template refers to it. The
-first one, which has no hash in its name, is never deleted.
+any sidecar may restart meanwhile. A ConfigMap is kept while a pod, the template or the fallback
+revision refers to it. The first one, which has no hash in its name, is never deleted.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from parti_operator.actions import DeleteChild
 from parti_operator.children import config_hash, config_text
 from parti_operator.observed import ChildKey, KubeObject
 from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.rollout.fallback import fallback_of
 
 KIND = "ConfigMap"
 # While the StatefulSet controller lags, it may still create pods from an earlier template. This
@@ -42,6 +43,8 @@ def config_name(state: ClusterState) -> str:
 def plan_unread(state: ClusterState) -> tuple[DeleteChild, ...]:
     """Return the deletions of ConfigMaps that neither a pod nor the template uses."""
     read = {pod.config_hash for pod in state.observed.pods} | {_hash_of(_template(state))}
+    if fallback := fallback_of(state):
+        read.add(fallback["configHash"])
     kept = {config_name(state), *(names.config_map(state.ref.name, each) for each in ("", *read))}
     # Keep the TLS mode's ConfigMap, which pods of any earlier template may mount.
     kept.add(names.tls_mode(state.ref.name))

@@ -72,7 +72,7 @@ def plan_encryption(state: ClusterState) -> Encryption:
     # A mode written before the members had certificates does not count.
     written = _next_mode(state, goal) if mounted else TlsMode.ACCEPT
     mode = goal if begins else written
-    complete = mode == TlsMode.REQUIRE and state.exists and _all_are_at(state, mode)
+    complete = mode == TlsMode.REQUIRE and state.exists and _all_require_tls(state)
     reason, message = _ENCRYPTED if complete else _progress_reason(state, mode, goal)
     if secret == tls.member.name and not tls.authorities:
         complete, reason, message = False, "NoRights", f"no certificate is renewed: {_NO_RIGHTS}"
@@ -219,9 +219,7 @@ def _mode_of_members(state: ClusterState) -> str:
     reported = [each.tls.mode for each in state.observed.sidecars.values() if each.tls is not None]
     if reported:
         return min(reported, key=_STEPS.index)
-    rows = (row for row in state.status.get("conditions", ()) if row["type"] == "Encrypted")
-    is_encrypted = any(row["status"] == "True" for row in rows)
-    return TlsMode.REQUIRE if is_encrypted else TlsMode.ACCEPT
+    return TlsMode.REQUIRE if _was_encrypted(state) else TlsMode.ACCEPT
 
 
 def _all_are_at(state: ClusterState, mode: str, *, ready: bool = False) -> bool:
@@ -231,6 +229,27 @@ def _all_are_at(state: ClusterState, mode: str, *, ready: bool = False) -> bool:
         state.sidecar(pod) for pod in pods if not ready or pod.ready or _has_tls(state, pod)
     ]
     return _sees_all_pods(state) and all(s and s.tls and s.tls.mode == mode for s in reported)
+
+
+def _all_require_tls(state: ClusterState) -> bool:
+    """Return whether no member accepts plaintext, although some pods may not answer.
+
+    A member never leaves `require` unless another mode is written, and one that is not running will
+    read the mode when it starts.
+    """
+    was_complete = _was_encrypted(state) and _written(state) == TlsMode.REQUIRE
+    for pod in state.observed.pods:
+        if (sidecar := state.sidecar(pod)) is not None:
+            if sidecar.tls is None or sidecar.tls.mode != TlsMode.REQUIRE:
+                return False
+        elif not was_complete and pod.node and pod.sidecar_exit_code is None:
+            return False
+    return _sees_all_pods(state)
+
+
+def _was_encrypted(state: ClusterState) -> bool:
+    rows = (row for row in state.status.get("conditions", ()) if row["type"] == "Encrypted")
+    return any(row["status"] == "True" for row in rows)
 
 
 def _is_behind_spec(state: ClusterState, goal: str) -> bool:

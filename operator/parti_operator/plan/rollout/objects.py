@@ -11,7 +11,14 @@ from collections.abc import Mapping
 from typing import Any
 
 from parti_operator.actions import ApplyChild, DeleteChild, DeleteClaim, GrowClaim
-from parti_operator.children import CRON_JOB_KIND, children, must_be_written, spec_hash, with_pods
+from parti_operator.children import (
+    CRON_JOB_KIND,
+    children,
+    must_be_written,
+    spec_hash,
+    with_fallback,
+    with_pods,
+)
 from parti_operator.names import EventReason
 from parti_operator.observed import ChildKey, KubeObject
 from parti_operator.plan.model.cluster_state import ClusterState
@@ -25,10 +32,16 @@ _STATEFUL_SET = "StatefulSet"
 
 
 def plan_children(
-    state: ClusterState, replicas: int, release: Release, tls_mode: str = ""
+    state: ClusterState,
+    replicas: int,
+    release: Release,
+    tls_mode: str = "",
+    *,
+    falls_back: bool = False,
 ) -> tuple[tuple[ApplyChild | DeleteChild, ...], tuple[Event, ...]]:
-    """Return the applies and deletions of children, and their Events; `release` has the
-    template.
+    """Return the applies and deletions of children, and their Events.
+
+    `release` has the pod template. With `falls_back`, created pods get the fallback revision.
     """
     seen = state.observed.stateful_set
     *wanted, pods = children(
@@ -41,6 +54,8 @@ def plan_children(
         optional_kinds=state.observed.optional_kinds,
         tls_mode=tls_mode,
     )
+    if falls_back:
+        pods = with_fallback(pods)
     marks, slot = release.marks, release.slot
     wanted.append(with_pods(pods, state.rendered, release.template, slot=slot, marks=marks))
     actions: list[ApplyChild | DeleteChild] = []

@@ -27,12 +27,14 @@ from parti_operator.children import (
     template_hash,
     tls_secret_of,
     with_additions,
+    with_drain_source,
 )
 from parti_operator.names import ConditionType
 from parti_operator.observed import ChildKey, KubeObject
 from parti_operator.plan.model.cluster_state import ClusterState, is_set
 from parti_operator.plan.rollout.config_maps import config_name
 from parti_operator.plan.rollout.encryption import NOTHING, Encryption
+from parti_operator.plan.rollout.fallback import awaits_fallback
 from parti_operator.spec import ClusterSpec
 from parti_operator.spec.sidecar_resources import exceeds_limits, filled
 
@@ -67,9 +69,19 @@ def plan_release(state: ClusterState, encryption: Encryption = NOTHING) -> Relea
     """Return the pod template to apply. A cluster not yet bootstrapped always gets the newest."""
     live = _stateful_set(state)
     if live is not None and encryption.pods_stay and tls_secret_of(live) == encryption.secret:
-        marks = {key: text for key, text in _annotations(live).items() if key in _MARKS}
-        return Release(live["spec"]["template"], slot=slot_marker(state), marks=marks)
-    secret = encryption.secret
+        return _unchanged(state, live)
+    release = _next_release(state, live, encryption.secret)
+    if live is None or not awaits_fallback(state) or _was_written_with(live, release.template):
+        return release
+    return replace(_unchanged(state, live), waits=release.waits or release.begun)
+
+
+def _unchanged(state: ClusterState, live: KubeObject) -> Release:
+    marks = {key: text for key, text in _annotations(live).items() if key in _MARKS}
+    return Release(live["spec"]["template"], slot=slot_marker(state), marks=marks)
+
+
+def _next_release(state: ClusterState, live: KubeObject | None, secret: str) -> Release:
     newest, *as_good = _templates(state, state.rendered, secret)
     if not state.exists:
         return Release(newest)
@@ -126,7 +138,7 @@ def _templates(state: ClusterState, cluster: ClusterSpec, secret: str) -> list[d
     in if a request exceeds its limit, because such pods cannot exist.
 
     A pinned image whose tag is 0.4 or later gets the hooks and `with_additions` too, with the next
-    change that replaces its pods.
+    change that replaces its pods. So it is with `with_drain_source`, which the pods of 0.4 lack.
     """
     specs, name = [cluster], config_name(state)
     resources = filled(cluster.sidecar.resources)
@@ -143,7 +155,7 @@ def _templates(state: ClusterState, cluster: ClusterSpec, secret: str) -> list[d
         with_additions(each, pod_template(each, name, mounted, pauses=True))
         for mounted, each in variants
     ]
-    return [*complete, *plain]
+    return [*map(with_drain_source, complete), *complete, *plain]
 
 
 def _tag_version(image: str) -> tuple[int, ...]:

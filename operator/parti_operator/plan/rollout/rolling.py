@@ -1,8 +1,7 @@
 """Plan the rolling update of all pods to the newest revision, the leader last. Pure.
 
-The StatefulSet uses OnDelete, so this module decides which pod is replaced. (The controller's own
-rolling update follows the ordinals, waits forever behind a broken pod, and ignores the disruption
-budget.)
+This module decides which pod is replaced. (The StatefulSet controller's own rolling update follows
+the ordinals, waits forever behind a broken pod, and ignores the disruption budget.)
 
 Each step drains the pod's member, transfers leadership, evicts the pod, and waits until the new pod
 is ready and its member has caught up. Only then is the drain lifted and the next step started.
@@ -14,7 +13,8 @@ roll only changes which pods are outdated.
 A serving pod is replaced only while all others are healthy. An unhealthy outdated pod goes first,
 because the new revision may fix it. If it serves nothing (it never started, or has no worker), it
 is replaced without a drain as soon as the quorum allows. If it owns partitions or leads, it takes
-the steps above next, unless an updated pod is unhealthy too: then the new revision is no fix.
+the steps above next. Either way it waits until all updated pods are available, so a bad revision
+gets no second pod. A failing one stops the roll (see `stopping`), and all drains are lifted.
 
 A new pod gets its first partitions only when its drain is lifted. So the next pod is evicted only
 after the updated workers have accepted what they were given. If one refuses, the drain is lifted.
@@ -30,9 +30,17 @@ from parti_operator import names
 from parti_operator.actions import DeletePod, EvictPod, TransferLeader
 from parti_operator.names import EventReason
 from parti_operator.observed import Intent, MemberSeen, PodSeen, Role
-from parti_operator.plan.membership.quorum import sidecar_cannot_start
+from parti_operator.plan.membership.quorum import is_leaderless_for_long, sidecar_cannot_start
 from parti_operator.plan.membership.restoring import has_other_backup
 from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.pod_health import (
+    failure,
+    health_problem,
+    is_healthy,
+    is_outdated,
+    why_unavailable,
+    workers_exist,
+)
 from parti_operator.plan.model.progress import progress
 from parti_operator.plan.model.values import Event
 from parti_operator.plan.model.worker_problems import worker_problem
@@ -44,7 +52,15 @@ from parti_operator.plan.rollout.batches import (
     next_batch,
     recorded_ordinals,
 )
+from parti_operator.plan.rollout.fallback import creates_newest, fallback_of, falls_back
 from parti_operator.plan.rollout.release import slot_marker
+from parti_operator.plan.rollout.stopping import (
+    Stop,
+    is_unproven,
+    plan_stop,
+    recorded_stop,
+    stop_text,
+)
 
 WAITING = "Waiting"
 DRAINING = "Draining"
@@ -67,6 +83,7 @@ class Rolling:
     events: tuple[Event, ...] = ()
     stalled: str = ""
     finished: bool = False  # the roll completed in this pass
+    falls_back: bool = False  # created pods are to get the revision that last served
 
     @property
     def active(self) -> bool:
@@ -80,6 +97,7 @@ class _Step:
     phase: str
     ordinals: tuple[int, ...]  # more than one only for a batch of learners
     reason: str
+    stop: Stop | None = None
 
 
 def plan_rolling(state: ClusterState, *, scaling_down: bool) -> Rolling:
@@ -92,16 +110,12 @@ def plan_rolling(state: ClusterState, *, scaling_down: bool) -> Rolling:
         return _held(state, before)
     revision = stateful_set.update_revision
     outdated = [pod for pod in state.desired_pods if pod.revision != revision]
+    if (stop := plan_stop(state)) is not None:
+        return _rolling(state, revision, outdated, _stopped(state, revision, stop))
     step = _next_step(state, outdated, scaling_down=scaling_down)
     if step is None:
-        return _ended(before)
+        return _ended(state, before)
     return _rolling(state, revision, outdated, step)
-
-
-def is_outdated(state: ClusterState, pod: PodSeen) -> bool:
-    stateful_set = state.observed.stateful_set
-    newest = stateful_set.update_revision if stateful_set else ""
-    return bool(newest) and pod.revision != newest
 
 
 def _before_bootstrap(state: ClusterState) -> DeletePod | None:
@@ -117,18 +131,29 @@ def _before_bootstrap(state: ClusterState) -> DeletePod | None:
         return None  # adopted pods may be serving; the next pass knows their cluster
     for pod in state.desired_pods:
         may_go = record is None or state.sidecar(pod) is None or has_other_backup(state, pod)
-        if may_go and is_outdated(state, pod) and not pod.deleting:
+        if may_go and is_outdated(state, pod) and not pod.deleting and creates_newest(state):
             return DeletePod(pod.name, pod.uid)
     return None
 
 
 def _held(state: ClusterState, before: Mapping[str, Any] | None) -> Rolling:
-    """Keep the roll's status and intents while the leader or the newest revision is unknown."""
-    replace = _replace_broken_sidecar(state)
-    if before is None:
-        return Rolling({}, replace=replace)
+    """Keep the roll's status and intents while the leader or the newest revision is unknown.
+
+    No pod is ready without a leader, so no revision is judged then. Unless it has failed before,
+    it may be the repair, and a longer outage lets created pods have it.
+    """
+    seen, stopped = state.observed.stateful_set, recorded_stop(state) is not None
+    repair = None if stopped else _replace_broken_sidecar(state)
+    is_outage = is_leaderless_for_long(state) or not state.observed.sidecars
+    needs_newest = repair is not None or is_outage or (seen is not None and not seen.falls_back)
     asked = {m.member_id: m.intent for m in state.members.values() if m.intent is not Intent.NONE}
-    return Rolling(asked, status=before, replace=replace)
+    return Rolling(
+        asked if before else {},
+        status=before,
+        replace=repair if creates_newest(state) else None,
+        stalled=str(before.get("reason", "")) if before and "stopped" in before else "",
+        falls_back=falls_back(state, needs_newest=needs_newest and not stopped),
+    )
 
 
 def _replace_broken_sidecar(state: ClusterState) -> DeletePod | None:
@@ -145,11 +170,21 @@ def _replace_broken_sidecar(state: ClusterState) -> DeletePod | None:
     return None
 
 
-def _ended(before: Mapping[str, Any] | None) -> Rolling:
+def _ended(state: ClusterState, before: Mapping[str, Any] | None) -> Rolling:
+    keeps = falls_back(state, needs_newest=True)
     if before is None:
-        return Rolling({})
+        return Rolling({}, falls_back=keeps)
     text = f"all pods have revision {before.get('revision', '')}"
-    return Rolling({}, events=(Event(EventReason.ROLL_COMPLETED, text),), finished=True)
+    events = (Event(EventReason.ROLL_COMPLETED, text),)
+    return Rolling({}, events=events, finished=True, falls_back=keeps)
+
+
+def _stopped(state: ClusterState, revision: str, stop: Stop) -> _Step:
+    """Return the step of a stopped roll: only new pods that have never served stay drained."""
+    pods = (state.pods.get(o) for o in recorded_ordinals(state.status) if o < state.want)
+    new = (pod.ordinal for pod in pods if pod is not None and not is_outdated(state, pod))
+    unhealthy = tuple(ordinal for ordinal in new if not is_healthy(state, ordinal))
+    return _Step(WAITING, unhealthy, stop_text(state, revision, stop), stop)
 
 
 # --- choosing the next pod
@@ -161,38 +196,65 @@ def _next_step(state: ClusterState, outdated: list[PodSeen], *, scaling_down: bo
     queue = sorted(outdated, key=lambda pod: _sort_key(state, pod, current))
     awaited = _awaited(state, current, scaling_down=scaling_down)
     joined = awaited is None or all(map(state.has_joined, awaited.ordinals))
-    urgent = _step_of_unserving(state, queue) if joined else None
+    urgent = _step_of_unserving(state, queue) if joined and not is_unproven(state) else None
     if urgent is not None or awaited is not None:
         return urgent or awaited
     if not queue:
-        return None
-    if scaling_down and not _is_app_unhealthy(state, queue[0]):
+        return _until_available(state)
+    if scaling_down and (is_unproven(state) or not _is_app_unhealthy(state, queue[0])):
         return _Step(WAITING, (), "waits for the scale-down")
-    return _step_of_serving(state, queue, current)
+    return _step_of_serving(state, _receiver_first(state, queue), current)
 
 
-def _sort_key(
-    state: ClusterState, pod: PodSeen, current: tuple[int, ...]
-) -> tuple[bool, bool, bool, bool, int]:
+def _receiver_first(state: ClusterState, queue: list[PodSeen]) -> list[PodSeen]:
+    """Return the queue, led by an unhealthy pod that owns nothing if no other can take partitions.
+
+    Once that pod is repaired, it can take those of the others.
+    """
+    if _has_receiver(state, besides=(queue[0].ordinal,)):
+        return queue
+    unhealthy = (pod for pod in queue if _is_app_unhealthy(state, pod))
+    idle = [pod for pod in unhealthy if not _members(state, (pod.ordinal,))[0].partitions_owned]
+    return [*idle[:1], *(pod for pod in queue if pod not in idle[:1])]
+
+
+def _until_available(state: ClusterState) -> _Step | None:
+    """Return a step that keeps a roll from ending while its last pods wait for minReadySeconds."""
+    for ordinal in range(state.want) if "roll" in state.status else ():
+        if is_healthy(state, ordinal) and (why := why_unavailable(state, ordinal)):
+            return _Step(WAITING, (), f"waits for {state.pod_name(ordinal)}: {why}")
+    return None
+
+
+def _sort_key(state: ClusterState, pod: PodSeen, current: tuple[int, ...]) -> tuple[int, ...]:
     """Sort key: unhealthy pods, pods in progress, then descending ordinal, leader last.
 
-    Among unhealthy pods, unready ones come first, because they use up the disruption budget.
+    Among unhealthy pods, those of an abandoned revision come first, so that several bad revisions
+    in a row cost the same pod. Unready ones follow, because they use up the disruption budget.
     """
     member = state.member_at(pod.ordinal)
     leads = member is not None and member.leader
     unhealthy = _is_app_unhealthy(state, pod)
-    return not unhealthy, unhealthy and pod.ready, pod.ordinal not in current, leads, -pod.ordinal
+    abandoned = _is_abandoned(state, pod) and not is_healthy(state, pod.ordinal)
+    health = (not abandoned, not unhealthy, unhealthy and pod.ready)
+    return *health, pod.ordinal not in current, leads, -pod.ordinal
+
+
+def _is_abandoned(state: ClusterState, pod: PodSeen) -> bool:
+    """Return whether an outdated pod has a revision whose roll was never completed."""
+    seen = state.observed.stateful_set
+    return seen is not None and seen.current_revision not in ("", pod.revision)
 
 
 def _awaited(state: ClusterState, current: tuple[int, ...], *, scaling_down: bool) -> _Step | None:
     """Return a waiting step if pods in progress are terminating or not yet healthy, else None."""
     wanted = [ordinal for ordinal in current if ordinal < state.want]
     rest = [ordinal for ordinal in wanted if _needs_replacing(state, ordinal)]
-    away = [o for o in wanted if o not in rest and not _is_healthy(state, o)]
+    away = [o for o in wanted if o not in rest and not is_healthy(state, o)]
     if not away:
         return None
     followers = () if scaling_down else _rest_of_batch(state, away, rest)
-    reason = f"waits for {state.pod_name(away[0])}: {_health_problem(state, away[0])}"
+    reason = f"waits for {state.pod_name(away[0])}: {health_problem(state, away[0])}"
     return _Step(RESTARTING, (*away, *followers), reason)
 
 
@@ -203,7 +265,7 @@ def _rest_of_batch(state: ClusterState, away: list[int], rest: list[int]) -> tup
     if failing or not all(has_no_vote(state, ordinal) for ordinal in away):
         return ()
     others = (ordinal for ordinal in range(state.want) if ordinal not in (*away, *rest))
-    if not all(_is_healthy(state, ordinal) for ordinal in others):
+    if any(why_unavailable(state, ordinal) for ordinal in others):
         return ()
     fit = [ordinal for ordinal in rest if may_join_batch(state, ordinal)]
     return tuple(fit[: max(0, batch_size_max(state) - len(away))])
@@ -218,7 +280,7 @@ def _needs_replacing(state: ClusterState, ordinal: int) -> bool:
 def _step_of_serving(state: ClusterState, queue: list[PodSeen], current: tuple[int, ...]) -> _Step:
     pod, member = queue[0], state.member_at(queue[0].ordinal)
     begun = pod.ordinal in current
-    blocker = _first_unhealthy(state, except_for=pod)
+    blocker = _first_unavailable(state, except_for=pod)
     going: tuple[int, ...] = (pod.ordinal,)
     # Unhealthy pods sort first, so if this pod is healthy, all pods in the queue are.
     if not _is_app_unhealthy(state, pod):
@@ -226,8 +288,8 @@ def _step_of_serving(state: ClusterState, queue: list[PodSeen], current: tuple[i
         others = [p for p in queue if not begun or p.ordinal in current]
         going = next_batch(state, others, _updated(state))
     if blocker is not None:
-        reason = f"waits for {state.pod_name(blocker)}: {_health_problem(state, blocker)}"
-        keeps_draining = begun and not worker_problem(state, blocker)
+        reason = f"waits for {state.pod_name(blocker)}: {why_unavailable(state, blocker)}"
+        keeps_draining = begun and _may_be_brief(state, blocker)
         return _Step(WAITING, going if keeps_draining else (), reason)
     if not _quorum_allows(state, member):
         return _Step(WAITING, (), _why_quorum_forbids(state))
@@ -241,6 +303,15 @@ def _step_of_serving(state: ClusterState, queue: list[PodSeen], current: tuple[i
     if member is not None and member.leader and _transferee(state, member) is not None:
         return _Step(TRANSFERRING, going, "leadership goes to another member")
     return _Step(RESTARTING, going, f"{pod.name} is to be evicted")
+
+
+def _may_be_brief(state: ClusterState, blocker: int) -> bool:
+    """Return whether the wait for this pod may end so soon that a drain is not worth lifting."""
+    roll = state.status["roll"]
+    waited_ms = state.since_ms(roll.get("lastProgress")) if roll.get("phase") == WAITING else 0
+    if waited_ms >= RESTART_GRACE_MS or is_healthy(state, blocker):
+        return False
+    return not failure(state, blocker, starting=False, overdue=False)
 
 
 def _still_starting(state: ClusterState) -> str:
@@ -316,7 +387,7 @@ def _is_app_unhealthy(state: ClusterState, pod: PodSeen) -> bool:
     member = state.member_at(pod.ordinal)
     if member is None or not state.is_alive(member):
         return False
-    lacks_worker = _workers_exist(state) and not member.ready
+    lacks_worker = workers_exist(state) and not member.ready
     return not pod.ready or lacks_worker or bool(worker_problem(state, pod.ordinal))
 
 
@@ -327,13 +398,13 @@ def _is_dispensable(state: ClusterState, member: MemberSeen | None) -> bool:
 # --- pod health
 
 
-def _first_unhealthy(state: ClusterState, except_for: PodSeen) -> int | None:
-    """Return the first other unhealthy ordinal, which the step must wait for, or None.
+def _first_unavailable(state: ClusterState, except_for: PodSeen) -> int | None:
+    """Return the first other unavailable ordinal, which the step must wait for, or None.
 
     Pods that need the update to recover are skipped, or they would wait for each other forever.
     """
     others = (ordinal for ordinal in range(state.want) if ordinal != except_for.ordinal)
-    blocker = (ordinal for ordinal in others if not _is_healthy(state, ordinal))
+    blocker = (ordinal for ordinal in others if why_unavailable(state, ordinal))
     return next((ordinal for ordinal in blocker if not _needs_update_first(state, ordinal)), None)
 
 
@@ -348,37 +419,6 @@ def _needs_update_first(state: ClusterState, ordinal: int) -> bool:
     return state.has_joined(ordinal) and _is_app_unhealthy(state, pod)
 
 
-def _is_healthy(state: ClusterState, ordinal: int) -> bool:
-    return not _health_problem(state, ordinal)
-
-
-def _health_problem(state: ClusterState, ordinal: int) -> str:
-    """Return why the pod is unhealthy, as a message, or "" if it is healthy."""
-    pod, member = state.pods.get(ordinal), state.member_at(ordinal)
-    if pod is None or pod.deleting:
-        return "its pod is being replaced"
-    if pod.problem:
-        return str(pod.problem)
-    if member is None:
-        return "it has not joined"
-    if not state.is_alive(member):
-        return "its member does not answer"
-    if not member.caught_up:
-        return "its member is catching up"
-    if problem := worker_problem(state, ordinal):
-        return problem
-    if not pod.ready:
-        return "its pod is not ready"
-    if not member.ready and _workers_exist(state):
-        return "its worker is not attached"
-    return ""
-
-
-def _workers_exist(state: ClusterState) -> bool:
-    """Return whether any member has a worker. If none has, the roll does not wait for workers."""
-    return any(member.ready for member in state.staying)
-
-
 # --- actions and status of a step
 
 
@@ -386,7 +426,11 @@ def _rolling(state: ClusterState, revision: str, outdated: list[PodSeen], step: 
     members = _members(state, step.ordinals)
     status = _status(state, revision, len(outdated), step, members)
     stalled = _stalled(state, status)
-    skip = bool(stalled) and state.is_annotated(names.SKIP_DRAIN_CHECK_ANNOTATION)
+    skip = (
+        bool(stalled)
+        and step.stop is None
+        and state.is_annotated(names.SKIP_DRAIN_CHECK_ANNOTATION)
+    )
     recorded = set(step.ordinals) <= set(recorded_ordinals(state.status))
     transferee = _transferee(state, members[0]) if step.phase == TRANSFERRING and members else None
     return Rolling(
@@ -396,13 +440,25 @@ def _rolling(state: ClusterState, revision: str, outdated: list[PodSeen], step: 
         status=status,
         events=_events(state, status, step, stalled, skip=skip),
         stalled="" if skip else stalled,
+        falls_back=falls_back(state, needs_newest=_creates_pod(state, step)),
     )
+
+
+def _creates_pod(state: ClusterState, step: _Step) -> bool:
+    """Return whether the step is replacing a pod whose successor is yet to get the revision.
+
+    It gets the fallback instead if another pod was created meanwhile and may still fail.
+    """
+    if step.phase == WAITING or is_unproven(state, besides=step.ordinals):
+        return False
+    pods = (state.pods.get(ordinal) for ordinal in step.ordinals)
+    return any(pod is None or is_outdated(state, pod) for pod in pods)
 
 
 def _replacement(state: ClusterState, step: _Step, *, skip: bool) -> EvictPod | DeletePod | None:
     """Return the eviction of the next pod recorded in the status; `skip` ignores its drain."""
     forced = skip and step.phase == DRAINING
-    if step.phase != RESTARTING and not forced:
+    if (step.phase != RESTARTING and not forced) or not creates_newest(state):
         return None
     current = recorded_ordinals(state.status)
     for ordinal in step.ordinals:
@@ -425,7 +481,7 @@ def _may_be_restarting(state: ClusterState, pod: PodSeen) -> bool:
     The application may hold messages for it. The kubelet restarts no container in a terminating
     pod, so an eviction now would lose them.
     """
-    if not pod.application_runs or (state.sidecar(pod) and _is_healthy(state, pod.ordinal)):
+    if not pod.application_runs or (state.sidecar(pod) and is_healthy(state, pod.ordinal)):
         return False
     moments = (pod.unready_since, state.status["roll"].get("lastProgress"))
     return all(state.since_ms(moment) < RESTART_GRACE_MS for moment in moments if moment)
@@ -438,6 +494,8 @@ def _wanted(
     ones, if an updated member can take partitions).
     """
     wanted: dict[int, Intent] = {}
+    if step.stop is not None:
+        return dict.fromkeys((member.member_id for member in members), Intent.DRAIN)
     if step.phase != WAITING or step.ordinals:
         old = [state.member_at(pod.ordinal) for pod in outdated]
         old_ids = {m.member_id for m in old if m is not None}
@@ -476,6 +534,10 @@ def _status(
         status["pod"] = state.pod_name(step.ordinals[0])
     if len(step.ordinals) > 1:
         status["pods"] = [state.pod_name(ordinal) for ordinal in step.ordinals]
+    if step.stop is not None:
+        status["stopped"] = step.stop
+    if fallback := fallback_of(state):
+        status["fallback"] = fallback
     moments = progress(state.status.get("roll"), status, _PROGRESS_KEYS, state.now_ms)
     return {**status, "since": moments.since, "lastProgress": moments.last_progress}
 
@@ -483,9 +545,14 @@ def _status(
 def _stalled(state: ClusterState, status: Mapping[str, Any]) -> str:
     moving = status["phase"] in (DRAINING, TRANSFERRING)
     limit_ms = state.spec.derived.stall_after_ms if moving else state.spec.timeouts.failure_ms
-    if state.since_ms(status["lastProgress"]) < limit_ms:
+    if status["phase"] == WAITING:
+        limit_ms += state.spec.min_ready_ms
+    if "stopped" in status:
+        text = str(status["reason"])
+    elif state.since_ms(status["lastProgress"]) >= limit_ms:
+        text = f"no progress since {status['lastProgress']}: {status['reason']}"
+    else:
         return ""
-    text = f"no progress since {status['lastProgress']}: {status['reason']}"
     behind = state.observed.slot.behind if slot_marker(state) else 0
     return f"{text}; {behind} clusters wait for a rollout slot behind this one" if behind else text
 

@@ -12,6 +12,7 @@ from parti_operator.actions import DescribeMember, SetPolicy
 from parti_operator.observed import MemberSeen
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.rollout.batches import recorded_ordinals
+from parti_operator.plan.settings.voter_nodes import zones_to_describe
 from parti_operator.spec import CAPACITY_DEFAULT, LoadBy
 
 _CAPACITY_MAX = 1_000
@@ -40,24 +41,19 @@ def plan_policy(state: ClusterState) -> SetPolicy | None:
 
 def plan_descriptions(state: ClusterState) -> tuple[DescribeMember, ...]:
     """Return an action for each member whose zone or capacity needs an update."""
-    described = (_describe(state, ordinal) for ordinal in range(state.want))
+    zones = zones_to_describe(state)
+    described = (_describe(state, ordinal, zones) for ordinal in range(state.want))
     return tuple(action for action in described if action is not None)
 
 
-def _describe(state: ClusterState, ordinal: int) -> DescribeMember | None:
+def _describe(state: ClusterState, ordinal: int, zones: dict[int, str]) -> DescribeMember | None:
     member = state.member_at(ordinal)
     if member is None:
         return None
-    zone, capacity = _zone(state, member, ordinal), _capacity(state, member, ordinal)
+    zone, capacity = zones[member.member_id], _capacity(state, member, ordinal)
     if (zone, capacity) == (member.zone, member.capacity):
         return None
     return DescribeMember(member.member_id, zone, capacity)
-
-
-def _zone(state: ClusterState, member: MemberSeen, ordinal: int) -> str:
-    pod, nodes = state.pods.get(ordinal), state.observed.nodes
-    node = nodes.get(pod.node) if pod is not None and nodes is not None else None
-    return node.zone if node is not None and node.zone else member.zone
 
 
 def _capacity(state: ClusterState, member: MemberSeen, ordinal: int) -> int:

@@ -131,6 +131,10 @@ def _ready(state: ClusterState, found: Findings) -> Condition:
         return Condition(kind, _FALSE, "Deleting", "the cluster is being deleted")
     if state.exists and state.view is None:
         previous, quorum = _previous(state, kind), found.quorum
+        down = [state.pod_name(o) for o in range(state.want) if not state.is_ready(o)]
+        # An election leaves most pods ready. A roll may have taken one, even the only one.
+        if previous and (len(down) - found.rolling.active) * 2 >= state.want:
+            return Condition(kind, _FALSE, "PodsNotReady", f"not ready: {', '.join(down)}")
         return previous or Condition(kind, quorum.status, quorum.reason, quorum.message)
     reason, message = _why_not_ready(state, found)
     if reason:

@@ -16,6 +16,7 @@ from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.timestamps import as_text
 from parti_operator.plan.rollout.release import template_record
 from parti_operator.plan.settings.backups import backup_status
+from parti_operator.plan.settings.voter_nodes import NODE_PREFIX, zone_of
 from parti_operator.plan.status.conditions import (
     Condition,
     as_conditions,
@@ -24,6 +25,7 @@ from parti_operator.plan.status.conditions import (
 )
 from parti_operator.plan.status.findings import Findings
 from parti_operator.plan.status.spec_warnings import spec_warnings
+from parti_operator.quantities import amount
 
 IDLE, REBALANCING, MANUAL = "Idle", "Rebalancing", "Manual"
 
@@ -45,6 +47,7 @@ def status_of(state: ClusterState, found: Findings) -> dict[str, Any]:
         "scaling": found.scaling.status,
         "roll": found.rolling.status,
         "template": template_record(state, found.release),
+        "storageSize": _storage_size(state),
         "split": found.splitting.status,
         "partitionsConfirmed": found.splitting.confirmed or None,
         "items": found.declaring.record,
@@ -66,7 +69,7 @@ def _phase(state: ClusterState, found: Findings, conditions: list[Condition]) ->
         ("Degraded", found.refused is not None),
         ("Pending", not state.exists and not state.desired_pods),
         ("Bootstrapping", not state.exists),
-        (str(state.status.get("phase")), is_silence_short(state)),
+        (_phase_without_leader(state, states[ConditionType.READY]), is_silence_short(state)),
         ("Degraded", states[ConditionType.QUORUM_HEALTHY] != "True"),
         ("Scaling", found.scaling.active),
         ("RollingUpdate", found.rolling.active),
@@ -75,6 +78,18 @@ def _phase(state: ClusterState, found: Findings, conditions: list[Condition]) ->
         ("Bootstrapping", _is_forming(state)),
     )
     return next((phase for phase, holds in phases if holds), "Recovering")
+
+
+def _phase_without_leader(state: ClusterState, ready: str) -> str:
+    """Return the previous phase, except that Ready needs its condition."""
+    previous = str(state.status.get("phase"))
+    return "Recovering" if previous == "Ready" and ready != "True" else previous
+
+
+def _storage_size(state: ClusterState) -> str | None:
+    """Return the size of the smallest claim, down to which the CRD lets `storage.size` return."""
+    sizes = (claim.size for claim in state.observed.claims if claim.ordinal < state.want)
+    return min(filter(None, sizes), key=lambda size: amount(size) or 0, default=None)
 
 
 def _is_forming(state: ClusterState) -> bool:
@@ -130,7 +145,7 @@ def _member(state: ClusterState, member: MemberSeen) -> dict[str, Any]:
         "partitions": member.partitions_owned,
         "lag": 0 if member.caught_up else member.lag,
         "version": member.version,
-        "zone": member.zone,
+        "zone": zone_of(state, member) if member.zone.startswith(NODE_PREFIX) else member.zone,
     }
     if state.is_lost(member):
         row["lostSince"] = lost_since(state, member) or as_text(state.now_ms)

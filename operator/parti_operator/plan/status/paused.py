@@ -59,7 +59,9 @@ def _of_cluster(state: ClusterState, found: Findings) -> Iterator[str]:
 def _changed_children(state: ClusterState, found: Findings) -> str:
     """List the children that would be written or deleted, ignoring the replica count."""
     replicas, mode = state.have or state.want, found.encryption.mode
-    actions, _ = plan_children(state, replicas, found.release, mode)
+    seen = state.observed.stateful_set
+    falls_back = seen is not None and seen.falls_back
+    actions, _ = plan_children(state, replicas, found.release, mode, falls_back=falls_back)
     named = [
         f"{action.child['kind']} {action.child['metadata']['name']}"
         if isinstance(action, ApplyChild)

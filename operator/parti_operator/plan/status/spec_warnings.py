@@ -1,12 +1,18 @@
-"""Collect the warnings for `status.warnings`: the spec's own, and fields without effect. Pure."""
+"""Collect the warnings for `status.warnings`: about the spec, and about voters' nodes. Pure."""
 
 from __future__ import annotations
 
 from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.settings.voter_nodes import shared_node_warnings
 from parti_operator.spec import warnings
 
 
 def spec_warnings(state: ClusterState) -> list[str]:
+    """Return all warnings for the status."""
+    return [*_of_spec(state), *shared_node_warnings(state)]
+
+
+def _of_spec(state: ClusterState) -> list[str]:
     """Return the spec's warnings, and one for each field that needs a higher cluster level."""
     spec, view = state.spec, state.view
     if view is None or view.policy.move_patience_ms is not None:

@@ -1,0 +1,77 @@
+"""Define the states of a pod that a rolling update acts on. Pure.
+
+- *Healthy*: it is ready, and its member has joined and has a worker that can serve.
+- *Available*: it is healthy, and has been ready for `minReadySeconds`.
+- *Failing*: it is unhealthy, and not merely starting, terminating or briefly silent.
+"""
+
+from __future__ import annotations
+
+from parti_operator.observed import PodSeen
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.pod_problems import lasting_problem
+from parti_operator.plan.model.worker_problems import worker_problem
+
+
+def is_outdated(state: ClusterState, pod: PodSeen) -> bool:
+    """Return whether the newest revision is known, and the pod has another."""
+    stateful_set = state.observed.stateful_set
+    newest = stateful_set.update_revision if stateful_set else ""
+    return bool(newest) and pod.revision != newest
+
+
+def is_healthy(state: ClusterState, ordinal: int) -> bool:
+    return not health_problem(state, ordinal)
+
+
+def health_problem(state: ClusterState, ordinal: int) -> str:
+    """Return why the pod is unhealthy, as a message, or "" if it is healthy."""
+    pod, member = state.pods.get(ordinal), state.member_at(ordinal)
+    if pod is None or pod.deleting:
+        return "its pod is being replaced"
+    if pod.problem:
+        return str(pod.problem)
+    if member is None:
+        return "it has not joined"
+    if not state.is_alive(member):
+        return "its member does not answer"
+    if not member.caught_up:
+        return "its member is catching up"
+    if problem := worker_problem(state, ordinal):
+        return problem
+    if not pod.ready:
+        return "its pod is not ready"
+    if not member.ready and workers_exist(state):
+        return "its worker is not attached"
+    return ""
+
+
+def workers_exist(state: ClusterState) -> bool:
+    """Return whether any member has a worker. If none has, the roll does not wait for workers."""
+    return any(member.ready for member in state.staying)
+
+
+def why_unavailable(state: ClusterState, ordinal: int) -> str:
+    """Return why the pod is not available, or "". An outdated pod need only be healthy."""
+    if problem := health_problem(state, ordinal):
+        return problem
+    pod, wanted_ms = state.pods[ordinal], state.spec.min_ready_ms
+    if not wanted_ms or is_outdated(state, pod) or state.since_ms(pod.ready_since) >= wanted_ms:
+        return ""
+    return f"it has to stay ready for {wanted_ms // 1000} s (minReadySeconds)"
+
+
+def failure(state: ClusterState, ordinal: int, *, starting: bool, overdue: bool) -> str:
+    """Return why the pod is failing, as a message, or "" if it is not.
+
+    It is failing if Kubernetes or its worker reports a problem, if a container has exited after
+    the pod's start, or if it is still unhealthy when it is `overdue`.
+    """
+    if reported := lasting_problem(state, ordinal) or worker_problem(state, ordinal):
+        return str(reported)
+    pod, problem = state.pods.get(ordinal), health_problem(state, ordinal)
+    if pod is None or pod.deleting or not problem:
+        return ""
+    if pod.last_exit and not pod.ready and not starting:
+        return pod.last_exit
+    return problem if overdue else ""

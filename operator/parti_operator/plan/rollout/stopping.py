@@ -1,0 +1,114 @@
+"""Decide whether a failing revision stops a rolling update. Pure.
+
+A roll is *stopped* from the moment that an updated pod is failing (see `pod_health`). It then
+replaces no pod, whatever happens to the others, and `fallback` keeps the revision from pods that
+have to be created. The stop is recorded in `status.roll.stopped`, and ends in one of three ways:
+
+- The template changes.
+- All updated pods have stayed healthy for `RECOVERY_MS`. A pod in a crash loop is healthy for a
+  moment after each restart, which must not let the roll take the next pod.
+- No pod has had the revision for `timeouts.failure`. The roll then tries it on one pod again.
+
+A return to the revision that last served is never stopped, and neither is the roll that ends a
+restore: their pods can be no worse than those that they replace.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from parti_operator import names
+from parti_operator.observed import PodSeen
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.pod_health import failure, is_healthy, is_outdated, why_unavailable
+from parti_operator.plan.model.timestamps import as_text
+from parti_operator.plan.rollout.batches import recorded_ordinals
+from parti_operator.plan.rollout.fallback import fallback_of, is_restoring
+
+RECOVERY_MS = 30_000
+
+Stop = Mapping[str, Any]
+
+
+def plan_stop(state: ClusterState) -> Stop | None:
+    """Return `status.roll.stopped`, or None if the roll may go on. Needs a leader."""
+    if not _may_stop(state):
+        return None
+    before = recorded_stop(state)
+    for ordinal in _to_examine(state):
+        if cause := _failure(state, ordinal):
+            return {"pod": state.pod_name(ordinal), "cause": cause}
+    if before is None:
+        return None
+    updated = _updated(state)
+    stop = {"pod": before["pod"], "cause": before["cause"]}
+    if not all(is_healthy(state, pod.ordinal) for pod in updated):
+        return stop
+    since = before.get("quietSince") or as_text(state.now_ms)
+    # A pod's own timestamp also shows a crash that happened while the operator was away.
+    moments = (since, *(pod.ready_since for pod in updated if pod.ready_since))
+    if min(map(state.since_ms, moments)) >= _quiet_ms(state):
+        return None
+    return {**stop, "quietSince": since}
+
+
+def recorded_stop(state: ClusterState) -> Stop | None:
+    """Return the stop in the status, unless it is about an earlier revision."""
+    roll, seen = state.status.get("roll") or {}, state.observed.stateful_set
+    is_newest = seen is not None and roll.get("revision") == seen.update_revision
+    return roll.get("stopped") if is_newest else None
+
+
+def is_unproven(state: ClusterState, besides: tuple[int, ...] = ()) -> bool:
+    """Return whether an updated pod is not available yet, so that it may still fail."""
+    if not _may_stop(state):
+        return False
+    staying = (pod for pod in _updated(state) if not pod.deleting and pod.ordinal not in besides)
+    return any(why_unavailable(state, pod.ordinal) for pod in staying)
+
+
+def stop_text(state: ClusterState, revision: str, stop: Stop) -> str:
+    """Return the message that names the revision, the pod and the cause, and what follows."""
+    parts = [f"revision {revision} is stopped, because {stop['pod']} failed: {stop['cause']}"]
+    if since := stop.get("quietSince"):
+        quiet = "its pods stay healthy" if _updated(state) else "no pod has it"
+        parts.append(f"it continues if {quiet} for {_quiet_ms(state) // 1000} s from {since}")
+    if fallback := fallback_of(state):
+        parts.append(f"pods that are created meanwhile get revision {fallback['revision']}")
+    else:
+        parts.append("pods that are created meanwhile get it too, as no earlier one is kept")
+    return "; ".join(parts)
+
+
+def _quiet_ms(state: ClusterState) -> int:
+    return RECOVERY_MS if _updated(state) else state.spec.timeouts.failure_ms
+
+
+def _may_stop(state: ClusterState) -> bool:
+    """Return whether there is another revision to protect from the newest."""
+    seen = state.observed.stateful_set
+    if seen is None or seen.current_revision == seen.update_revision or is_restoring(state):
+        return False
+    has_outdated = any(is_outdated(state, pod) for pod in state.observed.pods)
+    return has_outdated or fallback_of(state) is not None
+
+
+def _updated(state: ClusterState) -> list[PodSeen]:
+    return [pod for pod in state.observed.pods if not is_outdated(state, pod)]
+
+
+def _to_examine(state: ClusterState) -> list[int]:
+    """Return the ordinals of the updated pods, and of those that the roll waits to be created."""
+    existing = [pod.ordinal for pod in _updated(state)]
+    missing = [ordinal for ordinal in recorded_ordinals(state.status) if ordinal not in state.pods]
+    named = names.ordinal(str((recorded_stop(state) or {}).get("pod", "")))
+    return sorted((*existing, *missing), key=lambda ordinal: (ordinal != named, ordinal))
+
+
+def _failure(state: ClusterState, ordinal: int) -> str:
+    roll = state.status.get("roll") or {}
+    waited_ms = state.since_ms(roll.get("lastProgress"))
+    starting = ordinal in recorded_ordinals(state.status)
+    overdue = waited_ms >= state.spec.timeouts.failure_ms and recorded_stop(state) is None
+    return failure(state, ordinal, starting=starting, overdue=overdue)

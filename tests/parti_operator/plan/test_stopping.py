@@ -1,0 +1,153 @@
+"""A stopped roll: what stops it, what it reports, what continues it, and `minReadySeconds`."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from parti_operator import names
+from parti_operator.observed import Intent, PodProblem
+from parti_operator.plan.rollout.rolling import plan_rolling
+from parti_operator.plan.rollout.stopping import RECOVERY_MS
+from tests.parti_operator.plan.model_cluster import TICK_MS
+from tests.parti_operator.plan.model_harness import Harness
+from tests.parti_operator.plan.model_kubernetes import STATEFUL_SET
+from tests.parti_operator.plan.model_operator import run, settle
+from tests.parti_operator.plan.observations import ago, member, pod, state
+
+
+def work(harness, passes=12, *, after_ms=0):
+    harness.now_ms += after_ms
+    for _ in range(passes):
+        run(harness)
+        harness.tick()
+
+
+def updated(harness):
+    return sorted(o for o, each in harness.pods.items() if each.revision == harness.revision)
+
+
+@pytest.fixture
+def harness():
+    made = Harness(replicas=3)
+    settle(made)
+    return made
+
+
+@pytest.fixture
+def stopped(harness):
+    """A cluster whose last pod has a revision without a worker."""
+    harness.set_image("bad")
+    work(harness)
+    work(harness, 4, after_ms=harness.spec.timeouts.failure_ms)
+    assert (harness.status["roll"]["stopped"]["pod"], updated(harness)) == ("orders-2", [2])
+    return harness
+
+
+def test_pods_that_are_created_without_the_operator_get_the_revision_that_served(stopped):
+    stopped.pods[1].ending = 1
+    for _ in range(6):
+        stopped.tick()
+    assert (updated(stopped), stopped.is_ready(stopped.pods[1])) == ([2], True)
+
+
+def test_a_recovered_pod_continues_the_roll_once_it_has_stayed_healthy(stopped):
+    stopped.bad_images.clear()
+    stopped.pods[2].broken = False
+    work(stopped, RECOVERY_MS // TICK_MS - 4)
+    assert updated(stopped) == [2]
+    assert stopped.cluster.owned(stopped.pods[2].disk.member_id)
+    settle(stopped)
+    assert updated(stopped) == [0, 1, 2]
+
+
+def test_a_revision_whose_pod_is_gone_is_tried_on_one_pod_again_later(stopped):
+    stopped.pods[2].ending = 1
+    work(stopped)
+    assert (updated(stopped), "stopped" in stopped.status["roll"]) == ([], True)
+    work(stopped, after_ms=stopped.spec.timeouts.failure_ms)
+    assert updated(stopped) == [2]
+
+
+def test_the_annotation_lets_a_user_give_the_revision_to_a_pod(stopped):
+    stopped.annotate(names.SKIP_DRAIN_CHECK_ANNOTATION, "true")
+    work(stopped, 4)
+    assert updated(stopped) == [2]
+    stopped.pods[1].ending = 1
+    work(stopped, 4)
+    assert updated(stopped) == [1, 2]
+
+
+def test_a_second_bad_revision_takes_the_same_pod_although_the_others_fail(stopped):
+    for ordinal in (0, 1):
+        stopped.pods[ordinal].crashed = 100
+    stopped.set_image("bad:2")
+    work(stopped)
+    assert updated(stopped) == [2]
+
+
+def test_a_good_revision_repairs_a_cluster_whose_pods_are_all_broken(stopped):
+    for each in stopped.pods.values():
+        each.broken = True
+    stopped.set_image("app:2")
+    settle(stopped)
+    assert updated(stopped) == [0, 1, 2]
+
+
+def test_the_only_pod_keeps_its_fallback_and_that_revision_keeps_its_settings():
+    harness = Harness(replicas=1)
+    settle(harness)
+    harness.edit(timeouts={**harness.resource["spec"]["timeouts"], "drain": "7s"})
+    settle(harness)
+    harness.edit(timeouts={**harness.resource["spec"]["timeouts"], "drain": "8s"})
+    harness.set_image("bad")
+    work(harness, 20)
+    harness.edit(replicas=3)
+    work(harness)
+    assert updated(harness) == [0]
+    assert harness.pods[1].config_map in {key.name for key in harness.children}
+
+
+def test_a_cluster_of_0_4_gets_a_fallback_before_its_next_template(harness):
+    first = harness.current_revision
+    harness.set_image("app:2")
+    settle(harness)
+    served, harness.current_revision = harness.revision, first
+    harness.children[STATEFUL_SET]["spec"]["updateStrategy"] = {"type": "OnDelete"}
+    harness.controller_lags = True
+    harness.set_image("bad")
+    work(harness)
+    assert harness.status["roll"]["fallback"]["revision"] == served
+
+
+def test_a_pod_that_kubernetes_refuses_to_create_stops_the_roll():
+    status = {"clusterID": state().cluster_id, "roll": {"phase": "Restarting", "pod": "orders-2"}}
+    pods = (pod(0, revision="old"), pod(1, revision="old"))
+    refused = {"orders-2": PodProblem("FailedCreate", "violates PodSecurity")}
+    made = plan_rolling(state(pods=pods, status=status, refused_pods=refused), scaling_down=False)
+    assert made.status["stopped"] == {"pod": "orders-2", "cause": str(refused["orders-2"])}
+
+
+@pytest.mark.parametrize(("waited_ms", "stays"), [(29_000, True), (30_000, False)])
+def test_a_drain_is_lifted_when_the_wait_for_another_old_pod_lasts(waited_ms, stays):
+    roll = {"phase": "Waiting", "pod": "orders-2", "lastProgress": ago(waited_ms)}
+    members = [member(0), member(1, last_heard_ms=9_000), member(2, intent=Intent.DRAIN)]
+    seen = state(members=members, pods=tuple(pod(o, revision="old") for o in range(3)))
+    seen = type(seen)(replace(seen.observed, status={**seen.status, "roll": roll}), seen.now_ms)
+    assert plan_rolling(seen, scaling_down=False).wanted == ({102: Intent.DRAIN} if stays else {})
+
+
+def test_a_new_pod_serves_for_min_ready_seconds_before_the_next_is_replaced(harness):
+    harness.edit(minReadySeconds=60)
+    harness.set_image("app:2")
+    for expected in ([2], [1, 2], [0, 1, 2]):
+        work(harness, 20)
+        work(harness, 3, after_ms=40_000)
+        assert updated(harness) == expected
+        assert harness.cluster.owned(harness.pods[expected[0]].disk.member_id)
+        assert "minReadySeconds" in harness.status["roll"]["reason"]
+        assert "RollStalled" not in str(harness.status["conditions"])
+        harness.now_ms += 20_000
+    work(harness, 2)
+    assert "roll" not in harness.status
