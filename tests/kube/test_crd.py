@@ -123,6 +123,8 @@ def test_a_size_can_be_reverted_while_the_volumes_have_not_grown(place: Kubectl)
     place(*patch, '{"status": {"storageSize": "2Gi"}}', "--subresource=status")
     assert "may only grow" in place.refused(*patch, '{"spec": {"storage": {"size": "1Gi"}}}')
     place(*patch, '{"spec": {"storage": {"size": "2048Mi"}}}')
+    place(*patch, '{"spec": {"storage": {"size": "100Gi"}}}')
+    place(*patch, '{"spec": {"storage": {"size": "2Gi"}}}')
 
 
 def test_a_table_has_the_columns_of_the_status(place: Kubectl) -> None:

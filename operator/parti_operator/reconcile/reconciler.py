@@ -211,8 +211,8 @@ class Reconciler:
     def _plan(self, key: ClusterKey, observation: Observation) -> Plan:
         """Plan with the cluster's rollout slot, and report its rollout state to the fleet.
 
-        After a rejected resize, the claims are treated as resized for a while. Retrying in every
-        pass would be futile, and its failures would delay all other changes.
+        After a rejected resize, the claims count as unbound, and so not resizable, for a while.
+        Retrying in every pass would be futile, and its failures would delay all other changes.
         """
         observed, now_ms = (
             replace(observation.observed, slot=self._fleet.slot(key)),
@@ -223,7 +223,7 @@ class Reconciler:
         if refused is None or refused.size != size or now_ms >= refused.until_ms:
             plan = self._make_plan(observed, now_ms)
         else:
-            claims = tuple(replace(claim, size=size) for claim in observed.claims)
+            claims = tuple(replace(claim, bound=False) for claim in observed.claims)
             plan = self._make_plan(replace(observed, claims=claims), now_ms)
             plan = _with_refusal(observation.resource, plan, refused.text, now_ms)
         self._fleet.update(key, plan.rollout)

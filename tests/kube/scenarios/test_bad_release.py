@@ -72,6 +72,7 @@ def test_a_refused_size_can_be_reverted(harness):
     harness.kubectl.apply({**kind, "metadata": {"name": "disks"}, "spec": {"limits": limits}})
     harness.change(storage={"size": "100Gi"})
     harness.wait("the refusal", lambda: "GrowClaim" in degraded(harness)["message"], DEADLINE_S)
+    assert harness.status()["storageSize"] == "1Gi"
     harness.change(storage={"size": "1Gi"})
     harness.wait_whole(DEADLINE_S)
     assert degraded(harness)["status"] == "False"
