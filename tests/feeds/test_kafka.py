@@ -110,6 +110,7 @@ async def test_a_feed_bootstraps_again_when_all_brokers_have_moved(kafka, sideca
 
 async def test_a_cancelled_stop_closes_the_connections_of_a_consumer(kafka):
     async with consumer_of(kafka, "absent") as consumer:
+        await consumer.topics()  # opens a connection
         connections = list(consumer._client._conns.values())
         stopping = asyncio.create_task(_clients._stop(consumer))
         for _ in range(2):  # the second iteration begins the consumer's own `stop`
