@@ -103,7 +103,7 @@ def placements(
     for number, window in enumerate(windows, 1):
         if measure != "count":
             meter.add(zip(partitions, getattr(window, measure), strict=True))
-            meter.poll(number * LOAD_WINDOW_MS)
+            meter.close_window(number * LOAD_WINDOW_MS)
             problem = Problem(partitions, owners, owners, capacity, load=meter.loads)
             owners = place(Strategy.BALANCED, problem)
         yield owners

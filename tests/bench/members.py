@@ -1,7 +1,7 @@
 """Many real members, each with a Python worker: `python -m tests.bench.members roll|idle`.
 
 `roll` restarts every member in turn under load, and fails if a message fails. `idle` measures the
-CPU time of idle members beside those of release 0.3, whose modules are plain.
+CPU time of idle members beside those of release 0.4, whose modules are plain.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ import uvloop
 import parti
 from parti_cli.dev.cluster import DevCluster
 from tests.bench.against import cpu_s
-from tests.released.programs import RELEASE_0_3, TODAY, Programs, released
+from tests.released.programs import RELEASE_0_4, TODAY, Programs, released
 from tests.support.clusters import wait_settled
 
 PARTITIONS = 1_024
@@ -123,7 +123,7 @@ def _processes(cluster: DevCluster) -> Iterator[tuple[str, int]]:
 
 def idle(members: int, seconds: float) -> int:
     """Print the CPU time of each kind of process. Both versions idle at the same time."""
-    old = released(RELEASE_0_3)
+    old = released(RELEASE_0_4)
     with cluster_of(members) as ours, cluster_of(members, old) as theirs:
         time.sleep(SETTLE_S)
         sides = [list(_processes(cluster)) for cluster in (ours, theirs)]

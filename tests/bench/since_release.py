@@ -1,4 +1,4 @@
-"""The entry APIs and the entity host beside release 0.3: `python -m tests.bench.since_release`.
+"""The entry APIs and the entity host beside release 0.4: `python -m tests.bench.since_release`.
 
 Both versions run their plain modules, with the same load and the same applications in Go.
 """
@@ -30,7 +30,7 @@ from tests.bench.rounds import Plan, Run, alternate
 from tests.bench.sides import Side
 from tests.bench.stats import ROUNDS_MIN, Load
 from tests.programs import program
-from tests.released.programs import RELEASE_0_3, TODAY, Programs, released
+from tests.released.programs import RELEASE_0_4, TODAY, Programs, released
 from tests.support.postgres import running_postgres
 from tests.support.sdks import go_app
 
@@ -53,7 +53,7 @@ def _alternate(
     for warm_up in runs:
         warm_up()
     today, old = runs
-    alternate(plan, report, count, [Run(title, today, title)], [Run(f"0.3: {title}", old, "0.3")])
+    alternate(plan, report, count, [Run(title, today, title)], [Run(f"0.4: {title}", old, "0.4")])
 
 
 def _messages(addresses, mode: str, in_flight: int, seconds: float) -> Load:
@@ -120,7 +120,7 @@ def main() -> None:
     parser.add_argument("--limit", type=float, default=15, help="the most seconds for each row")
     given = parser.parse_args()
     plan, report = Plan(given.rounds, 0.4, given.limit), Report()
-    versions = [TODAY, released(RELEASE_0_3)]
+    versions = [TODAY, released(RELEASE_0_4)]
     measure_entries(plan, report, versions)
     measure_host(plan, report, versions)
     print("\n".join(report.comparisons()))

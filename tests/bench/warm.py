@@ -75,7 +75,8 @@ async def pauses(cluster: DevCluster) -> Pauses:
     return Pauses.of(found, 0)
 
 
-def main(parts: list[str]) -> None:
+def main() -> None:
+    parts = sys.argv[1:] or ["cache", "pauses"]
     print(f"load average {os.getloadavg()[0]:.1f}")
     for options in ((), ("--cold",)) if "cache" in parts else ():
         with cache_cluster(3, 64, *options) as cluster:
@@ -88,4 +89,4 @@ def main(parts: list[str]) -> None:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:] or ["cache", "pauses"])
+    main()
