@@ -281,3 +281,22 @@ def test_an_entry_has_field_names_only_for_its_own_members():
     union = functools.reduce(lambda one, other: one | other, members)
     field = kind_of(parti.Log[union], []).cls.value
     assert len(field.encode(members[7](1, "a"))) < 200
+
+
+def test_upgrade_keeps_an_undeclared_attribute_of_a_record_that_it_edits():
+    meter = make_dataclass("Meter", [("unit", str)], namespace={"__post_init__": _start_counting})
+    used = meter("kWh")
+    used.count = 4
+    found = upgraded(meter, saved(meter, used), lambda raw: {"value": raw["value"] | {"unit": "J"}})
+    assert vars(found) == {"unit": "J", "count": 4}
+
+
+def _start_counting(meter):
+    meter.count = 0
+
+
+def test_a_field_that_an_older_model_kept_as_an_extra_returns_from_an_exact_form():
+    fields = {"tags": (Any, None), "__config__": {"extra": "allow"}}
+    old, new = model("Item", **fields), model("Item", price=(Decimal, 0), **fields)
+    data = edited(old, saved(new, new(price=3)), lambda value: setattr(value, "tags", {1}))
+    assert loaded(new, data) == new(price=3, tags={1})

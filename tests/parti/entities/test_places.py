@@ -104,6 +104,10 @@ class Bill(pydantic.BaseModel):
     at: pydantic.AwareDatetime = BERLIN
 
 
+class Photo(pydantic.BaseModel):
+    size: Size
+
+
 class Hidden(pydantic.BaseModel):
     key: str = pydantic.Field(exclude=True)
 
@@ -162,6 +166,8 @@ VALUES = {
     "model": (Bill, Bill(total=Decimal(DIGITS)), f'{{"total": {DIGITS}}}'),
     "binary model": (File, File(data=b"\x89P\xff", token="made-up"), NOT_JSON),
     "binary of a length": (Hash, Hash(digest=b"\x89P\xff"), NOT_JSON),
+    "enum in a model": (Photo, Photo(size=Size.SMALL), NOT_JSON),
+    "secret bytes": (pydantic.SecretBytes, pydantic.SecretBytes(b"\xff"), NOT_JSON),
     "excluded": (Hidden, Hidden(key="a"), '{"key": "a"}'),
     "aware": (pydantic.AwareDatetime, BERLIN, NOT_JSON),
     "past": (pydantic.PastDate, date(2020, 1, 1), "2020-01-01"),

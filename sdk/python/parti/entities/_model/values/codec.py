@@ -7,6 +7,7 @@ import copy
 import functools
 import logging
 from collections.abc import Callable
+from enum import Enum
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -61,8 +62,9 @@ class Codec(Reader):
         classes = {option.cls for _, choices in records.places(hint) for option in choices}
         hidden = [pair for cls in classes for pair in _hidden_fields(cls)]
         self._hidden = tuple(f".{name}" for name, _ in hidden)
-        # The plain form lacks a field without which its record cannot be built.
-        self.needs_exact = any(field.required for _, field in hidden)
+        in_models = classes - {option.cls for option in records.parts_outside_models(hint)}
+        # The plain form lacks a required field, or pydantic cannot read an enum's value from it.
+        self.needs_exact = any(x.required for _, x in hidden) or any(map(_is_rich_enum, in_models))
         self.has_records = any(records.fields(cls) is not None for cls in classes) or any(
             hasattr(option.hint, "__required_keys__")
             for option in records.parts_outside_models(hint)
@@ -212,6 +214,10 @@ class Codec(Reader):
                 raise
             warn_once(f"{self.title} is decoded by its annotation alone, because {error}")
             return plain
+
+
+def _is_rich_enum(cls: type) -> bool:
+    return issubclass(cls, Enum) and any(type(member.value) not in SCALARS for member in cls)
 
 
 def _hidden_fields(cls: Any) -> list[tuple[str, records.Field]]:

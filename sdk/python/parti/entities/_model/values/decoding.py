@@ -193,10 +193,7 @@ class Builder:
         if records.is_model(cls):
             record = _model(cls, raw, given)
             parts = {"root": raw} if cls.__pydantic_root_model__ else given
-            for name in (name for name in own if name in parts):
-                value = self.build(parts[name], hints[name], declared[name].key)
-                if not same(value, getattr(record, name)):
-                    records.assign(record, name, value)
+            self._replace_guesses(record, {name: parts[name] for name in own if name in parts})
         elif _is_native(option.hint) and _is_plain(raw) and not (own and given):
             record = _convert(raw, option.hint)
         elif isinstance(raw, dict):
@@ -208,7 +205,17 @@ class Builder:
             raise ValidationError(f"Expected `{cls.__name__}`, got `{type(raw).__name__}`")
         if self.saved and given:
             self._restore(record, given, hints)
+        if self.edited and isinstance(raw, dict):  # `upgrade` also gets undeclared attributes
+            for name in raw.keys() & records.attributes(record).keys() - declared.keys():
+                records.assign(record, name, raw[name])
         return record
+
+    def _replace_guesses(self, model: Any, parts: dict[str, Any]) -> None:
+        declared = records.fields(type(model)) or {}
+        for name, raw in parts.items():
+            value = self.build(raw, declared[name].hint, declared[name].key)
+            if not same(value, getattr(model, name)):
+                records.assign(model, name, value)
 
     def _decides(self, place: str, hint: Any) -> bool:
         if self.ambiguous is not None:
@@ -268,7 +275,7 @@ def _custom(hint: Any, raw: Any) -> Any:
     if (base := base_of(option.cls)) in SCALARS:
         return base.__new__(option.cls, _convert(raw, base))
     if type(raw) is str and is_value_type(option.cls):
-        return option.cls(raw)
+        return option.cls(raw.encode() if option.cls.__name__ == "SecretBytes" else raw)
     return raw
 
 
