@@ -11,6 +11,8 @@ import (
 	pb "github.com/parti-dev/parti/sdk/go-worker/partiv1"
 	"github.com/parti-dev/parti/sdk/go/parti"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -116,6 +118,7 @@ func (c *Client) readStream(ctx context.Context, request *pb.SendRequest, yield 
 // fromCall converts the error of a call, and names the end of its context if that was the cause.
 func fromCall(ctx context.Context, err error) *failure {
 	if failed := fromStatus(err); ctx.Err() == nil || failed.refused() {
+		failed.final = status.Code(err) == codes.Canceled // the client is closed
 		return failed
 	}
 	return unknownOutcome(reasonOfEnd(ctx), "no answer: %w", ctx.Err())

@@ -35,7 +35,7 @@ type failure struct {
 	detail     Error
 	cause      error
 	retryAfter time.Duration // the sidecar's hint, or 0
-	final      bool          // the client itself has refused, and does not try again
+	final      bool          // the cause is in the client itself, which does not try again
 }
 
 func newFailure(reason pb.Reason, executed parti.Executed, cause error) *failure {

@@ -367,6 +367,8 @@ func TestACallerThatGivesUpLearnsWhetherItsMessageWasSent(t *testing.T) {
 	queued := sendLater(t.Context(), client, worker.Outgoing{Key: "a"})
 	client.Close()
 	fails(t, receive(t, queued), worker.ErrNotExecuted, "DRAINING")
+	added := inBackground(func() error { return client.Items("a").Add(t.Context(), worker.ItemSpec{Name: "b"}) })
+	fails(t, receive(t, added), worker.ErrNotExecuted, "CONNECTION_LOST")
 }
 
 func TestABadMessageIsRefusedBeforeItIsSent(t *testing.T) {
