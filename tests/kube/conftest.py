@@ -43,6 +43,7 @@ _ORDER = (
     "test_bad_release.py",
     "test_helm_restore.py",
     "test_entities.py",
+    "test_go_worker.py",
     "test_database.py",
     "test_autoscaling.py",
     "test_operating.py",

@@ -39,9 +39,11 @@ class Harness:
         *,
         programs: Programs = TODAY,
         sdk: Programs = TODAY,
+        worker: Sequence[str] = (),
     ) -> None:
         self.cluster = DevCluster(folder / "cluster", sidecar_command=programs.sidecar)
         self.sdk = sdk
+        self._worker = worker
         self.notes = folder / "notes"
         self.notes.mkdir()
         self.senders: list[Sender] = []
@@ -53,6 +55,8 @@ class Harness:
 
     @property
     def worker_command(self) -> list[str]:
+        if self._worker:
+            return [*self._worker, str(self.notes)]
         return self.sdk.with_sdk("tests.process.worker", str(self.notes), *self._worker_limits)
 
     async def open(self, members: int, arguments: Sequence[str], partitions: int) -> None:
@@ -297,12 +301,14 @@ async def running_cluster(
     worker_limits: Sequence[int] = (),
     programs: Programs = TODAY,
     sdk: Programs = TODAY,
+    worker: Sequence[str] = (),
 ) -> AsyncIterator[Harness]:
     """Start a cluster and yield its harness; on failure, attach the logs to the error.
 
     `programs` selects the version of the sidecars, `sdk` that of the workers' `parti` package.
+    `worker` is a command that replaces `tests.process.worker`.
     """
-    harness = Harness(folder, worker_limits, programs=programs, sdk=sdk)
+    harness = Harness(folder, worker_limits, programs=programs, sdk=sdk, worker=worker)
     try:
         await harness.open(members, arguments, partitions)
         yield harness
