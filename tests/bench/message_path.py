@@ -8,7 +8,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -27,7 +27,7 @@ _WARM_UP = 200
 
 
 @contextmanager
-def one_worker_cluster(*, tls: bool = False) -> Iterator[str]:
+def one_worker_cluster(echo: Sequence[str] = ECHO, *, tls: bool = False) -> Iterator[str]:
     """Start three sidecars with a worker only at the second; yield the first one's app address."""
     with (
         tempfile.TemporaryDirectory(prefix="parti-bench-") as scratch,
@@ -35,7 +35,7 @@ def one_worker_cluster(*, tls: bool = False) -> Iterator[str]:
     ):
         cluster.up(3, partitions=PARTITIONS, tls=tls)
         first, second = (cluster.addresses(member.name) for member in cluster.members()[:2])
-        worker = subprocess.Popen(ECHO, env={**os.environ, "PARTI_ADDRESS": second.app})
+        worker = subprocess.Popen(echo, env={**os.environ, "PARTI_ADDRESS": second.app})
         try:
             wait_settled(cluster)
             yield first.app

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import product
+from pathlib import Path
 
 import pytest
 import uvloop
@@ -17,6 +18,7 @@ from tests.bench.sides import Side
 from tests.bench.stats import Spread
 from tests.programs import program
 from tests.released.programs import released
+from tests.support.sdks import go_worker_app
 
 
 @contextmanager
@@ -143,6 +145,21 @@ def measure_nats(plan: Plan, report: Report) -> None:
             alternate(plan, report, count, [Run("(j) parti", ours, "messages")], theirs)
 
 
+def measure_go(plan: Plan, report: Report) -> None:
+    """(j): messages from a Go sender to a Go worker, compared with NATS in Go."""
+    command = go_worker_app(Path(__file__).with_name("worker_go"))
+    with ExitStack() as stack:
+        nats = Side.start(stack, nats_peer.nats_clients())
+        cluster = Side.start(stack, message_path.one_worker_cluster(command))
+        peer = Side(nats.handle["NATS in Go"], nats.pids)
+        sender = Side([*command, cluster.handle], cluster.pids)
+        for count in plan.in_flight:
+            load = nats_peer.measure, count, plan.seconds
+            ours = Run("(j) parti in Go", sender.runner(*load), "messages in Go")
+            theirs = Run("(j) NATS beside parti in Go", peer.runner(*load), "NATS in Go")
+            alternate(plan, report, count, [ours], [theirs])
+
+
 def measure_growth(plan: Plan, report: Report) -> None:
     """(k): the leader's cost by cluster size. One round, since the simulation is deterministic."""
     for members, partitions in plan.sizes:
@@ -152,6 +169,7 @@ def measure_growth(plan: Plan, report: Report) -> None:
 # The parts that need a quiet machine come first.
 PARTS: dict[str, Callable[[Plan, Report], None]] = {
     "nats": measure_nats,
+    "go": measure_go,
     "entities": beside_restate.measure,
     "tls": measure_tls,
     "group": measure_group,

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from tests.programs import program
+from tests.support.sdks import go_worker_app
 
 ROOT = Path(__file__).resolve().parents[3]
 PARTS = "path,group,placement,kv,tls"
@@ -70,10 +71,11 @@ def test_entities_are_measured_beside_restate(tmp_path: Path) -> None:
 def test_nats_and_growth_are_measured(tmp_path: Path) -> None:
     program("nats-server")
     program("nats_go")
-    command = [sys.executable, "-m", "tests.bench", "--quick", "--only", "nats,growth"]
+    go_worker_app(ROOT / "tests" / "bench" / "worker_go")
+    command = [sys.executable, "-m", "tests.bench", "--quick", "--only", "nats,go,growth"]
     run([*command, "--out", str(tmp_path)])
     [path] = tmp_path.glob("*.json")
     written: dict[str, Any] = json.loads(path.read_text(encoding="utf-8"))
-    assert len(written["ratios"]) == 6, "two peers, three loads"
+    assert len(written["ratios"]) == 9, "Python with two peers and Go with one, at three loads"
     assert all(ratio["median"] > 0 for ratio in written["ratios"].values())
     assert 1 < written["growth"][0]["Failover, s"] < 3
