@@ -23,22 +23,23 @@ from parti_server.http.exchange import (
     HttpResponse,
     Pieces,
     failure_response,
-    plain_response,
 )
 from parti_server.http.local_callers import is_loopback, is_relayed
 from parti_server.http.request_reader import HEAD_BYTES_MAX, RequestReader
 from parti_shard.errors import Executed, Failure, Reason
 
-# The time to receive a request, and how long a new connection may stay silent.
+# The time to receive a request's head, and how long a body or a new connection may stay silent.
 REQUEST_TIMEOUT_S = 10.0
-ANSWER_TIMEOUT_S = 10.0
+ANSWER_TIMEOUT_S = 10.0  # how long a client may read nothing of a response
 UNANSWERED_BYTES_MAX = 64 << 20  # limit of buffered request bytes per client group
 UNREAD_BODIES_MAX = 64  # limit of a group's unread responses, in multiples of the largest body
 OTHER_ROUTE = "other"  # unknown paths share one metric label, to bound cardinality
 
 _STATUS_LINES = {each.value: f"HTTP/1.1 {each.value} {each.phrase}\r\n" for each in HTTPStatus}
 _NO_ROOM = Failure(
-    Reason.OVERLOADED, Executed.NO, "too many request bytes are pending: retry later"
+    Reason.OVERLOADED,
+    Executed.NO,
+    f"pending requests fill the limit of {UNANSWERED_BYTES_MAX} bytes: retry later",
 )
 
 
@@ -120,6 +121,7 @@ class Connection(asyncio.Protocol):
         self._counted_bytes = 0
         self._blocked: asyncio.Event | None = None  # present while writing is paused
         self._streaming: asyncio.Task[None] | None = None
+        self._unread_bytes = 0  # the size of the write buffer when the wait for the reader began
         self._stall_s = 0.0  # `HttpResponse.stall_s`, while a `Streaming` handler writes the body
 
     @property
@@ -139,14 +141,19 @@ class Connection(asyncio.Protocol):
         self._transport.abort()
 
     def expire(self) -> None:
-        """Handle an expired deadline: send a keep-alive on an event stream, answer an incomplete
-        request with 408, otherwise abort.
+        """Handle an expired deadline: wait on for a client that reads, send a keep-alive on an
+        event stream, answer an incomplete request with 408, otherwise abort.
         """
-        if self._stall_s and self._blocked is None:
+        if 0 < self._transport.get_write_buffer_size() < self._unread_bytes:
+            self._await_reader()
+        elif self._stall_s and self._blocked is None:
             self.deadline = self._now() + KEEP_ALIVE_S
             self._transport.write(KEEP_ALIVE)
         elif self._state is State.READY and self._blocked is None and self._reader.within_request:
-            self._reader.refusal = plain_response(HTTPStatus.REQUEST_TIMEOUT)
+            text = (
+                f"408 a request head may take {REQUEST_TIMEOUT_S:g} s, and a body pause as long\n"
+            )
+            self._reader.refusal = HttpResponse(HTTPStatus.REQUEST_TIMEOUT, text.encode())
             self._advance()
         else:
             self.abort()
@@ -171,9 +178,10 @@ class Connection(asyncio.Protocol):
         reader = self._reader
         self._counted_bytes += len(data)
         self._callers.unanswered_bytes += len(data)
+        body_bytes = len(reader.body)
         reader.feed(data)
         if not reader.requests:
-            self._part_received()
+            self._part_received(body_has_grown=len(reader.body) > body_bytes)
         if self._state not in _HANDLING and self._blocked is None:
             self._advance()
         elif self._input is Input.OPEN:
@@ -191,9 +199,9 @@ class Connection(asyncio.Protocol):
 
     def pause_writing(self) -> None:
         self._blocked = asyncio.Event()
-        self.deadline = self._now() + (self._stall_s or ANSWER_TIMEOUT_S)
+        self._await_reader()
         unread, server = self._callers.unread, self._server
-        unread[self] = self._transport.get_write_buffer_size()
+        unread[self] = self._unread_bytes
         # Above the limit, abort the connections whose responses have been unread longest.
         while len(unread) > 1 and sum(unread.values()) > UNREAD_BODIES_MAX * server.body_bytes_max:
             server.connections_refused += 1
@@ -201,6 +209,7 @@ class Connection(asyncio.Protocol):
 
     def resume_writing(self) -> None:
         self._callers.unread.pop(self, None)
+        self._unread_bytes = 0
         blocked, self._blocked = self._blocked, None
         if blocked is not None:
             blocked.set()
@@ -225,10 +234,17 @@ class Connection(asyncio.Protocol):
         assert state in _NEXT_STATES[self._state], f"{self._state.name} -> {state.name}"
         self._state = state
 
-    def _part_received(self) -> None:
+    def _await_reader(self) -> None:
+        """Give the client time to read a part of the write buffer."""
+        self._unread_bytes = self._transport.get_write_buffer_size()
+        self.deadline = self._now() + (self._stall_s or ANSWER_TIMEOUT_S)
+
+    def _part_received(self, *, body_has_grown: bool) -> None:
         reader = self._reader
         if self._state not in _HANDLING and reader.within_request:
-            self.deadline = min(self.deadline, self._now() + REQUEST_TIMEOUT_S)
+            deadline = self._now() + REQUEST_TIMEOUT_S
+            is_extended = body_has_grown and self._blocked is None
+            self.deadline = deadline if is_extended else min(self.deadline, deadline)
         is_large = len(reader.body) > HEAD_BYTES_MAX
         if is_large and self._callers.unanswered_bytes > UNANSWERED_BYTES_MAX:
             reader.refusal = failure_response(_NO_ROOM)
@@ -265,7 +281,7 @@ class Connection(asyncio.Protocol):
         finished = self._state is State.FINISHED
         all_read = reader.refusal is None and self._input is Input.OPEN
         if self._input is Input.EOF or (finished and all_read):
-            self.deadline = self._now() + ANSWER_TIMEOUT_S
+            self._await_reader()
             transport.close()
             return
         if self._input is Input.PAUSED:
@@ -339,7 +355,7 @@ class Connection(asyncio.Protocol):
                 if self._blocked is not None:
                     await self._blocked.wait()
         finally:
-            self.deadline = self._now() + (self._stall_s or ANSWER_TIMEOUT_S)
+            self._await_reader()
             self._streaming, self._stall_s = None, 0.0
             self._transport.close()
 

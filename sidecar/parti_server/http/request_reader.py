@@ -11,12 +11,7 @@ from collections import deque
 from collections.abc import Callable
 from http import HTTPStatus
 
-from parti_server.http.exchange import (
-    HttpRequest,
-    HttpResponse,
-    failure_response,
-    plain_response,
-)
+from parti_server.http.exchange import HttpRequest, HttpResponse, failure_response
 from parti_server.http.request_head import (
     CHUNKED,
     Head,
@@ -69,7 +64,9 @@ class RequestReader:
                 before, at = at, self._step(self, data, at)
                 if at == before:
                     if len(data) - at > HEAD_BYTES_MAX:
-                        self.refusal = plain_response(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE)
+                        text = f"431 the request head exceeds the limit of {HEAD_BYTES_MAX} bytes\n"
+                        status = HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE
+                        self.refusal = HttpResponse(status, text.encode())
                     break
         except MalformedError as error:
             self.refusal = HttpResponse(error.status, f"{error.status} {error}\n".encode())
