@@ -41,12 +41,17 @@ _STRANDED = Failure(
 )
 
 Answer = Callable[[HttpRequest, Query], Awaitable[HttpResponse | Pieces]]
+# These routes have places beyond those of the deepest entity call, so that other requests cannot
+# keep a holder from renewing or releasing its lock.
+_HOLDER_PATHS = ("/v1/lock/renew", "/v1/lock/release")
+_HOLDER_DEPTH = 8
 
 
 class DataPaths:
     """The routes that read or write the store or send messages.
 
-    `unanswered_max` is below the server's connection limit, which leaves room for probes.
+    `unanswered_max` is below the server's connection limit, which leaves room for probes. An open
+    watch counts towards it, because it occupies a connection.
     """
 
     def __init__(self, calls: KvCalls, sends: UnarySends, unanswered_max: int = 48) -> None:
@@ -69,6 +74,7 @@ class DataPaths:
         # Called when this sidecar is stopping and no other member can answer its messages.
         self.on_stranded: list[Callable[[Failure], None]] = [sends.give_up]
         self._unanswered = 0
+        self._watches = 0
         self._unanswered_max = unanswered_max
         self._store_waits: set[asyncio.Timeout] = set()
         self._leaving = False
@@ -77,7 +83,10 @@ class DataPaths:
     def guard(self, answers: Mapping[str, Mapping[str, Answer]]) -> Routes:
         """Return further routes under the same access control, limit and shutdown."""
         return {
-            path: {method: self._guarded(answer) for method, answer in methods.items()}
+            path: {
+                method: self._guarded(answer, _HOLDER_DEPTH if path in _HOLDER_PATHS else 0)
+                for method, answer in methods.items()
+            }
             for path, methods in answers.items()
         }
 
@@ -115,8 +124,9 @@ class DataPaths:
         if self._leaving:
             return failure_response(LEAVING)
         # Each depth has further places, so that callers cannot use up those of their callees.
-        if self._unanswered >= self._unanswered_max + depth * (self._unanswered_max // 24):
-            text = f"{self._unanswered_max} requests are already pending: retry later"
+        places = self._unanswered_max + depth * (self._unanswered_max // 24)
+        if self._unanswered + self._watches >= places:
+            text = f"{self._unanswered_max} requests and watches are already pending: retry later"
             return failure_response(Failure(Reason.OVERLOADED, Executed.NO, text))
         self._unanswered += 1
         return None
@@ -174,16 +184,17 @@ class DataPaths:
 
         return Streaming(handler)
 
-    def _guarded(self, answer: Answer) -> Opener:
+    def _guarded(self, answer: Answer, depth: int = 0) -> Opener:
         async def handler(request: HttpRequest) -> HttpResponse | Pieces:
-            refusal = self._admit(request)
+            refusal = self._admit(request, depth)
             if refusal is not None:
                 return refusal
             timeout = asyncio.timeout(None)
             self._store_waits.add(timeout)
             try:
                 async with timeout:
-                    return await answer(request, parse_query(request.query))
+                    result = await answer(request, parse_query(request.query))
+                return result if isinstance(result, HttpResponse) else self._counted(result)
             except TimeoutError:
                 return failure_response(_STRANDED)
             except PartiError as error:
@@ -194,6 +205,15 @@ class DataPaths:
                 self._check_left()
 
         return handler
+
+    async def _counted(self, watch: Pieces) -> Pieces:
+        self._watches += 1
+        try:
+            async with aclosing(watch):
+                async for piece in watch:
+                    yield piece
+        finally:
+            self._watches -= 1
 
     def _check_left(self) -> None:
         if self._leaving and not self._unanswered:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
 import aiohttp
@@ -247,3 +247,16 @@ async def test_a_refused_change_of_items_changes_none(api, change, status):
     revision = await api.put(**{items.mark_of(items.prefix_of("s") + b"declared").decode(): ""})
     await api.ask("POST", "/v1/items?set=s", change, status)
     assert api.store.revision == revision
+
+
+async def test_watches_count_as_requests_and_leave_room_for_the_holder_of_a_lock(api):
+    held = await api.ask("POST", "/v1/lock/acquire?name=a&ttl_ms=600000")
+    async with AsyncExitStack() as watches:
+        for _ in range(48):
+            await watches.enter_async_context(api.events("/v1/watch"))
+        for path in ("/v1/watch", "/v1/range"):
+            assert "48 requests and watches" in (await api.ask("GET", path, status=429))["message"]
+        await api.ask("POST", f"/v1/lock/renew?session={held['session']}")
+        await api.ask("POST", f"/v1/lock/release?session={held['session']}")
+    await until(lambda: not api.watches._of_keys)
+    assert (await api.ask("GET", "/v1/lock?name=a"))["held"] is False
