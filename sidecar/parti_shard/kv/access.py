@@ -52,7 +52,9 @@ TIMEOUT_MS_MAX = 60_000
 
 _RUNS = 1 << 20
 _OVERLOADED = Failure(
-    Reason.OVERLOADED, Executed.NO, "too many store requests are pending; retry later"
+    Reason.OVERLOADED,
+    Executed.NO,
+    f"store requests fill the limit of {PENDING_MAX} or {PENDING_BYTES_MAX} bytes: retry later",
 )
 _TRANSIENT = frozenset({Reason.NO_LEADER, Reason.PROPOSAL_DROPPED})
 

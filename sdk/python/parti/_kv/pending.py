@@ -36,6 +36,17 @@ _REASONS: Final = {
     int(kv_pb2.KV_STATUS_WINDOW_FULL): Reason.OVERLOADED,
     int(kv_pb2.KV_STATUS_ANSWER_TOO_LARGE): Reason.PAYLOAD_TOO_LARGE,
 }
+# A stream reports a refusal by its status alone, so the SDK adds the limit.
+_LIMITS: Final = {
+    int(kv_pb2.KV_STATUS_STORE_FULL): "; delete keys, or raise kv_bytes_max",
+    int(kv_pb2.KV_STATUS_LOCKS_FULL): (
+        f"; the limits are {limits.KV_LOCK_TICKETS_MAX} sessions that hold or wait for one lock, "
+        f"and {limits.KV_LOCKS_MAX} locks"
+    ),
+    int(kv_pb2.KV_STATUS_ANSWER_TOO_LARGE): (
+        f"; a transaction may read {limits.KV_TXN_ANSWER_BYTES_MAX} bytes"
+    ),
+}
 
 # The store's answer to a write: (status, revision, encoded result of a transaction).
 Answer = tuple[int, int, bytes]
@@ -306,7 +317,7 @@ class Pending:
             reason = _REASONS.get(status, Reason.STORE_FULL)
             name = kv_pb2.KvStatus.Name(status).removeprefix("KV_STATUS_")
             text = f"the store refused the write: {name.lower().replace('_', ' ')}"
-            owner.fail(write, NotExecuted(text, reason))
+            owner.fail(write, NotExecuted(text + _LIMITS.get(status, ""), reason))
 
     def _refused(self, session: int, refused: kv_pb2.KvRefusal, now: float) -> None:
         error = error_from_detail(refused.detail)

@@ -71,7 +71,8 @@ class LivePage:
         if why:
             return HttpResponse(HTTPStatus.FORBIDDEN, f"{why}\n".encode())
         if self._viewers >= VIEWERS_MAX:
-            return HttpResponse(HTTPStatus.SERVICE_UNAVAILABLE, b"too many viewers\n")
+            text = f"too many viewers: the limit is {VIEWERS_MAX}\n"
+            return HttpResponse(HTTPStatus.SERVICE_UNAVAILABLE, text.encode())
         return self._events()
 
     async def _events(self) -> Pieces:
