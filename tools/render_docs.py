@@ -13,6 +13,7 @@ import re
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import MISSING
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -44,6 +45,11 @@ from parti_shard.state_machine.table import Phase, Table
 from parti_sidecar.config.groups import grouped_settings
 from parti_sidecar.metrics.catalog import CATALOG
 from parti_sidecar.rpc.status import CODES
+
+if not __package__:  # started as a script, which has only its own folder on the path
+    sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
+
+from tools import limit_tables
 
 ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
@@ -106,6 +112,14 @@ def _default(row: Setting) -> str:
 
 def _sentence(text: str) -> str:
     return text[0].upper() + text[1:]
+
+
+# --- limits -----------------------------------------------------------------------------------
+
+
+def limits(rows: Iterable[limit_tables.Limit]) -> str:
+    """Render a table of limits."""
+    return table(("What", "Limit", "Beyond the limit"), ((x.what, x.value, x.beyond) for x in rows))
 
 
 # --- metrics ----------------------------------------------------------------------------------
@@ -375,6 +389,7 @@ SECTIONS: dict[str, Callable[[], str]] = {
     "alerts": alerts,
     "errors": errors,
     "partition-life": partition_life,
+    **{name: partial(limits, rows) for name, rows in limit_tables.TABLES.items()},
 }
 
 

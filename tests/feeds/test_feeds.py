@@ -15,6 +15,8 @@ import parti
 from parti._kv.client import Kv
 from parti.feeds import Feed, FeedMessage, Record, SourceError
 from parti.feeds._commits import interval_s
+from parti.feeds._feed import NAME_CHARS_MAX
+from parti.feeds._limits import POSITION_CHARS_MAX
 from parti.testing import FakeSidecar
 from parti.testing._fake import lease_until
 from parti_common.formats.checkpoints import Checkpoint
@@ -401,3 +403,19 @@ async def test_a_source_error_after_the_start_stops_the_worker(sidecar: FakeSide
 def test_wrong_settings_are_named(settings: dict[str, Any], words: str) -> None:
     with pytest.raises((TypeError, ValueError), match=words):
         parti.Worker(Seen(), sources=[Memory(), Feed(Memory(), **settings)], concurrency="key")
+
+
+def test_the_name_of_a_feed_has_a_limit() -> None:
+    assert Feed(Memory(), name="n" * NAME_CHARS_MAX).name == "n" * NAME_CHARS_MAX
+    with pytest.raises(ValueError, match=f"1 to {NAME_CHARS_MAX}"):
+        Feed(Memory(), name="n" * (NAME_CHARS_MAX + 1))
+
+
+async def test_a_position_has_a_limit(sidecar: FakeSidecar) -> None:
+    source, seen = Memory(), Seen()
+    longest = "1".zfill(POSITION_CHARS_MAX)
+    source.logs[0] += [Record(longest, b"a", b"1"), Record(f"{longest}2", b"a", b"2")]
+    async with parti.Worker(seen, sidecar.address, sources=[source]):
+        words = f"up to {POSITION_CHARS_MAX} characters"
+        await stored(sidecar, lambda one: one.position == longest and words in one.error)
+    assert seen.by_key() == {"a": [1]}

@@ -11,36 +11,14 @@ import pytest
 import parti
 from parti._errors import error_from_detail
 from parti._transport.calls import CHANNEL_OPTIONS
-from parti_common.net import grpc_transport
-from parti_http2.limits import Limits
 from parti_proto import errors_pb2
 from parti_shard.errors import Executed, Failure, Reason
-from parti_shard.limits import RouterLimits
-from parti_sidecar.app_api.worker_service import CREDITS_MAX, NAME_CHARACTERS_MAX
 from parti_sidecar.rpc.status import detail_of, failure_from
 from tests.bench.batching import echoing, send
 from tests.manual.pages import command_lines, fenced
 from tests.support import go_client
 
 PAGE = (go_client.ROOT / "docs" / "protocol.md").read_text()
-UNITS = {"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "s": 1_000}
-
-
-def test_the_limits_are_those_of_the_code() -> None:
-    section = PAGE.partition("## Limits")[2].partition("\n## ")[0]
-    cells = "|".join(row.split("|")[2] for row in section.splitlines() if row.startswith("|"))
-    found = re.findall(r"(\d+) (KiB|MiB|s|)", cells.replace(",", ""))
-    limits, http2 = RouterLimits(), Limits()
-    assert [int(number) * UNITS[unit] for number, unit in found] == [
-        *(limits.key_bytes_max, limits.headers_bytes_max),
-        grpc_transport.FROM_APPLICATIONS_BYTES_MAX,
-        *(limits.default_timeout_ms, limits.timeout_ms_max),
-        *(limits.client_in_flight_max, limits.client_in_flight_bytes_max),
-        *(limits.answers_unread_max, limits.answers_unread_bytes_max),
-        *(CREDITS_MAX, NAME_CHARACTERS_MAX, http2.streams_max),
-        *(http2.header_list_bytes_max, http2.stall_ms),
-        *(http2.pings_per_tick_max, http2.resets_per_tick_max),  # a tick is a second
-    ]
 
 
 def test_options_and_commands_are_those_in_use() -> None:

@@ -21,7 +21,7 @@ from parti_sidecar.kv_api.calls import KvCalls, Write, Written, checked_key
 
 KV_PATH = "/v1/kv/"
 # The longest timeout of a store request; below the HTTP server's handler timeout.
-_TIMEOUT_MS_MAX = 25_000
+TIMEOUT_MS_MAX = 25_000
 _UNREACHABLE = ANY_REVISION - 1  # no key is ever at this revision
 _ACTIONS = {Op.PUT: TxnOp.PUT, Op.DELETE: TxnOp.DELETE}
 
@@ -80,7 +80,7 @@ def _query_key(query: Query) -> bytes:
 
 def store_timeout_ms(query: Query) -> int:
     """Return the timeout that the query gives a request to the store."""
-    return timeout_ms(query, _TIMEOUT_MS_MAX)
+    return timeout_ms(query, TIMEOUT_MS_MAX)
 
 
 def _condition(request: HttpRequest) -> int:

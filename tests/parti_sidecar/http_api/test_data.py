@@ -21,6 +21,7 @@ from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import BY_KEY
 from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
 from parti_sidecar.http_api.data import DataPaths
+from parti_sidecar.http_api.sending import TIMEOUT_MS_MAX
 from parti_sidecar.kv_api.calls import KvCalls
 from tests.parti_sidecar.driver_harness import drivers
 from tests.support.waiting import until
@@ -356,3 +357,9 @@ async def test_an_ambiguous_query_is_refused_without_effect(
 async def test_a_query_may_repeat_its_key_and_override_an_option(bench: Bench) -> None:
     await bench.ask("POST", "/v1/send?key=a&timeout_ms=100&key=%61&timeout_ms=200&x=1&x=2")
     assert [(sent.key, sent.timeout_ms) for sent in bench.sends.sent] == [(b"a", 200)]
+
+
+async def test_a_timeout_above_the_limit_is_shortened(bench: Bench) -> None:
+    for timeout_ms in (TIMEOUT_MS_MAX, TIMEOUT_MS_MAX + 1):
+        await bench.ask("POST", f"/v1/send?key=a&timeout_ms={timeout_ms}")
+    assert [sent.timeout_ms for sent in bench.sends.sent] == [TIMEOUT_MS_MAX] * 2
