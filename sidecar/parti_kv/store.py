@@ -340,6 +340,12 @@ class KvStore:
         self._keys = OrderedKeys(state.records)
         self.history.begin_after(self.revision)
 
+    def skip(self, count: int) -> None:
+        """Leave out revisions and session ids, which a lost quorum may have given to clients."""
+        self.revision = Revision(self.revision + count)
+        self.sessions.last_id = SessionId(self.sessions.last_id + count)
+        self.history.begin_after(self.revision)
+
     def check_invariants(self) -> None:
         """Assert what must hold between commands; for tests and the simulator."""
         self.sessions.check_invariants()

@@ -4,7 +4,8 @@ The survivor applies its whole log, including the uncommitted tail, since it is 
 lost majority committed that. The result is the first state of a cluster with the survivor as its
 only voter. The other members leave the Raft configuration but stay in the table, so that their
 sessions expire by lease like those of any dead member (G1); the leader then removes them. The lost
-majority may have granted epochs that the survivor never saw, so all epochs jump far ahead (G2).
+majority may have granted epochs that the survivor never saw, so all epochs jump far ahead (G2). So
+do the store's revisions, which are also the tokens of locks, and the ids of client sessions.
 
 The caller must keep members of the old quorum out of the new one (`Identity.incarnation`, checked
 in every handshake).
@@ -55,7 +56,8 @@ def survivor(
     if restored.entries:
         last_index, last_term = restored.entries[-1].index, restored.entries[-1].term
     table = Table.empty()
-    machine = ClusterMachine(table, KvStore(), origin=0)
+    store = KvStore()
+    machine = ClusterMachine(table, store, origin=0)
     decided = HardState(restored.hard_state.term, restored.hard_state.vote, last_index)
     applied = _replay(
         me,
@@ -75,6 +77,7 @@ def survivor(
     term = Term(max(restored.hard_state.term, last_term) + 1)
     table.configured(index)
     table.skip_epochs(_epochs_to_skip(max(table.epoch), now_unix_us))
+    store.skip(_epochs_to_skip(max(store.revision, store.sessions.last_id), now_unix_us))
     snapshot = Snapshot(index, term, ConfState(voters=(me,)), machine.snapshot())
     return HardState(term, NO_MEMBER, index), snapshot
 

@@ -9,11 +9,13 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from parti_kv.commands import Op
 from parti_shard.errors import PartiError, Reason
 from parti_shard.ids import NO_MEMBER, NO_SESSION, LogIndex, MemberId, WorkerId
 from parti_shard.state_machine.command_codec import encode_batch
 from parti_shard.state_machine.commands import Intent, SetIntent
 from parti_shard.state_machine.forced_quorum import EPOCHS_SKIPPED
+from parti_sidecar.kv_api.calls import KvCalls, Once, Write
 from parti_sidecar.membership import forced_quorum
 from parti_sidecar.membership.forced_quorum import (
     NewQuorumOrderedError,
@@ -94,6 +96,26 @@ async def test_the_survivor_continues_alone_with_everything_that_was_committed(
     await until(lambda: set(table.owner) == {ONE})
     skipped = [after - epoch for after, epoch in zip(table.epoch, epochs, strict=True)]
     assert min(skipped) > EPOCHS_SKIPPED  # the lost quorum may have granted the next ones
+
+
+async def test_no_session_id_or_lock_token_of_the_lost_quorum_is_given_out_again(
+    harness: DriverHarness,
+) -> None:
+    async def session_and_token(run: Run) -> tuple[int, int]:
+        calls = KvCalls(run.driver)
+        session = await calls.open_session(7, 60_000, 0)
+        return session, (await calls.write(Write(Op.ACQUIRE, b"l"), 0, Once(session, 1))).revision
+
+    run = await three_voters(harness)
+    lagging = next(each for each in harness.runs if each != run.driver.me)
+    harness.cut = {lagging}
+    lost_session, lost_token = await session_and_token(run)
+    await harness.stop_all()
+    harness.cut = set()
+    force(harness, lagging)
+    session, token = await session_and_token(await begin_again(harness, lagging))
+    assert session > lost_session
+    assert token > lost_token
 
 
 def is_in_tail(run: Run, intent: SetIntent) -> bool:
