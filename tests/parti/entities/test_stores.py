@@ -41,6 +41,7 @@ async def test_the_command_adopt_transfers_a_database_that_was_used(store: Store
     adopt = (CliRunner().invoke, main, ["adopt", url, "d"])
     assert "no cluster has used" in (await asyncio.to_thread(*adopt)).output
     assert await takes(store, Fence(2, 0, 1, 100))
+    assert "CLUSTER_ID is empty" in CliRunner().invoke(main, ["adopt", url, " "]).output
     assert (await asyncio.to_thread(*adopt)).exit_code == 0
     assert await takes(store, Fence(2, 0, 1, 200), "d")
 

@@ -27,6 +27,8 @@ def main() -> None:
 @click.argument("cluster_id")
 def adopt(store: str, cluster_id: str) -> None:
     """Transfer the database at the URL STORE to a new cluster; the old one can no longer write."""
+    if not cluster_id.strip():  # as from an unset variable; it would lock the running cluster out
+        raise click.UsageError("CLUSTER_ID is empty: `parti stats` shows the cluster's id")
     try:
         asyncio.run(_adopt(store, cluster_id.strip()))
     except Exception as error:
