@@ -224,6 +224,7 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "socat": Packaged("socat"),
     "ip": Packaged("iproute2", "usr/sbin/ip"),
     "nft": Packaged("nftables", "usr/sbin/nft"),
+    "azurite": npm_package("azurite", "3.35.0"),
     "weed": conda_package("seaweedfs", "4.18", "weed"),
     "actionlint": conda_package("actionlint", "1.7.12", "actionlint"),
     "traefik": conda_package("traefik", "3.7.1", "traefik"),

@@ -171,7 +171,8 @@ def test_keep_leaves_other_clusters_backups_and_files_that_it_cannot_identify(
     name, data = backup_of("old", 2022)
     fill(tmp_path, (f"{name}.gz", gzip.compress(data)), backup_of("old", 2023))
     result = run("backup", "save", "--keep", "1", str(tmp_path))
-    assert (result.exit_code, "leaves 2 files" in result.stderr) == (0, True)
+    assert (result.exit_code, result.stderr.count("leaves 1 files")) == (0, 2)
+    assert f"{stay[1]} is damaged" in result.stderr
     assert {path.name for path in tmp_path.iterdir()} == {NAME, *stay}
 
 
@@ -263,6 +264,9 @@ def test_only_a_directory_without_data_is_empty(tmp_path: Path) -> None:
     assert not locations.is_empty(str(tmp_path / "misspelt.backup"))
     with pytest.raises(BackupError, match="No such file"):
         locations.is_empty(str(tmp_path / "unmounted" / "orders"))
+    (link := tmp_path / ".link").symlink_to("unmounted")
+    with pytest.raises(BackupError, match="No such file"):
+        locations.is_empty(str(link))
     (tmp_path / "renamed").write_bytes(FILE)
     assert not locations.is_empty(str(tmp_path))
     assert not locations.is_empty(str(tmp_path / "renamed"))

@@ -1,4 +1,4 @@
-"""Backups at URLs: against a real S3 server, and a server that refuses all three providers."""
+"""Backups at URLs: against an S3 server, Azurite, and servers that refuse requests."""
 
 from __future__ import annotations
 
@@ -14,13 +14,14 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from socketserver import StreamRequestHandler
+from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
 from parti_common.backups import locations
 from parti_common.formats.backups import BackupError, encode_backup
 from tests.parti_cli.test_backup import FILE, NAME, SUMMARY, SavingCluster, backup_of
-from tests.support.s3 import BUCKET, SECRET_KEY, point_clients_at, running_s3
+from tests.support.s3 import BUCKET, SECRET_KEY, point_clients_at, running_azure, running_s3
 
 pytestmark = pytest.mark.timeout(300)
 CLOSED = "http://127.0.0.1:1"
@@ -42,13 +43,19 @@ def server():
         yield running
 
 
+@pytest.fixture(scope="module")
+def azurite():
+    with running_azure() as running:
+        yield running
+
+
 class Prefix:
     """A directory of the bucket that one test uses."""
 
-    def __init__(self, server):
+    def __init__(self, server, name="shop orders"):
         self.server = server
-        self.path = f"{secrets.token_hex(4)}/shop orders"
-        self.url = f"s3://{BUCKET}/{self.path}"
+        self.path = f"{secrets.token_hex(4)}/{name}"
+        self.url = f"{server.scheme}://{BUCKET}/{self.path}"
 
     def fill(self, *files):
         for name, data in files:
@@ -65,17 +72,30 @@ def s3(server, monkeypatch):
     return Prefix(server)
 
 
+@pytest.fixture(params=["server", "azurite"])
+def bucket(request, monkeypatch):
+    server = request.getfixturevalue(request.param)
+    point_clients_at(server.endpoint, monkeypatch)
+    return Prefix(server)
+
+
 @pytest.mark.external
-def test_a_backup_is_saved_shown_and_pruned_beside_another_clusters(run, s3):
-    stay = s3.fill(backup_of("lost", 2020), backup_of("old", 2023), (f"deeper/{NAME}", FILE))
-    s3.fill(backup_of("old", 2021), backup_of("old", 2022))
-    saved = run("backup", "save", "--keep", "2", s3.url, "-o", "json")
-    assert json.loads(saved.stdout)["file"] == f"{s3.url}/{NAME}"
-    assert s3.objects() == {**stay, NAME: FILE}
-    doubled = s3.url.replace("/shop", "//shop")
-    for url in (s3.url, f"{s3.url}/", f"{s3.url}/{NAME}", s3.url.replace("s3:", "S3:"), doubled):
+def test_a_backup_is_saved_shown_and_pruned_beside_another_clusters(run, bucket):
+    stay = bucket.fill(backup_of("lost", 2020), backup_of("old", 2023), (f"deeper/{NAME}", FILE))
+    bucket.fill(backup_of("old", 2021), backup_of("old", 2022))
+    saved = run("backup", "save", "--keep", "2", bucket.url, "-o", "json")
+    assert json.loads(saved.stdout)["file"] == f"{bucket.url}/{NAME}"
+    assert bucket.objects() == {**stay, NAME: FILE}
+    doubled = bucket.url.replace("/shop", "//shop")
+    for url in (
+        bucket.url,
+        f"{bucket.url}/",
+        f"{bucket.url}/{NAME}",
+        bucket.url[:2].upper() + bucket.url[2:],
+        doubled,
+    ):
         assert run("backup", "show", url, "-o", "json").stdout == saved.stdout
-    assert "cluster lost" in run("backup", "show", s3.url).stderr
+    assert "cluster lost" in run("backup", "show", bucket.url).stderr
 
 
 @pytest.mark.external
@@ -88,11 +108,62 @@ def test_a_backup_is_saved_shown_and_pruned_beside_another_clusters(run, s3):
     ],
     ids=["gzipped", "without an ending", "truncated"],
 )
-def test_a_named_object_is_read_or_refused(run, s3, name, data, cause):
-    s3.fill((name, data))
-    result = run("backup", "show", f"{s3.url}/{name}")
+def test_a_named_object_is_read_or_refused(run, bucket, name, data, cause):
+    bucket.fill((name, data))
+    result = run("backup", "show", f"{bucket.url}/{name}")
     assert (result.exit_code, cause in result.stderr) == (1 if cause else 0, True)
-    assert not locations.is_empty(f"{s3.url}/{name}")
+    assert not locations.is_empty(f"{bucket.url}/{name}")
+
+
+@pytest.mark.external
+@pytest.mark.parametrize("name", ["50%", "a%20b", "Zoë+#1", "[a]~*", "a.backup/", "a//b"])
+def test_saving_and_restoring_mean_the_same_directory(run, bucket, name):
+    url = Prefix(bucket.server, name).url
+    assert locations.is_empty(url)
+    saved = run("backup", "save", "--keep", "1", url, "-o", "json")
+    assert not locations.is_empty(url)
+    assert locations.read(url).data == locations.read(json.loads(saved.stdout)["file"]).data == FILE
+
+
+@pytest.mark.external
+@pytest.mark.parametrize(
+    ("suffix", "data", "cause"),
+    [("", b"", ""), ("", b"notes", "truncated|not a parti"), (f"/{NAME}", b"", "truncated")],
+    ids=["a folder", "a foreign object", "an empty backup"],
+)
+def test_only_a_folder_counts_as_an_empty_directory(bucket, suffix, data, cause):
+    bucket.server.store().put(bucket.path + suffix, data)
+    assert locations.is_empty(bucket.url) == (not cause)
+    with pytest.raises(BackupError, match=cause or "has no file"):
+        locations.read(bucket.url)
+
+
+@pytest.mark.external
+@pytest.mark.parametrize(
+    ("older", "labelled", "warning", "refused"),
+    [
+        (backup_of("new", 2020, keys=500), True, "", False),
+        (backup_of("lost", 2020, keys=500), True, "cluster lost", True),
+        (backup_of("new", 2020), False, "BlobArchived", False),
+        (backup_of("lost", 2020, keys=500), False, "BlobArchived", True),
+    ],
+    ids=["own", "foreign", "own of 0.4", "foreign of 0.4"],
+)
+def test_an_archived_backup_neither_blocks_the_newest_nor_counts_as_absent(
+    run, azurite, monkeypatch, tmp_path, older, labelled, warning, refused
+):
+    point_clients_at(azurite.endpoint, monkeypatch)
+    bucket, (name, data) = Prefix(azurite, "orders"), older
+    bucket.fill(backup_of("new", 2021), older)
+    if labelled:
+        (tmp_path / name).write_bytes(data)
+        assert run("backup", "copy", str(tmp_path / name), bucket.url).exit_code == 0
+    assert azurite.put(f"/{bucket.path}/{name}", "comp", "tier", access_tier="Archive") == 200
+    result = run("backup", "copy", bucket.url, str(tmp_path / "copy.backup"))
+    assert (result.exit_code, name in result.stderr) == (refused, bool(warning))
+    assert warning in result.stderr
+    saved = run("backup", "save", "--keep", "1", bucket.url)
+    assert (saved.exit_code, "cannot identify" in saved.stderr) == (0, not labelled)
 
 
 @pytest.mark.external
@@ -190,6 +261,101 @@ def test_a_refusal_names_its_cause_without_credentials(run, monkeypatch, scheme)
             assert secret not in result.stderr
 
 
+class Strict(BaseHTTPRequestHandler):
+    """An S3 bucket without bulk deletion, whose rules a test sets in a subclass."""
+
+    objects: dict
+    forbidden = ()  # names that cannot be read, and prefixes that cannot be listed
+    checksum = False  # whether an upload must have one, or must not
+
+    def reply(self, status, body=b""):
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(body)))
+        self.send_header("ETag", '"1"')
+        self.end_headers()
+        self.wfile.write(b"" if self.command == "HEAD" else body)
+
+    def do_GET(self):
+        url = urlsplit(self.path)
+        name, prefix = url.path[len("/bucket/") :], dict(parse_qsl(url.query)).get("prefix", "")
+        if (name or prefix) in self.forbidden:
+            self.reply(403)
+        elif name:
+            self.reply(200 if name in self.objects else 404, self.objects.get(name, b""))
+        else:
+            rows = "".join(
+                f"<Contents><Key>{key}</Key><Size>{len(data)}</Size>"
+                "<LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
+                for key, data in self.objects.items()
+                if key.startswith(prefix)
+            )
+            self.reply(200, f"<ListBucketResult>{rows}</ListBucketResult>".encode())
+
+    do_HEAD = do_GET  # noqa: N815
+
+    def do_PUT(self):
+        data = self.rfile.read(int(self.headers["Content-Length"]))
+        if accepted := ("x-amz-checksum-sha256" in self.headers) == self.checksum:
+            self.objects[self.path.removeprefix("/bucket/")] = data
+        self.reply(200 if accepted else 400)
+
+    def do_DELETE(self):
+        del self.objects[self.path.removeprefix("/bucket/")]
+        self.reply(204)
+
+    def log_message(self, *_):
+        pass
+
+
+@contextmanager
+def strict(monkeypatch, files=(), **rules):
+    """Serve these files in `s3://bucket/a`, and yield all objects."""
+    objects = {f"a/{name}": data for name, data in files}
+    with serving(type("Bucket", (Strict,), {"objects": objects, **rules})) as endpoint:
+        point_clients_at(endpoint, monkeypatch)
+        yield objects
+
+
+@pytest.mark.parametrize("checksum", [True, False], ids=["Object Lock", "no checksums"])
+def test_a_backup_is_saved_and_pruned_as_the_provider_demands(run, monkeypatch, checksum):
+    with strict(monkeypatch, [backup_of("old", 2020)], checksum=checksum) as objects:
+        assert run("backup", "save", "--keep", "1", "s3://bucket/a").exit_code == 0
+    assert objects == {f"a/{NAME}": FILE}
+
+
+@pytest.mark.parametrize(
+    ("newest", "warned", "refused"),
+    [
+        (backup_of("new", 2021, keys=0, revision=10**9), True, True),
+        (backup_of("new", 2021, keys=1), True, True),
+        (backup_of("new", 2021, keys=9_000), True, False),
+        (backup_of("new", 2021, keys=0, restored=True), False, False),
+    ],
+    ids=["empty", "smaller", "larger", "restored since"],
+)
+def test_a_forbidden_backup_is_not_taken_for_absent(monkeypatch, newest, warned, refused):
+    lost = backup_of("lost", 2020, keys=500)
+    with strict(monkeypatch, [lost, newest], forbidden=[f"a/{lost[0]}"]):
+        found = locations.read("s3://bucket/a")
+    assert (f"{lost[0]} cannot be read" in found.warning, found.loses_keys) == (warned, refused)
+
+
+def test_a_forbidden_object_is_neither_replaced_nor_taken_for_an_empty_directory(run, monkeypatch):
+    files = [(NAME, b"other"), ("nightly", FILE)]
+    with strict(monkeypatch, files, forbidden=[f"a/{NAME}", "a/nightly"]) as objects:
+        assert "is not replaced" in run("backup", "save", "s3://bucket/a").stderr
+        assert not locations.is_empty("s3://bucket/a/nightly")
+    assert objects[f"a/{NAME}"] == b"other"
+
+
+def test_a_key_that_is_confined_to_its_directory_or_to_writing_suffices(run, monkeypatch):
+    with strict(monkeypatch, forbidden=["", "a"]):
+        assert locations.is_empty("s3://bucket/a")
+    with strict(monkeypatch, forbidden=["a/", f"a/{NAME}"]) as objects:
+        assert run("backup", "save", "s3://bucket/a").exit_code == 0
+    assert objects == {f"a/{NAME}": FILE}
+
+
 class WithoutRanges(BaseHTTPRequestHandler):
     """Answers every GET with status 200 and a whole backup, even if it asks for a range."""
 
@@ -273,6 +439,13 @@ def test_https_to_a_server_without_tls_is_explained(run, monkeypatch):
             "AWS_SECRET_ACCESS_KEY begins or",
         ),
         ("s3://bucket/a", {"AWS_ENDPOINT_URL": "127.0.0.1:1"}, "AWS_ENDPOINT_URL must begin"),
+        ("s3://bucket/a", {"AWS_ENDPOINT_URL": "http://127.0.0.1:<PORT>"}, "AWS_ENDPOINT_URL has"),
+        ("s3://bucket/a", {"AWS_ENDPOINT_URL": "http://127.0.0.1:PORT"}, "AWS_ENDPOINT_URL must"),
+        ("s3://bucket/a", {"AWS_SESSION_TOKEN": "hunter2\nb"}, "AWS_SESSION_TOKEN has a line"),
+        ("s3://bucket/a", {"AWS_REGION": "${REGION}"}, "AWS_REGION has the character '{'"),
+        ("az://bucket/a", {"AZURE_STORAGE_ACCOUNT_NAME": "<NAME>"}, "ACCOUNT_NAME has the"),
+        ("gs://bucket/a", {"GOOGLE_BEARER_TOKEN": "hunter2\rb"}, "GOOGLE_BEARER_TOKEN has a"),
+        ("s3://<BUCKET>/a", {}, "the bucket's name has the character '<'"),
         ("s3://bucket/a", {"AWS_CA_BUNDLE": "/no/ca.crt"}, "AWS_CA_BUNDLE names /no/ca.crt"),
         ("s3://bucket/a", {"AWS_ACCESS_KEY_ID": "bucket"}, f"{CLOSED}/bucket"),
         ("s3://key:hunter2@bucket/a", {}, "s3://BUCKET/PATH"),

@@ -1,6 +1,6 @@
-"""A real S3 server, SeaweedFS, and the variables with which a client reaches only that server.
+"""SeaweedFS for S3 and Azurite for Azure, and the variables with which clients reach only those.
 
-The server runs in a network namespace that has only loopback, so it cannot dial out. Clients reach
+Each server runs in a network namespace that has only loopback, so it cannot dial out. Clients reach
 its Unix socket through a relay on loopback, which can also cut an upload.
 
 A client without static credentials asks the cloud's metadata address for some. So every test that
@@ -9,7 +9,11 @@ uses an `s3://`, `gs://` or `az://` URL must call `point_clients_at` first.
 
 from __future__ import annotations
 
+import base64
 import contextlib
+import email.utils
+import hmac
+import http.client
 import json
 import os
 import select
@@ -18,12 +22,12 @@ import socketserver
 import subprocess
 import tempfile
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import obstore
 import pytest
-from obstore.store import S3Store
+from obstore.store import AzureStore, S3Store
 
 from tests.kube.testbed.commands import wait_for
 from tests.programs import REQUIRED, program
@@ -31,6 +35,7 @@ from tests.support.optional import cannot
 
 ACCESS_KEY = "parti-test"
 SECRET_KEY = "c2VjcmV0LW9mLXRoZS10ZXN0cw=="  # base64, as Azure requires of its keys
+ACCOUNT = "account"
 BUCKET = "backups"
 START_S = 120.0
 _IDLE_S = 60.0
@@ -55,9 +60,10 @@ def point_clients_at(endpoint: str, monkeypatch: pytest.MonkeyPatch) -> None:
     others = {
         "GOOGLE_BEARER_TOKEN": SECRET_KEY,
         "GOOGLE_BASE_URL": endpoint,
-        "AZURE_STORAGE_ACCOUNT_NAME": "account",
+        "AZURE_STORAGE_ACCOUNT_NAME": ACCOUNT,
         "AZURE_STORAGE_ACCOUNT_KEY": SECRET_KEY,
-        "AZURE_STORAGE_ENDPOINT": endpoint,
+        "AZURE_STORAGE_ENDPOINT": f"{endpoint}/{ACCOUNT}",
+        "AZURE_MSI_ENDPOINT": endpoint,  # unused, unless a test loses the credentials
     }
     for name, value in (s3_variables(endpoint) | others).items():
         monkeypatch.setenv(name, value)
@@ -67,6 +73,7 @@ class S3Server(socketserver.ThreadingTCPServer):
     """The relay in front of the server."""
 
     daemon_threads = True
+    scheme = "s3"
 
     def __init__(self, unix_socket: Path) -> None:
         super().__init__(("127.0.0.1", 0), _Relay)
@@ -94,6 +101,35 @@ class S3Server(socketserver.ThreadingTCPServer):
         }
 
 
+class AzureServer(S3Server):
+    """The relay in front of Azurite."""
+
+    scheme = "az"
+
+    def store(self, prefix: str = "") -> AzureStore:
+        keys = {"account_name": ACCOUNT, "account_key": SECRET_KEY}
+        return AzureStore(
+            BUCKET,
+            prefix=prefix or None,
+            config={"endpoint": f"{self.endpoint}/{ACCOUNT}", **keys},
+            client_options={"allow_http": True, "proxy_excludes": "127.0.0.1"},
+            retry_config={"max_retries": 0},
+        )
+
+    def put(self, path: str, name: str, value: str, **more: str) -> int:
+        """Send a signed PUT that obstore has no call for, with one parameter; return its status."""
+        given = {"date": email.utils.formatdate(usegmt=True), "version": "2021-08-06", **more}
+        headers = {f"x-ms-{key.replace('_', '-')}": given[key] for key in sorted(given)}
+        target = f"/{ACCOUNT}/{BUCKET}{path}"
+        lines = ["PUT", *[""] * 11, *map(":".join, headers.items())]
+        text = "\n".join([*lines, f"/{ACCOUNT}{target}", f"{name}:{value}"])
+        signature = hmac.digest(base64.b64decode(SECRET_KEY), text.encode(), "sha256")
+        headers["Authorization"] = f"SharedKey {ACCOUNT}:{base64.b64encode(signature).decode()}"
+        with contextlib.closing(http.client.HTTPConnection(*self.server_address, 30)) as connection:
+            connection.request("PUT", f"{target}?{name}={value}", headers=headers)
+            return connection.getresponse().status
+
+
 class _Relay(socketserver.BaseRequestHandler):
     server: S3Server
 
@@ -111,24 +147,38 @@ class _Relay(socketserver.BaseRequestHandler):
                 (server if ready[0] is client else client).sendall(data)
 
 
-@contextlib.contextmanager
-def running_s3() -> Iterator[S3Server]:
+def running_s3() -> contextlib.AbstractContextManager[S3Server]:
     """Run a server with the empty bucket `BUCKET`. Skips the test if that is impossible here."""
     weed = program("weed")
+    return _running(S3Server, lambda folder: [weed, *_arguments(folder)])
+
+
+def running_azure() -> contextlib.AbstractContextManager[S3Server]:
+    """Like `running_s3`, with the container `BUCKET` in Azurite."""
+    blob = program("azurite").resolve().parents[3] / ".bin" / "azurite-blob"
+    options = ["--inMemoryPersistence", "--disableTelemetry", "--silent", "--skipApiVersionCheck"]
+    azurite = ["env", f"AZURITE_ACCOUNTS={ACCOUNT}:{SECRET_KEY}", blob, *options]
+    # Azurite has no Unix socket, so socat relays one to its port, and ends together with it.
+    relay = 'setpriv --pdeathsig KILL "$0" UNIX-LISTEN:s3.sock,fork TCP:127.0.0.1:10000 & exec "$@"'
+    return _running(AzureServer, lambda _: ["sh", "-c", relay, program("socat"), *azurite])
+
+
+@contextlib.contextmanager
+def _running(kind: type[S3Server], command_in: Callable[[Path], list]) -> Iterator[S3Server]:
     if subprocess.run([*_UNSHARE, "true"], capture_output=True, timeout=30, check=False).returncode:
         cannot("this user may not create a network namespace", demanded_by=REQUIRED)
     with tempfile.TemporaryDirectory(prefix="s3-") as name, Path(name, "log").open("w") as log:
         folder = Path(name)
-        # The server puts sockets with fixed names into /tmp, so its folder becomes its /tmp.
+        # SeaweedFS puts sockets with fixed names into /tmp, so its folder becomes its /tmp.
         script = 'ip link set lo up && mount --bind . /tmp && exec "$@"'
-        command = [*_UNSHARE, "sh", "-c", script, "sh", weed, *_arguments(folder)]
+        command = [*_UNSHARE, "sh", "-c", script, "sh", *command_in(folder)]
         with (
             subprocess.Popen(command, cwd=folder, stdout=log, stderr=log) as process,
-            S3Server(folder / "s3.sock") as server,
+            kind(folder / "s3.sock") as server,
         ):
             threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
             try:
-                wait_for(lambda: _accepts(server, process, folder), START_S, "the S3 server")
+                wait_for(lambda: _accepts(server, process, folder), START_S, "the object store")
                 yield server
             finally:
                 process.kill()
@@ -156,6 +206,8 @@ def _accepts(server: S3Server, process: subprocess.Popen[bytes], folder: Path) -
     """Return whether the server stores an object. The first one creates the bucket."""
     assert process.poll() is None, (folder / "log").read_text()
     try:
+        if isinstance(server, AzureServer):
+            server.put("", "restype", "container")
         server.store().put("started", b"x")
     except (obstore.exceptions.BaseError, OSError):
         return False

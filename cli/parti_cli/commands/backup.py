@@ -66,9 +66,12 @@ def save(settings: Settings, file: str, keep: int | None) -> None:
         saved = locations.save(target, summary, data)
     if keep is not None:
         with _reported(f"saved {saved}, but "):
-            others = locations.prune(saved, summary.cluster_id, keep)
-        if others:
-            output.note(f"--keep leaves {others} files there that are not this cluster's backups")
+            foreign, unidentified = locations.prune(saved, summary.cluster_id, keep)
+        if foreign:
+            output.note(f"--keep leaves {foreign} files there that are other clusters' backups")
+        if unidentified:
+            text = f"--keep leaves {len(unidentified)} files that it cannot identify"
+            output.note(f"warning: {text}: {unidentified[0]}")
     _describe(str(saved), summary, as_json=settings.as_json)
 
 

@@ -15,12 +15,13 @@ from contextlib import contextmanager, suppress
 from datetime import timedelta
 from io import BytesIO
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Final
+from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 from obstore.exceptions import BaseError, GenericError, PermissionDeniedError
 from obstore.store import ObjectStore, from_url
 
-from parti_common.formats.backups import SAVE_S_MAX
+from parti_common.backups.variables import check_variables, is_amazon
+from parti_common.formats.backups import SAVE_S_MAX, is_file_name
 
 if TYPE_CHECKING:
     from obstore.store import ClientConfig
@@ -28,14 +29,10 @@ if TYPE_CHECKING:
 REQUEST_S_MAX: Final = 30  # for a request that transfers no whole backup
 RETRIES_MAX: Final = 3
 _CAUSE_CHARS_MAX: Final = 500
-_VARIABLE_PREFIXES: Final = {"s3": "AWS_", "gs": "GOOGLE_", "az": "AZURE_"}
+_LABEL: Final = "parti"  # the name of the object's metadata that holds its label
 # A key's id is no secret, and is often a word that also names the server or the bucket.
 _SECRET_VARIABLE: Final = re.compile(
     r"(AWS|GOOGLE|AZURE)_\w*(SECRET|KEY|TOKEN|SAS)\w*(?<!_FILE)(?<!_KEY_ID)"
-)
-# Variables such as AWS_USE_FIPS_ENDPOINT are switches, and hold no URL.
-_ENDPOINT_VARIABLE: Final = re.compile(
-    r"(?!\w+_USE_)\w+_(ENDPOINT|ENDPOINT_URL|ENDPOINT_URL_S3|BASE_URL)"
 )
 # Explanations of failures of TLS, by the words that obstore's errors have for them.
 _TLS_FAILURES: Final = {
@@ -53,7 +50,8 @@ class BucketDirectory:
         self._scheme = scheme
         self._bucket_url = f"{scheme}://{bucket}"
         self._prefix = f"{prefix}/" if prefix else ""
-        self._stores: dict[int, ObjectStore] = {}
+        self._stores: dict[tuple[int, bool], ObjectStore] = {}
+        self._sizes: dict[str, int] = {}  # from the last listing
 
     def address(self, name: str) -> str:
         return f"{self._bucket_url}/{self._prefix}{name}"
@@ -61,12 +59,25 @@ class BucketDirectory:
     def names(self) -> list[str]:
         with self._store(REQUEST_S_MAX) as store:
             found = store.list_with_delimiter(self._prefix)["objects"]
-        return [one["path"].rpartition("/")[2] for one in found if one["size"]]
+        self._sizes = {one["path"].rpartition("/")[2]: one["size"] for one in found}
+        return list(self._sizes)
+
+    def size_bytes(self, name: str) -> int:
+        return self._sizes[name]
+
+    def label(self, name: str) -> str:
+        """Ask for the metadata alone, which providers return for archived objects too."""
+        with self._store(REQUEST_S_MAX) as store:
+            return store.get(self._prefix + name, options={"head": True}).attributes.get(_LABEL, "")
 
     def is_empty(self) -> bool:
         # Consoles represent a folder by an object without content.
         with self._store(REQUEST_S_MAX) as store:
-            return not any(one["size"] for page in store.list(self._prefix) for one in page)
+            return not any(
+                one["size"] or is_file_name(one["path"].rpartition("/")[2])
+                for page in store.list(self._prefix)
+                for one in page
+            )
 
     def open(self, name: str, bytes_max: int | None = None) -> BinaryIO:
         if bytes_max is not None:
@@ -75,37 +86,59 @@ class BucketDirectory:
         with self._store(SAVE_S_MAX) as store:
             return BytesIO(store.get(self._prefix + name).bytes())
 
-    def write(self, name: str, data: bytes | bytearray) -> None:
-        """Upload in one request, which leaves neither a partial object nor parts if it fails."""
-        with self._store(SAVE_S_MAX) as store:
-            store.put(self._prefix + name, data, use_multipart=False)
+    def write(self, name: str, data: bytes | bytearray, label: str) -> None:
+        """Upload in one request, which leaves neither a partial object nor parts if it fails.
+
+        A bucket with Object Lock demands a checksum, which some other S3 services refuse. So those
+        get one only after they have refused the upload without it.
+        """
+
+        def put(*, checksum: bool) -> None:
+            with self._store(SAVE_S_MAX, checksum=checksum) as store:
+                store.put(
+                    self._prefix + name, data, attributes={_LABEL: label}, use_multipart=False
+                )
+
+        try:
+            put(checksum=is_amazon())
+        except OSError as error:
+            if self._scheme != "s3" or is_amazon() or "400 Bad Request" not in str(error):
+                raise
+            put(checksum=True)
 
     def delete(self, name: str) -> None:
         with suppress(FileNotFoundError), self._store(REQUEST_S_MAX) as store:
             store.delete(self._prefix + name)
 
     @contextmanager
-    def _store(self, timeout_s: int) -> Iterator[ObjectStore]:
+    def _store(self, timeout_s: int, *, checksum: bool = False) -> Iterator[ObjectStore]:
         """Yield a client whose requests have this timeout, and convert its errors to OSError."""
-        _check_variables(_VARIABLE_PREFIXES[self._scheme])
+        check_variables(self._scheme)
         options = _client_options(self._scheme, timeout_s)
         try:
-            if timeout_s not in self._stores:
-                self._stores[timeout_s] = from_url(
+            if (timeout_s, checksum) not in self._stores:
+                self._stores[timeout_s, checksum] = from_url(
                     self._bucket_url,
+                    config=_config(self._scheme, checksum=checksum),
                     client_options=options,
                     retry_config={
                         "max_retries": RETRIES_MAX,
                         "retry_timeout": timedelta(seconds=REQUEST_S_MAX),
                     },
                 )
-            yield self._stores[timeout_s]
+            yield self._stores[timeout_s, checksum]
         except FileNotFoundError as error:
             raise OSError(errno.ENOENT, _cause(error)) from None
         except PermissionDeniedError as error:
             raise OSError(errno.EACCES, _cause(error)) from None
         except (BaseError, OSError, ValueError) as error:
-            raise OSError(errno.EIO, _cause(error)) from None
+            is_forbidden = "403 Forbidden" in str(error)  # a listing has no error class for it
+            raise OSError(errno.EACCES if is_forbidden else errno.EIO, _cause(error)) from None
+        except BaseException as error:
+            if type(error).__name__ != "PanicException":  # the class cannot be imported
+                raise
+            text = f"check the URL and the provider's variables for typing errors: {_cause(error)}"
+            raise OSError(errno.EINVAL, text) from None
 
 
 def _beginning(store: ObjectStore, key: str, bytes_max: int) -> bytes:
@@ -117,9 +150,21 @@ def _beginning(store: ObjectStore, key: str, bytes_max: int) -> bytes:
     try:
         return bytes(store.get_range(key, start=0, end=bytes_max))
     except GenericError as error:
+        if "416 Range Not Satisfiable" in str(error):  # the object is empty
+            return b""
         if "non-partial response" not in str(error):
             raise
     return bytes(next(store.get(key).stream(min_chunk_size=bytes_max), b""))[:bytes_max]
+
+
+def _config(scheme: str, *, checksum: bool) -> Any:
+    """Return the settings that override the provider's variables."""
+    if scheme != "s3":
+        return None
+    config: dict[str, object] = {"disable_bulk_delete": True}  # which some services lack
+    if checksum and "AWS_CHECKSUM_ALGORITHM" not in os.environ:
+        config["checksum_algorithm"] = "sha256"
+    return config
 
 
 def _client_options(scheme: str, timeout_s: int) -> ClientConfig:
@@ -136,20 +181,7 @@ def _client_options(scheme: str, timeout_s: int) -> ClientConfig:
     return options
 
 
-def _check_variables(prefix: str) -> None:
-    """Raise OSError for the two common mistakes on which obstore panics instead of raising."""
-    for name, value in os.environ.items():
-        if not name.startswith(prefix):
-            continue
-        if value != value.strip() and not value.startswith("{"):  # Google's key is JSON
-            raise OSError(errno.EINVAL, f"{name} begins or ends with a line break or a space")
-        if _ENDPOINT_VARIABLE.fullmatch(name) and not value.lower().startswith(
-            ("http://", "https://")
-        ):
-            raise OSError(errno.EINVAL, f"{name} must begin with https:// or http://")
-
-
-def _cause(error: Exception) -> str:
+def _cause(error: BaseException) -> str:
     """Return the cause of one of obstore's errors in one line, without credentials."""
     text, _, details = str(error).partition("Debug source:")
     # Of the server's XML, keep the code and the message: the rest may repeat the signed request.

@@ -22,14 +22,20 @@ class Directory(Protocol):
     def names(self) -> list[str]:
         """Return the names of the files directly inside."""
 
+    def size_bytes(self, name: str) -> int:
+        """Return the size of a file that `names` has returned, even if it cannot be read."""
+
+    def label(self, name: str) -> str:
+        """Return the text that `write` has attached to a file, or "" if there is none."""
+
     def is_empty(self) -> bool:
         """Return whether there is no data inside, at any depth."""
 
     def open(self, name: str, bytes_max: int | None = None) -> BinaryIO:
         """Open a file for reading. With `bytes_max`, only its beginning need be readable."""
 
-    def write(self, name: str, data: bytes | bytearray) -> None:
-        """Create or replace a file, atomically and durably."""
+    def write(self, name: str, data: bytes | bytearray, label: str) -> None:
+        """Create or replace a file, atomically and durably. A bucket also keeps its label."""
 
     def delete(self, name: str) -> None:
         """Delete a file if it exists."""
@@ -47,21 +53,30 @@ class DiskDirectory:
     def names(self) -> list[str]:
         return [path.name for path in self._path.iterdir()]
 
+    def size_bytes(self, name: str) -> int:
+        return (self._path / name).stat().st_size
+
+    def label(self, name: str) -> str:  # noqa: ARG002
+        return ""
+
     def is_empty(self) -> bool:
         """Return whether there is no data inside.
 
         A directory that its parent lacks is empty: the first backup creates it. A missing parent
-        is an error, because the volume may not be mounted.
+        or a broken link is an error, because the volume may not be mounted.
         """
-        if not self._path.exists() and self._path.parent.is_dir():
-            return True
+        try:
+            self._path.lstat()
+        except FileNotFoundError:
+            if self._path.parent.is_dir():
+                return True
         # Hidden files are the drafts of interrupted backups, or belong to the file system.
         return all(name.startswith(".") or name == "lost+found" for name in self.names())
 
     def open(self, name: str, bytes_max: int | None = None) -> BinaryIO:  # noqa: ARG002
         return (self._path / name).open("rb")
 
-    def write(self, name: str, data: bytes | bytearray) -> None:
+    def write(self, name: str, data: bytes | bytearray, label: str) -> None:  # noqa: ARG002
         """Write the file atomically and durably; a pipe or a device is written directly."""
         path = self._path / name
         if path.exists() and not path.is_file():

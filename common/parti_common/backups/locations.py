@@ -4,19 +4,26 @@ A directory may hold the backups of several clusters, because a restored cluster
 so has a cluster that came back empty by accident. Pruning therefore deletes only the backups of the
 cluster that saves, and reading checks that the newest backup continues the other clusters.
 
+A file that cannot be read, such as an archived one, never counts as absent. In a bucket, each
+backup carries its summary as a label, which identifies it even then.
+
 All functions raise BackupError.
 """
 
 from __future__ import annotations
 
 import gzip
+import math
 import re
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+import msgspec
+
 from parti_common.backups.directories import Directory, DiskDirectory
+from parti_common.backups.variables import NOT_IN_URL
 from parti_common.extras import why_not_imported
 from parti_common.formats import backups
 from parti_common.formats.backups import Backup, BackupError, Summary
@@ -36,6 +43,16 @@ class Location(NamedTuple):
         return self.directory.address(self.name)
 
 
+class Unidentified(NamedTuple):
+    """A file that exists, and of which it is not known whose backup it is."""
+
+    location: Location
+    cause: str
+
+    def __str__(self) -> str:
+        return f"{self.location} {self.cause}"
+
+
 class Found(NamedTuple):
     """A verified backup, and its path or URL."""
 
@@ -44,24 +61,42 @@ class Found(NamedTuple):
     data: bytes  # the whole file, uncompressed
     # The last backup of another cluster in the same directory, if this backup does not continue it.
     displaced: tuple[str, Summary] | None = None
+    # The largest older file that may be such a backup, and whether it is larger than this one.
+    unidentified: tuple[Unidentified, bool] | None = None
 
     @property
     def warning(self) -> str:
         """Why this may not be the backup that the user wants, or ""."""
-        if self.displaced is None:
+        own, doubts = self.backup.summary, []
+        if self.displaced is not None:
+            address, other = self.displaced
+            doubts.append(
+                f"which was not restored from {address}, the last backup of cluster"
+                f" {other.cluster_id} ({other.keys} keys)"
+            )
+        if self.unidentified is not None:
+            doubts.append(f"but another cluster may have saved more, and {self.unidentified[0]}")
+        if not doubts:
             return ""
-        (address, other), own = self.displaced, self.backup.summary
         return (
             f"the newest backup, {self.address}, is of cluster {own.cluster_id} ({own.keys} keys),"
-            f" which was not restored from {address}, the last backup of cluster"
-            f" {other.cluster_id} ({other.keys} keys): name the file that you want, or move the"
-            " other cluster's backups away"
+            f" {', '.join(doubts)}: name the file that you want, or move the other backups away"
         )
 
     @property
     def loses_keys(self) -> bool:
-        """Whether the displaced backup holds more, as after a lost cluster came back empty."""
-        return self.displaced is not None and self.displaced[1].keys > self.backup.summary.keys
+        """Whether an older backup may hold more, as after a lost cluster came back empty."""
+        keys = self.backup.summary.keys
+        if self.unidentified is not None and (self.unidentified[1] or not keys):
+            return True
+        return self.displaced is not None and self.displaced[1].keys > keys
+
+
+class Pruned(NamedTuple):
+    """The files that pruning has left alone."""
+
+    foreign: int  # the number of other clusters' backups
+    unidentified: list[Unidentified]
 
 
 def is_url(text: str) -> bool:
@@ -88,6 +123,8 @@ def locate(text: str) -> Location:
             f"a backup's URL has the form {scheme}://BUCKET/PATH: give credentials and the endpoint"
             " in the provider's environment variables"
         )
+    if found := NOT_IN_URL.search(bucket):
+        raise BackupError(f"the bucket's name has the character {found[0]!a}: give its real name")
     try:
         from parti_common.backups.buckets import BucketDirectory  # noqa: PLC0415 - an extra
     except ImportError as error:
@@ -102,12 +139,13 @@ def is_empty(text: str) -> bool:
     A location that cannot be listed is an error, and a missing file is not an empty directory: a
     cluster must not start empty because of a wrong password or a misspelt name.
     """
-    if text.endswith(_FILE_ENDINGS):
+    location = locate(text)
+    if location.name.endswith(_FILE_ENDINGS):
         return False
     with _failing(f"cannot list {text}"):
         if not is_url(text):
             return not Path(text).is_file() and DiskDirectory(Path(text)).is_empty()
-        return locate(text).directory.is_empty() and _as_file(text) is None
+        return location.directory.is_empty() and _as_file(text) is None
 
 
 def read(text: str) -> Found:
@@ -125,7 +163,7 @@ def read(text: str) -> Found:
             return _read_file(file)
         raise BackupError(f"the directory {location} has no file named parti-TIME.backup")
     found = _read_file(Location(directory, names[-1]))
-    return found._replace(displaced=_displaced(directory, names[:-1], found.backup.summary))
+    return _compared(found, [Location(directory, name) for name in names[:-1]])
 
 
 def save(location: Location, summary: Summary, data: bytes | bytearray) -> Location:
@@ -138,35 +176,66 @@ def save(location: Location, summary: Summary, data: bytes | bytearray) -> Locat
         data = gzip.compress(data, compresslevel=1)
     if not name:
         location = Location(directory, backups.file_name(summary))
-        present = _summary(location)
+        present = _identify(location) if _exists(location) else None
+        if isinstance(present, Unidentified):
+            raise BackupError(f"{present}, so it is not replaced: try again, or delete it")
         if present is not None and present.cluster_id != summary.cluster_id:
             raise BackupError(f"{location} is a backup of cluster {present.cluster_id}: try again")
+    label = msgspec.json.encode(msgspec.structs.replace(summary, policy={})).hex()
     with _failing(f"cannot write {location}"):
-        directory.write(location.name, data)
+        directory.write(location.name, data, label)
     return location
 
 
-def prune(saved: Location, cluster_id: str, keep: int) -> int:
-    """Delete all but `keep` backups of a cluster; return the number of other files that stay.
+def prune(saved: Location, cluster_id: str, keep: int) -> Pruned:
+    """Delete all but `keep` backups of a cluster.
 
     `saved` stays even if other names have a later time.
     """
     directory = saved.directory
     others = [Location(directory, name) for name in _backups_in(directory) if name != saved.name]
-    own = [one for one in others if (seen := _summary(one)) and seen.cluster_id == cluster_id]
+    seen = {one: _identify(one) for one in others}
+    clusters = {one: it.cluster_id for one, it in seen.items() if isinstance(it, Summary)}
+    own = [one for one in clusters if clusters[one] == cluster_id]
     for one in own[::-1][keep - 1 :]:
         with _failing(f"cannot delete {one}"):
             directory.delete(one.name)
-    return len(others) - len(own)
+    return Pruned(
+        len(clusters) - len(own), [it for it in seen.values() if isinstance(it, Unidentified)]
+    )
 
 
 def _as_file(url: str) -> Location | None:
-    """Return the backup with exactly this URL, if there is one although it has no ending."""
-    parent, _, name = url.rpartition("/")
-    if not name or parent.endswith("/"):
+    """Return the object with exactly this URL, if there is one although it has no ending."""
+    scheme, _, path = url.partition("://")
+    parent, _, name = path.rpartition("/")
+    if not parent or not name:
         return None
-    location = Location(locate(f"{parent}/").directory, name)
-    return location if _summary(location) else None
+    location = Location(locate(f"{scheme}://{parent}/").directory, name)
+    return location if _exists(location) else None
+
+
+def _exists(location: Location) -> bool:
+    """Return whether a file exists and has content. Azure represents a folder by an empty one.
+
+    S3 refuses the request for a missing file too, unless the key may list the directory. A key that
+    may do neither is confined to writing, or to the directories below. It cannot reach the file.
+    """
+    directory, name = location
+    try:
+        with directory.open(name, 1) as file:
+            return bool(file.read(1))
+    except FileNotFoundError:
+        return False
+    except OSError as error:
+        is_forbidden = isinstance(error, PermissionError)
+    with _failing(f"cannot list {directory.address('')}"):
+        try:
+            return name in directory.names() and directory.size_bytes(name) > 0
+        except PermissionError:
+            if is_forbidden:
+                return False
+            raise
 
 
 def _read_file(location: Location) -> Found:
@@ -182,27 +251,49 @@ def _backups_in(directory: Directory) -> list[str]:
         return sorted(filter(backups.is_file_name, directory.names()))
 
 
-def _summary(location: Location) -> Summary | None:
-    """Return a file's unverified summary; None if it is missing, forbidden or no backup."""
-    with _failing(f"cannot read {location}"):
-        try:
-            with location.directory.open(location.name, backups.HEAD_BYTES_MAX) as file:
-                return backups.read_summary(file)
-        except (FileNotFoundError, IsADirectoryError, PermissionError):
-            return None
+def _identify(location: Location) -> Summary | Unidentified | None:
+    """Return a file's unverified summary, or why it has none; None if the file is absent."""
+    directory, name = location
+    try:
+        with directory.open(name, backups.HEAD_BYTES_MAX) as file:
+            return backups.read_summary(file) or Unidentified(location, "is damaged or no backup")
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        unreadable = Unidentified(location, f"cannot be read ({error.strerror or error})")
+    with suppress(OSError, ValueError, msgspec.DecodeError):
+        return msgspec.json.decode(bytes.fromhex(directory.label(name)), type=Summary)
+    return unreadable
 
 
-def _displaced(
-    directory: Directory, older: list[str], newest: Summary
-) -> tuple[str, Summary] | None:
-    """Return the fullest of the other clusters' last backups that `newest` does not continue."""
+def _compared(found: Found, older: list[Location]) -> Found:
+    """Add the fullest of the other clusters' last backups that `found` does not continue."""
+    newest = found.backup.summary
     last: dict[str, tuple[str, Summary]] = {}
-    for name in older:
-        summary = _summary(Location(directory, name))
-        if summary is not None and summary.cluster_id != newest.cluster_id:
-            last[summary.cluster_id] = directory.address(name), summary
-    displaced = (one for one in last.values() if not newest.was_restored_after(one[1]))
-    return max(displaced, key=lambda one: one[1].keys, default=None)
+    sizes: dict[Unidentified, float] = {}
+    for location in older:
+        seen = _identify(location)
+        if isinstance(seen, Summary) and seen.cluster_id != newest.cluster_id:
+            last[seen.cluster_id] = str(location), seen
+        is_continued = newest.was_restored_after(backups.unix_ms_in(location.name))
+        if isinstance(seen, Unidentified) and not is_continued:
+            sizes[seen] = _uncompressed_bytes(location)
+    displaced = [
+        one for one in last.values() if not newest.was_restored_after(one[1].taken_unix_ms)
+    ]
+    largest = max(sizes, key=sizes.__getitem__, default=None)
+    return found._replace(
+        displaced=max(displaced, key=lambda one: one[1].keys, default=None),
+        unidentified=largest and (largest, sizes[largest] > len(found.data)),
+    )
+
+
+def _uncompressed_bytes(location: Location) -> float:
+    """Return the size of a listed backup; infinity if it is not known."""
+    with suppress(OSError):
+        if not location.name.endswith(".gz"):
+            return location.directory.size_bytes(location.name)
+    return math.inf
 
 
 @contextmanager

@@ -59,13 +59,13 @@ class Summary(msgspec.Struct, frozen=True):
         """The time of the backup, in UTC."""
         return datetime.fromtimestamp(self.taken_unix_ms // 1000, UTC)
 
-    def was_restored_after(self, other: Summary) -> bool:
-        """Return whether this cluster began with a restore after the backup `other` was taken.
+    def was_restored_after(self, unix_ms: float) -> bool:
+        """Return whether this cluster began with a restore after a backup of this time.
 
         The revisions of a restored cluster start at the Unix time in microseconds, and grow far
         more slowly than it. Those of any other cluster start at 0.
         """
-        return self.revision >= (other.taken_unix_ms - CLOCK_BEHIND_MS_MAX) * 1000
+        return self.revision >= (unix_ms - CLOCK_BEHIND_MS_MAX) * 1000
 
 
 class Backup(NamedTuple):
@@ -147,6 +147,16 @@ def read_summary(file: BinaryIO) -> Summary | None:
 def file_name(summary: Summary) -> str:
     """Return the name of a backup within a directory of backups; such names sort by time."""
     return f"parti-{summary.taken:%Y%m%dT%H%M%SZ}.backup"
+
+
+def unix_ms_in(name: str) -> float:
+    """Return the time in a name that `is_file_name` accepts; infinity if it is no valid time."""
+    try:
+        return (
+            datetime.fromisoformat(name.removeprefix("parti-").partition(".")[0]).timestamp() * 1000
+        )
+    except ValueError:
+        return float("inf")
 
 
 def is_file_name(name: str) -> bool:

@@ -30,6 +30,8 @@ _INHERITED = (
     *("imagePullSecrets", "serviceAccountName", "priorityClassName", "runtimeClassName"),
     *("nodeSelector", "tolerations", "hostAliases", "dnsConfig"),
 )
+# Azure gives a service account's workload identity only to pods with this label.
+_INHERITED_LABELS = ("azure.workload.identity/use",)
 # Annotations that keep service mesh proxies out of the backup job's pods. The admin port bypasses
 # the mesh anyway, and a proxy could keep the job running.
 _NO_PROXY = {
@@ -40,7 +42,9 @@ _NO_PROXY = {
 
 def backup_job(cluster: ClusterSpec, backup: Backup, tls_secret: str) -> dict[str, Any]:
     """Build the CronJob. `tls_secret` names its client certificate, or is "" for plaintext."""
-    labels = {**backup.labels, names.BACKUP_LABEL: cluster.ref.name}
+    given = (cluster.template.get("metadata") or {}).get("labels") or {}
+    inherited = {name: given[name] for name in _INHERITED_LABELS if name in given}
+    labels = {**inherited, **backup.labels, names.BACKUP_LABEL: cluster.ref.name}
     annotations = {**_NO_PROXY.get(mesh_of(cluster.template), {}), **backup.annotations}
     metadata = {"labels": labels, **({"annotations": annotations} if annotations else {})}
     job = {

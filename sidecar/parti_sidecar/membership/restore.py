@@ -72,7 +72,7 @@ def _check(
     newest_level: int,
 ) -> None:
     # An optional restore runs unattended, where a warning would not be read.
-    if found.loses_keys or (found.warning and config.restore_optional):
+    if found.loses_keys or (found.displaced and config.restore_optional):
         raise RestoreRefusedError(found.warning)
     if found.warning:
         event(_log, "restoring one of several clusters", level=logging.WARNING, why=found.warning)

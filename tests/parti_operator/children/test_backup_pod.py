@@ -44,6 +44,11 @@ def test_the_job_inherits_priority_and_nodes_but_not_what_selects_members():
     )
 
 
+def test_the_job_inherits_the_label_of_azures_workload_identity(monkeypatch):
+    monkeypatch.setitem(TEMPLATE["metadata"]["labels"], "azure.workload.identity/use", "true")
+    assert job_pod()["metadata"]["labels"]["azure.workload.identity/use"] == "true"
+
+
 def test_the_job_gets_its_own_fields():
     mount = {"name": "ca", "mountPath": "/ca"}
     pod = job_pod(
