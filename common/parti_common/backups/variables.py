@@ -47,7 +47,7 @@ def _mistake_in(name: str, value: str) -> str:
     if (is_endpoint or _PART_OF_URL.fullmatch(name)) and (found := NOT_IN_URL.search(value)):
         return f"has the character {found[0]!a}: replace any placeholder with the real value"
     if is_endpoint and not _has_host_and_port(value):
-        return "must have the form https://HOST or https://HOST:PORT"
+        return "must name a host, and a number as its port if it has one"
     return ""
 
 
