@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import json
-import shlex
 import shutil
-import socket
 import sys
 from pathlib import Path
 
-from tests.sdks.deployment import Deployment, wait_until
+from tests.sdks.deployment import Deployment, wait_until, with_host
 from tests.sdks.suites import output
 from tests.sdks.values.table import ROWS
 from tests.support.layout import ROOT
@@ -52,19 +50,12 @@ class Programs:
         """Replace the application. The cluster has no host of its own, as Python needs none."""
         command = [*self._commands[language], version, self._store]
         if language != "python":
-            with socket.create_server(("127.0.0.1", 0)) as free:
-                port = free.getsockname()[1]
-            host = [
-                *("env", f"PARTI_HOST_APP_URL=http://127.0.0.1:{port}"),
-                *(f"PARTI_HOST_STORE={self._store}", "PARTI_HOST_HTTP_ADDRESS=127.0.0.1:0"),
-                *(sys.executable, "-m", "parti_host.main"),
-            ]
-            command = ["sh", "-c", f"PORT={port} {shlex.join(command)} & exec {shlex.join(host)}"]
+            command = with_host(command, self._store)
         self.deployment.deploy(command)
         wait_until(lambda: "ok" in self.deployment.call("Zero.check", f"ready in {language}"))
 
     def call_from(self, language: str) -> dict[str, dict[str, str]]:
-        """Return the outcome of each row's argument, result and error for a caller."""
+        """Return the outcome of each row's argument, result, chunk and error for a caller."""
         url, address = self.deployment.url, self.deployment.cluster.addresses("m1").app
         command = [*self._commands[language], "call"]
         printed = output(command, ROOT, PARTI_URL=url, PARTI_ADDRESS=address)

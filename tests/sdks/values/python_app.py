@@ -7,12 +7,14 @@ they depend on the row.
 import asyncio
 import json
 import sys
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Any
 
 import msgspec
 
 import parti
+from parti.entities._model.kinds import kind_for
 from tests.sdks.values.table import ABSENT, ROWS, Row
 
 TIMEOUT_S = 60
@@ -29,7 +31,7 @@ def verdict(row: Row, value: Any) -> str:
     return "equal" if equal and typed else f"changed to {value!a}"
 
 
-def kind_of(row: Row, name: str) -> tuple[Any, Any]:
+def kind_of(row: Row, name: str, number: int = 1) -> tuple[Any, Any]:  # noqa: C901 - methods
     @dataclass
     class Box:
         payload: row.hint
@@ -37,8 +39,30 @@ def kind_of(row: Row, name: str) -> tuple[Any, Any]:
     refuses_null = row.python is ABSENT and row.hint == list[int]
 
     class Kind(parti.Entity, name=name):
+        version = number
         turns: int = 0
         payload: row.hint if refuses_null else row.hint | None = [] if refuses_null else None
+
+        @classmethod
+        def upgrade(cls, saved: dict[str, Any], _version: int) -> dict[str, Any]:
+            return saved
+
+        async def tell_itself(self) -> None:
+            self.tell(Kind.receive, self.key, Box(row.python))
+
+        async def remind_itself(self) -> None:
+            self.remind(Kind.receive, Box(row.python), after=0)
+
+        async def receive(self, box: Box) -> None:
+            self.turns = 1 if verdict(row, box.payload) == "equal" else 2
+
+        @parti.shared
+        async def arrived(self) -> int:
+            return self.turns
+
+        async def pour(self) -> AsyncIterator[Box]:
+            self.delete_state()  # another language may be unable to read the default
+            yield Box(row.python)
 
         async def put(self) -> None:
             self.turns, self.payload = 1, row.python
@@ -60,6 +84,42 @@ def kind_of(row: Row, name: str) -> tuple[Any, Any]:
             raise Carrier({"payload": row.python})
 
     return Kind, Box
+
+
+def logged(row: Row) -> Any:
+    _, box = kind_of(row, row.name)
+
+    class Kind(parti.Entity, name=f"{row.name}Logged"):
+        entries: parti.Log[box]
+
+        async def put(self) -> None:
+            self.entries.append(box(row.python))
+
+        async def check(self) -> str:
+            return verdict(row, (await self.entries.read(0))[0].payload)
+
+    return Kind
+
+
+def with_default(row: Row) -> Any:
+    """Return a kind whose default is the value, or one that reports why that is refused."""
+    try:
+
+        class Kind(parti.Entity, name=f"{row.name}Default"):
+            payload: row.hint = row.python
+
+            async def check(self) -> str:
+                return verdict(row, self.payload)
+
+        kind_for(Kind).initial()
+    except (TypeError, ValueError) as error:
+        refusal = f"failed: {error!a}"
+
+        class Kind(parti.Entity, name=f"{row.name}Default"):
+            async def check(self) -> str:
+                return refusal
+
+    return Kind
 
 
 def without_payload(name: str) -> Any:
@@ -185,6 +245,10 @@ async def outcomes(client: parti.Client, row: Row) -> dict[str, str]:
     async def result() -> str:
         return verdict(row, (await entity.give()).payload)
 
+    async def chunk() -> str:
+        [only] = [each async for each in entity.pour()]
+        return verdict(row, only.payload)
+
     async def error() -> str:
         try:
             await entity.throw()
@@ -195,7 +259,7 @@ async def outcomes(client: parti.Client, row: Row) -> dict[str, str]:
         return "no error"
 
     found = {}
-    for place in (argument, result, error)[row.python is ABSENT :]:
+    for place in (argument, result, chunk, error)[row.python is ABSENT :]:
         try:
             found[place.__name__] = await place()
         except (parti.PartiError, TypeError, ValueError) as failure:
@@ -218,5 +282,7 @@ if __name__ == "__main__":
         for row in ROWS:
             name = f"{row.name}Removed"
             kinds.append(kind_of(row, name)[0] if is_old else without_payload(name))
+            raised, _ = kind_of(row, f"{row.name}Raised", 1 if is_old else 2)
+            kinds += [logged(row), with_default(row), raised]
         kinds += [OldProfile, OldDiary] if is_old else [NewProfile, NewDiary]
         parti.EntityWorker(*kinds, store=sys.argv[2]).run_forever()

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.sdks.deployment import deployment
+from tests.sdks.deployment import deployment, wait_until
 from tests.sdks.values.programs import Programs
 from tests.sdks.values.table import LANGUAGES, ROWS
 
@@ -20,13 +20,22 @@ pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(120
 
 PAIRS = list(itertools.product(LANGUAGES, repeat=2))
 SHORT_MS, LONG_MS = 1500, 60_000
-# The host cannot look into an argument that only Python can decode, so it names the whole.
-NAMED = re.compile(r"[pP]ayload|args\[0\] of .* only Python can restore")
+# The host cannot look into an argument that only Python can decode, so it names the whole. The
+# field of an entry is its log.
+NAMED = re.compile(r"[pP]ayload|args\[0\] of .* only Python can restore|(Logged\.|field )entries")
 # The one documented exception. A refusal would fail nearly every time that Go's clock gives.
 ROUNDED = ("Nanoseconds", "python")
 # Python reads null, which Go writes for a nil slice, as an empty list where it expects a list.
 EMPTIED = ("MissingListForAList", "python", "changed to []")
-KINDS = {"state": "{}", "removed field": "{}Removed"}
+KINDS = {
+    "state": "{}",
+    "removed field": "{}Removed",
+    "entry": "{}Logged",
+    "raised version": "{}Raised",
+}
+# The places in which the same program writes and reads a value.
+OWN_PLACES = ("tell", "reminder", "default")
+METHODS = {"tell": "tell_itself", "reminder": "remind_itself"}
 
 
 class Run:
@@ -43,13 +52,14 @@ class Run:
     def write(self, language):
         self.programs.deploy(language, "old")
         self._step("put", sender=language)
+        self._pass_to_itself(language)
         for receiver in LANGUAGES:
             self._profile("fill", language, receiver)
             self._note(language, receiver)
             for name, found in self.programs.call_from(receiver).items():
                 if "argument" in found:
                     self.outcomes["argument", receiver, language, name] = found["argument"]
-                for place in ("result", "error"):
+                for place in ("result", "chunk", "error"):
                     self.outcomes[place, language, receiver, name] = found[place]
 
     def rewrite(self, language):
@@ -70,6 +80,25 @@ class Run:
     def write_page(self):
         self.pages.append(self.programs.deployment.call("Diary.write", "pages"))
 
+    def _pass_to_itself(self, language):
+        call = self.programs.deployment.call
+
+        def outcome(case):
+            place, _, _, name = case
+            key = f"{place} in {language}"
+            if place == "default":
+                answer = call(f"{name}Default.check", key)
+                return answer.get("ok", f"failed: {answer}")
+            if "ok" not in (answer := call(f"{name}.{METHODS[place]}", key)):
+                return f"failed: {answer}"
+            wait_until(lambda: call(f"{name}.arrived", key) != {"ok": 0})
+            return ["missing", "equal", "changed"][call(f"{name}.arrived", key)["ok"]]
+
+        rows = [row for row in ROWS if row.exists_in(language)]
+        cases = [(place, language, language, row.name) for place in OWN_PLACES for row in rows]
+        with ThreadPoolExecutor(32) as pool:
+            self.outcomes.update(zip(cases, pool.map(outcome, cases), strict=True))
+
     def _note(self, *pair):
         self.notes[pair] = self.programs.deployment.call("Diary.note", "-".join(pair))
 
@@ -85,6 +114,8 @@ class Run:
             if (sender == pair[0] or receiver == pair[1]) and row.exists_in(pair[0])
         ]
         cases = [case for case in cases if self.outcomes.get(case, "equal") == "equal"]
+        if method == "check" and sender:  # old code does not run on a raised version
+            cases = [case for case in cases if case[0] != "raised version"]
         with ThreadPoolExecutor(32) as pool:
             found = pool.map(lambda case: self._call(case, method), cases)
             self.outcomes.update(zip(cases, found, strict=True))
@@ -113,8 +144,11 @@ def run(tmp_path_factory):
     return run
 
 
-@pytest.mark.parametrize("place", ["state", "removed field", "argument", "result", "error"])
-@pytest.mark.parametrize(("sender", "receiver"), PAIRS)
+@pytest.mark.parametrize(
+    ("place", "sender", "receiver"),
+    [(place, *pair) for place in (*KINDS, "argument", "result", "chunk", "error") for pair in PAIRS]
+    + [(place, language, language) for place in OWN_PLACES for language in LANGUAGES],
+)
 def test_each_value_arrives_equal_or_is_refused_by_name(run, place, sender, receiver):
     wrong = {}
     for row in (row for row in ROWS if row.exists_in(sender)):

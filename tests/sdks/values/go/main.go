@@ -102,6 +102,7 @@ func row[T any](name string, want ...T) {
 		withoutPayload(name + "Removed")
 	}
 	kind := withPayload(name, want)
+	pour := addPlaces(name, kind, want)
 	take := parti.NewShared(kind, "take", func(_ *parti.Shared[State[T]], box Box[T]) (string, error) {
 		return verdict(box.Payload, want), nil
 	})
@@ -116,6 +117,9 @@ func row[T any](name string, want ...T) {
 		}
 		box, err := give.Call(ctx, client, "go", none{})
 		found["result"] = outcome(verdict(box.Payload, want), err)
+		for box, err := range pour.Call(ctx, client, "go", none{}) {
+			found["chunk"] = outcome(verdict(box.Payload, want), err)
+		}
 		_, err = throw.Call(ctx, client, "go", none{})
 		found["error"] = outcome(verdictOfError(err, want))
 		return found

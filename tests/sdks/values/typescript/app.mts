@@ -1,7 +1,7 @@
 // The table's program in TypeScript: see ../python_app.py. The test writes table.mts.
 
 import { inspect, isDeepStrictEqual } from "node:util";
-import { call, entity, EntityError, log, type Log, serve } from "parti";
+import { call, entity, EntityError, log, type Log, remote, serve } from "parti";
 import { ABSENT, rows } from "./table.mjs";
 
 type Box = { payload: unknown };
@@ -10,14 +10,25 @@ const mode = process.argv[2];
 const verdict = (got: unknown, want: unknown) =>
   isDeepStrictEqual(got, want) ? "equal" : `changed to ${inspect(got)}`.replace(/[^ -~]/g, "?");
 
-function kindOf(name: string, value: unknown) {
+function kindOf(name: string, value: unknown, version = 1) {
+  const self = remote<{ receive(box: Box): null }>(name);
   return entity(name, {
+    version,
+    upgrade: (saved) => saved,
     state: { turns: 0, payload: null as unknown },
     turns: {
       put: (c) => void (c.state = { turns: 1, payload: value }),
       check: (c) => (c.state.turns++ ? verdict(c.state.payload, value) : "missing"),
+      tell_itself: (c) => c.tell(self, c.key).receive({ payload: value }),
+      remind_itself: (c) => c.remind("receive", { afterMs: 0, args: [{ payload: value }] }),
+      receive: (c, box: Box) => (c.state.turns = verdict(box.payload, value) === "equal" ? 1 : 2),
+      async *pour(c): AsyncGenerator<Box> {
+        c.deleteState();
+        yield { payload: value };
+      },
     },
     shared: {
+      arrived: (c) => c.state.turns,
       take: (_, box: Box) => verdict(box.payload, value),
       give: (): Box => ({ payload: value }),
       throw(): void {
@@ -25,6 +36,27 @@ function kindOf(name: string, value: unknown) {
       },
     },
   });
+}
+
+function logged(name: string, value: unknown) {
+  return entity(`${name}Logged`, {
+    state: {},
+    logs: { entries: log<Box>() },
+    turns: {
+      put: (c) => void c.logs.entries.append({ payload: value }),
+      check: async (c) => verdict((await c.logs.entries.read(0))[0].payload, value),
+    },
+  });
+}
+
+/** Returns a kind whose default is the value, or one that reports why that is refused. */
+function withDefault(name: string, value: unknown) {
+  try {
+    const state = { payload: value };
+    return entity(`${name}Default`, { state, turns: { check: (c) => verdict(c.state.payload, value) } });
+  } catch (error) {
+    return entity(`${name}Default`, { state: {}, turns: { check: () => `failed: ${String(error)}` } });
+  }
 }
 
 function withoutPayload(name: string) {
@@ -93,6 +125,11 @@ async function outcomes(name: string, value: unknown) {
   const places = {
     argument: () => remote.take({ payload: value }),
     result: async () => verdict((await remote.give()).payload, value),
+    async chunk() {
+      const chunks = [];
+      for await (const { payload } of remote.pour()) chunks.push(payload);
+      return verdict(chunks, [value]);
+    },
     error: () =>
       remote.throw().then(
         () => "no error",
@@ -122,5 +159,7 @@ if (mode === "call") {
     mode === "old" ? OldProfile : NewProfile,
     mode === "old" ? OldDiary : NewDiary,
     ...rows.flatMap(([name, value]) => [kindOf(name, value), removed(`${name}Removed`, value)]),
+    ...rows.flatMap(([name, value]) => [logged(name, value), withDefault(name, value)]),
+    ...rows.map(([name, value]) => kindOf(`${name}Raised`, value, mode === "old" ? 1 : 2)),
   );
 }
