@@ -1,0 +1,56 @@
+"""The manual's Python examples pass mypy and pyright, apart from the names that they leave open."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import sys
+
+import pytest
+
+from tests.manual.pages import PAGES, ROOT, blocks, name_of, prose, written
+from tests.programs import program
+
+pytestmark = pytest.mark.timeout(600)
+
+# Fragments use names such as `database`, and two examples may define the same name.
+MYPY_IGNORES = ("name-defined", "import-not-found", "import-untyped", "no-redef", "top-level-await")
+PYRIGHT_IGNORES = ("reportUndefinedVariable", "reportMissingImports", "reportRedeclaration")
+
+
+def programs() -> dict[str, str]:
+    """Return each page's examples as one program, with the names of parti that its prose has."""
+    found = {}
+    for page in PAGES:
+        if not (examples := blocks(page, "python")):
+            continue
+        files = [re.match(r"# \w+\.py|", x)[0] or number for number, x in enumerate(examples)]
+        code = "\n".join(dict(zip(files, examples, strict=True)).values())  # each last version
+        # An import of an earlier example's file would hide what that example has defined.
+        code = re.sub(r"^from (shop|chat|cart) import .*", "", code, flags=re.MULTILINE)
+        code = re.sub(r"^import visits\n|\bvisits\.(?=on_|handle)", "", code, flags=re.MULTILINE)
+        names = sorted(set(re.findall(r"`(parti(?:\.[a-z]+)?\.[A-Z]\w+)", prose(written(page)))))
+        named = "".join(f"print({name})\n" for name in names if name.startswith("parti.entities."))
+        name = re.sub(r"\W", "_", name_of(page))
+        found[f"{name}.py"], found[f"{name}_prose.py"] = code, f"import parti\n{named}"
+    return found
+
+
+@pytest.mark.parametrize("checker", ["mypy", "pyright"])
+def test_the_examples_pass(checker, tmp_path):
+    sources = programs()
+    assert any("parti.entities.Cancelled" in code for code in sources.values())
+    for name, code in sources.items():
+        (tmp_path / name).write_text(code)
+    command = [sys.executable, "-m", "mypy", "--config-file=", "--check-untyped-defs"]
+    command += ["--follow-imports=silent", f"--cache-dir={os.devnull}"]
+    command += [f"--disable-error-code={code}" for code in MYPY_IGNORES]
+    if checker == "pyright":
+        settings = tmp_path / "pyrightconfig.json"
+        settings.write_text(json.dumps(dict.fromkeys(PYRIGHT_IGNORES, False)))
+        command = [program("pyright"), "--pythonpath", sys.executable, "--project", settings]
+    command += [tmp_path / name for name in sources]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
