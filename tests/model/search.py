@@ -1,9 +1,9 @@
 """Reads the guards of a Promela model, and runs spin's exhaustive search on it.
 
-To print the steps of a shortest counterexample, copy the model into an empty folder and run:
+To print the steps of a counterexample, copy the model into an empty folder and run:
 
     spin -DREMOVED=new_leader_waits -DONLY=G1 -a ownership.pml
-    gcc -DSAFETY -DBFS -o pan pan.c && ./pan
+    gcc -DSAFETY -o pan pan.c && ./pan -m100000
     spin -DREMOVED=new_leader_waits -DONLY=G1 -t -p -g ownership.pml
 """
 
