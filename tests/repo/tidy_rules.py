@@ -14,7 +14,11 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 FUNCTION_LINES_MAX = 70
 FILE_LINES_MAX = 700
 # Declarative tables, which are read by row and may have any length.
-TABLES = ("sidecar/parti_sidecar/config/settings.py", "sidecar/parti_sidecar/metrics/catalog.py")
+TABLES = (
+    "sidecar/parti_sidecar/config/settings.py",
+    "sidecar/parti_sidecar/metrics/catalog.py",
+    "tools/limit_tables.py",
+)
 
 # Concatenated, so that this file does not break its own rules.
 _UNFINISHED = ("TO" + "DO", "FIX" + "ME", "X" + "XX")
