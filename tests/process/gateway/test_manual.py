@@ -37,7 +37,7 @@ def test_the_first_server_prints_what_the_page_shows(tmp_path):
 
 def routes_for_created_ids() -> list[str]:
     """Return the routes of the page's three configurations as options of `parti dev up`."""
-    excerpts = map(yaml.safe_load, blocks(PAGE, "yaml")[2:5])
+    excerpts = map(yaml.safe_load, blocks(PAGE, "yaml")[3:6])
     routes = [route for each in excerpts for route in each["spec"]["gateway"]["routes"]]
     return [",".join([each.pop("path"), *(f"{n}={v}" for n, v in each.items())]) for each in routes]
 
