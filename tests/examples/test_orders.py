@@ -57,16 +57,19 @@ def consumers(events):
     return {region: member for region, members in running.items() for member in members}
 
 
-async def publish(address, published):
+async def publish(address, published, over):
+    """Publish until `over` is set. nats-py can swallow a cancellation that meets a reply."""
     async with await nats.connect(address) as client:
         for number, region in enumerate(itertools.cycle(REGIONS)):
+            if over.is_set():
+                return
             await client.jetstream().publish(f"orders.{region}", b"%d" % number, timeout=30)
             published.add(str(number))
             await asyncio.sleep(0.01)
 
 
 async def survive_faults(cluster, address):
-    published, kills = set(), []
+    published, kills, over = set(), [], asyncio.Event()
 
     def current():
         return consumers(sorted([*events_of(cluster), *kills], key=lambda event: event["time"]))
@@ -79,7 +82,7 @@ async def survive_faults(cluster, address):
         await eventually(holds, f"{members} consume all regions")
 
     await consumed_by("m1", "m2", "m3")
-    publishing = asyncio.create_task(publish(address, published))
+    publishing = asyncio.create_task(publish(address, published, over))
     try:
         await asyncio.to_thread(cluster.add)
         await consumed_by("m1", "m2", "m3", "m4")
@@ -95,8 +98,9 @@ async def survive_faults(cluster, address):
         await consumed_by("m1", "m2")
         assert not publishing.done(), publishing.result()
     finally:
-        publishing.cancel()
-    await asyncio.wait({publishing})
+        over.set()
+        await asyncio.wait({publishing}, timeout=60)
+    publishing.result()
     await eventually(
         lambda: published <= {event.get("order") for event in events_of(cluster)},
         "every order is handled",
