@@ -172,12 +172,11 @@ class Kafka(Broker):
         java = [program("java"), *frugal, "-cp", program("kafka") / "*"]
         settings = self.folder / "server.properties"
         self.relayed_port, self.secured_port = self.port + 2, self.port + 4
-        if not settings.exists():
-            settings.write_text(self._settings())
-            tool = ["kafka.tools.StorageTool", "format", "-t", "cGFydGktZm9yLXRlc3RzIQ", "-c"]
-            subprocess.run(
-                [*java, *tool, settings], check=True, capture_output=True, timeout=START_S
-            )
+        if settings.exists():  # a broker that was killed registers only after its session has ended
+            return [*java, "kafka.Kafka", settings, "--override", "broker.session.timeout.ms=9000"]
+        settings.write_text(self._settings())
+        tool = ["kafka.tools.StorageTool", "format", "-t", "cGFydGktZm9yLXRlc3RzIQ", "-c"]
+        subprocess.run([*java, *tool, settings], check=True, capture_output=True, timeout=START_S)
         return [*java, "kafka.Kafka", settings]
 
     def _settings(self) -> str:

@@ -145,7 +145,7 @@ async def test_an_owner_whose_commit_is_refused_stops(sidecar: FakeSidecar, seen
             await stored(sidecar, lambda one: "epoch 9" in one.error)
             source.add("a", 2)
             await client.send(key="a", payload="direct")
-        assert [replace(one, error="") for one in await checkpoints(client)] == [theirs]
+        assert [replace(one, error="", stopped="") for one in await checkpoints(client)] == [theirs]
     assert "2" not in seen.begun
 
 

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from unittest.mock import AsyncMock
 
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.errors import KafkaError
 
 import parti
+from parti.feeds import SourceError
 from parti.kafka import KafkaTopic, _clients, _topic
 from tests.feeds.memory import Seen, dead_letter_of_first_record
 from tests.feeds.relay import ServiceName
@@ -73,6 +75,28 @@ async def test_records_around_an_empty_control_batch_are_read(kafka, sidecar):
         async with parti.Worker(seen, sidecar.address, sources=[kafka.source("compacted")]):
             await eventually(lambda: sent[-1] in seen.texts, "the last record has run", 60)
     assert [one for one in seen.texts if one != "replaced"] == sent
+
+
+@pytest.mark.parametrize("policy", ["compact", "delete", "not readable"])
+async def test_only_compaction_explains_a_missing_record_at_the_position(
+    kafka, monkeypatch, policy
+):
+    name = f"missing-{policy.replace(' ', '-')}"
+    await kafka.create(name, 1, {"cleanup.policy": "compact" if policy == "compact" else "delete"})
+    if policy == "not readable":
+        monkeypatch.setattr(_clients.Clients, "is_compacted", AsyncMock(return_value=None))
+    async with AIOKafkaProducer(bootstrap_servers=kafka.address, transactional_id=name) as producer:
+        for value in (b"before the marker at offset 1", b"after it"):
+            async with producer.transaction():
+                await producer.send(name, value, b"a")
+    async with kafka.source(name) as source, contextlib.aclosing(source.read(0, "1@7~ab")) as items:
+        if policy == "compact":
+            assert (await anext(items)).payload == b"after it"
+        elif policy == "delete":
+            with pytest.raises(SourceError, match="truncated"):
+                await anext(items)
+        else:
+            assert "DescribeConfigs" in (await anext(items)).text
 
 
 @pytest.mark.parametrize(("key", "value"), [(b"a", None), (None, b"\xff"), (b"", b"")])

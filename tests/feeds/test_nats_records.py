@@ -84,11 +84,29 @@ async def test_a_dead_letter_keeps_every_header_byte(nats, sidecar):
     assert not any(line.startswith(b"Nats-") for line in lines)
 
 
+@needs_server
+async def test_a_position_survives_an_earlier_record_with_a_later_time(nats, monkeypatch):
+    name = await nats.stream()
+    await nats.publish(f"{name}.a", 1, 2, 3)
+    async with nats.source(name) as source:
+        async with contextlib.aclosing(source.read(0, "")) as items:
+            second = [await anext(items) for _ in range(2)][1]
+        # As after the server's clock was set back, a search by time finds the first record.
+        monkeypatch.setattr(_stream, "time_text", lambda _: "2000-01-01T00:00:00Z")
+        async with contextlib.aclosing(source.read(0, second.position)) as items:
+            assert (await anext(items)).payload == b"3"
+
+
 def info(created, first, now, **more):
     """Return a reply to STREAM.INFO; the times are seconds since 1970."""
     created, first, now = (f"1970-01-01T00:00:{one:02}Z" for one in (created, first, now))
     state = {"messages": 9, "first_seq": 1, "last_seq": 9, "first_ts": first}
     return {"created": created, "ts": now, "state": state, "config": {}, **more}
+
+
+def test_a_replica_without_a_leader_does_not_prove_a_loss():
+    with pytest.raises(ConnectionError, match="no leader"):
+        Positions("S").sequence_of("10", info(1, 2, 8, cluster={"name": "three"}))
 
 
 def test_a_stream_with_records_from_before_its_new_creation_time_is_the_same():

@@ -96,7 +96,18 @@ async def test_deleting_entries_that_were_read_is_no_gap(redis):
         await command(redis, "XADD", f"{name}:0", f"{number}-0", "payload", number)
     await command(redis, "XDEL", f"{name}:0", "2-0")
     async with redis.source(name) as source, contextlib.aclosing(source.read(0, "2-0/2")) as items:
-        assert (await anext(items)).position == "3-0/3"
+        assert (await anext(items)).position.startswith("3-0/3/")
+
+
+async def test_deleting_the_entry_at_the_position_is_no_loss(redis):
+    name = await redis.stream()
+    for number in (1, 2, 3):
+        await command(redis, "XADD", f"{name}:0", f"{number}-0", "payload", number)
+    async with redis.source(name) as source:
+        position = await source.with_proof(0, "2-0")
+        await command(redis, "XDEL", f"{name}:0", "2-0")
+        async with contextlib.aclosing(source.read(0, position)) as items:
+            assert (await anext(items)).payload == b"3"
 
 
 async def test_trimming_is_reported_to_a_reader_that_started_at_an_id(redis):

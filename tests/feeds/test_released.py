@@ -1,4 +1,4 @@
-"""Workers of 0.2 and of today continue from each other's positions, in every broker."""
+"""Workers of 0.2 to 0.4 and of today continue from each other's positions, in every broker."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 
 import parti
 from tests.feeds.memory import Seen, checkpoints, stored
-from tests.released.programs import RELEASE_0_2, released
+from tests.released.programs import RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, released
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 
@@ -36,15 +36,22 @@ asyncio.run(main(*sys.argv[1:]))
 """
 
 
-async def test_positions_pass_to_a_worker_of_0_2_and_back(broker, sidecar):
+@pytest.mark.parametrize(
+    "release",
+    [RELEASE_0_2, *(pytest.param(x, marks=pytest.mark.long) for x in (RELEASE_0_3, RELEASE_0_4))],
+    ids=["0.2", "0.3", "0.4"],
+)
+async def test_positions_pass_to_a_worker_of_a_release_and_back(broker, sidecar, release):
     name, seen = await broker.stream(), Seen()
     arguments = [sidecar.address, broker.kind, broker.address, name]
-    command = [released(RELEASE_0_2).python, "-I", "-c", RUNS_ONE_RECORD, *arguments]
+    command = [released(release).python, "-I", "-c", RUNS_ONE_RECORD, *arguments]
     async with broker.source(name) as publisher, parti.Client(sidecar.address) as client:
         await publisher.publish("a", "1")
         async with parti.Worker(seen, sidecar.address, sources=[broker.source(name)]):
             await seen.wait(1)
-            await stored(sidecar, lambda one: one.position == seen.messages[0].position)
+            await stored(
+                sidecar, lambda one: one.position + "".join(one.proofs) == seen.messages[0].position
+            )
             (as_after_a_crash,) = await checkpoints(client)
         assert as_after_a_crash.active, "a field that 0.2 does not know"
         await client.kv.put(f"parti/feeds/{name}/1/0", as_after_a_crash.encoded())

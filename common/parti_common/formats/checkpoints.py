@@ -48,6 +48,9 @@ class Checkpoint(msgspec.Struct, frozen=True, omit_defaults=True):
     crashes: int = 0  # recent owners that exited without a final commit
     suspect: str = ""  # the position of a record that runs alone after such a crash
     suspect_runs: int = 0  # runs of that record that started and did not return
+    # So do versions 0.3 and 0.4 with these.
+    proofs: tuple[str, ...] = ()  # the endings of `position` and of each of `ahead`
+    stopped: str = ""  # why nothing is read until a user sets the position
 
     def encoded(self) -> bytes:
         return msgspec.json.encode(self)

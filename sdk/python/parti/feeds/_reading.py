@@ -9,7 +9,7 @@ import time
 from collections import deque
 from collections.abc import Coroutine
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NoReturn
 
 from msgspec.structs import replace
 
@@ -22,6 +22,7 @@ from parti.feeds import _tasks as tasks
 from parti.feeds._commits import Claim, Commits
 from parti.feeds._crashes import CrashGuard, WorkerCrashedError, backoff_s
 from parti.feeds._feed import Feed, FeedMessage
+from parti.feeds._proofs import PositionLostError, proofs_apart, without_proof
 from parti.feeds._retries import FailureLog, describe
 from parti.feeds._source import Gap, Progress, Record, SourceError
 from parti.feeds._start import position_in_database
@@ -108,13 +109,15 @@ class Reading:
         # Records that finished out of order are listed only in the final commit, so that a move
         # repeats nothing. After a crash they run again.
         ahead = [*window.done_ahead(), *sorted(self._done_before)] if window.closed else []
-        return replace(
+        error = self._fields.stopped or self._fields.error
+        checkpoint = replace(
             self._guard.added_to(self._fields),
             position=window.position,
             handled=window.handled if self._feed.positions else "",
             ahead=tuple(ahead[: 2 * limits.WINDOW_RECORDS_MAX]),
-            error=self._fields.error or self._handler_error() or self._stuck_error(),
+            error=error or self._handler_error() or self._stuck_error(),
         )
+        return proofs_apart(self._source, checkpoint)
 
     def _handler_error(self) -> str:
         self._failing = {n: text for n, text in self._failing.items() if self._window.holds(n)}
@@ -154,9 +157,11 @@ class Reading:
 
     async def _keep_reading(self) -> None:
         backoff = Backoff()
-        while not self._window.closed:
+        while not self._window.closed and not self._fields.stopped:
             try:
                 await tasks.in_own_task(self._read(backoff))
+            except PositionLostError as error:
+                self._update(stopped=describe(error))
             except (Exception, asyncio.CancelledError) as error:
                 if isinstance(error, asyncio.CancelledError) and tasks.is_cancelled():
                     raise
@@ -164,6 +169,8 @@ class Reading:
                 await self._failure_log.pause(f"{self._slot} is not read", error, backoff)
             else:
                 await asyncio.sleep(backoff.next_s())
+        if self._fields.stopped:
+            logger.error("feed %s is stopped: %s", self._slot, self._fields.stopped)
 
     async def _read(self, backoff: Backoff) -> None:
         window = self._window
@@ -173,6 +180,8 @@ class Reading:
             async for item in items:
                 if window.closed:
                     return
+                if isinstance(item, Gap) and self._feed.on_gap == "stop":
+                    await self._stop_at(item)
                 message = self._take(item)
                 count += 1
                 if count == 1:
@@ -192,8 +201,7 @@ class Reading:
             raise SourceError(
                 f"a position must be a str of up to {limits.POSITION_CHARS_MAX} characters"
             )
-        if position in self._done_before and not isinstance(item, Gap):
-            self._done_before.remove(position)
+        if self._done_before and not isinstance(item, Gap) and self._take_done(position):
             self._window.add_done(position)
         elif isinstance(item, Record) and self._is_ours(item):
             return self._message_of(item)
@@ -202,6 +210,13 @@ class Reading:
                 self._report(item)
             self._window.pass_over(position)
         return None
+
+    def _take_done(self, position: str) -> bool:
+        """Return whether a former owner has handled this record, and forget that it has."""
+        bare = without_proof(self._source, position)  # as a release up to 0.4 lists it
+        done = self._done_before & {position, bare}
+        self._done_before -= done
+        return bool(done)
 
     def _is_ours(self, record: Record) -> bool:
         """Return whether the record belongs to this partition, of those that read the source's.
@@ -239,9 +254,13 @@ class Reading:
             _record=record,
         )
 
+    async def _stop_at(self, gap: Gap) -> NoReturn:
+        """Stop once the records before the gap are done: a new position would skip them too."""
+        while self._window.undone_count:
+            await self._window.wait_for_room()
+        raise PositionLostError(f"{gap.text}: continue with `parti feeds set-position`")
+
     def _report(self, gap: Gap) -> None:
-        if self._feed.on_gap == "stop":
-            raise SourceError(f"{gap.text}: continue with `parti feeds set-position`")
         logger.error("feed %s: %s", self._slot, gap.text)
         self._update(gaps=self._fields.gaps + 1)
 

@@ -24,6 +24,7 @@ from parti.feeds import _limits as limits
 from parti.feeds import _tasks as tasks
 from parti.feeds._commits import Commits
 from parti.feeds._feed import Feed
+from parti.feeds._proofs import PositionLostError
 from parti.feeds._reading import Reading, Shared
 from parti.feeds._retries import FailureLog, describe
 from parti.feeds._source import Source, SourceError
@@ -196,7 +197,8 @@ class _Follower:
                 async with tasks.guarded_call():
                     first, revision = await first_checkpoint(shared.feed, self._owned, kv)
             except Exception as error:  # noqa: BLE001 - from the store, application or broker
-                await store_error(slot, self._owned, kv, describe(error))
+                stop = isinstance(error, PositionLostError)
+                await store_error(slot, self._owned, kv, describe(error), stop=stop)
                 await shared.failure_log.pause(f"{slot} does not start", error, backoff)
             else:
                 return Reading(shared, self._owned, slot, first, revision)

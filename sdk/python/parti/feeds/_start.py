@@ -17,6 +17,7 @@ from parti._kv.client import Kv
 from parti._serving.owned_partition import OwnedPartition
 from parti.feeds._crashes import inherited
 from parti.feeds._feed import Feed
+from parti.feeds._proofs import PositionLostError, proofs_joined, proven
 from parti.feeds._source import Source, SourceError
 from parti.feeds._tasks import in_own_task
 from parti_common.formats.checkpoints import Checkpoint, Slot, checkpoint_of
@@ -35,14 +36,18 @@ async def first_checkpoint(feed: Feed, owned: OwnedPartition, kv: Kv) -> tuple[C
     stored, revision = await _stored(slots_of(feed, owned), kv)
     if stored is not None:
         _check(stored, source, epoch, leased=owned.may_run())
-        stored = inherited(stored, epoch)
+        stored = proofs_joined(inherited(stored, epoch))
     handled = await position_in_database(feed, owned)
     first = replace(stored or Checkpoint(epoch), epoch=epoch, handled=handled, lag=None, error="")
+    if first.stopped and not first.wanted:
+        return first, revision
+    partition = owned.partition % source.partitions
     if first.wanted or stored is None or not _checkpoint_is_current(stored, feed, handled):
         wanted = first.wanted or (f"after:{handled}" if handled else feed.start)
-        position = await _resolved(source, owned.partition % source.partitions, wanted)
-        first = replace(first, position=position, ahead=(), wanted="")
-    return replace(first, source_partitions=source.partitions), revision
+        position = await _resolved(source, partition, wanted)
+        first = replace(first, position=position, ahead=(), wanted="", stopped="")
+    position = await proven(source, partition, first.position)
+    return replace(first, position=position, source_partitions=source.partitions), revision
 
 
 async def position_in_database(feed: Feed, owned: OwnedPartition) -> str:
@@ -62,11 +67,14 @@ async def position_in_database(feed: Feed, owned: OwnedPartition) -> str:
     return ""
 
 
-async def store_error(slot: Slot, owned: OwnedPartition, kv: Kv, text: str) -> None:
+async def store_error(
+    slot: Slot, owned: OwnedPartition, kv: Kv, text: str, *, stop: bool = False
+) -> None:
     """Store in the checkpoint why its partition does not start, so that it counts as stalled.
 
     A former owner leaves the checkpoint of a later epoch alone. While this owner holds the lease no
     later epoch exists, so a higher stored epoch comes from another cluster and gets the error too.
+    With `stop`, no later owner reads either, until a user sets the position.
     """
     with contextlib.suppress(PartiError):
         entry = await kv.get(slot.key)
@@ -74,7 +82,7 @@ async def store_error(slot: Slot, owned: OwnedPartition, kv: Kv, text: str) -> N
         if stored is None or stored.error == text:
             return
         if stored.epoch <= owned.epoch or owned.may_run():
-            stored = replace(stored, error=text, lag=None)
+            stored = replace(stored, error=text, lag=None, stopped=text if stop else stored.stopped)
             await kv.cas(slot.key, stored.encoded(), expect=0 if entry is None else entry.revision)
 
 
@@ -120,7 +128,7 @@ def _check(stored: Checkpoint, source: Source, epoch: int, *, leased: bool) -> N
         if not leased:
             raise SourceError(f"epoch {epoch} is over: epoch {stored.epoch} has taken the position")
         if not stored.wanted:
-            raise SourceError(
+            raise PositionLostError(
                 f"the stored position has epoch {stored.epoch}, but the partition is at epoch "
                 f"{epoch}, as after a copy from another cluster: confirm a position with "
                 "`parti feeds set-position`"

@@ -9,14 +9,23 @@ from collections.abc import AsyncGenerator, Mapping
 from typing import Any, Final
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
-from aiokafka.errors import KafkaError, OffsetOutOfRangeError
+from aiokafka.admin import AIOKafkaAdminClient
+from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
+from aiokafka.errors import (
+    KafkaError,
+    OffsetOutOfRangeError,
+    TopicAuthorizationFailedError,
+    for_code,
+)
 
 from parti.feeds import SourceError
+from parti.feeds import _limits as limits
 from parti.feeds._tasks import SharedCall, is_cancelled
 
 # Time for a starting Kafka client to finish, because cancelling it then leaks a connection.
 START_GRACE_S: Final = 3.0
 PROBE_MS: Final = 1_000  # how long `_next_offset` waits for a record
+LOOK_BACK_MS: Final = 100  # how long `last_between` waits at a time for offsets without records
 _EMPTY_CONTROL_BATCH: Final = "Control batch did not contain any records"
 
 
@@ -78,7 +87,9 @@ class Clients:
             consumer.pause(where)
             consumer.seek(where, offset)  # drops prefetched records
 
-    async def fetch(self, consumer: Any, where: Any, timeout_ms: int) -> list[Any]:
+    async def fetch(
+        self, consumer: Any, where: Any, timeout_ms: int, count: int | None = None
+    ) -> list[Any]:
         """Return the next records of a partition, stepping over empty control batches.
 
         Compaction can leave a transaction marker without records. On such a batch aiokafka raises
@@ -87,7 +98,7 @@ class Clients:
         """
         start = await consumer.position(where)
         with contextlib.suppress(_EmptyBatchError):
-            return await _getmany(consumer, where, timeout_ms)
+            return await _getmany(consumer, where, timeout_ms, count)
         consumer.seek(where, start)
         records: list[Any] = []
         try:
@@ -97,6 +108,34 @@ class Clients:
             stuck_at = await consumer.position(where)
             consumer.seek(where, await self._next_offset(where, stuck_at + 1))
         return records
+
+    async def last_between(self, where: Any, start: int, end: int) -> list[Any]:
+        """Return the last record with an offset from `start` to `end`, in a list; empty if none."""
+        last: list[Any] = []
+        if start > end:
+            return last
+        async with asyncio.timeout(limits.CALL_S_MAX), self.consumer(where, start) as consumer:
+            while await consumer.position(where) <= end:
+                records = await self.fetch(consumer, where, LOOK_BACK_MS, end + 1 - start)
+                last = [one for one in records if one.offset <= end][-1:] or last
+            return last
+        raise ConnectionError(f"{self._topic} has lost offset {start} while it was read")
+
+    async def is_compacted(self) -> bool | None:
+        """Return whether compaction removes records of the topic; None if this user may not ask."""
+        admin = AIOKafkaAdminClient(**accepted_by(AIOKafkaAdminClient, self._options))
+        try:
+            await admin.start()
+            topic = ConfigResource(ConfigResourceType.TOPIC, self._topic, {"cleanup.policy": None})
+            (reply,) = await admin.describe_configs([topic])
+        finally:
+            await admin.close()
+        ((code, _, _, _, settings),) = reply.resources
+        if code == TopicAuthorizationFailedError.errno:
+            return None
+        if code:
+            raise for_code(code)
+        return "compact" in settings[0][1]
 
     async def _next_offset(self, where: Any, offset: int) -> int:
         """Return an offset from `offset` on, such that no record lies between the two.

@@ -1,15 +1,17 @@
 """The source for a Kafka topic.
 
 Partitions are read with assign and seek, without a consumer group, so a move pauses only one
-partition. A position is `OFFSET@TIMESTAMP`. Reading starts by fetching that record again: if its
-timestamp differs, the topic was recreated.
+partition. Reading starts by fetching the record at the position again: if it is another, the topic
+was recreated or has lost its newest records. aiokafka hides reconnections, so the check is repeated
+after every pause in which that could have happened.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import re
+import math
+import time
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final
@@ -18,17 +20,24 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.errors import KafkaError
 
 from parti._arguments import as_bytes, as_text, checked_key, header_texts
-from parti.feeds import Gap, Progress, Record, Source, SourceError
+from parti.feeds import Gap, Progress, Record, SourceError
 from parti.feeds import _limits as limits
 from parti.feeds._failures import dead_letter_headers
 from parti.feeds._hashes import KeyHash, hash_named
+from parti.feeds._proofs import PositionLostError, ProvingSource
 from parti.feeds._settings import servers_of
 from parti.feeds._source import NotOpenError
 from parti.feeds._tasks import SharedCall
 from parti.kafka._clients import START_GRACE_S, Clients, accepted_by
+from parti.kafka._cursor import Cursor
 
 # After this long without a record, a reader checks that the broker still answers.
 IDLE_MS: Final = 5_000
+# The position is checked again if records come after a longer pause, and now and then without any.
+PAUSE_S_MAX: Final = 1.0
+IDLE_CHECK_S: Final = 60.0
+# How many offsets are searched for the record that proves a position; markers use offsets too.
+LOOK_BACK: Final = (2, 64)
 PUBLISH_S_MAX: Final = 30.0
 _DEFAULTS: Final = {
     "client_id": "parti",
@@ -41,10 +50,9 @@ _DEFAULTS: Final = {
     "enable_idempotence": True,
 }
 _FIXED: Final = {"group_id": None, "enable_auto_commit": False, "auto_offset_reset": "none"}
-_POSITION: Final = re.compile(r"(-1|[0-9]+)(?:@(-?[0-9]+))?")
 
 
-class KafkaTopic(Source):
+class KafkaTopic(ProvingSource):
     """An existing topic, whose partition count equals or divides that of the cluster."""
 
     def __init__(
@@ -107,34 +115,49 @@ class KafkaTopic(Source):
     ) -> AsyncGenerator[Record | Progress | Gap, None]:
         where = TopicPartition(self.name, partition)
         first, end = await self._extent(where)
-        at, timestamp = _parsed(after) if after else (first - 1, None)
-        if at >= end:
-            raise self._recreated(after)
-        if at + 1 < first:
-            text = f"{self.name} has deleted offsets {at + 1} to {first - 1}, which were not read"
-            yield Gap(str(first - 1), text)
+        cursor = Cursor.parsed(after) if after else _before(first)
+        if cursor.offset >= end:
+            raise self._lost(cursor)
+        if (unread := cursor.offset + 1) < first:
+            text = f"{self.name} has deleted offsets {unread} to {first - 1}, which were not read"
+            yield Gap(_before(first).position, text)
             return
         clients = self._clients
-        async with clients.consumer(where, max(at, first)) as consumer:
+        # A reply may have been prefetched since the fetch before the previous one returned.
+        earlier_s, previous_s, checked_s = -math.inf, time.monotonic(), -math.inf
+        async with clients.consumer(where, unread) as consumer:
             while clients is self._opened:
                 records = await clients.fetch(consumer, where, IDLE_MS)
+                now_s = time.monotonic()
+                paused = records and now_s - earlier_s > PAUSE_S_MAX
+                if paused or not records:
+                    first, _ = await self._extent(where)
+                if paused or (not records and now_s - checked_s > IDLE_CHECK_S):
+                    (cursor, doubt), checked_s = await self._checked(where, cursor, first), now_s
+                    if doubt:
+                        yield Gap(cursor.position, doubt)
                 for one in records:
-                    if one.offset > at:
-                        record = _record(one)
-                        at, timestamp, after = one.offset, one.timestamp, record.position
-                        yield record
-                    elif timestamp not in (None, one.timestamp):
-                        raise self._recreated(after)
-                if not records:
+                    if one.offset > cursor.offset:
+                        cursor = Cursor.at(one)
+                        yield _record(cursor.position, one)
+                if records:
+                    earlier_s, previous_s = previous_s, now_s
+                else:
                     # The consumer's position also advances over transaction markers, which are not
                     # records.
-                    reached = await consumer.position(where) - 1
-                    await self._extent(where)
-                    yield Progress(str(reached) if reached > at else after or str(at))
+                    cursor = cursor.moved_to(await consumer.position(where) - 1)
+                    yield Progress(cursor.position)
+
+    async def with_proof(self, partition: int, position: str) -> str:
+        where, cursor = TopicPartition(self.name, partition), Cursor.parsed(position)
+        first, end = await self._extent(where)
+        if cursor.offset >= end:
+            raise self._lost(cursor)
+        return (await self._checked(where, cursor, first))[0].position
 
     async def lag(self, partition: int, after: str) -> int:
         first, end = await self._extent(TopicPartition(self.name, partition))
-        return max(0, end - max(first, _parsed(after or "-1")[0] + 1))
+        return max(0, end - max(first, Cursor.parsed(after or "-1").offset + 1))
 
     async def position_at(self, partition: int, moment: datetime | None) -> str:
         where = TopicPartition(self.name, partition)
@@ -201,10 +224,37 @@ class KafkaTopic(Source):
             )
         return first[where], end[where]
 
-    def _recreated(self, position: str) -> SourceError:
-        return SourceError(
-            f"{self.name} was recreated or truncated, so it does not contain position {position}: "
-            "choose a position with `parti feeds set-position`"
+    async def _checked(self, where: Any, cursor: Cursor, first: int) -> tuple[Cursor, str]:
+        """Return the cursor with a proof that holds now, or raise PositionLostError.
+
+        The text that comes with it says why records may have been skipped all the same.
+        """
+        anchor, clients = cursor.anchor, self._clients
+        starts = [cursor.offset + 1 - count for count in LOOK_BACK] if anchor is None else [anchor]
+        for start in starts:
+            records = await clients.last_between(where, max(start, first), cursor.offset)
+            if cursor.contradicts(records):
+                raise self._lost(cursor)
+            if records:
+                last = Cursor.at(records[-1])
+                return cursor._replace(anchor=last.offset, digest=last.digest), ""
+        doubt = ""
+        if cursor.digest and start >= first:
+            # Either compaction has removed the record, or a transaction's marker has its offset.
+            compacted = await clients.is_compacted()
+            if compacted is None:
+                doubt = (
+                    f"{self.name} no longer has the record at offset {start}, and may have been "
+                    "truncated: grant DescribeConfigs, which shows whether it is compacted"
+                )
+            elif not compacted:
+                raise self._lost(cursor)
+        return cursor._replace(anchor=start if start > first else 0, digest=""), doubt
+
+    def _lost(self, cursor: Cursor) -> PositionLostError:
+        return PositionLostError(
+            f"{self.name} was recreated or truncated, so it does not contain position "
+            f"{cursor.position}: choose a position with `parti feeds set-position`"
         )
 
     async def _store(
@@ -224,16 +274,13 @@ def _encoded(headers: Mapping[str, str]) -> list[tuple[str, bytes]]:
     return [(name, value.encode()) for name, value in headers.items()]
 
 
-def _parsed(position: str) -> tuple[int, int | None]:
-    """Return the offset and, if present, the timestamp in a position."""
-    found = _POSITION.fullmatch(position)
-    if found is None:
-        raise SourceError(f"invalid position {position!r} in a Kafka topic: give an offset")
-    return int(found[1]), None if found[2] is None else int(found[2])
+def _before(first: int) -> Cursor:
+    """Return the position before a partition's first offset, up to which it holds no record."""
+    return Cursor(first - 1, anchor=0)
 
 
-def _record(one: Any) -> Record:
+def _record(position: str, one: Any) -> Record:
     headers = {name: (value or b"").decode(errors="replace") for name, value in one.headers}
     if one.value is None:
         headers["parti-tombstone"] = "true"
-    return Record(f"{one.offset}@{one.timestamp}", one.key or b"", one.value or b"", headers, one)
+    return Record(position, one.key or b"", one.value or b"", headers, one)

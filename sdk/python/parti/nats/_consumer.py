@@ -94,6 +94,7 @@ class Pulls:
     def __init__(self, client: Client, subject: str, after: int, config: Mapping[str, Any]) -> None:
         self.inbox = client.new_inbox()
         self.sequence = after  # the stream sequence up to which nothing is missing
+        self.stored_ns = ""  # when the server stored the last delivered record, in digits
         self.records_left = 0  # records that the current pull request may still deliver
         self.at_end = False  # the server's last message reported no pending records
         self._client = client
@@ -118,6 +119,10 @@ class Pulls:
     @property
     def caught_up(self) -> bool:
         return self.at_end and self.records_left > 0 and not self._arrived
+
+    @property
+    def is_connected(self) -> bool:
+        return bool(self._client.is_connected)
 
     async def pull(self) -> None:
         self.records_left = self._batch
@@ -146,7 +151,7 @@ class Pulls:
     def count(self, message: Msg) -> bool:
         """Account for a message from `take`, and return whether it is a record or only a status.
 
-        Raise SpentError if a delivery is missing or out of order.
+        Raise ConsumerLostError if a delivery is missing or out of order.
         """
         if not message.reply:
             self._status(message.headers or {})
@@ -159,7 +164,7 @@ class Pulls:
         self._delivered += 1
         if int(tokens[at + 1]) != self._delivered or sequence <= self.sequence:
             raise ConsumerLostError
-        self.sequence = sequence
+        self.sequence, self.stored_ns = sequence, tokens[at + 2]
         self.records_left -= 1
         self._answered = True
         self.at_end = tokens[at + 3] == "0"

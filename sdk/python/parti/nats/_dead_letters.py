@@ -15,6 +15,7 @@ from typing import Final
 
 from parti.feeds import Record
 from parti.feeds._failures import DEAD_LETTER_HEADERS, dead_letter_headers
+from parti.nats._positions import nanoseconds, stored_ns_of
 from parti.nats._server import ApiError, Server
 from parti.nats._subjects import token_of
 
@@ -60,6 +61,9 @@ async def _stored_block(record: Record, server: Server) -> bytes:
     try:
         reply = await server.call("STREAM.MSG.GET", {"seq": record.original})
     except ApiError:
+        return b""
+    # After the server has lost records, the sequence may belong to another one.
+    if stored_ns_of(record.position) != nanoseconds(reply["message"]["time"]):
         return b""
     return base64.b64decode(reply["message"].get("hdrs", ""))
 

@@ -1,7 +1,9 @@
 """Positions in a JetStream stream, and the detection of deleted records. No I/O.
 
-A position is `SEQUENCE@CREATED`, with the stream's creation time in milliseconds. A recreated
-stream counts from 1 again, so a sequence alone could skip records or wait silently past the end.
+A position is `SEQUENCE@CREATED~STORED`. CREATED is the stream's creation time in milliseconds: a
+recreated stream counts from 1 again. No record up to the sequence was stored later than STORED, in
+nanoseconds: a server that has lost its newest records gives their sequences to later ones.
+Positions from users and from releases up to 0.4 end earlier.
 """
 
 from __future__ import annotations
@@ -10,15 +12,17 @@ import logging
 import re
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any, Final
 
 from parti.feeds import SourceError
+from parti.feeds._proofs import PositionLostError
 
 logger = logging.getLogger("parti.feeds")
 
 CREATION_TIMES_MAX: Final = 16  # most creation times remembered for one stream that was recreated
-_POSITION: Final = re.compile(r"([0-9]+)(?:@([0-9]+))?")
+_POSITION: Final = re.compile(r"([0-9]+)(?:@([0-9]+))?(?:~([0-9]+))?")
+_NS: Final = 1_000_000_000
 
 
 class Positions:
@@ -45,11 +49,17 @@ class Positions:
         if found is None:
             raise SourceError(f"invalid position {position!r} in a NATS stream: give a sequence")
         if int(found[1]) > info["state"]["last_seq"] or not self._same_stream(found[2], info):
-            raise SourceError(
-                f"stream {self._stream} was recreated or truncated, so it does not contain "
-                f"position {position}: choose one with `parti feeds set-position`"
-            )
+            # Without a leader, a replica answers, which may be behind.
+            if "cluster" in info and not info["cluster"].get("leader"):
+                raise ConnectionError(f"stream {self._stream} has no leader")
+            raise self.lost(position)
         return int(found[1])
+
+    def lost(self, position: str) -> PositionLostError:
+        return PositionLostError(
+            f"stream {self._stream} was recreated or truncated, so it does not contain "
+            f"position {position}: choose one with `parti feeds set-position`"
+        )
 
     def _same_stream(self, created: str | None, info: Mapping[str, Any]) -> bool:
         """Return whether `info` describes the stream that had the creation time `created`.
@@ -75,6 +85,29 @@ class Positions:
 def deleted_between(deleted: Sequence[int], after: int, until: int) -> Sequence[int]:
     """Return the sequences of the sorted `deleted` that are above `after` and up to `until`."""
     return deleted[bisect_right(deleted, after) : bisect_right(deleted, until)]
+
+
+def stored_ns_of(position: str) -> int | None:
+    """Return the proof of a valid position, if it has one."""
+    _, separator, stored = position.partition("~")
+    return int(stored) if separator else None
+
+
+def last_stored_ns(state: Mapping[str, Any]) -> int:
+    """Return when a stream stored its last record; 0 if it has none."""
+    return max(0, nanoseconds(state["last_ts"]))
+
+
+def nanoseconds(timestamp: str) -> int:
+    """Parse a time of the server's API."""
+    whole = datetime.fromisoformat(timestamp).replace(microsecond=0)
+    fraction = re.search(r"\.([0-9]+)", timestamp)
+    return int(whole.timestamp()) * _NS + (int(fraction[1].ljust(9, "0")) if fraction else 0)
+
+
+def time_text(unix_ns: int) -> str:
+    """Return a time as the server's API takes it; `datetime` has no nanoseconds."""
+    return f"{datetime.fromtimestamp(unix_ns // _NS, UTC):%Y-%m-%dT%H:%M:%S}.{unix_ns % _NS:09}Z"
 
 
 def _milliseconds(timestamp: str) -> int:

@@ -12,14 +12,21 @@ from nats import errors
 from nats.aio.msg import Msg
 
 from parti._arguments import as_bytes, as_text, checked_key, header_texts
-from parti.feeds import Gap, Progress, Record, Source, SourceError
+from parti.feeds import Gap, Progress, Record, SourceError
 from parti.feeds._hashes import KeyHash
+from parti.feeds._proofs import ProvingSource
 from parti.feeds._source import NotOpenError
 from parti.feeds._tasks import SharedCall
 from parti.nats._consumer import ConsumerLostError, Consumers, Pulls
 from parti.nats._dead_letters import SUBJECT_HEADER, headers_for
 from parti.nats._layout import Layout, hash_in_subjects, stored_layout
-from parti.nats._positions import Positions, deleted_between
+from parti.nats._positions import (
+    Positions,
+    deleted_between,
+    last_stored_ns,
+    stored_ns_of,
+    time_text,
+)
 from parti.nats._server import ApiError, Server
 from parti.nats._subjects import KEY, is_token, token_of
 
@@ -28,7 +35,7 @@ CONSUMERS_BY_DEFAULT: Final = 1_000
 DELETED_LISTED_MAX: Final = 100_000  # above this, the list of deleted sequences is not fetched
 
 
-class NatsStream(Source):
+class NatsStream(ProvingSource):
     """A stream created by `parti nats prepare`, or one whose subjects contain the partition."""
 
     def __init__(
@@ -111,35 +118,53 @@ class NatsStream(Source):
     ) -> AsyncGenerator[Record | Progress | Gap, None]:
         info = await self._server.info()
         created, start = self._positions.observe(info), self._positions.sequence_of(after, info)
-        template, may_be_trimmed = self._layout.template, bool(after)
+        await self._check_proof(partition, after, start, info["state"])
+        template, may_be_trimmed, state = self._layout.template, bool(after), info["state"]
         deleted: Sequence[int] = ()
+
+        async def without_record(sequence: int) -> str:
+            nonlocal state
+            if state["last_seq"] < sequence:
+                state = await self._state(pulls, created)
+            stored_ns = max(last_stored_ns(state), int(pulls.stored_ns or 0))
+            return f"{sequence}@{created}~{stored_ns}"
+
         async with self._pulling(partition, start) as pulls:
             while True:
                 if not pulls.records_left:
-                    state = await self._pull(pulls, created)
+                    # A consumer silently skips records that were deleted while no pull was waiting.
+                    # Only the stream's state after the pull reveals them.
+                    await pulls.pull()
+                    state = await self._state(pulls, created)
                     # Report trimmed records but keep the consumer: in a full stream, a new one
                     # would again start after records have been trimmed.
                     if may_be_trimmed and (trimmed := state["first_seq"] - 1) > pulls.sequence:
                         text = self._gap_text(pulls.sequence + 1, trimmed)
-                        yield Gap(f"{pulls.sequence}@{created}", text)
+                        yield Gap(await without_record(pulls.sequence), text)
                     may_be_trimmed, deleted = True, await self._deleted_in(state)
                 for message in await pulls.take():
                     before, is_record = pulls.sequence, pulls.count(message)
                     skipped_until = pulls.sequence - is_record
                     if deleted and (holes := deleted_between(deleted, before, skipped_until)):
                         deleted = ()  # Report deleted records only once for each pull request.
-                        yield Gap(f"{holes[-1]}@{created}", self._gap_text(holes[0], holes[-1]))
-                    position = f"{pulls.sequence}@{created}"
+                        text = self._gap_text(holes[0], holes[-1])
+                        yield Gap(await without_record(holes[-1]), text)
                     if is_record and not _is_marker(message):
                         # For a record with headers, keep its sequence, by which a dead letter
                         # fetches the raw headers.
                         original = pulls.sequence if message.headers else None
                         headers = message.headers or {}
                         headers[SUBJECT_HEADER] = subject = message.subject
+                        position = f"{pulls.sequence}@{created}~{pulls.stored_ns}"
                         key = template.key_in(subject)
                         yield Record(position, key, message.data, headers, original)
                     else:
-                        yield Progress(position)
+                        yield Progress(await without_record(pulls.sequence))
+
+    async def with_proof(self, partition: int, position: str) -> str:  # noqa: ARG002
+        info = await self._server.info()
+        sequence = self._positions.sequence_of(position, info)
+        return f"{sequence}@{self._positions.observe(info)}~{last_stored_ns(info['state'])}"
 
     async def lag(self, partition: int, after: str) -> int:
         for pulls in self._readers.get(partition, ()):
@@ -199,15 +224,32 @@ class NatsStream(Source):
             finally:
                 readers.discard(pulls)
 
-    async def _pull(self, pulls: Pulls, created: str) -> Mapping[str, Any]:
-        """Request more records, and return the stream's state after the request.
+    async def _check_proof(
+        self, partition: int, position: str, sequence: int, state: Mapping[str, Any]
+    ) -> None:
+        """Raise PositionLostError if a record up to the position is newer than the position.
 
-        A consumer silently skips records that were deleted while no pull was waiting. Only the
-        state reveals them.
+        This asks consumers, because fetching a record by its sequence needs another permission.
         """
-        await pulls.pull()
+        stored_ns = stored_ns_of(position)
+        if stored_ns is None or last_stored_ns(state) <= stored_ns or state["first_seq"] > sequence:
+            return
+        subject = self._layout.template.filter(partition)
+        async with self._consumers.created(subject, time_text(stored_ns + 1)) as newer:
+            if newer["delivered"]["stream_seq"] >= sequence:
+                return
+        # An earlier record is also newer if the server's clock was set back.
+        async with self._consumers.pulling(subject, sequence - 1) as pulls:
+            await pulls.pull()
+            pulls.count((await pulls.take())[0])
+        if (pulls.sequence, pulls.stored_ns) != (sequence, str(stored_ns)):
+            raise self._positions.lost(position)
+
+    async def _state(self, pulls: Pulls, created: str) -> Mapping[str, Any]:
+        """Return the state of the stream that a consumer reads, or raise ConsumerLostError."""
         info = await self._server.info()
-        if self._positions.observe(info) != created:
+        # Over a new connection, the reply may come from a server that has lost records meanwhile.
+        if self._positions.observe(info) != created or not pulls.is_connected:
             raise ConsumerLostError
         self._layout.check(info["config"])
         state: Mapping[str, Any] = info["state"]

@@ -1,8 +1,9 @@
 """Positions in a Redis stream, and the detection of deleted entries. No I/O.
 
-A position is `ID/NUMBER`. Ids do not show how many entries lie between them, so entries are also
-counted. Redis 7 counts all entries ever added, and the difference gives the lag and reveals trimmed
-entries. The number is missing while it is unknown, as after a start at a time.
+A position is `ID/NUMBER/~DIGEST`. Ids do not show how many entries lie between them, so entries are
+also counted. Redis 7 counts all entries ever added, and the difference gives the lag and reveals
+trimmed entries. The number is missing while it is unknown, as after a start at a time. The digest
+is that of the last entry up to the id; positions from users and from releases up to 0.4 have none.
 """
 
 from __future__ import annotations
@@ -11,10 +12,16 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
+import xxhash
+
 from parti.feeds import Gap, Record, SourceError
+from parti.feeds._proofs import PositionLostError
 
 BEGINNING: Final = "0-0"
-_POSITION: Final = re.compile(r"([0-9]+-[0-9]+)(?:/([0-9]+))?")
+PROOF_SEPARATOR: Final = "/~"  # with a slash, so that the id always ends at the first one
+_POSITION: Final = re.compile(r"([0-9]+-[0-9]+)(?:/([0-9]+))?(?:/~([0-9a-f]+))?")
+_NO_ENTRY: Final = "0"  # the digest if no entry lies at or before the id
+_TIMES_MS: Final = range(10**12, 10**13)  # the first part of the ids that Redis generates
 
 
 class Extent(NamedTuple):
@@ -40,11 +47,12 @@ class Cursor:
         self.entry_id = found[1]
         self._number = None if found[2] is None else int(found[2])
         self._stream = stream
-        self._has_read = False
+        self._digest = found[3] or ""
 
     @property
     def position(self) -> str:
-        return self.entry_id if self._number is None else f"{self.entry_id}/{self._number}"
+        number = "" if self._number is None else f"/{self._number}"
+        return f"{self.entry_id}{number}{PROOF_SEPARATOR}{self._digest}"
 
     def lag(self, extent: Extent) -> int | None:
         """Return the number of entries after the position, or None if it is unknown."""
@@ -54,15 +62,22 @@ class Cursor:
             return extent.added - extent.deleted
         return None if self._number is None else max(0, extent.added - self._number)
 
-    def advance(self, entries: list[Any], extent: Extent) -> Iterator[Record | Gap]:
-        """Yield the records and gaps in a reply to XREAD. `extent` was read right after it."""
-        self._check_end(extent)
+    def advance(
+        self, entries: list[Any], behind: list[Any], extent: Extent
+    ) -> Iterator[Record | Gap]:
+        """Yield the records and gaps in a reply to XREAD.
+
+        `behind` holds the last entry up to the position, if there is one. It was read after the
+        entries, and `extent` after it.
+        """
+        text = self._replaced(behind, extent)
         trimmed_since = entries and extent.begins_after(entries[0][0].decode())
         if extent.begins_after(self.entry_id) and not trimmed_since:
-            text = self._trimmed(extent)
+            text = text or self._trimmed(extent)
             self._number = extent.deleted
-            if text:
-                yield Gap(self.position, text)
+        self._digest = _digest_of(*behind[0]) if behind else _NO_ENTRY
+        if text:
+            yield Gap(self.position, text)
         hole = extent.max_deleted_id
         hole_ahead = not extent.begins_after(hole) and ordered(hole) > ordered(self.entry_id)
         for raw_id, fields in entries:
@@ -71,7 +86,7 @@ class Cursor:
                 self.entry_id = hole
                 text = f"{self._stream} has deleted unread entries, the last at position {hole}"
                 yield Gap(self.position, text)
-            self.entry_id, self._has_read = entry_id, True
+            self.entry_id, self._digest = entry_id, _digest_of(raw_id, fields)
             if entry_id == extent.last_id:
                 self._number = extent.added
             elif self._number is not None:
@@ -82,27 +97,46 @@ class Cursor:
         """Describe the unread entries that are missing before the first one; empty if none are."""
         if self._number is None:
             text = f"{self._stream} was trimmed past {self.entry_id}: unread records may be lost"
-            return text if self._has_read else ""
+            return "" if self._digest in ("", _NO_ENTRY) else text
         count = extent.deleted - self._number
         if count < 0:
             return f"{self._stream} was deleted, including any unread records"
         return f"{self._stream} has lost {count} records that were not read" if count else ""
 
-    def _check_end(self, extent: Extent) -> None:
-        """Raise SourceError if the stream ends before the position.
+    def _replaced(self, behind: list[Any], extent: Extent) -> str:
+        """Describe how the stream has lost the position; empty if it has not.
 
-        Automatic ids are times, so they keep rising in a recreated stream. Explicit ids may not.
+        Automatic ids are times, so they keep rising after a fail-over, and reading continues. Ids
+        that producers choose may be used again, so raise PositionLostError for those.
         """
-        if extent.added and ordered(extent.last_id) < ordered(self.entry_id):
-            raise SourceError(
-                f"{self._stream} ends at {extent.last_id}, before position {self.entry_id}: choose "
-                "a position with `parti feeds set-position`"
-            )
+        if not self._digest:
+            if extent.added and ordered(extent.last_id) < ordered(self.entry_id):
+                raise self._lost(f"ends at {extent.last_id}, before position {self.entry_id}")
+            return ""
+        if not behind or _digest_of(*behind[0]) == self._digest:
+            return ""
+        found, at = ordered(behind[0][0].decode()), ordered(self.entry_id)
+        if found < min(at, ordered(extent.max_deleted_id)):  # XDEL has removed the entry
+            return ""
+        text = f"was recreated or truncated, so it does not contain position {self.entry_id}"
+        if at[0] not in _TIMES_MS:
+            raise self._lost(text)
+        self._number = extent.added if ordered(extent.last_id) <= at else None
+        return f"{self._stream} {text}; any new entries with lower ids are not read"
+
+    def _lost(self, text: str) -> PositionLostError:
+        return PositionLostError(
+            f"{self._stream} {text}: choose a position with `parti feeds set-position`"
+        )
 
 
 def ordered(entry_id: str) -> tuple[int, ...]:
     """Return the sort key of an entry id."""
     return tuple(map(int, entry_id.split("-")))
+
+
+def _digest_of(raw_id: bytes, fields: list[bytes]) -> str:
+    return xxhash.xxh3_64_hexdigest(b"\0".join((raw_id, *fields)))
 
 
 def _record(position: str, fields: list[bytes]) -> Record:

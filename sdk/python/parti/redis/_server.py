@@ -87,25 +87,27 @@ class Server:
             await self._abandon(client)
             raise
 
-    async def fetch(self, stream: str, after: str, count: int) -> tuple[list[Any], Any]:
-        """Return up to `count` entries after an id, and the reply to a subsequent XINFO STREAM."""
+    async def fetch(self, stream: str, after: str, count: int) -> tuple[list[Any], list[Any], Any]:
+        """Return up to `count` entries after an id, and what `look_back` returns after that."""
 
-        async def read(client: Any) -> tuple[Any, Any]:
+        async def read(client: Any) -> tuple[Any, Any, Any]:
             # Avoid a pipeline on Redis Cluster, because pipelines do not refresh the slot map.
             if isinstance(client, RedisCluster):
                 found = await client.xread({stream: after}, count, self._block_ms)
-                return found, await stream_info(client, stream)
+                return found, *await look_back(client, stream, after)
             pipeline = client.pipeline(transaction=False)
-            pipeline.xread({stream: after}, count, self._block_ms).xinfo_stream(stream)
-            found, info = await pipeline.execute(raise_on_error=False)
-            if isinstance(found, Exception):
-                raise found
-            return found, info
+            pipeline.xread({stream: after}, count, self._block_ms)
+            pipeline.xrevrange(stream, after, count=1).xinfo_stream(stream)
+            found, behind, info = await pipeline.execute(raise_on_error=False)
+            for reply in (found, behind):
+                if isinstance(reply, Exception):
+                    raise reply
+            return found, behind, info
 
-        found, info = await self.call(read)
+        found, behind, info = await self.call(read)
         if not found:
             await self._check_role()
-        return (found[0][1] if found else []), info
+        return (found[0][1] if found else []), behind, info
 
     async def reconnect(self) -> None:
         """Replace the client and all its connections."""
@@ -137,7 +139,7 @@ class Server:
             except (TypeError, ValueError) as error:
                 raise SourceError(f"the URL or an option of Redis is wrong: {error}") from None
             # Keep these replies unparsed, because redis-py's parsers drop repeated fields.
-            for command in ("XREAD", "XINFO STREAM"):
+            for command in ("XREAD", "XREVRANGE", "XINFO STREAM"):
                 client.set_response_callback(command, lambda reply, **_: reply)
             previous, self._resources, self.client = self._resources, resources.pop_all(), client
         await previous.aclose()
@@ -182,6 +184,11 @@ class Server:
         for one in sentinel.sentinels:
             resources.push_async_callback(one.aclose)
         return sentinel.master_for(self._service, **settings)
+
+
+async def look_back(client: Any, stream: str, entry_id: str) -> tuple[list[Any], Any]:
+    """Return the last entry up to an id, in a list that may be empty, and `stream_info`."""
+    return await client.xrevrange(stream, entry_id, count=1), await stream_info(client, stream)
 
 
 async def stream_info(client: Any, stream: str) -> Any:

@@ -12,21 +12,24 @@ from itertools import chain
 from typing import Any, Final
 
 from parti._arguments import as_bytes, as_text, bounded, checked_key
-from parti.feeds import Gap, Progress, Record, Source, SourceError
+from parti.feeds import Gap, Progress, Record, SourceError
 from parti.feeds import _limits as limits
 from parti.feeds._failures import dead_letter_headers
 from parti.feeds._hashes import KeyHash, hash_named
+from parti.feeds._proofs import ProvingSource
 from parti.feeds._source import NotOpenError
-from parti.redis._cursor import Cursor, Extent, ordered
-from parti.redis._server import Server, as_dict, stream_info
+from parti.redis._cursor import PROOF_SEPARATOR, Cursor, Extent, ordered
+from parti.redis._server import Server, as_dict, look_back, stream_info
 
 PARTITIONS_MAX: Final = 65_536
 FIRST_FETCH_RECORDS: Final = 4  # XREAD has no byte limit, so a small fetch measures sizes first
 _SEQUENCE_MAX: Final = 2**64 - 1
 
 
-class RedisStreams(Source):
+class RedisStreams(ProvingSource):
     """One Redis stream for each partition, read without a consumer group."""
+
+    proof_separator = PROOF_SEPARATOR
 
     def __init__(
         self,
@@ -94,13 +97,13 @@ class RedisStreams(Source):
         stream, count = self._stream(partition), FIRST_FETCH_RECORDS
         cursor = Cursor(stream, after)
         while True:
-            entries, info = await self._opened.fetch(stream, cursor.entry_id, count)
+            entries, behind, info = await self._opened.fetch(stream, cursor.entry_id, count)
             if entries and ordered(entries[0][0].decode()) <= ordered(cursor.entry_id):
                 # Reconnect, because Redis replies carry no request id: a connection whose replies
                 # no longer match its requests would never recover.
                 await self._opened.reconnect()
                 raise ConnectionError(f"Redis returned entries of {stream} that were already read")
-            for item in cursor.advance(entries, _extent_of(info)):
+            for item in cursor.advance(entries, behind, _extent_of(info)):
                 yield item
             if entries:
                 largest_bytes = max(sum(map(len, fields)) for _, fields in entries) or 1
@@ -108,6 +111,15 @@ class RedisStreams(Source):
                 count = max(1, min(fitting, 4 * count, limits.FETCH_RECORDS_MAX))
             else:
                 yield Progress(cursor.position)
+
+    async def with_proof(self, partition: int, position: str) -> str:
+        stream = self._stream(partition)
+        cursor = Cursor(stream, position)
+        behind, info = await self._opened.call(
+            lambda redis: look_back(redis, stream, cursor.entry_id)
+        )
+        gaps = list(cursor.advance([], behind, _extent_of(info)))
+        return position if gaps else cursor.position  # the reader reports them
 
     async def lag(self, partition: int, after: str) -> int | None:
         return Cursor(self._stream(partition), after).lag(await self._extent(partition))

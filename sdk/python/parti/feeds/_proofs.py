@@ -1,0 +1,65 @@
+"""Positions that prove which record they name.
+
+A broker that has lost its newest records gives their numbers to new ones, so a number alone would
+skip those. The built-in sources therefore end each position with a proof, which they check against
+the broker. A checkpoint keeps the proofs in a field of their own, so that workers of 0.2 to 0.4 can
+still read its positions.
+"""
+
+from __future__ import annotations
+
+import abc
+
+from msgspec.structs import replace
+
+from parti.feeds._source import Source, SourceError
+from parti_common.formats.checkpoints import Checkpoint
+
+
+class PositionLostError(SourceError):
+    """Reading on could skip records. The partition stays stopped until a user sets its position."""
+
+
+class ProvingSource(Source):
+    """A source whose positions end in a proof."""
+
+    proof_separator = "~"
+
+    @abc.abstractmethod
+    async def with_proof(self, partition: int, position: str) -> str:
+        """Add the proof to a position that has none. May raise SourceError if it is not valid."""
+
+
+def without_proof(source: Source, position: str) -> str:
+    if not isinstance(source, ProvingSource):
+        return position
+    return position.partition(source.proof_separator)[0]
+
+
+async def proven(source: Source, partition: int, position: str) -> str:
+    """Return a position with its proof, which one from a user or an older release lacks."""
+    if not isinstance(source, ProvingSource) or not position or source.proof_separator in position:
+        return position
+    try:
+        return await source.with_proof(partition, position)
+    except SourceError:
+        return position  # the reader gets the same error, and stores it with this position
+
+
+def proofs_apart(source: Source, checkpoint: Checkpoint) -> Checkpoint:
+    """Return a checkpoint as it is stored, with the proofs moved out of its positions."""
+    whole = (checkpoint.position, *checkpoint.ahead)
+    bare = tuple(without_proof(source, one) for one in whole)
+    if bare == whole:
+        return checkpoint
+    proofs = tuple(one[len(begin) :] for one, begin in zip(whole, bare, strict=True))
+    return replace(checkpoint, position=bare[0], ahead=bare[1:], proofs=proofs)
+
+
+def proofs_joined(stored: Checkpoint) -> Checkpoint:
+    """Reverse `proofs_apart`."""
+    bare = (stored.position, *stored.ahead)
+    if len(stored.proofs) != len(bare):
+        return replace(stored, proofs=())
+    whole = tuple(map(str.__add__, bare, stored.proofs))
+    return replace(stored, position=whole[0], ahead=whole[1:], proofs=())
