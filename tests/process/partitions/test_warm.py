@@ -67,6 +67,8 @@ async def test_the_target_prepares_while_the_old_owner_serves(tmp_path: Path) ->
         parti.Client(harness.cluster.addresses("m1").app) as client,
     ):
         partition = (await harness.owned("m1", "m1"))[0]
+        # A partition that its worker has not started yet is handed over without preparing.
+        await client.send(partition=partition, payload=b"")
         await harness.move(partition, "m2", "m1")
         await harness.wait_owner(partition, "m2", "m1")
         assert (await client.send(partition=partition, payload=b"")).payload == b"ahead"
