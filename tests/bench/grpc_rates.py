@@ -74,9 +74,13 @@ def entry(folder: Path, rounds: int, seconds: float, *, tls: bool) -> None:
     """Print the rates of a grpc-go client with 64 messages in flight."""
     load = str(program("http-load"))
 
-    with pair(folder, tls=tls) as cluster, go_echo(load) as echo:
+    with (
+        pair(folder / "builtin", tls=tls) as cluster,
+        pair(folder / "grpcio", ["--app-server", "grpcio"], tls=tls) as other,
+        go_echo(load) as echo,
+    ):
 
-        def run(mode: str, address: str) -> tuple[float, float]:
+        def run(mode: str, address: str, cluster: Pair = cluster) -> tuple[float, float]:
             command, before_s = [load, mode, address, "64", str(seconds)], cluster.cpu_s()
             rate = float(subprocess.check_output(command, timeout=seconds + 60))
             # The generator warms up for a tenth of the time.
@@ -86,6 +90,7 @@ def entry(folder: Path, rounds: int, seconds: float, *, tls: bool) -> None:
             "Go echo, with deadlines": partial(run, "deadline", echo),
             "POST /v1/send": partial(run, "http", cluster.entry.http),
             "Send, with deadlines": partial(run, "deadline", cluster.entry.app),
+            "Send, with --app-server grpcio": partial(run, "deadline", other.entry.app, other),
             "SendStream, one message per frame": partial(run, "stream", cluster.entry.app),
         }
         found = alternate(ways, rounds)
