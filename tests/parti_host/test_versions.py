@@ -117,6 +117,22 @@ async def test_arguments_that_json_cannot_carry_are_refused(box):
         await box.entity(Log, "a").add_later("x", math.inf)
 
 
+@dataclass
+class Note:
+    text: str
+
+
+class Mixed(parti.Entity, name="Log"):
+    """Describes the application's kind to a caller in Python."""
+
+    async def add(self, line: Note | Photo) -> int: ...
+
+
+async def test_an_argument_may_be_annotated_as_a_union_of_records(box, app):
+    assert await box.client.entity(Mixed, "a").add(Note("x")) == 1
+    assert app.seen[-1]["args"] == [{"text": "x"}]
+
+
 async def test_periods_and_cron_schedules_report_missed_ticks(box, app):
     hourly = {"name": "cron", "method": "add", "cron": "0 * * * *", "timezone": "UTC"}
     reminders = [{"method": "add", "args": ["tick"], "every_ms": 3_600_000}, hourly]

@@ -282,8 +282,8 @@ def _plan(
     cron: Cron | None = None,
 ) -> Plan:
     name = "|".join((method.name, *(cron or ())))
-    by_position, by_name, exact = method.write(args, kwargs)
-    planned = Plan(name, at_ms, by_position, by_name, every_ms, exact=exact)
+    by_position, by_name, exact, members = method.write(args, kwargs)
+    planned = Plan(name, at_ms, by_position, by_name, every_ms, exact=exact, members=members)
     # Validate the arguments now: when the scheduled call runs, no caller can receive an error.
     method.read(planned, msgpack=True)
     return planned

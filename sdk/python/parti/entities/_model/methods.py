@@ -16,17 +16,15 @@ from parti.entities._model.json_forms import checked_json
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms
 from parti.entities._model.values.compare import SCALARS
 from parti.entities._model.values.plain import pack, to_packable
-from parti.entities._model.wire import Call, ExactForms, Plan, is_msgpack
+from parti.entities._model.wire import Call, ExactForms, Plan, Tables, is_msgpack
 
 F = TypeVar("F", bound=Callable[..., Awaitable[object] | AsyncIterator[object]])
 G = TypeVar("G", bound=Callable[..., AsyncIterator[object]])
 OnCancel = Callable[..., Awaitable[object]]
 Arguments = tuple[list[Any], dict[str, Any]]
-Encoded = tuple[list[Raw], dict[str, Raw], ExactForms]
+Encoded = tuple[list[Raw], dict[str, Raw], ExactForms, Tables]
 
 _pack_sorted: Final = msgspec.msgpack.Encoder(enc_hook=to_packable, order="sorted").encode
-# Follows an argument's name in `Call.exact`, for the table of its unions. Older workers ignore it.
-_MEMBERS_SUFFIX: Final = "|members"
 _SHARED: Final = "_parti_shared"
 _RESUMABLE: Final = "_parti_resumable"  # its value is the function `on_cancel`, or None
 
@@ -147,9 +145,10 @@ class Method:
     def write(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Encoded:
         """Encode arguments; raise TypeError if they do not fit the signature or cannot be sent."""
         self._bind(args, kwargs)
-        exact: ExactForms = {}
         if not kwargs and SCALARS.issuperset(map(type, args)):
-            return [*map(Raw, map(pack, args))], {}, exact
+            return [*map(Raw, map(pack, args))], {}, {}, {}
+        exact: ExactForms = {}
+        members: Tables = {}
 
         def encode(name: int | str, value: object) -> Raw:
             codec = self._codec(name)
@@ -157,18 +156,18 @@ class Method:
             if form:
                 exact[str(name)] = form
             if codec.unions.table:
-                exact[f"{name}{_MEMBERS_SUFFIX}"] = codec.unions.table
+                members[str(name)] = codec.unions.table
             return Raw(data)
 
         named = {name: encode(name, value) for name, value in kwargs.items()}
-        return [encode(at, value) for at, value in enumerate(args)], named, exact
+        return [encode(at, value) for at, value in enumerate(args)], named, exact, members
 
     def read(self, call: Call | Plan, *, msgpack: bool) -> Arguments:
         """Decode the arguments of a call; raise TypeError if they do not fit the annotations."""
         self._bind(call.args, call.kwargs)
         if not (call.args or call.kwargs):
             return [], {}
-        is_simple = not (call.kwargs or call.exact or self._takes_records)
+        is_simple = not (call.kwargs or call.exact or call.members or self._takes_records)
         if msgpack and is_simple and len(call.args) <= len(self._by_position):
             try:
                 return [x.unpack(y) for x, y in zip(self._by_position, call.args, strict=False)], {}
@@ -252,5 +251,4 @@ class Method:
 
 
 def _forms(call: Call | Plan, name: int | str, data: Raw) -> Forms:
-    more = call.exact
-    return Forms(bytes(data), more.get(str(name), b""), more.get(f"{name}{_MEMBERS_SUFFIX}", b""))
+    return Forms(bytes(data), call.exact.get(str(name), b""), call.members.get(str(name), b""))

@@ -131,8 +131,10 @@ class Proxy:
         return chunks
 
     async def _new_call(self, method: Method, args: Any, kwargs: Any) -> Call:
-        by_position, by_name, exact = method.write(args, kwargs)
-        call = Call(method.title, by_position, by_name, exact=exact, stream=method.streams)
+        by_position, by_name, exact, members = method.write(args, kwargs)
+        call = Call(
+            method.title, by_position, by_name, exact=exact, members=members, stream=method.streams
+        )
         outer = activity.current()
         if isinstance(outer, activity.Turn):
             await _until_turn_ends(outer, call)

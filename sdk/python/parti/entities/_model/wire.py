@@ -18,6 +18,8 @@ from parti.entities._model.values.plain import to_json as to_json  # noqa: PLC04
 
 # Type-preserving encodings of the arguments that need one, by argument position or name.
 ExactForms = dict[str, bytes]
+# The tables of the arguments' unions, in the same way. Hosts and older workers ignore them.
+Tables = dict[str, bytes]
 # Precedes the method of a plan whose arguments are JSON. A worker of 0.2 finds no method of that
 # name, so it keeps the plan for a later owner.
 JSON_PLAN: Final = "json."
@@ -40,6 +42,7 @@ class Call(msgspec.Struct, omit_defaults=True):
     exact: ExactForms = {}
     inspect: str | None = None  # what to read about the kind `call`, instead of running a method
     stream: bool = False  # the caller reads the chunks of a generator one by one
+    members: Tables = {}
 
     @property
     def chosen_id(self) -> str:
@@ -64,6 +67,7 @@ class Plan(msgspec.Struct, omit_defaults=True):
     nonce: int = 0  # random, so that two reminders for the same time have different turn ids
     headers: dict[str, str] = {}  # the trace headers of the turn that sent a tell
     error: str = ""  # why the last attempt failed
+    members: Tables = {}  # as does 0.4 with this one
 
     @property
     def name(self) -> str:
