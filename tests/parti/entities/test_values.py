@@ -199,6 +199,23 @@ def test_upgrade_keeps_secrets():
     assert kind.state.decode(state)["value"] == [Login(token="made-up", home="/new")]
 
 
+class OpenLogin(pydantic.BaseModel):
+    token: str
+
+
+@pytest.mark.parametrize(
+    ("value", "new", "convert"),
+    [
+        (pydantic.SecretStr("made-up"), str, lambda secret: secret),
+        (Login(token="made-up"), OpenLogin, lambda login: {"token": login["token"]}),
+    ],
+)
+def test_upgrade_never_replaces_a_secret_by_its_mask(value, new, convert):
+    upgrade = classmethod(lambda _cls, raw, _version: {"value": convert(raw["value"])})
+    with pytest.raises(TypeError, match=r"Box\.value.*mask a SecretStr"):
+        kind_of(new, version=2, upgrade=upgrade).restored(1, saved(type(value), value))
+
+
 @pytest.mark.parametrize("note", ["plain", Decimal(1)])
 @pytest.mark.parametrize(
     "change",

@@ -18,7 +18,7 @@ from parti.entities._model.state import StateCodec, Values
 from parti.entities._model.values import exact, records, unknown
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms, warn_once
 from parti.entities._model.values.compare import same
-from parti.entities._model.values.conform import Conformer
+from parti.entities._model.values.conform import Conformer, check_secrets
 from parti.entities._model.values.decoding import Builder
 from parti.entities._model.values.hints import mentioned
 from parti.entities._model.values.plain import pack, unpack
@@ -172,4 +172,6 @@ def _built(codec: Codec, raw: Any, members: bytes) -> Any:
         return builder.build(raw, codec.hint)
     except msgspec.ValidationError:
         # Convert through MessagePack a value of another type, such as an older version's dataclass.
-        return builder.build(unpack(pack(raw)), codec.hint)
+        value = builder.build(unpack(pack(raw)), codec.hint)
+        check_secrets(raw, value)
+        return value

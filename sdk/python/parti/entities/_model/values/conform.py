@@ -83,7 +83,7 @@ class Conformer:
         if self._keep_classes and is_record and records.fields(type(result)) is not None:
             raise ValidationError(f"it has a `{type(value).__name__}`, which the annotation lacks")
         if result != value:
-            _check_secrets(value, result)
+            check_secrets(value, result)
             self.converted = f"{type(value).__name__} to {type(result).__name__}"
         return result
 
@@ -140,7 +140,7 @@ def builtin_for(value: Any, hint: Any) -> Any:
     return value if is_named else as_builtin(value)
 
 
-def _check_secrets(value: Any, converted: Any) -> None:
+def check_secrets(value: Any, converted: Any) -> None:
     """Raise MaskedSecretError if a conversion has replaced a secret by its mask."""
     before, after = (
         [part for part in reachable([one]).values() if hasattr(part, "get_secret_value")]
