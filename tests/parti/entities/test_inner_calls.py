@@ -10,6 +10,7 @@ from dataclasses import dataclass
 import pytest
 
 import parti
+from parti.entities._model.inner_calls import Place, Sequence
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import GATES
 from tests.support.waiting import until
@@ -106,6 +107,17 @@ async def test_a_repeat_in_any_order_books_each_amount_once_or_fails(box: Sandbo
             await box.entity(Account, "a", call_id=name).pay(how)
         booked = await box.entity(Account, "b").read()
         assert booked[before:] == amounts[:count]
+
+
+async def test_a_call_begins_however_many_before_it_have_left_while_they_waited():
+    sequence = Sequence("Account.add of 'b'")
+    first, *cancelled, last = (Place(sequence) for _ in range(2_000))
+    waiting = asyncio.create_task(last.wait())
+    for place in cancelled:
+        place.leave()
+    assert not (await asyncio.wait({waiting}, timeout=0.001))[0]
+    first.leave()
+    await until(waiting.done)
 
 
 async def test_a_single_call_whose_arguments_vary_gets_its_first_answer(box: Sandbox):

@@ -8,6 +8,7 @@ with other arguments. A single call may still vary, as one with a timestamp does
 from __future__ import annotations
 
 import asyncio
+import threading
 from concurrent.futures import Future
 
 from parti._errors import NotExecuted, Reason
@@ -19,7 +20,10 @@ class Sequence:
     def __init__(self, title: str) -> None:
         self.title = title
         self.differs = False  # a call has got the answer of one with other arguments
-        self.last: Future[None] | None = None  # not asyncio's: a blocking client has its own loop
+        self.has_begun = False
+        # The places that have not been left, in order. The future of the first one is done.
+        self.places: dict[Place, Future[None]] = {}
+        self.lock = threading.Lock()  # a blocking client has its own thread and loop
 
 
 class Place:
@@ -27,16 +31,18 @@ class Place:
 
     def __init__(self, sequence: Sequence) -> None:
         self._sequence = sequence
-        self._previous = sequence.last
-        self._own: Future[None] = Future()
-        self._own.set_running_or_notify_cancel()  # so that a cancelled successor cannot end it
-        self._left = False
-        sequence.last = self._own
+        self._ready: Future[None] = Future()
+        self._ready.set_running_or_notify_cancel()  # so that a cancelled wait cannot end it
+        with sequence.lock:
+            self._is_first, sequence.has_begun = not sequence.has_begun, True
+            if not sequence.places:
+                self._ready.set_result(None)
+            sequence.places[self] = self._ready
 
     async def wait(self) -> None:
         """Wait until the earlier calls are answered; raise if one was taken for another."""
-        if self._previous is not None and not self._previous.done():
-            await asyncio.wrap_future(self._previous)
+        if not self._ready.done():
+            await asyncio.wrap_future(self._ready)
         if self._sequence.differs:
             raise self._refusal()
 
@@ -44,18 +50,15 @@ class Place:
         """Let the next call begin; raise if this answer may belong to another call."""
         self._sequence.differs |= other_arguments
         self.leave()
-        if other_arguments and self._previous is not None:
+        if other_arguments and not self._is_first:
             raise self._refusal()
 
     def leave(self) -> None:
         """Let the next call begin once the earlier ones have ended."""
-        if self._left:
-            return
-        self._left = True
-        if self._previous is None:
-            self._own.set_result(None)
-        else:
-            self._previous.add_done_callback(lambda _: self._own.set_result(None))
+        places = self._sequence.places
+        with self._sequence.lock:
+            if places.pop(self, None) is not None and self._ready.done() and places:
+                next(iter(places.values())).set_result(None)
 
     def _refusal(self) -> NotExecuted:
         text = (
