@@ -42,7 +42,7 @@ async def admin(postgres):
 
 @pytest.fixture
 async def taken(postgres):
-    store = store_at(postgres.fresh_url())
+    store = store_at(f"{postgres.fresh_url()}&application_name=taken")
     await store.take("c", [FENCE])
     yield store
     await store.close()
@@ -73,8 +73,7 @@ async def test_slow_reads_leave_a_connection_to_commits_and_spares_are_returned(
     await admin.execute("SELECT pg_advisory_unlock(7)")
     await reads
     monkeypatch.setattr(_postgres_pool, "SPARE_IDLE_S", 0)
-    others = "pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()"
-    await until_counted(admin, others, 1)
+    await until_counted(admin, "pg_stat_activity WHERE application_name = 'taken'", 1)
 
 
 async def test_a_caller_that_leaves_closes_no_connection(taken, admin, monkeypatch):
@@ -102,6 +101,24 @@ async def test_a_connection_that_stays_silent_after_its_caller_left_is_replaced(
         read.cancel()
         await asyncio.wait({read})
     assert await asyncio.wait_for(taken._fetch(BACKEND), 60) != before
+
+
+async def test_a_connection_that_stays_silent_in_a_check_for_room_is_closed(
+    taken, admin, monkeypatch, quick_checks
+):
+    monkeypatch.setattr(_postgres_pool, "SPARE_IDLE_S", 3600)
+    await asyncio.gather(taken._fetch(BACKEND), taken.commit([WRITE]))  # which opens a spare
+    await until(lambda: taken._pool._size > 1)
+    silent = []
+
+    async def has_room(session):
+        silent.append(session.connection)
+        await session.fetch(SLOW_READ, ())
+
+    await admin.execute("SELECT pg_advisory_lock(7)")
+    monkeypatch.setattr(Session, "has_room", has_room)
+    monkeypatch.setattr(_postgres_pool, "SILENCE_S_MAX", 0.2)
+    await until(lambda: silent and silent[0].is_closed())
 
 
 @pytest.mark.parametrize(("limited", "later"), [("ROLE", False), ("DATABASE", True)])
@@ -140,7 +157,7 @@ async def test_90_busy_stores_commit_on_a_default_server_also_after_its_restart(
 
     async def retried(call):
         while True:
-            with contextlib.suppress(OSError, asyncpg.PostgresError, asyncpg.InterfaceError):
+            with contextlib.suppress(Exception):  # as a worker does; a crash causes many sorts
                 return await call()
 
     async def commit(store, number: int) -> None:
@@ -174,6 +191,23 @@ async def test_90_busy_stores_commit_on_a_default_server_also_after_its_restart(
                 task.cancel()
         for store in stores:
             await store.close()
+
+
+def test_a_store_that_had_spares_serves_and_closes_in_another_event_loop(postgres):
+    store = store_at(postgres.fresh_url())
+
+    async def with_spares():
+        await store.take("c", [FENCE])
+        await asyncio.gather(store._fetch(BACKEND), store.commit([WRITE]))
+        await until(lambda: store._pool._size > 1)
+        await store.close()
+
+    async def again():
+        assert await store.keys("K") == ["a"]
+        await store.close()
+
+    asyncio.run(with_spares())
+    asyncio.run(again())
 
 
 async def test_all_calls_share_the_attempts_to_connect_which_back_off(postgres, monkeypatch):

@@ -75,7 +75,7 @@ class Pool:
 
     async def close(self) -> None:
         """Close all connections but those for which a caller still waits."""
-        tasks = [task for task in (self._opening, self._checking) if task is not None]
+        tasks = [task for task in (self._opening, self._checking) if task and not task.done()]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -187,7 +187,8 @@ class Pool:
             if self._size <= 1:
                 break
             try:
-                has_room = await self.run(Session.has_room)
+                async with asyncio.timeout(SILENCE_S_MAX):
+                    has_room = await self.run(Session.has_room)
             except Exception:  # noqa: BLE001, S112 - the calls report an outage
                 continue
             if has_room:
