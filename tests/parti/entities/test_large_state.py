@@ -143,11 +143,19 @@ class Drawing(parti.Entity):
         await self.notes.read(0)
 
 
+@pytest.fixture
+def no_other_copies():
+    """Forget the copies that the workers of earlier tests have left in this process."""
+    for holder in [*KEPT._copies]:
+        KEPT.drop(holder)
+
+
 def traced_bytes() -> int:
     gc.collect()
     return tracemalloc.get_traced_memory()[0]
 
 
+@pytest.mark.usefixtures("no_other_copies")
 async def test_copies_stay_within_their_memory_and_leave_with_their_entities(monkeypatch):
     monkeypatch.setattr(limits, "COPIES_BYTES_MAX", budget := 4 << 20)
     async with Sandbox(Drawing, partitions=1) as box:
@@ -165,6 +173,7 @@ async def test_copies_stay_within_their_memory_and_leave_with_their_entities(mon
     assert KEPT.size_bytes == 0
 
 
+@pytest.mark.usefixtures("no_other_copies")
 async def test_the_size_of_a_copy_follows_its_state_and_entries_have_none():
     async with Sandbox(Drawing) as box:
         await box.entity(Drawing, "k").note()
