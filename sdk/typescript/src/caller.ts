@@ -128,7 +128,7 @@ export abstract class Caller {
   async #call(prepared: () => Call, outer: Parent | undefined): Promise<unknown> {
     const call = prepared();
     try {
-      if (call.place) await call.place.wait();
+      if (call.place) await call.place.wait(call.signal);
       const result = await this.perform(call);
       if (outer?.isShared && result === undefined) outer.gotUndefined = true;
       return result;
@@ -146,7 +146,7 @@ export abstract class Caller {
         yield* mode === "watch" ? this.performWatch(call) : this.performStream(call);
         return;
       }
-      await call.place.wait();
+      await call.place.wait(call.signal);
       for await (const event of this.performStream(call)) {
         call.place.leave();
         yield event;

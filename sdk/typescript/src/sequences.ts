@@ -10,7 +10,7 @@ import { PartiError } from "./errors.js";
 /** The position of one call in a sequence. `leave` must follow `wait`, however that ends. */
 export interface Place {
   /** Waits until the earlier calls are answered. Throws if one was taken for another. */
-  wait: () => Promise<void>;
+  wait: (signal?: AbortSignal) => Promise<void>;
   /** Notes that the answer belongs to an earlier call with other arguments. */
   differs: () => void;
   /** Lets the next call begin. Throws if the answer may belong to another call. */
@@ -30,8 +30,14 @@ export class Sequence {
     let [release, differs] = [() => {}, false];
     this.#last = Promise.all([previous, new Promise<void>((resolve) => (release = resolve))]);
     return {
-      wait: async () => {
-        await previous;
+      wait: async (signal) => {
+        signal?.throwIfAborted();
+        let abort = () => {};
+        const aborted = new Promise<void>((resolve) => (abort = resolve));
+        signal?.addEventListener("abort", abort);
+        await Promise.race([previous, aborted]);
+        signal?.removeEventListener("abort", abort);
+        signal?.throwIfAborted();
         if (this.#differs) throw this.#refusal();
       },
       differs: () => void (this.#differs = differs = true),

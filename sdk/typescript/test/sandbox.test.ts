@@ -22,6 +22,27 @@ test("a periodic reminder counts the runs that it missed, until it is cancelled"
   }
 });
 
+test("a signal stops a shared method's call that waits for an earlier one", async () => {
+  let open = () => {};
+  const gate = new Promise<null>((resolve) => (open = () => resolve(null)));
+  const Slow = entity("Slow", {
+    state: {},
+    turns: { pass: () => gate },
+    shared: {
+      async twice(c): Promise<unknown> {
+        const [first, stop] = [c.call(this, "b").pass(), new AbortController()];
+        const second = c.call(this, "b", { signal: stop.signal }).pass();
+        stop.abort("stopped");
+        const reason = await second.catch((error: unknown) => error);
+        open();
+        return [await first, reason];
+      },
+    },
+  });
+  const slow = new Sandbox(Slow).entity(Slow, "a", { timeoutMs: 10_000 });
+  assert.deepEqual(await slow.twice(), [null, "stopped"]);
+});
+
 test("cron accepts and schedules exactly the forms that a cluster does", () => {
   type Form = { cron: string; timezone: string; after: string; next: string[] | null };
   const path = process.env.PARTI_TEST_CRON_FORMS ?? "../../tests/sdks/cron_forms.json";
