@@ -92,7 +92,8 @@ class Api:
         self.patches.append(json.loads(file.read_text()))
 
     def auth(self, _can_i, *action):
-        if " ".join(action) == self.forbidden:
+        """Answer for a role that is limited by `resourceNames`."""
+        if " ".join(action) == self.forbidden or "/" not in action[1]:
             raise CliError("kubectl exited with code 1")
 
     def exec(self, *arguments, stdin=None):
@@ -227,7 +228,11 @@ def test_a_dry_run_says_what_would_be_deleted_and_asks_nothing(api, tmp_path):
 
 
 @pytest.mark.parametrize(
-    "action", ["create pods --subresource=exec", "delete persistentvolumeclaims"]
+    "action",
+    [
+        "create pods/orders-0 --subresource=exec",
+        "delete persistentvolumeclaims/parti-data-orders-1",
+    ],
 )
 def test_nothing_is_deleted_without_the_permission_for_a_later_step(api, action):
     api.forbidden = action

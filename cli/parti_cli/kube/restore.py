@@ -64,7 +64,7 @@ def restore_cluster(
     check_spec(wanted["spec"], live, summary)
     _check_accepted(kubectl, wanted, original)
     claims = _data_claims(kubectl, name)
-    check_permissions(kubectl, has_cluster=bool(live), has_claims=bool(claims))
+    check_permissions(kubectl, name, claims, exists=bool(live))
     task = f"restore the backup of {summary.taken:%Y-%m-%d %H:%M:%S} UTC ({summary.keys} keys)"
     if live or claims:
         task = f"delete the present state of {name} and its {len(claims)} disks, and {task}"

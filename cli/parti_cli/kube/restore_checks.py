@@ -41,11 +41,15 @@ def check_spec(spec: Any, live: Any, saved: Summary) -> None:
     _check_volume(spec, saved)
 
 
-def check_permissions(kubectl: Kubectl, *, has_cluster: bool, has_claims: bool) -> None:
-    """Raise CliError if the user may not take a step that follows the first deletion."""
-    needed = [("patch", PARTI_CLUSTERS), ("get", "pods"), ("create", "pods", "--subresource=exec")]
-    needed += [("delete", PARTI_CLUSTERS)] if has_cluster else []
-    needed += [("delete", "persistentvolumeclaims")] if has_claims else []
+def check_permissions(kubectl: Kubectl, name: str, claims: list[str], *, exists: bool) -> None:
+    """Raise CliError if the user may not take a step that follows the first deletion.
+
+    Each question names its object, because a role may be limited by `resourceNames`.
+    """
+    cluster, pod = f"{PARTI_CLUSTERS}/{name}", f"pods/{name}-0"
+    needed = [("patch", cluster), ("get", pod), ("create", pod, "--subresource=exec")]
+    needed += [("delete", cluster)] if exists else []
+    needed += [("delete", f"persistentvolumeclaims/{claim}") for claim in claims]
     for action in needed:
         try:
             kubectl.text("auth", "can-i", *action)
