@@ -6,16 +6,19 @@ import asyncio
 import itertools
 import socket
 import sys
+import time
 from contextlib import ExitStack
 
 import pytest
 
 from parti_common.net import connecting
 from parti_common.net.connecting import connect
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="a full backlog must drop packets")
 
 KINDS = ("accepts", "refuses", "silent")
+TIMEOUT_S = 30
 
 
 def endpoint(stack, kind):
@@ -36,6 +39,25 @@ def resolve_to(monkeypatch, targets):
     monkeypatch.setattr(type(asyncio.get_running_loop()), "getaddrinfo", getaddrinfo)
 
 
+async def connect_in_vain(monkeypatch, addresses):
+    """Connect, and let the timeout pass once all addresses are tried and all refusals are in."""
+    loop, attempt, kinds = asyncio.get_running_loop(), connecting._attempt, {}
+
+    async def watched(family, address):
+        kinds[address] = "silent"
+        try:
+            return await attempt(family, address)
+        except ConnectionRefusedError:
+            kinds[address] = "refuses"
+            raise
+
+    monkeypatch.setattr(connecting, "_attempt", watched)
+    connection = asyncio.create_task(connect("member.test", 1, TIMEOUT_S))
+    await until(lambda: kinds == addresses)
+    monkeypatch.setattr(loop, "time", lambda: time.monotonic() + TIMEOUT_S)
+    await connection
+
+
 @pytest.mark.parametrize("kinds", list(itertools.product(KINDS, repeat=3)), ids="-".join)
 async def test_any_address_that_accepts_is_reached_and_an_error_names_all(monkeypatch, kinds):
     monkeypatch.setattr(connecting, "ATTEMPT_DELAY_S", 0.001)
@@ -43,11 +65,11 @@ async def test_any_address_that_accepts_is_reached_and_an_error_names_all(monkey
         addresses = {endpoint(stack, kind): kind for kind in kinds}
         resolve_to(monkeypatch, [(socket.AF_INET, each) for each in addresses])
         if "accepts" in kinds:
-            with await connect("member.test", 1, 30) as connected:
+            with await connect("member.test", 1, TIMEOUT_S) as connected:
                 assert addresses[connected.getpeername()] == "accepts"
         else:
             with pytest.raises(OSError, match=r"127\.0\.0\.1") as raised:
-                await connect("member.test", 1, 0.5 if "silent" in kinds else 30)
+                await connect_in_vain(monkeypatch, addresses)
             assert raised.type is (OSError if "silent" in kinds else ConnectionRefusedError)
             for (_, port), kind in addresses.items():
                 cause = "no answer" if kind == "silent" else "Connection refused"
