@@ -16,6 +16,8 @@ from tests.parti_operator.plan.model_kubernetes import STATEFUL_SET
 from tests.parti_operator.plan.model_operator import run, settle
 from tests.parti_operator.plan.observations import ago, member, pod, state
 
+REFUSAL = PodProblem("FailedCreate", "violates PodSecurity")
+
 
 def work(harness, passes=12, *, after_ms=0):
     harness.now_ms += after_ms
@@ -121,10 +123,73 @@ def test_a_cluster_of_0_4_gets_a_fallback_before_its_next_template(harness):
     assert harness.status["roll"]["fallback"]["revision"] == served
 
 
+def test_pods_that_are_added_with_the_upgrade_from_0_4_never_get_the_first_revision(harness):
+    first = harness.current_revision
+    harness.set_image("app:2")
+    settle(harness)
+    harness.current_revision = first
+    harness.children[STATEFUL_SET]["spec"]["updateStrategy"] = {"type": "OnDelete"}
+    harness.edit(replicas=5)
+    work(harness, 1)
+    assert updated(harness) == [0, 1, 2, 3, 4]
+    settle(harness)
+    assert harness.current_revision == harness.revision
+
+
+class Refusing(Harness):
+    """A model that creates no pod of the revisions in `refused`, as a quota or a policy can."""
+
+    refused = ()
+
+    def _start_pod(self, ordinal):
+        revision = self.revision if self._partition() is None else self.current_revision
+        if revision not in self.refused:
+            super()._start_pod(ordinal)
+
+    def observe(self, objects, replies, *, live):
+        seen = super().observe(objects, replies, live=live)
+        missing = (o for o in range(self.replicas) if o not in self.pods) if self.refused else ()
+        return replace(seen, refused_pods={f"orders-{ordinal}": REFUSAL for ordinal in missing})
+
+
+@pytest.fixture(params=["evicted", "added"])
+def refusing(request):
+    """A cluster that lacks a pod, because Kubernetes now refuses the revision that has served."""
+    made = Refusing(replicas=3)
+    settle(made)
+    made.refused = (made.revision,)
+    if request.param == "evicted":
+        made.pods[1].ending = 1
+    else:
+        made.edit(replicas=4)
+    work(made)
+    assert len(made.pods) == made.replicas - 1
+    return made
+
+
+def test_a_corrected_template_reaches_a_pod_that_kubernetes_has_refused(refusing):
+    refusing.set_image("app:2")
+    settle(refusing)
+    assert updated(refusing) == list(range(refusing.replicas))
+
+
+def test_a_refused_pod_does_not_get_a_revision_that_has_stopped_the_roll(refusing):
+    refusing.set_image("bad")
+    work(refusing)
+    work(refusing, 4, after_ms=refusing.spec.timeouts.failure_ms)
+    [bad] = updated(refusing)
+    refusing.edit(replicas=5)
+    work(refusing)
+    assert updated(refusing) == [bad]
+    refusing.pods[bad].ending = 1
+    work(refusing)
+    assert updated(refusing) == []
+
+
 def test_a_pod_that_kubernetes_refuses_to_create_stops_the_roll():
     status = {"clusterID": state().cluster_id, "roll": {"phase": "Restarting", "pod": "orders-2"}}
     pods = (pod(0, revision="old"), pod(1, revision="old"))
-    refused = {"orders-2": PodProblem("FailedCreate", "violates PodSecurity")}
+    refused = {"orders-2": REFUSAL}
     made = plan_rolling(state(pods=pods, status=status, refused_pods=refused), scaling_down=False)
     assert made.status["stopped"] == {"pod": "orders-2", "cause": str(refused["orders-2"])}
 

@@ -4,8 +4,9 @@ With the update strategy `OnDelete`, a created pod gets the newest template. Wit
 and a partition above all ordinals, the controller replaces no pod either, but a created pod gets
 `status.currentRevision`: the last revision with which all pods were ready. That is the *fallback*.
 
-The StatefulSet falls back at all times, except while the roll replaces a pod. So an eviction or a
-scale-up cannot spread a bad revision, even before it is known to be bad or without the operator.
+The StatefulSet falls back at all times, except while the roll replaces a pod or waits for one that
+Kubernetes refuses. So an eviction or a scale-up cannot spread a bad revision, even before it is
+known to be bad or without the operator.
 
 The controller advances `currentRevision` only under `RollingUpdate`, which operators before 0.5
 never set. So it may be years old, and is trusted only while a pod has it or recently had it.
@@ -81,8 +82,12 @@ def is_restoring(state: ClusterState) -> bool:
 
 
 def _is_complete(state: ClusterState) -> bool:
-    """Return whether the StatefulSet has exactly its pods, all of them updated and ready."""
+    """Return whether the StatefulSet has exactly its pods, all of them updated and ready.
+
+    One that is about to grow does not: the controller would keep its current revision, however old
+    that is, and give it to the added pods.
+    """
     seen, pods = state.observed.stateful_set, state.observed.pods
     assert seen is not None, "called only with a StatefulSet"
     done = [p for p in pods if p.revision == seen.update_revision and state.is_ready(p.ordinal)]
-    return len(done) == len(pods) == seen.replicas
+    return len(done) == len(pods) == seen.replicas >= state.want

@@ -445,12 +445,15 @@ def _rolling(state: ClusterState, revision: str, outdated: list[PodSeen], step: 
 
 
 def _creates_pod(state: ClusterState, step: _Step) -> bool:
-    """Return whether the step is replacing a pod whose successor is yet to get the revision.
+    """Return whether a pod is yet to be created with the newest revision.
 
-    It gets the fallback instead if another pod was created meanwhile and may still fail.
+    That is the successor of a pod that the step replaces, or a pod that Kubernetes refuses, for
+    which the roll would wait forever. It gets the fallback instead while an updated pod may fail.
     """
-    if step.phase == WAITING or is_unproven(state, besides=step.ordinals):
+    if step.stop is not None or is_unproven(state, besides=step.ordinals):
         return False
+    if step.phase == WAITING:
+        return bool(state.observed.refused_pods)
     pods = (state.pods.get(ordinal) for ordinal in step.ordinals)
     return any(pod is None or is_outdated(state, pod) for pod in pods)
 
