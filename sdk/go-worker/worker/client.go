@@ -99,10 +99,21 @@ func (c *Client) Stream(ctx context.Context, m Outgoing) iter.Seq2[[]byte, error
 func (c *Client) readStream(ctx context.Context, request *pb.SendRequest, yield func([]byte) bool) *failure {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := pb.NewRouterClient(c.conn).Stream(ctx, request)
+	// The generated call also writes the request, so its error would not prove that nothing was sent.
+	stream, err := c.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, pb.Router_Stream_FullMethodName)
+	switch {
+	case err == nil:
+		err = stream.SendMsg(request)
+	case ctx.Err() != nil:
+		return notExecuted(reasonOfEnd(ctx), "not sent (no sidecar has accepted it): %w", ctx.Err())
+	case status.Code(err) == codes.Canceled:
+		return errClosed()
+	default:
+		return notExecuted(pb.Reason_REASON_NOT_READY, "not sent: %w", err)
+	}
 	for begun := false; err == nil; begun = true {
-		var chunk *pb.Chunk
-		if chunk, err = stream.Recv(); err == nil && !yield(chunk.Payload) {
+		var chunk pb.Chunk
+		if err = stream.RecvMsg(&chunk); err == nil && !yield(chunk.Payload) {
 			return nil
 		}
 		if err != nil && err != io.EOF && begun && fromStatus(err).refused() {

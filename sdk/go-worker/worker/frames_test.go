@@ -390,3 +390,23 @@ func TestABadMessageIsRefusedBeforeItIsSent(t *testing.T) {
 		}
 	}
 }
+
+func TestAStreamThatReachesNoSidecarIsNotExecuted(t *testing.T) {
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	defer silent.Close()
+	client, err := worker.NewClient(silent.Addr().String())
+	check(t, err)
+	outcome := func(ctx context.Context) (err error) {
+		for _, err = range client.Stream(ctx, worker.Outgoing{Key: "a"}) {
+		}
+		return err
+	}
+	short, stop := context.WithTimeout(t.Context(), 20*time.Millisecond)
+	defer stop()
+	err = outcome(short)
+	fails(t, err, worker.ErrNotExecuted, "DEADLINE_EXCEEDED")
+	fails(t, err, context.DeadlineExceeded, "DEADLINE_EXCEEDED")
+	client.Close()
+	fails(t, outcome(t.Context()), worker.ErrNotExecuted, "DRAINING")
+}
