@@ -64,11 +64,14 @@ func (e *epoch) held() bool { return e.lease.held() && e.alive.Err() == nil }
 
 // live runs the whole life cycle of the epoch.
 func (e *epoch) live(predecessors []*epoch, ahead *preparation) {
-	for _, earlier := range predecessors {
-		<-earlier.released
-	}
 	released := &pb.Released{Partition: uint32(e.partition), Epoch: e.number}
-	opened, err := e.openPartition(ahead)
+	var opened Partition
+	err := e.awaitPredecessors(predecessors)
+	if err == nil {
+		opened, err = e.openPartition(ahead)
+	} else if ahead != nil {
+		ahead.cancel()
+	}
 	if err == nil {
 		e.start(opened)
 		<-e.serving.Done()
@@ -85,6 +88,23 @@ func (e *epoch) live(predecessors []*epoch, ahead *preparation) {
 		memory = e.closePartition(opened)
 	}
 	e.release(released, memory)
+}
+
+// awaitPredecessors waits until the earlier epochs of the same keys are released. Go cannot stop
+// code that ignores its context, so a long wait fails, and the cluster tries another pod.
+func (e *epoch) awaitPredecessors(predecessors []*epoch) error {
+	late := time.After(cutOffTimeout)
+	for _, earlier := range predecessors {
+		select {
+		case <-earlier.released:
+		case <-e.alive.Done():
+			return e.alive.Err()
+		case <-late:
+			return fmt.Errorf("application code of epoch %d of partition %d still runs after %v: it must return when its context ends",
+				earlier.number, earlier.partition, cutOffTimeout)
+		}
+	}
+	return nil
 }
 
 // plainPartition is the partition of a worker without Open.

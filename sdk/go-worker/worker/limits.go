@@ -40,7 +40,7 @@ const (
 	defaultPartitionCredits = 256
 	creditsMax              = 65536
 	defaultDrainTimeout     = 30 * time.Second
-	cutOffTimeout           = 5 * time.Second        // for cancelled work to end before Serve returns
+	cutOffTimeout           = 5 * time.Second        // for cancelled work to end before the next epoch or the end of Serve
 	callbacksMax            = 64                     // concurrent calls of Open and Close
 	preparesMax             = 4                      // concurrent calls of Prepare ahead of a move
 	deadlineGrace           = 250 * time.Millisecond // for handlers, so that the sidecar reports a deadline first

@@ -18,7 +18,7 @@ type outbox struct {
 	mu       sync.Mutex
 	frames   []*pb.WorkerFrame
 	bytes    int               // of the payloads in the last frame
-	memory   []*pb.WorkerFrame // sent only when frames is empty, so that results never wait for it
+	memory   []*pb.WorkerFrame // sent one at a time behind frames, so that neither holds back the other
 	finished bool
 }
 
@@ -105,7 +105,7 @@ func (o *outbox) finish() {
 func (o *outbox) take() (frames []*pb.WorkerFrame, finished bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if frames, o.frames = o.frames, nil; len(frames) == 0 && len(o.memory) > 0 {
+	if frames, o.frames = o.frames, nil; len(o.memory) > 0 {
 		frames = append(frames, o.memory[0])
 		o.memory[0], o.memory = nil, o.memory[1:]
 	}
