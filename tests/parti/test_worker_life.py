@@ -104,8 +104,9 @@ async def test_cut_off_epoch_is_cancelled_and_its_queue_refused(
 
 
 async def test_new_epoch_waits_for_a_handler_that_ignores_its_cancellation(
-    sidecar: FakeSidecar, eventually: Eventually
+    sidecar: FakeSidecar, eventually: Eventually, monkeypatch, caplog
 ) -> None:
+    monkeypatch.setattr("parti._limits.PREDECESSOR_WARNING_MS", 0)
     go, running = asyncio.Event(), list[int]()
 
     async def stubborn(message: Message) -> None:
@@ -123,10 +124,11 @@ async def test_new_epoch_waits_for_a_handler_that_ignores_its_cancellation(
         with pytest.raises(UnknownOutcome):
             await first
         assigning = asyncio.create_task(sidecar.assign(0))
-        with pytest.raises(TimeoutError):
-            async with asyncio.timeout(0.05):
-                await asyncio.shield(assigning)
-        go.set()
+        try:
+            await eventually(lambda: "epoch 1 still runs" in caplog.text)
+            assert not assigning.done()
+        finally:
+            go.set()
         assert await assigning == 2
         assert (await client.send(partition=0)).epoch == 2
 

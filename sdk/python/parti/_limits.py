@@ -90,6 +90,7 @@ ITEM_END_MS: Final = 5_000
 CREDITS_MAX: Final = (1 << 32) - 1
 WORKER_SLICE_MS: Final = 5  # handlers that never suspend yield to the loop after this time
 CALLBACKS_MAX: Final = 64  # on_assigned / on_revoked that run at once
+PREDECESSOR_WARNING_MS: Final = 5_000  # an epoch that waits longer for the previous one is logged
 PREPARES_MAX: Final = 4  # calls of `prepare` that run at once ahead of their assignments
 MEMORY_PIECE_BYTES: Final = 256 << 10  # per frame, so that results are sent in between
 MEMORY_FORMAT_CHARS_MAX: Final = 64

@@ -95,6 +95,21 @@ class Ownership:
             task.cancel()
 
 
+async def _wait_for_predecessor(previous: Assignment, assignment: Assignment) -> None:
+    """Wait until the previous epoch is released, and log a wait that takes long."""
+    warning = asyncio.get_running_loop().call_later(
+        limits.PREDECESSOR_WARNING_MS / 1000,
+        logger.warning,
+        "partition %d cannot start, because a handler or callback of epoch %d still runs",
+        assignment.partition,
+        previous.epoch,
+    )
+    try:
+        await previous.wait_released()
+    finally:
+        warning.cancel()
+
+
 class Assignments:
     """Applies the sidecar's assignments, revocations and deliveries during one attachment."""
 
@@ -183,7 +198,7 @@ class Assignments:
 
     async def _start(self, assignment: Assignment, ahead: Ahead | None) -> None:
         if assignment.predecessor is not None:
-            await assignment.predecessor.wait_released()
+            await _wait_for_predecessor(assignment.predecessor, assignment)
         load = functools.partial(self._load, assignment, ahead)
         if await self._call_back(load, assignment, "on_assigned"):
             self._accept(assignment)
