@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from asyncio import ensure_future
+from asyncio import current_task, ensure_future, sleep
 
 import pytest
 
@@ -18,6 +18,19 @@ class Report(Log):
             self.tell(Report.add_slowly, self.key, "g")
         else:
             self.remind(Report.add_slowly, "g", after=0, every=86_400)
+
+    async def cancel_once(self) -> None:
+        """Cancel the turn's own task, as the timeout of an abandoned generator does."""
+        if not GATES["cancelled"].reached.is_set():
+            GATES["cancelled"].reached.set()
+            current_task().cancel()
+            await sleep(0)
+        await self.add("second")
+        GATES["second"].reached.set()
+
+    async def plan(self) -> None:
+        self.remind(Report.add, "first", after=10)
+        self.remind(Report.cancel_once, after=11)
 
 
 async def interrupt_turn(box):
@@ -61,3 +74,20 @@ async def test_a_turn_that_is_cut_off_is_logged(how, caplog):
         await until(lambda: "Report.add_slowly of 'a' was cut off" in caplog.text)
         assert "handover_ms" in caplog.text
         call.cancel()
+
+
+async def test_a_cancelled_reminder_does_not_lose_the_unsaved_turn_before_it(store):
+    GATES.clear()
+    async with Sandbox(Report, store=store, partitions=1, awake_max=0) as box:
+        await box.entity(Report, "a").plan()
+        commit = store.hold_call("commit")  # so that both reminders share the next commit
+        other = ensure_future(box.entity(Report, "b").add())
+        await commit.reached.wait()
+        box._now_s += 11
+        box.worker._calls.scheduler.rescan()
+        await GATES["second"].reached.wait()
+        commit.open.set()
+        await other
+        await box.advance()
+        assert await box.entity(Report, "a").read() == ["first", "second"]
+        await until(lambda: box.worker.entity_counts.awake == 0)

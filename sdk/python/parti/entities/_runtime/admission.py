@@ -63,7 +63,6 @@ class Admission:
     async def _load(self, cell: Cell, kind: ServedKind) -> None:
         if (conversion := await self.memory.load(cell, kind)) is not None:
             self.committer.add(conversion)
-            self.memory.keep_until_saved(conversion)
 
 
 async def acquire_turn(cell: Cell, *, despite_cancellation: bool = False) -> None:

@@ -48,7 +48,13 @@ class Memory:
     def leave(self, cell: Cell) -> None:
         """Release an entity that `enter` returned, and evict idle entities above the memory
         limits.
+
+        An entity with an unsaved turn stays in use until that is saved, however its call has ended.
+        After an eviction, an older state would be loaded.
         """
+        if cell.users == 1 and cell.unsaved is not None:
+            cell.unsaved.outcome().add_done_callback(lambda _: self.leave(cell))
+            return
         cell.users -= 1
         if cell.users:
             return
@@ -60,11 +66,6 @@ class Memory:
         self._idle_bytes += len(cell.state) + len(cell.unknown)
         while len(self._idle) > self._awake_max or self._idle_bytes > limits.AWAKE_BYTES_MAX:
             self._sleep(next(iter(self._idle)))
-
-    def keep_until_saved(self, effect: Effect) -> None:
-        """Prevent an entity's eviction, after which an older state would be loaded."""
-        cell = self.enter(effect.cell.holding, effect.cell.id)
-        effect.outcome().add_done_callback(lambda _: self.leave(cell))
 
     async def load(self, cell: Cell, kind: ServedKind) -> Effect | None:
         """Read the state of an entity that has none in memory.

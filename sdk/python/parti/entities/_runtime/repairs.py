@@ -113,9 +113,7 @@ class Repairs:
             reply = answer(msgpack=False, ok=await change(request, effect))
             effect.receipts = repeats.receipts(request, reply)
             _audit(request, "saving")  # before the commit, so that a crash cannot hide it
-            saving = self.admission.committer.add(effect)
-            self.admission.memory.keep_until_saved(effect)
-            outcome = await saving
+            outcome = await self.admission.committer.add(effect)
         finally:
             cell.lock.release()
         _audit(request, "done" if outcome is Outcome.SAVED else "not confirmed")

@@ -86,8 +86,6 @@ class Turns:
                 effect.size_bytes += len(reply) + limits.ROW_BYTES
                 effect.receipts = repeats.receipts(request, reply)
                 outcome = self._committer.add(effect)
-                if run is not None:  # its callers may leave before it is saved
-                    self._admission.memory.keep_until_saved(effect)
         finally:
             cell.lock.release()
         if first is not None:
@@ -99,8 +97,6 @@ class Turns:
                 raise
             # A helper generator that the turn abandoned has cancelled this task. That must not
             # look like a failed turn, so the caller asks again.
-            if cell.unsaved is not None:
-                self._admission.memory.keep_until_saved(cell.unsaved)
             return answer(msgpack=request.msgpack, unknown="interrupted while it was being saved")
 
     async def cancel(self, request: Request) -> bytes:
