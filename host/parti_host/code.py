@@ -87,7 +87,7 @@ class RemoteCode:
             job.resumable = target.method.resumable
         line = await self._run(job, cell, turn.title, name, turn.logs)
         try:
-            reply = _reply(line)
+            reply = within_limit(_reply(line), "answer", effect.answer_bytes_max)
             for reminder in line.reminders or ():
                 read_reminder(turn, reminder, target.kind, now_ms)
             for tell in line.tells or ():

@@ -13,6 +13,7 @@ import parti
 from parti._limits import KEY_BYTES_MAX
 from parti.entities import _limits as limits
 from parti.entities.testing import Sandbox
+from parti.testing import FakeSidecar
 from parti_host.limits import MANIFEST_BYTES_MAX
 from parti_host.manifest import fetch_manifest
 from parti_http1.dialling import Endpoint
@@ -41,6 +42,18 @@ class Sized(parti.Entity):
     async def chunks(self, size: int) -> AsyncIterator[bytes]:
         yield bytes(PIECE_BYTES - ANSWER_OVERHEAD)
         yield bytes(size - PIECE_BYTES - ANSWER_OVERHEAD)
+
+    async def keep_and_answer(self, size: int) -> bytes:
+        self.data = bytes(size)
+        return self.data
+
+    async def keep_and_yield(self, size: int, count: int) -> AsyncIterator[str]:
+        self.data = bytes(size)
+        for _ in range(count):
+            yield "x" * size
+
+    async def size(self) -> int:
+        return len(self.data)
 
     async def append(self, sizes: list[int]) -> None:
         for size in sizes:
@@ -159,3 +172,30 @@ async def test_entities_beyond_the_limit_run_their_tells_later(box: Sandbox) -> 
     await box.worker.settle(60)
     lines = await asyncio.gather(*(box.entity(Log, str(key)).read() for key in range(most + 1)))
     assert lines == [["due"]] * (most + 1)
+
+
+@pytest.fixture
+async def small_box():
+    sandbox = Sandbox(Sized, partitions=1)
+    sandbox.sidecar = FakeSidecar(partitions=1, payload_bytes_max=1_000)
+    async with sandbox:
+        yield sandbox
+
+
+async def test_a_turn_whose_answer_exceeds_a_lowered_payload_limit_is_not_saved(small_box) -> None:
+    entity, most = small_box.entity(Sized, "a"), 1_000 - 7  # a shorter header than for 64 KiB
+    assert await entity.keep_and_answer(most) == bytes(most)
+    with pytest.raises(parti.PartiError, match="1001 bytes, the limit is 1000"):
+        await entity.keep_and_answer(most + 1)
+    assert await entity.size() == most
+
+
+async def test_a_turn_whose_chunks_exceed_a_lowered_payload_limit_is_not_saved(small_box) -> None:
+    entity = small_box.entity(Sized, "a")
+    assert len([chunk async for chunk in entity.keep_and_yield(600, 2)]) == 2
+    with pytest.raises(parti.PartiError, match="the limit is 1000"):
+        await anext(aiter(entity.keep_and_yield(1_000, 1)))
+    whole = json.dumps({"call": "Sized.keep_and_yield", "args": [700, 2]})
+    with pytest.raises(parti.PartiError, match="exceed 936 bytes"):
+        await small_box.client.send(key="a", payload=whole)
+    assert await entity.size() == 600

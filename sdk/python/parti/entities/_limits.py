@@ -12,8 +12,9 @@ NAME_BYTES_MAX: Final = 512
 STATE_BYTES_WARNING: Final = 64 << 10  # encoding a larger state blocks the event loop noticeably
 # Largest encoded size of an entity's state, an answer, a tell or a reminder.
 VALUE_BYTES_MAX: Final = 1 << 20
-# Largest total size of a generator turn's chunks, which must fit into one answer.
-CHUNKS_BYTES_MAX: Final = VALUE_BYTES_MAX - 64
+CHUNKS_OVERHEAD_BYTES: Final = 64  # of the answer that lists a generator turn's chunks
+# Largest total size of those chunks, which must fit into one answer.
+CHUNKS_BYTES_MAX: Final = VALUE_BYTES_MAX - CHUNKS_OVERHEAD_BYTES
 # Largest size of a state plus the extra encodings that restore its fields' exact types.
 EXACT_BYTES_MAX: Final = 8 << 20
 # Largest total size of the tells, reminders and log entries that one turn may create.

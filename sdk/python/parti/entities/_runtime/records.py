@@ -13,6 +13,7 @@ from typing import Any
 from xxhash import xxh3_64_intdigest
 
 from parti._serving.handler import GiveBack
+from parti.entities._limits import VALUE_BYTES_MAX
 from parti.entities._model.activity import Turn
 from parti.entities._model.logs import NO_LOGS, SavedLogs
 from parti.entities._runtime.due.agenda import Agenda
@@ -148,6 +149,8 @@ class Effect:
     revision: bytes | None = None
     receipts: Sequence[Receipt] = ()
     size_bytes: int = 0
+    # A turn with a larger answer must fail, because the sidecar would not deliver that answer.
+    answer_bytes_max: int = VALUE_BYTES_MAX
     is_turn: bool = True  # False for what the runtime saves for itself
     why: str = ""  # the reason, if it was not saved
     waiters: list[asyncio.Future[Outcome]] = field(default_factory=list)

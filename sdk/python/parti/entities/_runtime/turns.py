@@ -9,6 +9,8 @@ from __future__ import annotations
 import asyncio
 import itertools
 import secrets
+from collections.abc import Callable
+from functools import partial
 
 from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
@@ -44,12 +46,14 @@ class Turns:
         admission: Admission,
         repeats: Repeats,
         committer: Committer,
+        payload_bytes_max: Callable[[], int],
     ) -> None:
         self.code = code
         self._common = common
         self._admission = admission
         self._repeats = repeats
         self._committer = committer
+        self._payload_bytes_max = payload_bytes_max
         mark = secrets.token_hex(8)
         self._tell_names = (f"~{mark}{number:012x}" for number in itertools.count())
 
@@ -81,7 +85,7 @@ class Turns:
             # Read the receipt again: a cancellation does not wait for the lock.
             first = repeats.first_answer(request)
             if first is None:
-                effect = Effect(cell)
+                effect = Effect(cell, answer_bytes_max=self._payload_bytes_max())
                 reply = await self._reply(request, effect, run)
                 effect.size_bytes += len(reply) + limits.ROW_BYTES
                 effect.receipts = repeats.receipts(request, reply)
@@ -140,7 +144,8 @@ class Turns:
 
     async def _reply(self, request: Request, effect: Effect, run: Run | None) -> bytes:
         """Run a call's turn; return its result or its `EntityError` as an answer."""
-        title, on_chunk = request.target.method.title, None if run is None else run.add
+        title = request.target.method.title
+        on_chunk = None if run is None else partial(run.add, effect.answer_bytes_max)
         turn = Turn(title, asyncio.current_task(), name=request.name, on_chunk=on_chunk)
         turn.given_headers, turn.call_id = request.message.headers, request.call.chosen_id
         try:

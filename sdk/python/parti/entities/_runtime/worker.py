@@ -137,7 +137,7 @@ class EntityWorker(Worker):
         self._health = DatabaseHealth(common, lambda: committer.failure)
         admission = self._admission = Admission(memory, committer, self._has_lease)
         repeats = Repeats(common, int(remember_s * 1000))
-        turns = Turns(common, code, admission, repeats, committer)
+        turns = Turns(common, code, admission, repeats, committer, self._payload_bytes_max)
         self._calls = Calls(
             code.kinds,
             common,
@@ -253,6 +253,10 @@ class EntityWorker(Worker):
     def _has_lease(self) -> bool:
         attachment = self._attachment
         return attachment is not None and boottime_ms() < attachment.runners.lease_until_ms
+
+    def _payload_bytes_max(self) -> int:
+        attachment = self._attachment
+        return attachment.runners.payload_bytes_max if attachment else limits.VALUE_BYTES_MAX
 
     def _crashed(self, error: BaseException) -> None:
         self._bug = self._bug or error

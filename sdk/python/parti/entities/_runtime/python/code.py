@@ -16,6 +16,7 @@ from parti.entities._model.kinds import Kind, kind_for
 from parti.entities._model.methods import Method
 from parti.entities._model.unknown_fields import UnknownFields
 from parti.entities._model.values.codec import warn_once
+from parti.entities._model.wire import within_limit
 from parti.entities._runtime.code import RefusedError, Target
 from parti.entities._runtime.common import EntityCounts, logger
 from parti.entities._runtime.python import indexes, instances
@@ -59,6 +60,7 @@ class PythonCode:
             result = await within(self._timeout_s, work, method.title)
             state = kind.state_of(entity, cell)
             reply = b"" if method.streams else method.answer(result, msgpack=msgpack)
+            within_limit(reply, "answer", effect.answer_bytes_max)
             if unknown is None or turn.blank is not None:  # `delete_state` deletes that data, too
                 self._record_state(effect, kind, state, None, deleted=state == turn.blank)
             else:

@@ -18,6 +18,7 @@ from parti._serving.handler import GiveBack
 from parti._values import end_of
 from parti.entities import _limits as limits
 from parti.entities._model.answers import answer, as_asked, joined_size, split_chunks
+from parti.entities._model.wire import within_limit
 from parti.entities._runtime.admission import BusyError, acquire_turn
 from parti.entities._runtime.common import logger
 from parti.entities._runtime.memory import Memory
@@ -36,12 +37,15 @@ class Run:
         self.changed = asyncio.Event()
         self._size_bytes = 0
 
-    def add(self, chunk: bytes) -> None:
-        """Pass a chunk to the readers; raise ValueError if the receipt could not keep it."""
+    def add(self, answer_bytes_max: int, chunk: bytes) -> None:
+        """Pass a chunk to the readers; raise ValueError if it could not be kept or delivered."""
         self._size_bytes += joined_size(chunk, is_first=not self.chunks)
-        if self._size_bytes > limits.CHUNKS_BYTES_MAX:
-            raise ValueError(f"the chunks of a turn exceed {limits.CHUNKS_BYTES_MAX} bytes")
-        self.chunks.append(chunk)
+        total_max = limits.CHUNKS_BYTES_MAX
+        if not self.request.call.stream:  # the caller gets all chunks in one answer
+            total_max = min(total_max, answer_bytes_max - limits.CHUNKS_OVERHEAD_BYTES)
+        if self._size_bytes > total_max:
+            raise ValueError(f"the chunks of a turn exceed {total_max} bytes")
+        self.chunks.append(within_limit(chunk, "chunk", answer_bytes_max))
         self.notify()
 
     def notify(self, _task: object = None) -> None:
