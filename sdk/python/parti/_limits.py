@@ -62,6 +62,7 @@ RETRY_LOG_EVERY_MS: Final = 10_000
 CONNECT_MS_MAX: Final = 5_000
 PING_ANSWER_MS: Final = 2_000  # time to answer the ping that follows 5 s of silence
 CLOSE_MS_MAX: Final = 1_000
+STABLE_MS: Final = 1_000  # a stream or a watch that has lasted this long resets its backoff
 GRPC_MESSAGE_BYTES_MAX: Final = 16 << 20
 
 # Watches of keys, locks and the partition table.
@@ -71,7 +72,6 @@ WATCHES_PER_CHANNEL_MAX: Final = 512
 # How long a new watch waits at a limit of the sidecar, which frees a closed watch's place late.
 WATCH_LIMITED_MS: Final = 500
 WATCH_RESUME_LIMITED_MS: Final = 60_000  # the same for a watch that has had a reply
-WATCH_STABLE_MS: Final = 1_000  # a call that lasted this long resets the backoff
 
 # Named items at a worker.
 ITEM_READ_BATCH: Final = 256  # items of a partition that are read, and then started, together

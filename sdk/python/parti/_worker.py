@@ -41,6 +41,7 @@ from parti._serving.memory import checked_format
 from parti._serving.preparations import Prepare, async_prepare
 from parti._transport import calls as transport
 from parti._transport.connection import Sidecar
+from parti._transport.reconnect import StreamBackoff
 from parti._values import Message, WorkerCounts
 from parti.feeds import Feed, Source
 from parti.feeds._runner import Feeds
@@ -337,7 +338,7 @@ class Worker:
     async def _stay_attached(self) -> None:
         """Attach and reattach until the worker is stopped or permanently refused."""
         sidecar = Sidecar(self.address)
-        backoff = transport.Backoff()
+        backoff = StreamBackoff()
         self._watch.start()
         try:
             while not self._stopping.is_set():
@@ -351,14 +352,14 @@ class Worker:
             self._watch.stop()
             await sidecar.close()
 
-    async def _attach(self, sidecar: Sidecar, backoff: transport.Backoff) -> None:
+    async def _attach(self, sidecar: Sidecar, backoff: StreamBackoff) -> None:
         attachment = Attachment(
             self._handler, self._threads, self._ownership, self._hello(), self.concurrency
         )
         self._attachment = attachment
 
         def welcomed() -> None:
-            backoff.reset()
+            backoff.welcomed()
             self.counts.attaches += 1
             self._changed.set()
             if self._stopping.is_set():
@@ -369,9 +370,9 @@ class Worker:
         finally:
             self._attachment = None
 
-    async def _pause(self, error: PartiError, backoff: transport.Backoff) -> None:
+    async def _pause(self, error: PartiError, backoff: StreamBackoff) -> None:
         pause_s = backoff.next_s()
-        if backoff.failures == 1:
+        if backoff.is_first:
             logger.warning("detached from the sidecar: %s%s", error, self._watch.explain())
         stopping = asyncio.ensure_future(self._stopping.wait())
         await asyncio.wait({stopping}, timeout=pause_s)

@@ -8,16 +8,46 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from abc import ABC, abstractmethod
 from threading import get_ident
 from typing import ClassVar
 
+from parti import _limits as limits
 from parti._errors import NotExecuted, PartiError, Reason, UnknownOutcome
 from parti._runtime.loop import as_coroutine, check_loop
 from parti._transport.calls import Backoff, lasting
 from parti._transport.connection import Sidecar
 from parti_common.streams.frame_stream import FrameStream
 from parti_proto import stream_pb2
+
+
+class StreamBackoff:
+    """The pauses between the attempts to open a stream.
+
+    They grow while attempts fail, and also while each stream ends soon after its welcome.
+    """
+
+    def __init__(self) -> None:
+        self.is_first = False  # the last failure was the first one, or the first since a welcome
+        self._backoff = Backoff()
+        self._welcomed_s: float | None = None
+        self._brief_streams = 0  # in a row
+
+    def welcomed(self) -> None:
+        """Note that a stream is established."""
+        self._welcomed_s = time.monotonic()
+
+    def next_s(self) -> float:
+        """Count a failure and return the pause before the next attempt, in seconds."""
+        welcomed_s, self._welcomed_s = self._welcomed_s, None
+        self.is_first = welcomed_s is not None or not self._backoff.failures
+        if welcomed_s is not None:
+            if time.monotonic() - welcomed_s >= limits.STABLE_MS / 1000:
+                self._brief_streams = 0
+            self._backoff.failures = self._brief_streams
+            self._brief_streams += 1
+        return self._backoff.next_s()
 
 
 class StreamKeeper(ABC):
@@ -32,7 +62,7 @@ class StreamKeeper(ABC):
         self.refusal: PartiError | None = None  # set while new operations must fail at once
         self._thread_id = get_ident()
         self._sidecar = sidecar
-        self._backoff = Backoff()
+        self._backoff = StreamBackoff()
         self._task = self.loop.create_task(as_coroutine(self._run), name="parti-stream")
         self._task.add_done_callback(self._ended)
 
@@ -91,7 +121,7 @@ class StreamKeeper(ABC):
     def opened(self, stream: FrameStream, greeting: bytes) -> None:
         self.refusal = None
         self.welcomed(greeting)
-        self._backoff.reset()
+        self._backoff.welcomed()
         self.stream = stream
         stream.wake_soon()
 
@@ -112,7 +142,7 @@ class StreamKeeper(ABC):
             if lasting(lost):
                 self._refuse(lost)
             pause_s = self._backoff.next_s()
-            if self._backoff.failures == 1:
+            if self._backoff.is_first:
                 self.logger.warning("the stream to the sidecar is down: %s", lost)
             await asyncio.sleep(pause_s)
 

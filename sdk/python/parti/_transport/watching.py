@@ -47,7 +47,7 @@ async def watch(
         else:
             limited_at_s = None
         # A call that fails right after its first reply must back off too.
-        if now_s() - began_s >= limits.WATCH_STABLE_MS / 1000:
+        if now_s() - began_s >= limits.STABLE_MS / 1000:
             backoff.reset()
         pause_s = backoff.next_s()
         sidecar.log_retry(f"a watch ({method})", failure or "the sidecar ended the call", backoff)

@@ -15,8 +15,8 @@ from parti._client import Client
 from parti._errors import NotExecuted
 from parti._limits import CLOSE_MS_MAX
 from parti._serving.lineage import Lineage
-from parti._transport.calls import Backoff
 from parti._transport.connection import Sidecar
+from parti._transport.reconnect import StreamBackoff
 from parti._values import Reply, boottime_ms
 from parti._worker import DRAIN_TIMEOUT, Worker, cut_off
 from parti.entities import _limits as limits
@@ -180,7 +180,7 @@ class EntityWorker(Worker):
             if self._bug is not None:
                 raise self._bug
 
-    async def _attach(self, sidecar: Sidecar, backoff: Backoff) -> None:
+    async def _attach(self, sidecar: Sidecar, backoff: StreamBackoff) -> None:
         """Attach once the database has been reached, unless the worker is stopped first."""
         waits = [asyncio.ensure_future(x.wait()) for x in (self._health.reached, self._stopping)]
         try:
