@@ -1,8 +1,8 @@
 """The cluster's state machine: the ownership table and the key-value store, driven by one log.
 
 An entry may hold commands for both; their first byte distinguishes them. A snapshot is the table
-followed by the store's chunks. The snapshot that founds a cluster holds only a table, and leaves
-the store empty.
+followed by the store's chunks. The snapshot that founded a cluster before 0.5 holds only a table,
+and leaves the store empty.
 """
 
 from __future__ import annotations

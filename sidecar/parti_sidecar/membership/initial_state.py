@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import time
+
 from parti_common.version import VERSION
+from parti_kv.sessions import Sessions
+from parti_kv.store import KvStore
+from parti_kv.values import SessionId
 from parti_raft.replica.values import ReplicaLimits, RestoredState
 from parti_raft.types import ConfState, HardState, LogIndex, Snapshot, Term
 from parti_shard.errors import Reason, refuse
 from parti_shard.ids import NO_MEMBER
 from parti_shard.leases.own_session import Profile
 from parti_shard.member.settings import MemberSettings
+from parti_shard.state_machine.cluster_machine import snapshot_head
 from parti_shard.state_machine.commands import NewMember
 from parti_shard.state_machine.table import Table
 from parti_sidecar.config.settings import Mode, Role, SidecarConfig
@@ -18,6 +24,9 @@ _FIRST_TERM = Term(1)
 _REPLICA = ReplicaLimits()
 # The log retained after a snapshot shrinks with `snapshot_every_bytes`, but not below this.
 _BEHIND_BYTES_MIN = 1 << 20
+# A new cluster's session ids begin at the Unix time in this unit. No cluster opens sessions that
+# fast, and the ids stay far below those of a restored cluster, which begin at the microseconds.
+_SESSION_ID_NS = 10_000
 
 
 def resumed(storage: Storage, stored: StoredState) -> RestoredState:
@@ -34,7 +43,7 @@ def resumed(storage: Storage, stored: StoredState) -> RestoredState:
 def founded(
     storage: Storage, stored: StoredState, table: Table, founder: NewMember, data: bytes = b""
 ) -> RestoredState:
-    """Write and return the first state of a new cluster: a snapshot of its table, with one voter.
+    """Write and return the first state of a new cluster: a snapshot with one voter.
 
     A restored cluster passes its whole snapshot as `data`.
 
@@ -44,10 +53,21 @@ def founded(
     leftover = stored.snapshot
     index = LogIndex(leftover.index + 1 if leftover is not None else 1)
     conf = ConfState(voters=(founder.member,))
-    snapshot = Snapshot(index, _FIRST_TERM, conf, data or table.snapshot())
+    snapshot = Snapshot(index, _FIRST_TERM, conf, data or _first_snapshot(table))
     state = HardState(_FIRST_TERM, NO_MEMBER, index)
     storage.write(WriteBatch(hard_state=state, snapshot=snapshot, level=table.level))
     return RestoredState(state, snapshot, index, _FIRST_TERM)
+
+
+def _first_snapshot(table: Table) -> bytes:
+    """Return a snapshot of the table and an empty store, whose session ids begin at the clock.
+
+    A client of an earlier cluster at the same address must not renew or use a new client's session.
+    """
+    store = KvStore()
+    store.level = table.level
+    store.sessions = Sessions(SessionId(time.time_ns() // _SESSION_ID_NS))
+    return b"".join((snapshot_head(table.snapshot()), *store.freeze()))
 
 
 def check_same(cluster_id: str, known: int, wanted_id: str, wanted: int) -> None:

@@ -8,6 +8,7 @@ import pytest
 
 import parti
 from parti._kv import sessions
+from tests.parti import real_sidecar
 
 
 @pytest.fixture
@@ -74,3 +75,19 @@ async def test_cancel_on_loss_leaves_other_cancellations_alone(client) -> None:
             outer.reschedule(0)
             await asyncio.sleep(20)
     assert await client.lock("report").acquire(wait=False)
+
+
+async def test_a_lock_of_a_replaced_cluster_does_not_renew_a_session_of_the_new_one(monkeypatch):
+    async with (
+        real_sidecar.sidecar(monkeypatch) as old,
+        real_sidecar.sidecar(monkeypatch) as new,
+        parti.Client(old.address) as old_client,
+        parti.Client(new.address) as new_client,
+        old_client.lock("a", ttl=3_600) as stale,
+        new_client.lock("a", ttl=3_600),
+    ):
+        await old.close()
+        old.driver = new.driver
+        await old.open()
+        await old_client.kv.page()  # waits until the channel has reconnected
+        assert await stale._session._renew(30) is False

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from parti_raft.types import ConfState, Entry, EntryType, HardState, LogIndex, MemberId, Term
 from parti_shard.errors import PartiError, Reason
+from parti_shard.state_machine.cluster_machine import split_snapshot
 from parti_shard.state_machine.commands import NewMember
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Table
@@ -48,7 +49,7 @@ def test_a_founded_cluster_is_on_disk_before_anything_runs(tmp_path: Path) -> No
     assert again.hard_state == restored.hard_state == HardState(Term(1), MemberId(0), LogIndex(1))
     assert (again.floor_index, again.floor_term) == (restored.floor_index, restored.floor_term)
     table = Table.empty()
-    table.restore(again.snapshot.data)
+    table.restore(split_snapshot(again.snapshot.data)[0])
     assert table.digest() == first_table().digest()
 
 
@@ -62,7 +63,7 @@ def test_a_second_bootstrap_replaces_an_interrupted_one() -> None:
     assert restored.snapshot.index == restored.hard_state.commit == 2
     assert storage.read_snapshot() == restored.snapshot
     table = Table.empty()
-    table.restore(storage.read_snapshot().data)
+    table.restore(split_snapshot(storage.read_snapshot().data)[0])
     assert table.cluster_id == "second"
 
 
