@@ -69,18 +69,20 @@ class KvGetRequest(_message.Message):
     def __init__(self, key: _Optional[bytes] = ..., stale: _Optional[bool] = ...) -> None: ...
 
 class KvGetReply(_message.Message):
-    __slots__ = ("found", "value", "revision", "created", "store_revision")
+    __slots__ = ("found", "value", "revision", "created", "store_revision", "history_id")
     FOUND_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CREATED_FIELD_NUMBER: _ClassVar[int]
     STORE_REVISION_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_ID_FIELD_NUMBER: _ClassVar[int]
     found: bool
     value: bytes
     revision: int
     created: int
     store_revision: int
-    def __init__(self, found: _Optional[bool] = ..., value: _Optional[bytes] = ..., revision: _Optional[int] = ..., created: _Optional[int] = ..., store_revision: _Optional[int] = ...) -> None: ...
+    history_id: str
+    def __init__(self, found: _Optional[bool] = ..., value: _Optional[bytes] = ..., revision: _Optional[int] = ..., created: _Optional[int] = ..., store_revision: _Optional[int] = ..., history_id: _Optional[str] = ...) -> None: ...
 
 class KvPutRequest(_message.Message):
     __slots__ = ("key", "value", "once")

@@ -334,6 +334,7 @@ type KvGetReply struct {
 	Revision      uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`                                // of the key's last change
 	Created       uint64                 `protobuf:"varint,4,opt,name=created,proto3" json:"created,omitempty"`                                  // the revision since which the key exists
 	StoreRevision uint64                 `protobuf:"varint,5,opt,name=store_revision,json=storeRevision,proto3" json:"store_revision,omitempty"` // the state that was read
+	HistoryId     string                 `protobuf:"bytes,6,opt,name=history_id,json=historyId,proto3" json:"history_id,omitempty"`              // for a watch after `store_revision`; see KvWatchReply
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -401,6 +402,13 @@ func (x *KvGetReply) GetStoreRevision() uint64 {
 		return x.StoreRevision
 	}
 	return 0
+}
+
+func (x *KvGetReply) GetHistoryId() string {
+	if x != nil {
+		return x.HistoryId
+	}
+	return ""
 }
 
 type KvPutRequest struct {
@@ -2483,14 +2491,16 @@ const file_parti_v1_kv_proto_rawDesc = "" +
 	"\x12acknowledged_below\x18\x03 \x01(\x04R\x11acknowledgedBelow\"6\n" +
 	"\fKvGetRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
-	"\x05stale\x18\x02 \x01(\bR\x05stale\"\x95\x01\n" +
+	"\x05stale\x18\x02 \x01(\bR\x05stale\"\xb4\x01\n" +
 	"\n" +
 	"KvGetReply\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x18\n" +
 	"\acreated\x18\x04 \x01(\x04R\acreated\x12%\n" +
-	"\x0estore_revision\x18\x05 \x01(\x04R\rstoreRevision\"\\\n" +
+	"\x0estore_revision\x18\x05 \x01(\x04R\rstoreRevision\x12\x1d\n" +
+	"\n" +
+	"history_id\x18\x06 \x01(\tR\thistoryId\"\\\n" +
 	"\fKvPutRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12$\n" +

@@ -82,7 +82,9 @@ class KvService:
             record = store.get(key)
             return record, len(record.value) if record else 0
 
-        return get_reply(await self._reads.for_reply(context, read_reply), store.revision)
+        reply = get_reply(await self._reads.for_reply(context, read_reply), store.revision)
+        reply.history_id = self._watchers.history_id()
+        return reply
 
     async def range(self, request: kv_pb2.KvRangeRequest, context: Context) -> kv_pb2.KvRangeReply:
         """Read a page of keys."""

@@ -99,6 +99,17 @@ async def test_a_watch_raises_after_a_forced_quorum_whatever_the_revision(monkey
     assert raised.value.reason is parti.Reason.COMPACTED
 
 
+async def test_a_watch_raises_if_the_store_is_replaced_before_its_first_reply(monkeypatch) -> None:
+    async with real_sidecar.sidecar(monkeypatch) as real, parti.Client(real.address) as client:
+        changes = client.kv.watch()
+        await client.kv.put("a", "1")
+        replaced = PropertyMock(return_value=real.driver.membership.incarnation + 1)
+        monkeypatch.setattr(type(real.driver.membership), "incarnation", replaced)
+        with pytest.raises(parti.NotExecuted, match="was replaced") as raised:
+            await asyncio.wait_for(anext(changes), WAIT_S)
+    assert raised.value.reason is parti.Reason.COMPACTED
+
+
 async def test_a_quiet_watch_survives_a_graceful_restart_with_a_snapshot(monkeypatch) -> None:
     monkeypatch.setattr("parti_sidecar.kv_api.watches.WATCH_PROGRESS_S", 3600)
     async with real_sidecar.sidecar(monkeypatch) as real, parti.Client(real.address) as client:

@@ -85,13 +85,13 @@ async def bench(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Bench]:
 async def test_put_get_delete(bench: Bench) -> None:
     assert await bench.put(b"k", b"v") == kv_pb2.KvWriteReply(changed=True, revision=1)
     assert await bench.get(b"k") == kv_pb2.KvGetReply(
-        found=True, value=b"v", revision=1, created=1, store_revision=1
+        found=True, value=b"v", revision=1, created=1, store_revision=1, history_id="c/0"
     )
     assert (await bench.get(b"k", stale=True)).found
     delete = kv_pb2.KvDeleteRequest(key=b"k")
     assert (await bench.client.open("KV.Delete", delete)).changed
     assert not (await bench.client.open("KV.Delete", delete)).changed
-    assert await bench.get(b"k") == kv_pb2.KvGetReply(store_revision=2)
+    assert await bench.get(b"k") == kv_pb2.KvGetReply(store_revision=2, history_id="c/0")
 
 
 async def test_conditions(bench: Bench) -> None:

@@ -42,7 +42,7 @@ from parti._kv.values import (
     item_of,
     txn_result,
 )
-from parti._kv.watches import WatchStarts, follow
+from parti._kv.watches import Start, WatchStarts, follow
 from parti._runtime.loop import check_loop, running_loop
 from parti._transport import calls as transport
 from parti._transport.connection import Sidecar
@@ -172,7 +172,7 @@ class Kv:
         request = kv_pb2.KvWatchRequest(prefix=_cut(prefix, "prefix"), after=after)
         start = None
         if after is None and not self._closed and running_loop() is self._sidecar.loop:
-            start = self.watch_starts.begin(self._current_revision())
+            start = self.watch_starts.begin(self._read_start())
         return follow(self._sidecar, request, start)
 
     async def _after_watch_starts(self, timeout: float | timedelta) -> float:  # noqa: ASYNC109
@@ -180,9 +180,9 @@ class Kv:
         check_loop(self._sidecar.loop)
         return await self.watch_starts.wait(seconds(timeout))
 
-    async def _current_revision(self) -> int:
-        """Return the store's revision from a linearizable read, retrying like the watch itself."""
-        # Read an arbitrary key, since only the store's revision in the reply is needed.
+    async def _read_start(self) -> Start:
+        """Return the start of a watch from a linearizable read, retrying like the watch itself."""
+        # Read an arbitrary key, since only the store's revision and history are needed.
         request = kv_pb2.KvGetRequest(key=b"\0")
         backoff = transport.Backoff()
         while True:
@@ -195,7 +195,7 @@ class Kv:
                 await asyncio.sleep(backoff.next_s())
                 self.log_retry("the start of a watch", error, backoff)
             else:
-                return int(reply.store_revision)
+                return reply.store_revision, reply.history_id
 
     # --- writes ----------------------------------------------------------------------------------
 

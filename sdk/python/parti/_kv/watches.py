@@ -13,6 +13,9 @@ from parti._transport.connection import Sidecar
 from parti._transport.watching import watch
 from parti_proto import kv_pb2
 
+# A revision and the id of its history. Sidecars before 0.5 leave the id empty.
+Start = tuple[int, str]
+
 
 class WatchStarts:
     """The tasks that read the start revisions of new watches.
@@ -22,9 +25,9 @@ class WatchStarts:
     """
 
     def __init__(self) -> None:
-        self.pending: set[asyncio.Task[int]] = set()
+        self.pending: set[asyncio.Task[Start]] = set()
 
-    def begin(self, read_revision: Coroutine[Any, Any, int]) -> asyncio.Task[int]:
+    def begin(self, read_revision: Coroutine[Any, Any, Start]) -> asyncio.Task[Start]:
         """Read a start revision in the background."""
         task = asyncio.create_task(read_revision, name="parti-kv-watch-start")
         self.pending.add(task)
@@ -49,24 +52,24 @@ class WatchStarts:
             task.cancel()
         await asyncio.gather(*self.pending, return_exceptions=True)
 
-    def _finished(self, task: asyncio.Task[int]) -> None:
+    def _finished(self, task: asyncio.Task[Start]) -> None:
         self.pending.discard(task)
         if not task.cancelled():
             task.exception()  # mark it as retrieved: the watch may never be iterated
 
 
 async def follow(
-    sidecar: Sidecar, request: kv_pb2.KvWatchRequest, start: asyncio.Task[int] | None
+    sidecar: Sidecar, request: kv_pb2.KvWatchRequest, start: asyncio.Task[Start] | None
 ) -> AsyncGenerator[Change, None]:
     """Yield the changes that `request` selects, resuming after each lost connection.
 
-    If `start` is given, its result is the revision to watch from.
+    If `start` is given, its result says where the watch begins.
     """
     if start is not None:
         await asyncio.wait({start})
         if start.cancelled():
             raise NotExecuted("the client is closed", Reason.DRAINING)
-        request.after = start.result()
+        request.after, request.history_id = start.result()
     async with aclosing(watch(sidecar, "KV/Watch", request, kv_pb2.KvWatchReply)) as replies:
         async for reply in replies:
             for change in changes_of(reply):
