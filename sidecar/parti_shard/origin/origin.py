@@ -54,12 +54,6 @@ LOST: Final = frozenset({Reason.CONNECTION_LOST, Reason.OWNER_LOST, Reason.WORKE
 _NOT_ANSWERED_IN_TIME: Final = Failure(
     Reason.DEADLINE_EXCEEDED, Executed.UNKNOWN, "sent, not answered by its deadline"
 )
-_PARKED_TOO_LONG: Final = Failure(
-    Reason.PARKING_FULL,
-    Executed.NO,
-    "parked longer than parked_age_ms_max, and its partition is still unavailable: is a worker "
-    "attached? See `parti members`.",
-)
 _HELD_BACK_TOO_LONG: Final = Failure(
     Reason.DEADLINE_EXCEEDED,
     Executed.NO,
@@ -158,7 +152,8 @@ class Origin:
         limit = self.parking.limit_hit(lane, message.size_bytes)
         if limit:
             self._core.stats.hit(limit)
-            text = f"{limit} reached while partition {lane.partition} cannot be served"
+            value: int = getattr(self._core.limits, limit)
+            text = f"{limit} ({value}) reached while partition {lane.partition} cannot be served"
             retry_after_ms = self._core.limits.refusal_retry_ms
             failure = Failure(Reason.PARKING_FULL, Executed.NO, text, retry_after_ms)
             self._outcomes.fail(message, failure)
@@ -283,11 +278,15 @@ class Origin:
         due = self.ingress.wheel.due(now_ms)
         if due:
             self._give_up(due, NOT_SENT_IN_TIME, now_ms)
-        oldest_ms = now_ms - self._core.limits.parked_age_ms_max
-        old = self.parking.older_than(oldest_ms)
+        age_ms_max = self._core.limits.parked_age_ms_max
+        old = self.parking.older_than(now_ms - age_ms_max)
         if old:
             self._core.stats.hit("parked_age_ms_max")
-            self._give_up(old, _PARKED_TOO_LONG, now_ms)
+            text = (
+                f"parked longer than parked_age_ms_max ({age_ms_max}), and its partition is still "
+                "unavailable: is a worker attached? See `parti members`."
+            )
+            self._give_up(old, Failure(Reason.PARKING_FULL, Executed.NO, text), now_ms)
         self.dispatch.tick(now_ms)
         self.pace.tick(self.clients.values(), now_ms)
         for client in list(self.pace.held):

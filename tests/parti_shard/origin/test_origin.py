@@ -273,6 +273,15 @@ def test_full_parking_answers_at_once(limits: RouterLimits, name: str) -> None:
     assert bench.router.stats.limits_hit == {name: 1}
 
 
+@pytest.mark.parametrize("name", ["parked_bytes_max", "parked_age_ms_max"])
+def test_a_refusal_of_parking_names_the_limit_and_its_value(name: str) -> None:
+    bench = make_bench(RouterLimits(**{name: 7}))
+    bench.send(send(b"8 bytes."))
+    bench.tick(50)
+    (failure,) = bench.router.take_client(CLIENT).failures.values()
+    assert f"{name} (7)" in failure.message
+
+
 def test_full_parking_of_one_partition_lets_a_healthy_one_through() -> None:
     bench = linked(RouterLimits(parked_messages_max=1))
     bench.send(send(b"a", partition=1))
