@@ -37,6 +37,7 @@ async def end_if_copied(sidecar: RunningSidecar, names: Sequence[str], advertise
     """Raise CannotJoinError if another process at one of the names has this member's identity."""
     cluster, resolver = sidecar.membership, Resolver()
     local = LocalPeer(cluster.cluster_id, sidecar.me, advertised, cluster.incarnation)
+    is_logged = False
     try:
         while _votes_alone(sidecar):
             found = await resolver.resolve(names)
@@ -44,6 +45,10 @@ async def end_if_copied(sidecar: RunningSidecar, names: Sequence[str], advertise
             # Check again: at start-up the latest configuration change may not be applied yet.
             if not _votes_alone(sidecar) or await _any_answers(sidecar, local, addresses):
                 return
+            if not is_logged:
+                is_logged = True
+                text = "no address in join answers; the only voter keeps looking for a copy there"
+                event(_log, text, join=", ".join(names))
             await asyncio.sleep(ASK_AGAIN_S)
     finally:
         await resolver.close()

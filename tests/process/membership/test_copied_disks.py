@@ -79,6 +79,8 @@ async def test_a_copy_of_the_only_voter_exits_when_it_finds_the_original(
         if copy_is_first:
             copy.start(*join_flags([original]))
             await copy.wait_state("ready")
+            line = "no address in join answers"
+            await copy.wait(lambda: line in log_of(copy), lambda: "does not log that it waits")
             original.start()
         else:
             original.start(*join_flags([original, copy]))
