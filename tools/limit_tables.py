@@ -17,7 +17,9 @@ from parti_common.formats import gateway_routes, items
 from parti_common.net import grpc_transport
 from parti_common.streams.frame_stream import WRITE_STALL_MS
 from parti_gateway import limits as gateway
+from parti_gateway.links.socket_link import HANDSHAKE_S
 from parti_host import limits as host
+from parti_http1.health import FAILURES_MAX
 from parti_http2.limits import Limits
 from parti_kv import limits as kv
 from parti_server.http import connection, events, request_reader, server
@@ -27,9 +29,11 @@ from parti_shard.senders import SENDERS_MAX
 from parti_sidecar.app_api import router_service, worker_service
 from parti_sidecar.config.connections import Connections
 from parti_sidecar.config.settings import PAYLOAD_BYTES_LIMIT
+from parti_sidecar.gateway.server import PROBE_TIMEOUT_S
 from parti_sidecar.http_api import batches, sending, store
 from parti_sidecar.http_api.entities.requests import ID_BYTES_MAX
 from parti_sidecar.http_api.live.routes import VIEWERS_MAX
+from parti_sidecar.http_worker import bridge
 from parti_sidecar.kv_api import service, watches
 from parti_sidecar.rpc import large_requests
 
@@ -212,6 +216,14 @@ WORKERS = (
         "`WORKER_LOST`",
         "parti_sidecar/http_worker/test_event_streams.py::"
         "test_the_worker_timeout_limits_silence_and_not_the_whole_stream",
+    ),
+    row(
+        "The time for a health check of an HTTP worker",
+        f"`worker_timeout_ms`, but {span(bridge.PROBE_S_MIN * 1000)} to "
+        f"{span(bridge.PROBE_S_MAX * 1000)}",
+        f"The check fails. After {FAILURES_MAX} failures in a row, the worker is detached.",
+        "parti_sidecar/http_worker/test_presence.py::"
+        "test_an_unresponsive_worker_is_detached_until_it_responds",
     ),
 )
 
@@ -577,6 +589,19 @@ GATEWAY = (
         "The connection is closed.",
         f"{_TIMEOUTS}a_connection_stays_open_while_its_requests_follow_in_time",
     ),
+    row(
+        "The time for the handshake of a link between two pods",
+        span(HANDSHAKE_S * 1000),
+        "The link is closed, and dialled again while requests wait.",
+        "parti_gateway/test_links.py::test_a_peer_that_sends_no_handshake_is_closed",
+        "parti_gateway/test_links.py::test_an_owner_that_answers_no_handshake_is_dialled_again",
+    ),
+    row(
+        "The time for a health check of the server",
+        span(PROBE_TIMEOUT_S * 1000),
+        f"The check fails. After {FAILURES_MAX} failures in a row, the member stops serving.",
+        "parti_sidecar/gateway/test_server.py::test_a_server_that_answers_no_check_is_unhealthy",
+    ),
 )
 
 ENTITIES = (
@@ -660,6 +685,12 @@ ENTITIES = (
         "The others wait.",
         "parti/entities/test_boundaries.py::test_entities_beyond_the_limit_run_their_tells_later",
     ),
+    row(
+        "The time for one call to the database",
+        span(entities.DATABASE_CALL_S_MAX * 1000),
+        "The worker logs a warning and tries again. A commit is still applied only once.",
+        "parti/entities/test_boundaries.py::test_a_database_call_that_hangs_is_repeated",
+    ),
 )
 
 HOST = (
@@ -680,6 +711,16 @@ HOST = (
         host.LOSSES_MAX,
         "The call fails with an unknown outcome.",
         "parti_host/test_failures.py::test_a_poison_call_fails_alone",
+    ),
+    row(
+        "The time for a probe of the application",
+        span(host.PROBE_TIMEOUT_S * 1000),
+        f"After {host.PROBE_FAILURES_MAX} failures in a row, the host detaches. It first waits for "
+        "`worker_silence_ms`, and for the timeout of a running turn.",
+        "parti_host/test_failures.py::"
+        "test_a_silent_application_is_given_up_after_the_sidecars_silence",
+        "parti_host/test_failures.py::"
+        "test_a_silent_application_is_given_up_when_its_turn_has_timed_out",
     ),
 )
 
@@ -702,6 +743,12 @@ FEEDS = (
         f"{size(feeds.WINDOW_BYTES_MAX)}, plus one fetch",
         "Reading pauses. A single larger record still runs.",
         "feeds/test_feeds.py::test_reading_ahead_is_bounded_in_bytes",
+    ),
+    row(
+        "The time to open a source, find a position or store a dead letter",
+        span(feeds.CALL_S_MAX * 1000),
+        "The feed reports the error and tries again.",
+        "feeds/test_timeouts.py::test_a_source_that_hangs_while_it_opens_is_opened_again",
     ),
 )
 

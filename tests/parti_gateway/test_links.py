@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 
 import msgspec
 import pytest
 
 from parti_gateway.limits import BURST_BYTES_MAX, WINDOW_BYTES
-from parti_gateway.links import frames
+from parti_gateway.links import frames, outbound, socket_link
 from parti_gateway.links.frames import LOCAL, REFUSE, VERSION, Batch, Hello, Open
 from parti_gateway.links.link import LocalLink
 from parti_gateway.packets import PacketReader, packet
@@ -44,6 +45,22 @@ async def test_a_link_for_another_version_cluster_or_member_is_closed(rig, openi
     peer = await dial(rig)
     peer.send(opening)
     assert (await peer.ending())[0] == b""
+
+
+async def test_a_peer_that_sends_no_handshake_is_closed(rig, monkeypatch):
+    monkeypatch.setattr(socket_link, "HANDSHAKE_S", 0.01)
+    peer = await dial(rig)
+    assert (await peer.ending())[0] == b""
+
+
+async def test_an_owner_that_answers_no_handshake_is_dialled_again(rig, monkeypatch, caplog):
+    with socket.create_server(("127.0.0.1", 0)) as silent, monkeypatch.context() as patch:
+        patch.setattr(outbound, "HANDSHAKE_S", 0.01)
+        patch.setattr(rig.owner, "link_port", silent.getsockname()[1])
+        await rig.origin.send("/docs/a")
+        await rig.until(lambda: "gateway link failed" in caplog.text)
+    await rig.advance(outbound.REDIAL_MS)
+    await rig.owner.receive()
 
 
 async def test_another_member_cannot_use_a_local_route(rig):

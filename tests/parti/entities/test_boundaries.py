@@ -199,3 +199,13 @@ async def test_a_turn_whose_chunks_exceed_a_lowered_payload_limit_is_not_saved(s
     with pytest.raises(parti.PartiError, match="exceed 936 bytes"):
         await small_box.client.send(key="a", payload=whole)
     assert await entity.size() == 600
+
+
+@pytest.mark.parametrize("name", ["load", "commit"])
+async def test_a_database_call_that_hangs_is_repeated(store, monkeypatch, caplog, name) -> None:
+    async with Sandbox(Log, store=store, partitions=1) as box:
+        monkeypatch.setattr(limits, "DATABASE_CALL_S_MAX", 0.2)
+        store.hold_answer(name)
+        assert await box.entity(Log, "a").add() == 1
+        assert await box.entity(Log, "a").read() == ["x"]
+    assert "the database failed: TimeoutError" in caplog.text
