@@ -47,7 +47,7 @@ CASES = [
     pytest.param(*case, marks=() if case in IN_CI else pytest.mark.long)
     for case in itertools.product(PRODUCERS, DAMAGES)
 ]
-WAYS = ["record", "new", "time", "by-hand", "release-0.4", "database", "database-alone"]
+WAYS = ["record", "new", "time", "by-hand", "release-0.4", "database", "database-ahead"]
 LOG_FILES = {"nats": "msgs/*.blk", "redis": "*.incr.aof", "kafka": "s*-0/*.log"}
 
 
@@ -179,23 +179,25 @@ class Reader:
         return found
 
 
-async def last_position(stream):
-    """Return the position of the last old record, as a release up to 0.4 writes it."""
+async def position_of(stream, payload):
+    """Return a record's position as a release up to 0.4 writes it, and its proof."""
     async with (
         asyncio.timeout(60),
         stream.source() as source,
         contextlib.aclosing(source.read(0, "")) as items,
     ):
         async for item in items:
-            if getattr(item, "payload", b"") == b"old5":
-                return item.position.partition(source.proof_separator)[0]
+            if getattr(item, "payload", b"") == payload:
+                bare, separator, proof = item.position.partition(source.proof_separator)
+                return bare, separator + proof
     raise AssertionError
 
 
 async def start_reader(stack, stream, address, moment):
     sidecar = await stack.enter_async_context(FakeSidecar(partitions=2))
     client = await stack.enter_async_context(parti.Client(sidecar.address))
-    reader, last = Reader(stream, address, sidecar, client, moment), await last_position(stream)
+    reader = Reader(stream, address, sidecar, client, moment)
+    last, _ = await position_of(stream, b"old5")
     stack.callback(reader.database.close)
     stack.push_async_callback(reader.worker.aclose)
     await reader.put("by-hand", Checkpoint(0, wanted=f"after:{last.split('@')[0].split('/')[0]}"))
@@ -241,8 +243,10 @@ async def test_no_record_is_skipped_unless_the_feed_stops_or_counts_a_gap(
             for state, address in addresses.items()
         }
         await readers["stopped"].worker.aclose()
-        # As after a crash before the commit, only the database has this position.
-        await readers["stopped"].client.kv.delete(f"{PREFIX}database-alone/2/0")
+        # As after a crash before a commit, the database has a later position than the checkpoint.
+        bare, proof = await position_of(stream, b"old3")
+        behind = Checkpoint(1, bare, bare, source_partitions=stream.partitions, proofs=(proof,))
+        await readers["stopped"].client.kv.put(f"{PREFIX}database-ahead/2/0", behind.encoded())
         await relay.close()
 
         await stream.damage(damage)

@@ -49,9 +49,7 @@ async def test_positions_pass_to_a_worker_of_a_release_and_back(broker, sidecar,
         await publisher.publish("a", "1")
         async with parti.Worker(seen, sidecar.address, sources=[broker.source(name)]):
             await seen.wait(1)
-            await stored(
-                sidecar, lambda one: one.position + "".join(one.proofs) == seen.messages[0].position
-            )
+            await stored(sidecar, lambda one: one.position == seen.messages[0].position)
             (as_after_a_crash,) = await checkpoints(client)
         assert as_after_a_crash.active, "a field that 0.2 does not know"
         await client.kv.put(f"parti/feeds/{name}/1/0", as_after_a_crash.encoded())

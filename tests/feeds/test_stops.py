@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+
 from msgspec.structs import replace
 
 import parti
@@ -9,6 +11,7 @@ from parti.feeds import Feed, Gap, Record
 from parti.feeds._proofs import ProvingSource
 from parti_common.formats.checkpoints import Checkpoint
 from tests.feeds.commands import parti_command
+from tests.feeds.database import Database
 from tests.feeds.memory import Memory, Seen, checkpoints, stored
 
 KEY = "parti/feeds/log/1/0"
@@ -23,6 +26,9 @@ class Proving(Memory, ProvingSource):
 
     async def with_proof(self, partition, position):
         return position
+
+    async def put_aside(self, target, record):
+        self.dead_letter = record
 
 
 async def set_position(sidecar, where):
@@ -99,3 +105,45 @@ async def test_records_that_release_0_4_lists_as_done_do_not_run_again(sidecar):
     async with parti.Worker(seen, sidecar.address, sources=[source]):
         await stored(sidecar, lambda one: one.position == "3")
     assert seen.texts == ["1", "3"]
+
+
+async def test_handlers_and_dead_letters_get_positions_without_proofs(sidecar):
+    source, seen = Proving(), Seen()
+    source.add("a", "x", "y")
+    seen.failing = {"y"}
+    feed = Feed(source, dead_letters="dead", attempts=1)
+    async with parti.Worker(seen, sidecar.address, sources=[feed]):
+        await stored(sidecar, lambda one: (one.position, one.proofs) == ("2", ("~y",)))
+    assert seen.messages[0].position == "1"
+    assert source.dead_letter.headers["parti-position"] == "2"
+
+
+async def test_a_new_record_runs_although_the_database_has_its_position_from_a_lost_one(sidecar):
+    source = Proving()
+    source.add("a", 1, 2)
+    with contextlib.closing(Database()) as database:
+        feed = Feed(source, positions=database.take_over)
+        async with parti.Worker(database.handle, sidecar.address, sources=[feed]):
+            await stored(sidecar, lambda one: one.position == "2")
+            await sidecar.revoke(0)
+            source.logs[0][1] = Record("2", b"a", b"20")
+            source.add("a", 30)
+            await set_position(sidecar, "--after 1")
+            await sidecar.assign(0)
+            await stored(sidecar, lambda one: one.position == "3")
+    assert [number for _, number in database.effects] == [1, 2, 20, 30]
+
+
+async def test_an_error_after_the_commit_repeats_nothing_in_a_source_with_proofs(sidecar):
+    source = Proving()
+    source.add("a", 1, 2)
+
+    async def handle(message):
+        await database.handle(message)
+        raise ConnectionError
+
+    with contextlib.closing(Database()) as database:
+        feed = Feed(source, positions=database.take_over)
+        async with parti.Worker(handle, sidecar.address, sources=[feed]):
+            await stored(sidecar, lambda one: one.position == "2")
+    assert [number for _, number in database.effects] == [1, 2]

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from parti._transport.calls import Backoff
 from parti.feeds._feed import Feed, FeedMessage
+from parti.feeds._proofs import without_proof
 from parti.feeds._retries import describe
 from parti.feeds._source import Record
 
@@ -34,6 +35,7 @@ async def put_aside(feed: Feed, message: FeedMessage, error: BaseException) -> N
         return
     record = message._record  # noqa: SLF001 - the handler may have changed the message
     assert record is not None
-    details = (message.slot, record.position, str(message.attempt), describe(error))
+    position = without_proof(feed.source, record.position)
+    details = (message.slot, position, str(message.attempt), describe(error))
     headers = {**record.headers, **dict(zip(DEAD_LETTER_HEADERS, details, strict=True))}
     await feed.source.put_aside(target, replace(record, headers=headers))

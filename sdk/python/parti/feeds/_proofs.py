@@ -3,7 +3,8 @@
 A broker that has lost its newest records gives their numbers to new ones, so a number alone would
 skip those. The built-in sources therefore end each position with a proof, which they check against
 the broker. A checkpoint keeps the proofs in a field of their own, so that workers of 0.2 to 0.4 can
-still read its positions.
+still read its positions. Handlers get positions without proofs, because applications store, compare
+and parse them.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ class ProvingSource(Source):
 
     @abc.abstractmethod
     async def with_proof(self, partition: int, position: str) -> str:
-        """Add the proof to a position that has none. May raise SourceError if it is not valid."""
+        """Return a position with a proof. Raise PositionLostError if the broker has lost it."""
 
 
 def without_proof(source: Source, position: str) -> str:
@@ -44,6 +45,12 @@ async def proven(source: Source, partition: int, position: str) -> str:
         return await source.with_proof(partition, position)
     except SourceError:
         return position  # the reader gets the same error, and stores it with this position
+
+
+async def check_proof(source: Source, partition: int, position: str) -> None:
+    """Raise PositionLostError if the position has a proof that no longer holds."""
+    if isinstance(source, ProvingSource) and source.proof_separator in position:
+        await source.with_proof(partition, position)
 
 
 def proofs_apart(source: Source, checkpoint: Checkpoint) -> Checkpoint:

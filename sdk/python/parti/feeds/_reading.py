@@ -129,15 +129,16 @@ class Reading:
         This reveals a handler that hangs or keeps raising `GiveBack`, which causes no other error.
         """
         first = self._window.first_undone
-        stuck = first and self._first_undone_at_polls.count(first) == limits.STUCK_POLLS
-        return f"the record at {first} is still not done" if stuck else ""
+        if not first or self._first_undone_at_polls.count(first) != limits.STUCK_POLLS:
+            return ""
+        return f"the record at {without_proof(self._source, first)} is still not done"
 
     def _changed(self) -> None:
         self._commits.soon(self._claim)
 
     def _advanced(self) -> None:
         if self._isolated is not None and not self._window.holds(self._isolated.id):
-            self._guard.finished(self._isolated.position)
+            self._guard.finished(without_proof(self._source, self._isolated.position))
             self._isolated = None
             self._isolated_returned.set()
         self._changed()
@@ -189,7 +190,7 @@ class Reading:
                     self._update(error="")
                 if message is not None and self._guard.isolating:
                     await self._run_isolated(message)
-                elif message is not None and not window.add(message):
+                elif message is not None and not window.add(message, item.position):
                     await window.wait_for_room()
                 elif not count % limits.WINDOW_RECORDS_MAX:  # yield while skipping many records
                     await asyncio.sleep(0)
@@ -250,7 +251,7 @@ class Reading:
             _end=owned.assignment.end,
             feed=self._slot.feed,
             slot=self._slot_name,
-            position=record.position,
+            position=without_proof(self._source, record.position),
             _record=record,
         )
 
@@ -284,7 +285,7 @@ class Reading:
             async with tasks.guarded_call():
                 await self._store_dead_letter(message, WorkerCrashedError(text))
             self._guard.finished(message.position)
-            self._window.pass_over(message.position)
+            self._window.pass_over(_source_position(message))
             return
         self._update(error=f"{text}: fix the handler, or skip it with `parti feeds set-position`")
         await asyncio.sleep(backoff_s(crashes))
@@ -301,7 +302,7 @@ class Reading:
             return
         self._isolated = message
         self._isolated_returned.clear()
-        has_room = self._window.add(message)
+        has_room = self._window.add(message, _source_position(message))
         await self._isolated_returned.wait()
         if not has_room and self._window.holds(message.id):
             await self._window.wait_for_room()
@@ -374,6 +375,11 @@ class Reading:
         stored = await position_in_database(self._feed, self._owned)
         if not stored or stored != message.position:
             return False
+        if stored == self._window.handled and stored != _source_position(message):
+            # The database had this position before: after `set-position`, it can be that of a
+            # record that the broker has lost. With its proof, the position differs from that one.
+            message.position = _source_position(message)
+            return False
         self._window.handled = stored
         return True
 
@@ -396,3 +402,10 @@ class Reading:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         task.add_done_callback(self._owned.runners.crash.watch)
+
+
+def _source_position(message: FeedMessage) -> str:
+    """Return the position of a message's record as its source gave it, with any proof."""
+    record = message._record  # noqa: SLF001 - hidden only from applications
+    assert record is not None
+    return record.position

@@ -17,7 +17,7 @@ from parti._kv.client import Kv
 from parti._serving.owned_partition import OwnedPartition
 from parti.feeds._crashes import inherited
 from parti.feeds._feed import Feed
-from parti.feeds._proofs import PositionLostError, proofs_joined, proven
+from parti.feeds._proofs import PositionLostError, check_proof, proofs_joined, proven
 from parti.feeds._source import Source, SourceError
 from parti.feeds._tasks import in_own_task
 from parti_common.formats.checkpoints import Checkpoint, Slot, checkpoint_of
@@ -43,6 +43,9 @@ async def first_checkpoint(feed: Feed, owned: OwnedPartition, kv: Kv) -> tuple[C
         return first, revision
     partition = owned.partition % source.partitions
     if first.wanted or stored is None or not _checkpoint_is_current(stored, feed, handled):
+        if not first.wanted:
+            # The database's position has no proof, so the checkpoint's has to reveal a loss.
+            await check_proof(source, partition, first.position)
         wanted = first.wanted or (f"after:{handled}" if handled else feed.start)
         position = await _resolved(source, partition, wanted)
         first = replace(first, position=position, ahead=(), wanted="", stopped="")

@@ -83,10 +83,13 @@ class Window:
         """
         return [entry.position for entry in self._entries if entry.done]
 
-    def add(self, message: FeedMessage) -> bool:
-        """Add the next record, and return whether there is room for another."""
+    def add(self, message: FeedMessage, position: str) -> bool:
+        """Add the next record, and return whether there is room for another.
+
+        `position` is the source's, which unlike that of the message may end in a proof.
+        """
         lane = self._owned.lane_name(message)
-        position = self.read_until = message.position
+        self.read_until = position
         entry = self._undone[message.id] = _Entry(position, position, _size_of(message), lane)
         self._entries.append(entry)
         self._size_bytes += entry.size_bytes

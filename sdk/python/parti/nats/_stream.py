@@ -161,9 +161,10 @@ class NatsStream(ProvingSource):
                     else:
                         yield Progress(await without_record(pulls.sequence))
 
-    async def with_proof(self, partition: int, position: str) -> str:  # noqa: ARG002
+    async def with_proof(self, partition: int, position: str) -> str:
         info = await self._server.info()
         sequence = self._positions.sequence_of(position, info)
+        await self._check_proof(partition, position, sequence, info["state"])
         return f"{sequence}@{self._positions.observe(info)}~{last_stored_ns(info['state'])}"
 
     async def lag(self, partition: int, after: str) -> int:
