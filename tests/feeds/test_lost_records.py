@@ -146,6 +146,8 @@ class Reader:
 
     async def start(self):
         source, starts = self.stream.source(self.address), {"new": "new", "time": self.moment}
+        if self.stream.producer == "redis with own ids":  # its entries have no times
+            starts["time"] = "new"
         feeds = [
             Feed(
                 source,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from datetime import UTC, datetime
 
 import pytest
 from redis import RedisError
@@ -293,3 +294,12 @@ async def test_a_feed_reads_a_cluster_through_a_slot_move_and_a_fail_over(tmp_pa
             second.kill()
             await publish_round(2)
     assert seen.by_key() == {key: [0, 1, 2] for key in keys}
+
+
+async def test_a_time_is_refused_in_a_stream_whose_ids_are_not_times(redis):
+    name = await redis.stream()
+    await command(redis, "XADD", f"{name}:0", "7-0", "payload", "unread")
+    async with redis.source(name) as source:
+        with pytest.raises(SourceError, match=r"not times.*7-0"):
+            await source.position_at(0, datetime(2026, 5, 1, tzinfo=UTC))
+        assert await source.position_at(0, None) == "7-0/1"

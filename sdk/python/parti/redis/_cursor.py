@@ -21,7 +21,7 @@ BEGINNING: Final = "0-0"
 PROOF_SEPARATOR: Final = "/~"  # with a slash, so that the id always ends at the first one
 _POSITION: Final = re.compile(r"([0-9]+-[0-9]+)(?:/([0-9]+))?(?:/~([0-9a-f]+))?")
 _NO_ENTRY: Final = "0"  # the digest if no entry lies at or before the id
-_TIMES_MS: Final = range(10**12, 10**13)  # the first part of the ids that Redis generates
+TIMES_MS: Final = range(10**12, 10**13)  # the first part of the ids that Redis generates
 
 
 class Extent(NamedTuple):
@@ -119,7 +119,7 @@ class Cursor:
         if found < min(at, ordered(extent.max_deleted_id)):  # XDEL has removed the entry
             return ""
         text = f"was recreated or truncated, so it does not contain position {self.entry_id}"
-        if at[0] not in _TIMES_MS:
+        if at[0] not in TIMES_MS:
             raise self._lost(text)
         self._number = extent.added if ordered(extent.last_id) <= at else None
         return f"{self._stream} {text}; any new entries with lower ids are not read"

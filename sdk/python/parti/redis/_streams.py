@@ -18,7 +18,7 @@ from parti.feeds._failures import dead_letter_headers
 from parti.feeds._hashes import KeyHash, hash_named
 from parti.feeds._proofs import ProvingSource
 from parti.feeds._source import NotOpenError
-from parti.redis._cursor import PROOF_SEPARATOR, Cursor, Extent, ordered
+from parti.redis._cursor import PROOF_SEPARATOR, TIMES_MS, Cursor, Extent, ordered
 from parti.redis._server import Server, as_dict, look_back, stream_info
 
 PARTITIONS_MAX: Final = 65_536
@@ -130,6 +130,12 @@ class RedisStreams(ProvingSource):
             before_ms = max(0, int(moment.timestamp() * 1000) - 1)
             if before_ms < ordered(extent.last_id)[0]:
                 return f"{before_ms}-{_SEQUENCE_MAX}"
+            if extent.first_id and ordered(extent.last_id)[0] not in TIMES_MS:
+                raise SourceError(
+                    f"the ids in {self._stream(partition)} are not times (the last is "
+                    f"{extent.last_id}): start at `first` or `new`, or choose an id with "
+                    "`parti feeds set-position --after`"
+                )
         return f"{extent.last_id}/{extent.added}"
 
     async def put_aside(self, target: str, record: Record) -> None:
