@@ -187,6 +187,7 @@ def limited(**variable):
 
 LARGE = {"store_bytes": 30 << 20}
 NEWER = {"level": 5, "version": "0.6.1"}
+STOPPED = {"roll": {"stopped": {"pod": "orders-2", "cause": "CrashLoopBackOff"}}}
 
 
 @pytest.mark.parametrize("options", [["--yes"], ["--dry-run"]], ids=str)
@@ -206,6 +207,7 @@ NEWER = {"level": 5, "version": "0.6.1"}
         (LARGE, {"storage": {"size": "50M"}}, {}, "a volume of 50M"),
         (LARGE, {"storage": {"size": "94Mi"}}, {}, ""),
         ({}, {}, {"conditions": [{"type": "Degraded", "reason": "InvalidSpec"}]}, "refuses"),
+        ({}, {}, STOPPED, "orders-2: CrashLoopBackOff"),
     ],
 )
 def test_the_backup_is_compared_with_the_spec_before_the_deletion(
@@ -218,6 +220,13 @@ def test_the_backup_is_compared_with_the_spec_before_the_deletion(
     assert (result.exit_code, cause in result.stderr) == (int(bool(cause)), True)
     is_kept = (api.cluster["metadata"].get("uid"), len(api.claims)) == ("old", 4)
     assert is_kept == (bool(cause) or options == ["--dry-run"])
+
+
+def test_a_given_manifest_replaces_a_template_that_has_stopped_the_roll(api, tmp_path):
+    api.cluster["status"] |= STOPPED
+    api.cluster["spec"]["template"]["spec"]["containers"][0]["image"] = "bad"
+    (tmp_path / "exported.yaml").write_text(yaml.safe_dump({**MANIFEST, "status": STOPPED}))
+    assert run("restore", "orders", "saved", "--yes", "-f", "exported.yaml").exit_code == 0
 
 
 def test_a_dry_run_says_what_would_be_deleted_and_asks_nothing(api, tmp_path):

@@ -23,7 +23,7 @@ from parti_cli import output
 from parti_cli.commands.backup import backup_to_restore
 from parti_cli.errors import CliError, UsageError
 from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
-from parti_cli.kube.restore_checks import check_permissions, check_spec
+from parti_cli.kube.restore_checks import check_permissions, check_spec, check_status
 from parti_common.formats.backups import SAVE_S_MAX, Summary
 from parti_common.text.files import NotTextError, read_text
 
@@ -62,7 +62,9 @@ def restore_cluster(
         raise UsageError(f"particluster/{name} does not exist", hint="Give its manifest with -f.")
     wanted = _restoring(original, summary)
     check_spec(wanted["spec"], live, summary)
-    _check_accepted(kubectl, wanted, original)
+    if live and original["spec"] == live["spec"]:
+        check_status(live.get("status", {}))
+    _check_accepted(kubectl, wanted)
     claims = _data_claims(kubectl, name)
     check_permissions(kubectl, name, claims, exists=bool(live))
     task = f"restore the backup of {summary.taken:%Y-%m-%d %H:%M:%S} UTC ({summary.keys} keys)"
@@ -128,11 +130,8 @@ def _restoring(resource: Any, summary: Summary) -> dict[str, Any]:
     return {**_creatable(resource), "spec": {**spec, **changes}}
 
 
-def _check_accepted(kubectl: Kubectl, wanted: Any, original: Any) -> None:
-    """Raise CliError if the operator refuses the spec, or the API server would refuse it."""
-    for row in (original.get("status") or {}).get("conditions", ()):
-        if (row["type"], row.get("reason")) == ("Degraded", "InvalidSpec"):
-            raise CliError(f"the operator refuses this spec: {row.get('message', '')}")
+def _check_accepted(kubectl: Kubectl, wanted: Any) -> None:
+    """Raise CliError if the API server would refuse the resource."""
     try:
         _create(kubectl, wanted, "--dry-run=server")
     except CliError as error:

@@ -14,7 +14,7 @@ from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
 from parti_common.formats.backups import Summary
 from parti_common.text.quantities import BYTES, AmbiguousNumberError, read_number
 
-__all__ = ["check_permissions", "check_spec"]
+__all__ = ["check_permissions", "check_spec", "check_status"]
 
 # The first release that accepts an upload, and the newest level that it reads.
 _UPLOAD_VERSION, _UPLOAD_LEVEL = (0, 4), 4
@@ -39,6 +39,19 @@ def check_spec(spec: Any, live: Any, saved: Summary) -> None:
     _check_version(spec, live, saved)
     _check_store(spec, saved)
     _check_volume(spec, saved)
+
+
+def check_status(status: Any) -> None:
+    """Raise CliError if the operator has found that the spec does not work."""
+    for row in status.get("conditions", ()):
+        if (row["type"], row.get("reason")) == ("Degraded", "InvalidSpec"):
+            raise CliError(f"the operator refuses this spec: {row.get('message', '')}")
+    if stop := status.get("roll", {}).get("stopped"):
+        raise CliError(
+            f"every restored pod would get the template that fails in {stop['pod']}:"
+            f" {stop['cause']}",
+            hint="Revert the template first, or give a corrected manifest with -f.",
+        )
 
 
 def check_permissions(kubectl: Kubectl, name: str, claims: list[str], *, exists: bool) -> None:
