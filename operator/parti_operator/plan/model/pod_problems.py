@@ -79,7 +79,10 @@ class FailingPod:
 
 
 def failing_pods(state: ClusterState) -> list[FailingPod]:
-    """Return the desired pods that are failing, most severe first, then by ordinal."""
+    """Return the desired pods whose failure Kubernetes reports, by severity, then by ordinal.
+
+    This is one case of `pod_health.failure`, which defines a failing pod.
+    """
     problems = {o: lasting_problem(state, o) for o in range(state.want)}
     found = [FailingPod(state.pod_name(o), each) for o, each in problems.items() if each]
     return sorted(found, key=lambda each: _severity(each.problem))

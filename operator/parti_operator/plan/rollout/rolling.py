@@ -259,10 +259,10 @@ def _awaited(state: ClusterState, current: tuple[int, ...], *, scaling_down: boo
 
 
 def _rest_of_batch(state: ClusterState, away: list[int], rest: list[int]) -> tuple[int, ...]:
-    """Return the batch's remaining pods to evict while `away` restart; () after any failure."""
+    """Return the batch's remaining pods to evict while `away` restart; () after any problem."""
     pods = [state.pods.get(ordinal) for ordinal in away]
-    failing = any(pod is not None and pod.problem for pod in pods)
-    if failing or not all(has_no_vote(state, ordinal) for ordinal in away):
+    has_problem = any(pod is not None and pod.problem for pod in pods)
+    if has_problem or not all(has_no_vote(state, ordinal) for ordinal in away):
         return ()
     others = (ordinal for ordinal in range(state.want) if ordinal not in (*away, *rest))
     if any(why_unavailable(state, ordinal) for ordinal in others):
