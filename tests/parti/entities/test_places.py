@@ -11,7 +11,7 @@ from decimal import Decimal
 from fractions import Fraction
 from ipaddress import IPv4Address, IPv6Network
 from pathlib import Path
-from typing import Any, Literal, NamedTuple, TypedDict
+from typing import Any, Generic, Literal, NamedTuple, TypedDict, TypeVar
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
@@ -22,9 +22,10 @@ import pydantic
 import pytest
 
 import parti
+from parti.entities._model import saved_fields
 from parti.entities.testing import Sandbox
 from tests.parti.entities.generated import described
-from tests.parti.entities.test_values import kind_of, loaded, saved
+from tests.parti.entities.test_values import kind_of, loaded, pack, saved, unpack
 from tests.parti_host.test_inspection import run
 
 BERLIN = datetime(2030, 7, 1, 12, tzinfo=ZoneInfo("Europe/Berlin"))
@@ -112,6 +113,44 @@ class Hidden(pydantic.BaseModel):
     key: str = pydantic.Field(exclude=True)
 
 
+class Renamed(pydantic.BaseModel):
+    user_id: int = pydantic.Field(serialization_alias="userId")
+
+
+class Imported(pydantic.BaseModel):
+    user_id: int = pydantic.Field(validation_alias="userId")
+
+
+class Lowest(pydantic.BaseModel):
+    price: float
+
+
+class Board(pydantic.BaseModel):
+    cells: dict[tuple[int, int], str]
+
+
+class Grants(pydantic.BaseModel):
+    users: dict[Access, int]
+
+
+class Moments(pydantic.RootModel[list[datetime]]):
+    pass
+
+
+@attrs.define
+class Stock:
+    total: int
+    free: int = attrs.Factory(lambda self: self.total, takes_self=True)
+
+
+T = TypeVar("T")
+
+
+@dataclass
+class Page(Generic[T]):
+    item: T
+
+
 class Declined(parti.EntityError):
     pass
 
@@ -167,6 +206,14 @@ VALUES = {
     "binary model": (File, File(data=b"\x89P\xff", token="made-up"), NOT_JSON),
     "binary of a length": (Hash, Hash(digest=b"\x89P\xff"), NOT_JSON),
     "enum in a model": (Photo, Photo(size=Size.SMALL), NOT_JSON),
+    "alias for writing": (Renamed, Renamed(user_id=1), NOT_JSON),
+    "alias for reading": (Imported, Imported(userId=1), NOT_JSON),
+    "infinity in a model": (Lowest, Lowest(price=float("inf")), NOT_JSON),
+    "tuple keys in a model": (Board, Board(cells={(1, 2): "a"}), NOT_JSON),
+    "flag keys in a model": (Grants, Grants(users={Access.READ | Access.WRITE: 1}), NOT_JSON),
+    "root model": (Moments, Moments([BERLIN]), NOT_JSON),
+    "default from self": (Stock, Stock(3), '{"total": 3}'),
+    "generic union": (Page[Seat] | Page[datetime], Page(BERLIN), NOT_JSON),
     "secret bytes": (pydantic.SecretBytes, pydantic.SecretBytes(b"\xff"), NOT_JSON),
     "excluded": (Hidden, Hidden(key="a"), '{"key": "a"}'),
     "aware": (pydantic.AwareDatetime, BERLIN, NOT_JSON),
@@ -268,6 +315,13 @@ async def test_a_value_arrives_equal_in_every_place(name, monkeypatch, caplog):
     assert {
         x: one for x, one in arrived.items() if (one, repr(one), described(one)) != expected
     } == {}
+
+
+def test_a_root_model_loads_with_the_attributes_that_release_0_4_saved():
+    forms = saved_fields.split(saved(Moments, Moments([BERLIN])))["value"]
+    node = unpack(forms.exact) | {"x": {"__pydantic_private__": None, "__pydantic_extra__": None}}
+    data = saved_fields.joined({"value": forms._replace(exact=pack(node))})
+    assert loaded(Moments, data) == Moments([BERLIN])
 
 
 class PytzLike(tzinfo):

@@ -6,8 +6,8 @@ import contextlib
 import copy
 import functools
 import logging
-from collections.abc import Callable
-from enum import Enum
+from collections.abc import Callable, Mapping
+from enum import Enum, Flag
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -17,7 +17,7 @@ from parti.entities._model.values import exact, records, unknown
 from parti.entities._model.values.compare import SCALARS, Comparison, same
 from parti.entities._model.values.conform import Conformer, MaskedSecretError
 from parti.entities._model.values.decoding import SAVED, Builder, Reader
-from parti.entities._model.values.hints import mentioned
+from parti.entities._model.values.hints import entry_hints, mentioned, options
 from parti.entities._model.values.ordinary import check_of
 from parti.entities._model.values.paths import unsendable_part
 from parti.entities._model.values.plain import pack, to_json, unpack
@@ -63,8 +63,12 @@ class Codec(Reader):
         hidden = [pair for cls in classes for pair in _hidden_fields(cls)]
         self._hidden = tuple(f".{name}" for name, _ in hidden)
         in_models = classes - {option.cls for option in records.parts_outside_models(hint)}
-        # The plain form lacks a required field, or pydantic cannot read an enum's value from it.
-        self.needs_exact = any(x.required for _, x in hidden) or any(map(_is_rich_enum, in_models))
+        # The plain form lacks a required field, or pydantic cannot read its own output.
+        self.needs_exact = (
+            any(x.required for _, x in hidden)
+            or any(map(_is_rich_enum, in_models))
+            or any(map(_refuses_own_json, filter(records.is_model, classes)))
+        )
         self.has_records = any(records.fields(cls) is not None for cls in classes) or any(
             hasattr(option.hint, "__required_keys__")
             for option in records.parts_outside_models(hint)
@@ -218,6 +222,22 @@ class Codec(Reader):
 
 def _is_rich_enum(cls: type) -> bool:
     return issubclass(cls, Enum) and any(type(member.value) not in SCALARS for member in cls)
+
+
+def _refuses_own_json(model: Any) -> bool:
+    """Return whether a model writes a required field, or a dict's keys, as it cannot read them."""
+    config = model.model_config
+    by_name = config.get("populate_by_name") or config.get("validate_by_name")
+    for name, field in (records.fields(model) or {}).items():
+        alias = model.model_fields[name].validation_alias or name
+        is_read = field.key in getattr(alias, "choices", [alias]) or (by_name and field.key == name)
+        if field.required and not is_read:
+            return True
+        dicts = (x for x in records.parts_outside_models(field.hint) if issubclass(x.cls, Mapping))
+        keys = (key.cls for one in dicts for key in options(entry_hints(one)[0]))
+        if any(issubclass(cls, tuple | Flag) or records.fields(cls) for cls in keys):
+            return True
+    return False
 
 
 def _hidden_fields(cls: Any) -> list[tuple[str, records.Field]]:

@@ -154,7 +154,7 @@ def check_secrets(value: Any, converted: Any) -> None:
 def _matching(value: object, hint: Any) -> Option | None:
     """Return the member of the annotation of which the value is an instance, if there is one."""
     matches = [option for option in options(hint) if isinstance(value, option.cls)]
-    if len(matches) > 1 and not all(records.fields(option.cls) for option in matches):
+    if len(matches) > 1 and not all(records.fields(x.cls) and not x.args for x in matches):
         # Several union members match, as in `list[int] | list[str]`, so leave the items
         # unconverted.
         return Option(object, (), Any)

@@ -31,7 +31,7 @@ from parti.entities._model.values.hints import (
     per_class,
 )
 from parti.entities._model.values.json_values import from_json
-from parti.entities._model.values.plain import RecordKey, has_binary, pack, to_json, unpack
+from parti.entities._model.values.plain import RecordKey, has_non_json, pack, to_json, unpack
 from parti.entities._model.values.scalars import base_of, is_value_type
 from parti.entities._model.values.unions import Written, maps_among
 
@@ -256,7 +256,7 @@ def _is_native(hint: Any) -> bool:
         return False
     try:
         msgspec.msgpack.Decoder(hint, dec_hook=_custom)
-    except TypeError:
+    except (TypeError, NotImplementedError):  # the latter for a default of attrs that takes `self`
         return False
     return True
 
@@ -337,10 +337,10 @@ def _model(cls: Any, raw: Any, given: dict[str, Any]) -> Any:
 
 
 def _validated(cls: Any, raw: Any) -> Any:
-    """Return a pydantic model from its plain form, which is its JSON except for binary bytes."""
+    """Return a pydantic model from its plain form, which is JSON unless JSON lacks a value."""
     try:
         return cls.model_validate_json(to_json(raw))
     except ValueError:
-        if not has_binary(raw):
+        if not has_non_json(raw):
             raise
         return cls.model_validate(raw, strict=False)

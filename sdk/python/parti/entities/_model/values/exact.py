@@ -232,7 +232,7 @@ def _read_record(node: dict[str, Any], scope: Scope) -> Any:
     cls = _record_class(node, scope)
     record = records.create(cls, _read_fields(node, cls, scope))
     extras = {name: read(item, scope) for name, item in node.get("x", {}).items()}
-    for field in (records.fields(cls) or {}).values() if records.EXTRA in extras else ():
+    for field in (records.fields(cls) or {}).values() if extras.get(records.EXTRA) else ():
         extras[records.EXTRA].pop(field.key, None)
     private = cls.__private_attributes__.keys() if records.is_model(cls) else set()
     hooked = node.get("h") or private - extras.keys() - records.attributes(record).keys()
@@ -253,7 +253,7 @@ def _read_record(node: dict[str, Any], scope: Scope) -> Any:
 def _read_fields(node: dict[str, Any], cls: type, scope: Scope) -> dict[str, Any]:
     values, content = {}, node["v"]
     # A model that allows extras has kept the fields that its writer did not declare among them.
-    extras = node.get("x", {}).get(records.EXTRA, {"v": {}})["v"]
+    extras = (node.get("x", {}).get(records.EXTRA) or {"v": {}})["v"]
     for name, field in (records.fields(cls) or {}).items():
         inner = mentioned(field.hint) or scope
         if field.key in node.get("p", ()) and field.key in content:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from typing import Any, Final
 
@@ -33,18 +34,18 @@ def to_packable(value: Any) -> Any:
         if not hasattr(value, "model_dump"):
             raise
         dumped = value.model_dump(by_alias=True, round_trip=True)
-        if not has_binary(dumped):
+        if not has_non_json(dumped):
             raise
         return msgspec.to_builtins(dumped, builtin_types=[bytes], enc_hook=to_builtin)
 
 
-def has_binary(value: Any) -> bool:
-    """Return whether built-in containers hold bytes at any depth."""
+def has_non_json(value: Any) -> bool:
+    """Return whether built-in containers hold bytes, an infinity or NaN at any depth."""
     if isinstance(value, dict):
-        return any(map(has_binary, (*value, *value.values())))
+        return any(map(has_non_json, (*value, *value.values())))
     if isinstance(value, list | tuple | set | frozenset | deque):
-        return any(map(has_binary, value))
-    return isinstance(value, bytes)
+        return any(map(has_non_json, value))
+    return isinstance(value, bytes) or (type(value) is float and not math.isfinite(value))
 
 
 class RecordKey(dict[Any, Any]):

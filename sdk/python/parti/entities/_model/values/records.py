@@ -144,7 +144,7 @@ def create(cls: Any, values: dict[str, Any]) -> Any:
         object.__setattr__(record, "__pydantic_fields_set__", set(values))
         object.__setattr__(record, EXTRA, extra)
     for name in fields(cls) or ():
-        assign(record, name, values[name] if name in values else _default(cls, name, values))
+        assign(record, name, values[name] if name in values else _default(record, name, values))
     return record
 
 
@@ -194,7 +194,8 @@ def _is_scalar(value: object) -> bool:
     return value is None or isinstance(value, int | float | str | bytes)
 
 
-def _default(cls: Any, name: str, values: dict[str, Any]) -> Any:
+def _default(record: Any, name: str, values: dict[str, Any]) -> Any:
+    cls: Any = type(record)
     if is_model(cls):
         info = cls.model_fields[name]
         if not info.is_required():
@@ -207,6 +208,8 @@ def _default(cls: Any, name: str, values: dict[str, Any]) -> Any:
             return field.default
     else:
         default = next(one.default for one in cls.__attrs_attrs__ if one.name == name)
+        if getattr(default, "takes_self", False):
+            return default.factory(record)
         if not _is_nothing(default):
             return default.factory() if hasattr(default, "factory") else default
     raise TypeError(f"{cls.__name__}.{name} has neither a saved value nor a default")
