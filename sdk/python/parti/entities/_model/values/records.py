@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import functools
 import inspect
+import sys
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -187,7 +188,7 @@ def _struct_fields(cls: Any) -> list[tuple[str, str, bool]]:
 
 def _is_nothing(default: object) -> bool:
     """Return whether the default of a field of attrs is its marker for none."""
-    return type(default).__name__ == "_Nothing"
+    return default is sys.modules["attr"].NOTHING  # loaded by the application
 
 
 def _is_scalar(value: object) -> bool:
