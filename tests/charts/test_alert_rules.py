@@ -116,3 +116,24 @@ def test_an_alert_does_not_begin_after_its_outage_has_ended(tmp_path, alert):
     lasting = {failures: "0+90x24", others: "0+99x24"}
     quiet = [case(alert, short, fires=False, minute=minute) for minute in range(5, 22)]
     evaluate(tmp_path, [*quiet, case(alert, lasting, fires=True, minute=20)])
+
+
+@pytest.mark.parametrize(
+    ("alert", "counter"),
+    [
+        ("PartiCallersRefused", 'parti_connections_refused_total{reason="role"}'),
+        ("PartiOperatorActionsFailing", 'parti_operator_actions_total{outcome="failed"}'),
+    ],
+)
+def test_a_burst_of_failures_raises_no_alert_minutes_later(tmp_path, alert, counter):
+    fired = f'count(max_over_time(ALERTS{{alertname="{alert}",alertstate="firing"}}[24m]))'
+    expected = {"0 0 90 180 270x20": [], "0+90x24": [{"labels": "{}", "value": 1}]}
+    tests = [
+        {
+            "interval": "1m",
+            "input_series": [{"series": counter, "values": values}],
+            "promql_expr_test": [{"expr": fired, "eval_time": "24m", "exp_samples": samples}],
+        }
+        for values, samples in expected.items()
+    ]
+    evaluate(tmp_path, tests)

@@ -1,7 +1,7 @@
 # Alerts, by group. The template adds runbook_url: the section of docs/runbooks.md with the alert's
 # name. Series of sidecars carry the labels namespace, pod and parti_dev_cluster, from the PodMonitor
 # that the operator makes; series of the operator about a cluster carry namespace and cluster.
-# A share of failures must also be exceeded in the last two minutes. Otherwise an outage
+# An alert that waits on a long window also needs failures in a short one. Otherwise an outage
 # that has ended would stay in the longer window, and the alert would begin after it.
 parti-clusters:
   - alert: PartiNoLeader
@@ -217,7 +217,9 @@ parti-clusters:
       summary: "{{ $labels.namespace }}/{{ $labels.pod }} cannot use its new certificate"
       description: The files do not fit together, so the old ones go on serving until they run out.
   - alert: PartiCallersRefused
-    expr: sum by (namespace, pod, parti_dev_cluster, reason) (increase(parti_connections_refused_total{reason=~"handshake|role|plain|outdated"}[10m])) > 20
+    expr: >-
+      sum by (namespace, pod, parti_dev_cluster, reason) (increase(parti_connections_refused_total{reason=~"handshake|role|plain|outdated"}[10m])) > 20
+      and sum by (namespace, pod, parti_dev_cluster, reason) (increase(parti_connections_refused_total{reason=~"handshake|role|plain|outdated"}[5m])) > 0
     for: 10m
     labels: {severity: warning}
     annotations:
@@ -246,7 +248,9 @@ parti-operator:
       summary: A pass of the operator has not ended for {{ $value | humanizeDuration }}
       description: That cluster is not looked after meanwhile.
   - alert: PartiOperatorActionsFailing
-    expr: sum by (action) (increase(parti_operator_actions_total{outcome="failed"}[15m])) > 5
+    expr: >-
+      sum by (action) (increase(parti_operator_actions_total{outcome="failed"}[15m])) > 5
+      and sum by (action) (increase(parti_operator_actions_total{outcome="failed"}[5m])) > 0
     for: 10m
     labels: {severity: warning}
     annotations:
