@@ -41,11 +41,11 @@ LEASES: Final = (
     ),
     Mutant(
         "long-holder-term",
-        "a lease lasts longer than the leader waits",
+        "a lease on a slow clock lasts longer than the leader waits",
         "parti_shard/leases/lease.py",
         "holder_term_ms",
         "return ttl_ms * (100 - _RATE_PERCENT) // 100",
-        "return ttl_ms * (100 + 2 * _RATE_PERCENT) // 100",
+        "return ttl_ms",
         (
             _LEASE + "rounding_is_on_the_safe_side",
             _LEASE + "a_lease_counts_from_its_own_sending",
@@ -54,7 +54,7 @@ LEASES: Final = (
     ),
     Mutant(
         "lease-from-the-answer",
-        "a lease counts from its answer, not from its sending",
+        "a lease counts from the last sending before its answer, not from its own",
         "parti_shard/leases/lease.py",
         "LeaseHolder._count_applied",
         "until_ms = self._sent_at_ms[newest] + holder_term_ms(self._times.ttl_ms)",
