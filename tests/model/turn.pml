@@ -6,7 +6,8 @@
  */
 
 /* The guards. `-DREMOVED=name` removes one. The columns give the property that then fails, the
- * function that has the guard in the code, and the mutant that removes it there. */
+ * function that has the guard in the code, and the mutant that removes it there. The first three
+ * are those of the SQLite store. Their mutants for postgres.sql end in `-in-postgres`. */
 mtype:guard = {
   none,
   fence,              /* FENCED  _commit               late-commit-applied */
@@ -16,9 +17,11 @@ mtype:guard = {
   receipt_saved,      /* ONCE    _merged               receipt-not-saved */
   receipts_loaded,    /* ONCE    Holdings._take        receipts-not-read */
   answer_waits,       /* ONCE    Turns.locked          answered-before-commit */
-  repeat_waits,       /* ONCE    until_saved           unsaved-state-shown */
+  repeat_waits,       /* ONCE    Repeats.answer_again  repeat-before-commit */
+  repeat_fails_too,   /* ONCE    until_saved           lost-turn-answers-repeat */
   later_turns_fail,   /* REFUSED Committer._commit     saved-after-a-lost-turn */
   commit_doubt,       /* REFUSED Committer._write      doubt-called-not-saved */
+  no_split_in_doubt,  /* REFUSED Committer._write      refusal-ends-doubt */
   caller_doubt,       /* REFUSED Attempts.pause_after  route-forgets-doubt */
   tell_claimed_once,  /* TOLD    Agenda.changing       stale-row-claimed */
 }
@@ -111,12 +114,23 @@ inline drop() {                         /* Holdings.release */
 inline lose_commit() {                  /* Committer._lost. A repeat is only given back. */
   for (c : 0 .. 1) {
     if
+    :: WAITS_AT(c, o) && caller[c].call == repeating && !KEPT(repeat_fails_too) -> acknowledge(c)
     :: WAITS_AT(c, o) -> fail(c, caller[c].call == running && caller[c].in_write && me.doubt && KEPT(commit_doubt))
     :: else
     fi
   }
   if :: KEPT(later_turns_fail) || !me.queued -> drop() :: else fi;
   end_commit()
+}
+/* Committer._isolate sends a part of a refused commit under the same token, and the rest later. */
+#define MAY_SPLIT(which) (MAY_FAIL && me.commit == under_way && !(me.doubt && KEPT(no_split_in_doubt)) && \
+  HAS(me.sent.turns, which) && me.sent.turns != 1 << which)
+inline split_off(which) {
+  for (c : 0 .. 1) {
+    if :: WAITS_AT(c, o) && (c == which || caller[c].call == repeating) -> caller[c].in_write = false :: else fi
+  }
+  faults++; me.doubt = false; me.queued = me.queued | 1 << which;
+  me.sent.turns = me.sent.turns - (1 << which); me.sent.state = me.sent.state - (1 << 2 * which)
 }
 inline turn(which) {                    /* Turns.locked. It does not wait for earlier commits. */
   if :: !me.loaded -> me.state = db.state; me.loaded = true :: else fi;
@@ -139,13 +153,16 @@ inline serve(who) {                     /* Turns.call */
 }
 
 #define EPOCH (o + 1)
+#define MAY_TAKE (db.epoch <= EPOCH || !KEPT(fence_only_rises))
+inline set_fence() {                    /* Store.take */
+  takes++; db.epoch = EPOCH; db.token = 8 * takes;
+  newest_epoch = (EPOCH > newest_epoch -> EPOCH : newest_epoch)
+}
+
 proctype Worker(bit o) {
 end: do
   /* Holdings._take sets the fence, and only then reads. It is repeated after a lost commit. */
-  :: d_step { me.holding == idle && (db.epoch <= EPOCH || !KEPT(fence_only_rises)) ->
-       takes++; db.epoch = EPOCH; db.token = 8 * takes;
-       newest_epoch = (EPOCH > newest_epoch -> EPOCH : newest_epoch);
-       me.holding = taking; me.token = db.token }
+  :: d_step { me.holding == idle && MAY_TAKE -> set_fence(); me.holding = taking; me.token = db.token }
   :: d_step { me.holding == taking ->
        me.holding = held; me.receipts = (KEPT(receipts_loaded) -> db.receipts : 0) }
 
@@ -174,6 +191,11 @@ end: do
        me.commit = under_way }
   /* The database refuses the data of this attempt. */
   :: d_step { MAY_FAIL && me.commit == under_way -> faults++; lose_commit() }
+  :: d_step { MAY_SPLIT(0) -> split_off(0) }
+  :: d_step { MAY_SPLIT(1) -> split_off(1) }
+  :: d_step { MAY_SPLIT(TELL) -> split_off(TELL) }
+  /* A take on which the worker gave up reaches the database late. */
+  :: d_step { MAY_FAIL && MAY_TAKE -> faults++; set_fence() }
   /* The worker crashes. Its next run may have the same epoch. */
   :: d_step { MAY_FAIL && me.holding != idle ->
        faults++;

@@ -15,6 +15,7 @@ _VALUES: Final = "tests/parti/entities/test_values.py::test_"
 _HOST: Final = "tests/parti_host/test_failures.py::test_"
 _LOGS: Final = "tests/parti/entities/test_logs.py::test_"
 _REPAIRS: Final = "tests/parti_host/test_repairs.py::test_"
+_MODEL: Final = "tests/model/test_counterexamples.py::test_"
 
 ENTITIES: Final = (
     Mutant(
@@ -268,5 +269,59 @@ ENTITIES: Final = (
         "self.failure, otherwise = str(error), Outcome.UNKNOWN",
         "self.failure = str(error)",
         (_TRAPS + "a_commit_with_a_lost_answer_at_a_fenced_owner_is_unknown[sqlite]",),
+    ),
+    Mutant(
+        "refusal-ends-doubt",
+        "a commit without an answer counts as refused if its repeat is",
+        "parti/entities/_runtime/committer.py",
+        "Committer._write",
+        "if otherwise is Outcome.UNKNOWN:",
+        "if False:",
+        (_MODEL + "a_saved_turn_does_not_fail_when_the_repeat_of_its_commit_is_refused",),
+    ),
+    Mutant(
+        "repeat-before-commit",
+        "a repeated call is answered before the first one's turn is saved",
+        "parti/entities/_runtime/repeats.py",
+        "Repeats.answer_again",
+        "await until_saved(request.cell)",
+        "pass",
+        (_MODEL + "a_repeat_does_not_get_the_answer_of_a_turn_that_was_not_saved",),
+    ),
+    Mutant(
+        "lost-turn-answers-repeat",
+        "a repeated call gets the answer of a turn whose commit has failed",
+        "parti/entities/_runtime/records.py",
+        "until_saved",
+        "if cell.holding.dropped:",
+        "if False:",
+        (_MODEL + "a_repeat_does_not_get_the_answer_of_a_turn_that_was_not_saved",),
+    ),
+    Mutant(
+        "late-commit-applied-in-postgres",
+        "a commit that arrives late overwrites newer state",
+        "parti/entities/stores/postgres.sql",
+        "",
+        "SELECT array_agg(t) FILTER (WHERE token = t), array_agg(t) FILTER (WHERE token IN (t, t + 1))",  # noqa: E501
+        "SELECT array_agg(t), array_agg(t) FILTER (WHERE token IN (t, t + 1))",
+        (_STORES + "a_fenced_write_changes_nothing_and_does_not_fail_the_others[postgres]",),
+    ),
+    Mutant(
+        "older-epoch-takes-fence-in-postgres",
+        "a former owner takes the fence back",
+        "parti/entities/stores/postgres.sql",
+        "",
+        "DO UPDATE SET epoch = f.e, token = f.t WHERE parti_fence.epoch <= f.e;",
+        "DO UPDATE SET epoch = f.e, token = f.t;",
+        (_STORES + "a_fenced_write_changes_nothing_and_does_not_fail_the_others[postgres]",),
+    ),
+    Mutant(
+        "token-not-advanced-in-postgres",
+        "a commit leaves the token as it was, so that its late duplicate is applied again",
+        "parti/entities/stores/postgres.sql",
+        "",
+        "UPDATE parti_fence SET token = t + 1 FROM unnest(moduli, partitions, tokens) AS u (m, p, t)",  # noqa: E501
+        "UPDATE parti_fence SET token = t FROM unnest(moduli, partitions, tokens) AS u (m, p, t)",
+        (_STORES + "a_write_on_a_stale_revision_changes_nothing[postgres]",),
     ),
 )

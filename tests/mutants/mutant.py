@@ -22,7 +22,7 @@ class Mutant:
     """A one-line change. `file` begins with its package; `inside` names a function or class.
 
     `old` and `new` have no indentation. `bugs` holds numbers from raft-bugs.md, and is empty for
-    rules specific to parti.
+    rules specific to parti. In a file of SQL, `inside` is empty.
     """
 
     name: str
@@ -56,9 +56,9 @@ class Mutant:
 
 def _extent(source: str, qualified: str, file: str) -> tuple[int, int]:
     """Return the 0-based line range of a function or class; for no name, of the whole file."""
-    node: ast.AST = ast.parse(source)
     if not qualified:
         return 0, len(source.splitlines())
+    node: ast.AST = ast.parse(source)
     for name in qualified.split("."):
         node = _child(node, name, file)
     assert isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef)

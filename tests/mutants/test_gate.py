@@ -276,7 +276,8 @@ def test_the_line_is_there_once_and_what_replaces_it_is_python(each: Mutant) -> 
     except StaleMutantError as error:
         pytest.fail(f"{error}: the table in tests/mutants has to follow the code")
     assert changed != source
-    compile(changed, each.file, "exec")
+    if each.path.suffix == ".py":
+        compile(changed, each.file, "exec")
 
 
 def test_the_tests_that_shall_notice_exist() -> None:
