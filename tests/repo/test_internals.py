@@ -1,0 +1,22 @@
+"""Undocumented names that parti relies on, and whose loss would raise no error."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import Protocol
+
+from kopf._cogs.clients import watching
+
+from parti.entities._model.values import hints, records
+
+
+def test_the_watches_of_kopf_log_below_the_name_that_the_operator_silences():
+    assert watching.logger.name.startswith("kopf._cogs.clients.")
+
+
+def test_protocols_and_frozen_dataclasses_are_recognized():
+    class Named(Protocol):
+        name: str
+
+    assert hints.options(Named) == (hints.ANYTHING,)
+    assert records.is_frozen(dataclasses.make_dataclass("Point", ["x"], frozen=True))
