@@ -9,6 +9,7 @@ import os
 import pty
 import re
 import subprocess
+import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -29,6 +30,8 @@ TEXT = "a:id:7 [b]<i>x\ny\x1b]0;t\x07\x9b\u202ez"
 SHOWN = r"a:id:7 [b]<i>x\ny\x1b]0;t\x07\x9b\u202ez"
 IN_JSON = r"a:id:7 [b]<i>x\ny\u001b]0;t\u0007\u009b\u202ez"
 STYLE = re.compile(r"\x1b\[[01]m")  # the bold titles of a table
+PARTI = (*OWN_PROGRAM, "parti_cli.main")
+PLUGIN = (sys.executable, "-P", "-c", "from parti_cli.plugin import main; main()")
 
 
 class Note(parti.Entity):
@@ -65,7 +68,8 @@ async def load(partition: int, _epoch: int) -> None:
 class Terminal:
     """Runs commands whose output and errors go to a pseudo-terminal."""
 
-    def __init__(self, cluster: DevCluster) -> None:
+    def __init__(self, cluster: DevCluster, program: tuple[str, ...] = PARTI) -> None:
+        self._program = program
         settings = {"COLUMNS": "300", "PYTHONIOENCODING": "utf-8", "TERM": "xterm"}
         settings["PARTI_DEV_DIR"] = str(cluster.files.directory)
         self._environment = os.environ | application_environment(cluster.member("m1")) | settings
@@ -83,7 +87,7 @@ class Terminal:
 
     def _run(self, wanted: str, arguments: tuple[str, ...]) -> str:
         reader, terminal = pty.openpty()
-        command, output = [*OWN_PROGRAM, "parti_cli.main", *arguments], b""
+        command, output = [*self._program, *arguments], b""
         streams = {"stdin": subprocess.DEVNULL, "stdout": terminal, "stderr": terminal}
         with subprocess.Popen(command, env=self._environment, **streams) as process:
             os.close(terminal)
@@ -127,6 +131,7 @@ async def test_messages_values_and_errors_are_shown_as_text(cluster: DevCluster)
             (SHOWN.replace("\\n", "\r\n"), "kv", "get", f"k/{TEXT}"),  # a value keeps its lines
             (IN_JSON, "kv", "get", f"k/{TEXT}", "-o", "json"),
             (f"there is no key {SHOWN}", "kv", "delete", TEXT),
+            (f"k/{SHOWN} is at revision", "kv", "cas", f"k/{TEXT}", "new", "--expect", "0"),
             (SHOWN, "send", "--partition", "0", TEXT),
             (SHOWN, "send", "--partition", "0", "--stream", TEXT),
             (SHOWN, "send", "--partition", "0", "fail"),
@@ -139,8 +144,24 @@ async def test_messages_values_and_errors_are_shown_as_text(cluster: DevCluster)
             (SHOWN.replace("\\n", ""), "dev", "logs", "m1", "--part", "worker"),
         ):
             await shows(wanted, *arguments)
+        async with client.lock(TEXT):
+            await shows(f"the lock {SHOWN}", "lock", "--no-wait", TEXT, "--", "true")
         sending.cancel()
         await asyncio.wait([sending])
+
+
+async def test_an_error_text_in_the_status_of_a_particluster_is_shown_as_text(
+    cluster: DevCluster, tmp_path: Path, monkeypatch
+) -> None:
+    status = {"conditions": [{"type": "Degraded", "status": "True", "message": TEXT}]}
+    answer = json.dumps({"metadata": {"namespace": "shop"}, "status": status})
+    kubectl = tmp_path / "kubectl"
+    kubectl.write_text(f"#!/bin/sh\nprintf %s '{answer}'\n")
+    kubectl.chmod(0o755)
+    with monkeypatch.context() as patch:
+        patch.setenv("PATH", str(tmp_path))
+        terminal = Terminal(cluster, PLUGIN)
+    await terminal.shows(SHOWN, "status", "orders")
 
 
 async def test_entities_are_shown_as_text_and_a_click_acts_on_the_exact_key(
@@ -188,6 +209,7 @@ async def test_entities_are_shown_as_text_and_a_click_acts_on_the_exact_key(
         await page.locator("#entity-key").fill("another")
         await press("Show", "No saved state")
         assert await page.locator("i").count() == 0
+        await shows(f"{SHOWN} is cancelled", "entities", "cancel-reminder", "Note", TEXT, TEXT)
         await shows(f"{SHOWN} is deleted", "entities", "delete", "Note", TEXT)
 
         # Python and the browser may know different versions of Unicode, so use old characters.
