@@ -325,3 +325,23 @@ async def test_closing_gives_every_operation_an_outcome(pending: Pending) -> Non
     assert error(sent)[1] is Executed.UNKNOWN
     for each in (unsent, read, read_sent):
         assert error(each) == (Reason.DRAINING, Executed.NO)
+
+
+async def test_a_full_window_backs_off_and_is_named_by_the_timeout(pending: Pending) -> None:
+    write, pauses_ms = offer(pending), []
+    for _ in range(3):
+        now = pending.paused_until
+        pending.answer(refused(kv_pb2.KV_STATUS_WINDOW_FULL, *frame(pending, now).seq), now)
+        pauses_ms.append(round((pending.paused_until - now) * 1000))
+    assert pauses_ms == [20, 40, 80]
+    pending.expire(LATE)
+    assert "limit of unacknowledged answers" in str(write.future.exception())
+
+
+async def test_a_timeout_names_no_failure_from_before_the_last_success(pending: Pending) -> None:
+    offer(pending)
+    pending.answer(refused(kv_pb2.KV_STATUS_WINDOW_FULL, *frame(pending).seq), 0.0)
+    pending.answer(ok(*frame(pending, 1.0).seq), 1.0)
+    read = ask(pending)
+    pending.expire(LATE)
+    assert "last failure" not in str(read.future.exception())

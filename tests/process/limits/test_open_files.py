@@ -77,8 +77,16 @@ async def test_clients_beyond_the_limit_are_refused_with_a_reason_and_counted(
                 while "streams is reached" not in caplog.text:  # noqa: ASYNC110
                     await asyncio.sleep(0.05)
             late = await clients.enter_async_context(parti.Client(address))
-            with pytest.raises(parti.PartiError):
-                await late.kv.put("key", "x", timeout=2)
+            errors = await asyncio.gather(
+                late.kv.put("key", "x", timeout=3),
+                late.kv.get("key", timeout=3),
+                late.send(key="key", payload=b"", timeout=3),
+                late.ready(timeout=3),
+                return_exceptions=True,
+            )
+            for error in errors:
+                assert isinstance(error, parti.NotExecuted)
+                assert "streams is reached" in error.message
             await write(writer)
         assert running.process.poll() is None, running.log
         page = running.get("/metrics")[1]

@@ -121,7 +121,7 @@ class Writes:
         if not self.queued and self._acknowledged < self.acknowledged_below:
             self.must_acknowledge = True
 
-    def take(self, now: float, window: int) -> list[Write]:
+    def take(self, now: float, window: int, cause: str) -> list[Write]:
         """Move as many queued writes as fit into one frame to `sent`, and return them."""
         taken: list[Write] = []
         size_bytes = 0
@@ -133,7 +133,7 @@ class Writes:
                 break
             queued.popleft()
             if write.future.done() or write.deadline <= now:
-                self.give_up(write)
+                self.give_up(write, cause)
                 continue
             if write.seq < 0:
                 write.seq = self._next_seq
@@ -152,20 +152,20 @@ class Writes:
         """Return all writes without an outcome; one that awaits resending may appear twice."""
         return [*self.sent.values(), *self.queued, *self._refused]
 
-    def expire(self, now: float) -> None:
+    def expire(self, now: float, cause: str) -> None:
         """Drop the writes that have timed out or were cancelled."""
         for write in self.unsettled():
             if write.deadline <= now or write.future.done():
-                self.give_up(write)
+                self.give_up(write, cause)
         self.queued = deque(write for write in self.queued if not write.future.done())
         self._refused = [write for write in self._refused if not write.future.done()]
 
-    def give_up(self, write: Write) -> None:
+    def give_up(self, write: Write, cause: str) -> None:
         """Drop a timed-out or cancelled write; fail it with `UnknownOutcome` if it was sent."""
         self.sent.pop(write.seq, None)
         if write.future.done():
             return
-        text = "no answer within the timeout"
+        text = _timeout_text(cause)
         if write.attempts:
             write.future.set_exception(UnknownOutcome(text, Reason.DEADLINE_EXCEEDED))
         else:
@@ -215,6 +215,7 @@ class Pending:
         self.reads: deque[Read] = deque()
         self.reads_sent: dict[int, Read] = {}
         self.paused_until = 0.0
+        self.cause = ""  # why operations wait, for their timeouts; empty after a success
         self._refusals = 0  # consecutive refusals, for the backoff
         self._next_read = 0
         self._round_robin = 0
@@ -244,7 +245,7 @@ class Pending:
             each = self.all_writes[self._round_robin]
             if not each.session:
                 continue
-            taken = each.take(now, self.window)
+            taken = each.take(now, self.window, self.cause)
             if taken or each.must_acknowledge:
                 return each, taken
         return None
@@ -255,7 +256,7 @@ class Pending:
         while self.reads and len(taken) < room:
             read = self.reads.popleft()
             if read.future.done() or read.deadline <= now:
-                _give_up_read(read)
+                _give_up_read(read, self.cause)
                 continue
             number = self._next_read
             self._next_read += 1
@@ -283,12 +284,15 @@ class Pending:
         columns = zip(seqs, statuses, frame.revision[:], strict=True)
         for position, (seq, status, revision) in enumerate(columns):
             if status >= _REFUSED_FROM:
-                self._refused_write(owner, seq, status, now)
+                self._refused_write(owner, seq, status)
                 continue
             write = pop(seq, None)
             if write is not None and not write.future.done():
                 write.future.set_result((status, revision, results.get(position, b"")))
-        self._refusals = 0
+        if kv_pb2.KV_STATUS_WINDOW_FULL in statuses:
+            self._pause(now, "the store has reached its limit of unacknowledged answers")
+        else:
+            self._refusals, self.cause = 0, ""
 
     def _answer_reads(self, frame: kv_pb2.KvAnswers) -> None:
         pop = self.reads_sent.pop
@@ -302,9 +306,9 @@ class Pending:
             read = pop(number, None)
             if read is not None and not read.future.done():
                 read.future.set_result(Entry(value, revision, created) if revision else None)
-        self._refusals = 0
+        self._refusals, self.cause = 0, ""
 
-    def _refused_write(self, owner: Writes, seq: int, status: int, now: float) -> None:
+    def _refused_write(self, owner: Writes, seq: int, status: int) -> None:
         write = owner.sent.get(seq)
         if write is None:
             return
@@ -312,7 +316,6 @@ class Pending:
             owner.session_over(write)
         elif status == kv_pb2.KV_STATUS_WINDOW_FULL:
             owner.requeue([write])
-            self._pause(now)
         else:
             reason = _REASONS.get(status, Reason.STORE_FULL)
             name = kv_pb2.KvStatus.Name(status).removeprefix("KV_STATUS_")
@@ -337,7 +340,7 @@ class Pending:
             elif read is not None and not read.future.done():
                 read.future.set_exception(error)
         if again:
-            self._pause(now)
+            self._pause(now, str(error))
 
     def stream_lost(self) -> None:
         """Queue all unanswered reads and writes again, for the next stream."""
@@ -350,16 +353,16 @@ class Pending:
     def expire(self, now: float) -> None:
         """Drop the reads and writes that have timed out or were cancelled."""
         for each in self.all_writes:
-            each.expire(now)
+            each.expire(now, self.cause)
         self.all_writes = [each for each in self.all_writes if not each.left or each.unsettled()]
         late = [n for n, read in self.reads_sent.items() if _is_late(read, now)]
         for number in late:
-            _give_up_read(self.reads_sent.pop(number))
+            _give_up_read(self.reads_sent.pop(number), self.cause)
         if any(_is_late(read, now) for read in self.reads):
             rest = [read for read in self.reads if not _is_late(read, now)]
             for read in self.reads:
                 if _is_late(read, now):
-                    _give_up_read(read)
+                    _give_up_read(read, self.cause)
             self.reads = deque(rest)
 
     def refuse_all(self, error: PartiError) -> None:
@@ -381,7 +384,8 @@ class Pending:
     def _writes_of(self, session: int) -> Writes | None:
         return next((each for each in self.all_writes if each.session == session), None)
 
-    def _pause(self, now: float) -> None:
+    def _pause(self, now: float, cause: str) -> None:
+        self.cause = cause
         delay_ms = limits.RETRIES.step_ms(self._refusals)
         self._refusals += 1
         self.paused_until = max(self.paused_until, now + delay_ms / 1000)
@@ -391,9 +395,13 @@ def _is_late(read: Read, now: float) -> bool:
     return read.deadline <= now or read.future.done()
 
 
-def _give_up_read(read: Read) -> None:
+def _timeout_text(cause: str) -> str:
+    return "no answer within the timeout" + (f"; last failure: {cause}" if cause else "")
+
+
+def _give_up_read(read: Read, cause: str) -> None:
     if not read.future.done():
-        text = "no answer within the timeout"
+        text = _timeout_text(cause)
         read.future.set_exception(NotExecuted(text, Reason.DEADLINE_EXCEEDED))
 
 

@@ -69,6 +69,7 @@ class KvLink(StreamKeeper):
             raise NotExecuted(text, Reason.PROTOCOL_VERSION)
         self.pending.window = frame.welcome.window
         self.pending.reads_max = frame.welcome.reads_max
+        self.pending.cause = ""
 
     def take(self) -> bytes | None:
         now = self.loop.time()
@@ -83,7 +84,8 @@ class KvLink(StreamKeeper):
         self.pending.answer(decoded(kv_pb2.KvAnswers, body), self.loop.time())
         self.wake()
 
-    def lost(self, error: PartiError) -> None:  # noqa: ARG002  # all is resent anyway
+    def lost(self, error: PartiError) -> None:
+        self.pending.cause = str(error)
         self.pending.stream_lost()
 
     def refuse(self, error: PartiError) -> None:

@@ -146,6 +146,7 @@ class Pending:
         self.limits = MessageLimits()  # defaults until the sidecar reports its limits
         self.can_stream = True  # False while the sidecar is too old for streamed replies
         self.windows: dict[int, int] = {}  # id -> bytes to return to its window; 0 cancels
+        self.outage = ""  # why no stream is open, as the end of a timeout's text
         self.items_count = 0
         self.bytes_count = 0
         self.overloads_count = 0
@@ -297,6 +298,7 @@ class Pending:
         They may have run, unless the sidecar ended the stream with DRAINING: in that case it has
         answered everything that it executed.
         """
+        self.outage = f"; last failure: {error}"
         lost = list(self.sent.values())
         self.sent.clear()
         self.windows.clear()
@@ -363,7 +365,7 @@ class Pending:
         if item.id in self.sent:
             self.settle_error(item, UnknownOutcome("no answer within the timeout", reason))
             return
-        text = "not sent within the timeout"
+        text = f"not sent within the timeout{self.outage}"
         if item.last_refusal is not None:
             text = f"not accepted within the timeout; last refusal: {item.last_refusal}"
         self.settle_error(item, NotExecuted(text, reason))

@@ -118,7 +118,7 @@ class Link(StreamKeeper):
                 async with asyncio.timeout_at(deadline):
                     await self._changed.wait()
             except TimeoutError:
-                text = f"no sidecar answered within {timeout_s:.3g} s"
+                text = f"no sidecar answered within {timeout_s:.3g} s{self.pending.outage}"
                 raise NotExecuted(text, Reason.NOT_READY) from None
         return self.welcome
 
@@ -137,6 +137,7 @@ class Link(StreamKeeper):
         transport.check_welcome(frame.welcome)
         assert frame.welcome.in_flight_max > 0
         self.welcome = frame.welcome
+        self.pending.outage = ""
         self.pending.limits = MessageLimits.of(frame.welcome)
         self.pending.can_stream = frame.welcome.streams_max > 0
         self._packed, self._in_flight_max = frame.welcome.packed, frame.welcome.in_flight_max
