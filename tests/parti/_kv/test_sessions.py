@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from itertools import pairwise
 
 import pytest
 
@@ -14,6 +15,7 @@ from parti._values import boottime_ms
 from parti.testing import FakeSidecar
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_sidecar.running.outcomes import not_known
+from tests.parti_operator import virtual_time
 
 Eventually = Callable[[Callable[[], bool]], Awaitable[None]]
 
@@ -192,3 +194,20 @@ async def test_a_close_that_is_cancelled_leaves_nothing_running(
             not any(task.get_name().startswith("parti-") for task in asyncio.all_tasks() - before)
         )
     )
+
+
+def test_failing_renewals_back_off_and_are_frequent_again_before_the_expiry(monkeypatch) -> None:
+    times_ms = []
+
+    class Unanswered(_kv_sessions.Session):
+        async def _renew(self, _rest_s: float) -> None:
+            times_ms.append(virtual_time.now_ms())
+
+    async def expire() -> None:
+        await Unanswered(None, 1, 60_000, virtual_time.now_ms(), asyncio.Event()).lost.wait()
+
+    monkeypatch.setattr(_kv_sessions, "boottime_ms", virtual_time.now_ms)
+    virtual_time.run_virtual(expire())
+    pauses_ms = [later - earlier for earlier, later in pairwise(times_ms)]
+    assert pauses_ms[:6] == [200, 400, 800, 1_600, 2_000, 2_000]
+    assert max(pauses_ms[-3:]) == 200

@@ -75,13 +75,18 @@ class Session:
     async def _keep(self) -> None:
         """Renew the session periodically; return once it has expired or its deadline has passed."""
         pause_ms = self.ttl_ms // limits.KV_KEEP_ALIVES_PER_TTL
+        retries, failures = limits.KV_KEEP_RETRIES, 0
         while (rest_ms := self.until_ms - boottime_ms()) > 0:
             await asyncio.sleep(min(pause_ms, rest_ms) / 1000)
             sent_ms = boottime_ms()
             alive = await self._renew((self.until_ms - sent_ms) / 1000)
             if alive is None:
-                pause_ms = limits.KV_KEEP_AGAIN_MS
+                # The pauses shrink again towards the expiry, so that they cost no holder its lock.
+                share_ms = (self.until_ms - boottime_ms()) // limits.KV_KEEP_ALIVES_PER_TTL
+                pause_ms = min(retries.step_ms(failures), max(retries.first_ms, share_ms))
+                failures += 1
             elif alive:
+                failures = 0
                 self.until_ms = sent_ms + _counted_ms(self.ttl_ms)
                 pause_ms = self.ttl_ms // limits.KV_KEEP_ALIVES_PER_TTL
             else:
