@@ -59,7 +59,23 @@ async def test_an_owner_that_answers_no_handshake_is_dialled_again(rig, monkeypa
         patch.setattr(rig.owner, "link_port", silent.getsockname()[1])
         await rig.origin.send("/docs/a")
         await rig.until(lambda: "gateway link failed" in caplog.text)
-    await rig.advance(outbound.REDIAL_MS)
+    await rig.advance(outbound.REDIALS.first_ms)
+    await rig.owner.receive()
+
+
+async def test_an_owner_without_a_gateway_port_is_logged_and_asked_less_often(
+    rig, monkeypatch, caplog
+):
+    links = rig.origin.gateway.dispatcher.links
+    with monkeypatch.context() as patch:
+        patch.setattr(rig.owner, "link_port", 0)
+        await rig.origin.send("/docs/a")
+        for count, (waited_ms, pause_ms) in enumerate([(0, 250), (250, 500), (500, 1_000)], 1):
+            await rig.advance(waited_ms)
+            await rig.until(lambda count=count: links._failures.get(2) == count)
+            assert links._dial_at_ms[2] == rig.origin.gateway.context.now_ms() + pause_ms
+    assert caplog.text.count("gateway link failed") == 1
+    await rig.advance(1_000)
     await rig.owner.receive()
 
 

@@ -13,6 +13,7 @@ from typing import Final
 
 from parti_common.logs import event
 from parti_common.net.addresses import join_address
+from parti_common.net.backoff import Schedule
 from parti_gateway.context import Context
 from parti_gateway.control import Identity, Locate, Located, Settings
 from parti_gateway.deadlines import Deadlines
@@ -21,7 +22,7 @@ from parti_gateway.links.link import Link
 from parti_gateway.links.network import Network
 from parti_gateway.links.socket_link import HANDSHAKE_S, SocketLink
 
-REDIAL_MS: Final = 250
+REDIALS: Final = Schedule(250, 1_000)
 CHECK_MS: Final = 200  # between two looks for links that lose their packets
 # The table may report the end of a session before that member's last bytes have arrived.
 LAST_BYTES_MS: Final = 250
@@ -48,7 +49,7 @@ class OutboundLinks:
         self._sessions: dict[int, int] = {}
         self._dial_at_ms: dict[int, int] = {}
         self._dials: dict[int, asyncio.Task[None] | None] = {}  # None while the sidecar locates it
-        self._failing: set[int] = set()
+        self._failures: dict[int, int] = {}  # failed dials in a row
         self._check_at_ms = 0
         self._ending: Deadlines[SocketLink] = Deadlines(LAST_BYTES_MS, SocketLink.close)
 
@@ -72,25 +73,34 @@ class OutboundLinks:
 
         hello = hello_to(member, self.identity, self._context.settings)
         link = SocketLink(self._context, hello, changed)
+        why = "the peer closed the connection" if target.port else "its gateway's port is unknown"
         try:
             if target.port:
                 async with asyncio.timeout(HANDSHAKE_S):
                     await self._network.dial(target.host, target.port, lambda: link)
                     await settled.wait()
         except OSError as error:  # includes timeouts and TLS errors
-            if member not in self._failing:
-                self._failing.add(member)
-                address, why = join_address(target.host, target.port), str(error) or "timed out"
-                event(_log, "gateway link failed", level=logging.WARNING, to=address, why=why)
+            why = str(error) or "timed out"
         finally:
             del self._dials[member]
             if not link.is_up:
                 link.close()
-                self._dial_at_ms[member] = self._context.now_ms() + REDIAL_MS
+        if not link.is_up:
+            self._failed(target, why)
+
+    def _failed(self, target: Located, why: str) -> None:
+        """Delay the next dial, and log the first failure of a series."""
+        member = target.member
+        failures = self._failures.get(member, 0)
+        self._failures[member] = failures + 1
+        self._dial_at_ms[member] = self._context.now_ms() + REDIALS.step_ms(failures)
+        if not failures:
+            to = join_address(target.host, target.port) if target.port else f"{member:016x}"
+            event(_log, "gateway link failed", level=logging.WARNING, to=to, why=why)
 
     def _changed(self, link: SocketLink, member: int) -> None:
         if link.is_up:
-            self._failing.discard(member)
+            self._failures.pop(member, None)
             self._links[link] = member
             self.up[member] = link
             self._on_up()

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from parti_common.formats.gateway_routes import GRPC_HEALTH_PATH, GatewayProtocol
+from parti_common.net.backoff import Backoff, Schedule
 from parti_http1.connection import fetch
 from parti_http1.dialling import NOT_LISTENING
 from parti_http1.health import FAILURES_MAX, POLL_S, HealthCheck
@@ -18,6 +19,7 @@ from parti_sidecar.http_worker.answers import Verdict, verdict_of
 WATCH_S: Final = 1.0
 PROBE_TIMEOUT_S: Final = 5.0
 HOOKS_MAX: Final = 16  # at once
+HOOK_RETRIES: Final = Schedule(100, 1_000)  # while the server is busy
 
 
 class LocalServer:
@@ -53,14 +55,17 @@ class LocalServer:
         """
         timeout_s = self._config.worker_timeout_ms / 1000
         error = f"no answer in {timeout_s:g} s"
+        now_s, backoff = asyncio.get_running_loop().time, Backoff()
         async with self._hooks:
-            deadline = asyncio.get_running_loop().time() + timeout_s
-            while (left_s := deadline - asyncio.get_running_loop().time()) > 0:
+            deadline = now_s() + timeout_s
+            while (left_s := deadline - now_s()) > 0:
+                pause_s = POLL_S
                 if has_lease():
                     response = await fetch(self.endpoint, request, left_s)
                     verdict = verdict_of(response.status)
                     error = "" if verdict is Verdict.OK else response.text
                     if verdict is not Verdict.BUSY:
                         break
-                await asyncio.sleep(POLL_S)
+                    pause_s = backoff.next_s(HOOK_RETRIES)
+                await asyncio.sleep(min(pause_s, deadline - now_s()))
         return error

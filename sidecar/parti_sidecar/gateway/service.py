@@ -15,6 +15,7 @@ from typing import Final
 from parti_common.formats.gateway_routes import GatewayProtocol, routes_from_json
 from parti_common.logs import event
 from parti_common.net.addresses import split_address
+from parti_common.net.backoff import Backoff, Schedule
 from parti_common.net.grpc_transport import bind_socket
 from parti_gateway import control
 from parti_proto import peer_pb2
@@ -33,7 +34,7 @@ from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.running.sidecar import RunningSidecar
 
 POLL_S: Final = 0.05
-RESTART_S: Final = 1.0  # the least time between two starts of the process
+RESTARTS: Final = Schedule(1_000, 8_000, jitter=(1, 1))  # the least time between two starts
 LEAVE_MARGIN_MS: Final = 500  # before the end of the drain, for the process to end its requests
 
 _log = logging.getLogger(__name__)
@@ -95,8 +96,9 @@ class GatewayService:
 
     async def run(self, advertised: str) -> None:
         """Run gateway processes, one after the other, until cancelled."""
+        now_s, backoff = asyncio.get_running_loop().time, Backoff()
         while True:
-            earliest = asyncio.get_running_loop().time() + RESTART_S
+            started_s = now_s()
             child = Child(self._on_notice)
             await child.start(self._launch(), self._listeners)
             self._child = child
@@ -113,7 +115,10 @@ class GatewayService:
             if self._left is not None:
                 self._left.set()
                 return
-            await asyncio.sleep(earliest - asyncio.get_running_loop().time())
+            ran_s = now_s() - started_s
+            if ran_s * 1000 >= RESTARTS.longest_ms:
+                backoff.reset()
+            await asyncio.sleep(backoff.next_s(RESTARTS) - ran_s)
 
     async def leave(self, until_ms: int) -> None:
         """Wait until the clients that pass through this member are served.

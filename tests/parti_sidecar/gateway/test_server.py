@@ -1,13 +1,16 @@
-"""The health checks of the gateway's server."""
+"""The health checks and hooks of the gateway's server."""
 
 from __future__ import annotations
 
 import asyncio
 import socket
 from pathlib import Path
+from unittest.mock import AsyncMock
 
+from parti_http1.connection import Response
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.gateway import server
+from tests.parti_operator.virtual_time import run_virtual
 
 
 async def test_a_server_that_answers_no_check_is_unhealthy(monkeypatch) -> None:
@@ -18,3 +21,13 @@ async def test_a_server_that_answers_no_check_is_unhealthy(monkeypatch) -> None:
         config = SidecarConfig(data_dir=Path(), gateway_server_url=url, gateway_health_path="/up")
         reason = await asyncio.wait_for(server.LocalServer(config).wait_until_unhealthy(), 30)
     assert reason.startswith("3 health checks failed")
+
+
+def test_a_hook_of_a_busy_server_backs_off_until_its_timeout(monkeypatch) -> None:
+    busy = Response()
+    busy.status = 503
+    monkeypatch.setattr(server, "fetch", fetch := AsyncMock(return_value=busy))
+    url = "http://127.0.0.1:1"
+    config = SidecarConfig(data_dir=Path(), gateway_server_url=url, worker_timeout_ms=30_000)
+    assert run_virtual(server.LocalServer(config).call_hook(b"PUT", lambda: True)) == "HTTP 503"
+    assert 30 <= fetch.call_count <= 65
