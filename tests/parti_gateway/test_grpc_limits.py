@@ -123,7 +123,10 @@ async def test_calls_count_as_clients_and_idle_connections_make_room():
         refused = rig.client.call(ADD, TENANT)
         assert await ending(refused) == (UNAVAILABLE, "no")
         assert refused.fields["parti-reason"] == "OVERLOADED"
-        assert (await (await rig.origin.connect()).read_response()).status == 503
+        assert "limit of 4 clients" in refused.fields["grpc-message"]
+        response = await (await rig.origin.connect()).read_response()
+        assert response.status == 503
+        assert b"limit of 4 clients" in response.body
         call.cancel()
         await rig.round_trip()
 

@@ -31,7 +31,8 @@ class Clients:
         routes = routes_from_json(context.settings.routes)
         self.routes = Routes(routes)
         self.open: set[Client] = set()
-        self.grpc = GrpcClients(context, dispatcher, self.routes, self.make_room)
+        self.no_room = f"the gateway has reached its limit of {count_max} clients and calls"
+        self.grpc = GrpcClients(context, dispatcher, self.routes, self.make_room, self.no_room)
         self.tunnels = 0
         self.keeps_alive = True  # False once this member drains
         self.is_leaving = False  # this member is stopping
@@ -113,7 +114,7 @@ class Client(asyncio.Protocol):
             self._all.open.add(self)
             self._set_timer(self._all.heads)
             return
-        refusal = unavailable("OVERLOADED", "the gateway has too many clients")
+        refusal = unavailable("OVERLOADED", self._all.no_room)
         self._transport.write(self._counted(refusal, "", None))
         self.close()
 

@@ -48,11 +48,13 @@ class GrpcClients:
         dispatcher: Dispatcher,
         routes: Routes,
         make_room: Callable[[], bool],
+        no_room: str,
     ) -> None:
         self.context = context
         self.dispatcher = dispatcher
         self.routes = routes
         self.make_room = make_room
+        self.no_room = no_room  # the text of the refusal
         self.open: set[GrpcClient] = set()
         self.calls = 0
         self.calls_begun = 0
@@ -193,7 +195,7 @@ class GrpcClient(asyncio.Protocol):
             entry = context.access_log.begin(self._caller, b"POST", request.path, context.now_ms())
         call = GrpcCall(context, shared.dispatcher, self, self._connection, stream, entry)
         if not shared.make_room():
-            call.fail(unavailable("OVERLOADED", "the gateway has too many clients and calls"))
+            call.fail(unavailable("OVERLOADED", shared.no_room))
             return None
         if not self._calls:
             shared.idle.stop(self)

@@ -207,7 +207,7 @@ class Intake:
 
     def _overloaded(self, item: Arrival, limit: str) -> None:
         self._core.stats.hit(limit)
-        text = f"{limit} reached at member {self._core.me}"
+        text = f"{limit} = {getattr(self._core.limits, limit)} reached at member {self._core.me}"
         retry_ms = self._core.limits.refusal_retry_ms
         self.refuse(item, Failure(Reason.OVERLOADED, Executed.NO, text, retry_ms))
 
