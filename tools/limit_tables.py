@@ -19,19 +19,24 @@ from parti_common.streams.frame_stream import WRITE_STALL_MS
 from parti_gateway import limits as gateway
 from parti_gateway.links.socket_link import HANDSHAKE_S
 from parti_host import limits as host
+from parti_http1.connection import HEAD_BYTES_MAX as WORKER_HEAD_BYTES_MAX
 from parti_http1.health import FAILURES_MAX
 from parti_http2.limits import Limits
 from parti_kv import limits as kv
 from parti_server.http import connection, events, request_reader, server
 from parti_shard.kv import access
 from parti_shard.limits import RouterLimits
+from parti_shard.owner.reported_load import AMOUNT_MAX
+from parti_shard.protocol.kv_frames import KEEP_SESSIONS_MAX
 from parti_shard.senders import SENDERS_MAX
+from parti_sidecar.admin_api import backups
 from parti_sidecar.app_api import router_service, worker_service
 from parti_sidecar.config.connections import Connections
 from parti_sidecar.config.settings import PAYLOAD_BYTES_LIMIT
 from parti_sidecar.gateway.server import PROBE_TIMEOUT_S
-from parti_sidecar.http_api import batches, sending, store
+from parti_sidecar.http_api import batches, ownership, sending, store
 from parti_sidecar.http_api.entities.requests import ID_BYTES_MAX
+from parti_sidecar.http_api.kv import locks
 from parti_sidecar.http_api.live.routes import VIEWERS_MAX
 from parti_sidecar.http_worker import bridge
 from parti_sidecar.kv_api import service, watches
@@ -77,6 +82,7 @@ _FEW = connection.Callers(server.CONNECTIONS_MAX, server.LOCAL_IDLE_S)
 _TOO_LARGE, _INVALID = "`PAYLOAD_TOO_LARGE`", "`INVALID_ARGUMENT`"
 _OVERLOADED, _TURN_FAILS = "`OVERLOADED`", "The turn fails."
 _RETRIED, _RESET = "The SDK waits and tries again.", "The connection is reset."
+_FEW_FILES = "; fewer if open files are scarce"
 _CALM = "The connection is closed with `ENHANCE_YOUR_CALM`."
 
 _BOUNDARY = "::test_the_limit_passes_and_one_more_is_refused_by_name"
@@ -136,6 +142,8 @@ MESSAGES = (
         f"{setting('parked_messages_max', f'{ROUTER.parked_messages_max:,}')}; "
         f"{setting('parked_bytes_max', size(ROUTER.parked_bytes_max))}",
         "`PARKING_FULL`",
+        f"{_ORIGIN}full_parking_answers_at_once",
+        f"{_ORIGIN}a_refusal_of_parking_names_the_limit_and_its_value",
         f"{_ORIGIN}full_parking_of_one_partition_lets_a_healthy_one_through",
     ),
     row(
@@ -160,8 +168,8 @@ MESSAGES = (
     ),
     row(
         "Streams of SDK clients and workers at one sidecar; a client has one or two",
-        setting("client_streams_max", f"{Connections().client_streams:,}"),
-        _OVERLOADED,
+        setting("client_streams_max", f"{Connections().client_streams:,}") + _FEW_FILES,
+        f"{_OVERLOADED}. The SDK connects again, and a call that times out names the refusal.",
         "process/limits/test_open_files.py::"
         "test_clients_beyond_the_limit_are_refused_with_a_reason_and_counted",
     ),
@@ -189,6 +197,27 @@ WORKERS = (
         f"{_SIDECAR}[worker name]",
     ),
     row(
+        "The characters in a memory format",
+        sdk.MEMORY_FORMAT_CHARS_MAX,
+        "It is refused.",
+        f"{_SIDECAR}[memory format]",
+    ),
+    row(
+        "The load that one call charges", f"{AMOUNT_MAX:g}", "It is refused.", f"{_SIDECAR}[charge]"
+    ),
+    row(
+        "Calls of `on_assigned` and `on_revoked` that run at once",
+        sdk.CALLBACKS_MAX,
+        "The others wait.",
+        "parti/test_warm.py::test_callbacks_beyond_the_limit_wait_for_their_turn",
+    ),
+    row(
+        "Calls of `prepare` that run at once ahead of their moves",
+        sdk.PREPARES_MAX,
+        "The others wait.",
+        "parti/test_warm.py::test_hanging_prepares_are_limited_and_do_not_delay_an_assignment",
+    ),
+    row(
         "The memory of moving partitions in one sidecar",
         setting("memory_bytes_max", size(ROUTER.memory_bytes_max)),
         "The partition starts without its memory, and the worker logs a warning.",
@@ -209,6 +238,13 @@ WORKERS = (
         "The stream ends.",
         "parti_common/streams/test_slow_readers.py::"
         "test_a_slow_reader_keeps_its_stream_until_it_stops_reading",
+    ),
+    row(
+        "The head of an HTTP worker's response",
+        size(WORKER_HEAD_BYTES_MAX),
+        "The message fails, unless the whole head arrives at once.",
+        "parti_sidecar/http_worker/test_statuses.py::"
+        "test_oversized_response_bodies_and_headers_fail_the_message",
     ),
     row(
         "The time in which an HTTP worker does not answer, or sends no event",
@@ -263,9 +299,16 @@ PROTOCOL = (
     ),
     row(
         "Connections",
-        "twice `client_streams_max`; fewer if open files are scarce",
+        f"twice `client_streams_max`{_FEW_FILES}",
         "The connection is closed.",
         "parti_sidecar/rpc/test_http2_server.py::test_connections_beyond_the_limit_are_closed",
+    ),
+    row(
+        "The sessions in one `KeepAlive`",
+        KEEP_SESSIONS_MAX,
+        _INVALID,
+        "parti_sidecar/kv_api/test_service.py::"
+        "test_a_keep_alive_names_a_limited_number_of_sessions",
     ),
     row(
         "The metadata of a call",
@@ -369,10 +412,17 @@ STORE = (
         f"{_STORE}a_page_is_bounded_in_bytes_and_items",
     ),
     row(
+        "The time that the sidecar waits for a read or a write",
+        f"{span(access.TIMEOUT_MS_MAX)}; {span(access.TIMEOUT_MS)} if the request names none",
+        "`DEADLINE_EXCEEDED`, also if the request has a longer timeout.",
+        "parti_shard/kv/test_access.py::test_a_timeout_above_the_limit_is_shortened",
+    ),
+    row(
         "The writes of a session without an acknowledged answer",
-        kv.DEDUP_WINDOW,
+        f"{kv.DEDUP_WINDOW:,}; {kv.ANSWERS_KEPT_MAX:,} for all sessions",
         f"{_OVERLOADED}. The SDK waits.",
         f"{_STORE}the_window_of_unacknowledged_writes_is_bounded",
+        f"{_STORE}all_kept_answers_are_bounded",
     ),
     row(
         "Pending batches of reads, and of writes, at one sidecar",
@@ -408,6 +458,13 @@ STORE = (
         f"{_WATCHES}a_waiter_beyond_the_limit_raises_and_leaves_the_queue",
     ),
     row(
+        "[Backups](backup.md) that one sidecar sends at once",
+        backups.RUNNING_MAX,
+        _OVERLOADED,
+        "parti_sidecar/membership/test_restore.py::"
+        "test_unread_backups_are_limited_in_number_and_time",
+    ),
+    row(
         "The changes that a member keeps for watches",
         f"{kv.HISTORY_EVENTS_MAX:,} or {size(kv.HISTORY_BYTES_MAX)}",
         "A watch that is further behind ends with `COMPACTED`.",
@@ -426,6 +483,13 @@ ITEMS = (
         f"{_SIDECAR}[item data]",
     ),
     row("The items in one HTTP request", items.BATCH_ITEMS, "413", f"{_SIDECAR}[http items]"),
+    row(
+        "The items that a PartiCluster declares",
+        items.DECLARED_MAX,
+        "The list is refused.",
+        "parti_sidecar/admin_api/test_declared_items.py::test_only_declared_items_follow_the_list",
+        "parti_sidecar/admin_api/test_declared_items.py::test_a_wrong_list_changes_nothing",
+    ),
 )
 
 HTTP = (
@@ -453,6 +517,20 @@ HTTP = (
         f"{span(sending.TIMEOUT_MS_MAX)}; for the store, {span(store.TIMEOUT_MS_MAX)}",
         "It is shortened.",
         "parti_sidecar/http_api/test_data.py::test_a_timeout_above_the_limit_is_shortened",
+    ),
+    row(
+        "The time that one request waits for a lock",
+        span(locks.WAIT_MS_MAX),
+        "The answer names a session, which keeps its place in the queue.",
+        "parti_sidecar/http_api/test_kv.py::"
+        "test_a_long_wait_for_a_lock_is_shortened_and_keeps_its_place",
+    ),
+    row(
+        "Streams of `/v1/ownership`",
+        ownership.STREAMS_MAX,
+        "429",
+        "parti_sidecar/http_worker/test_ownership.py::"
+        "test_streams_are_limited_and_need_an_http_worker",
     ),
     row(
         "Unanswered requests, open streams and watches together",
@@ -538,8 +616,22 @@ GATEWAY = (
     ),
     row("Routes", gateway_routes.ROUTES_MAX, "The routes are refused.", f"{_GATEWAY}[routes]"),
     row(
+        "The path, the pattern and the timeout of a route",
+        f"{gateway_routes.PATH_CHARACTERS_MAX} characters, "
+        f"{gateway_routes.PATTERN_CHARACTERS_MAX} characters and "
+        f"{gateway_routes.TIMEOUT_MS_MAX // 3_600_000} hours",
+        "The routes are refused.",
+        *(f"{_GATEWAY}[{case}]" for case in ("path", "pattern", "timeout")),
+    ),
+    row(
+        "Keys whose eviction by `evictPath` is remembered",
+        gateway.EVICTED_KEYS_MAX,
+        "The key that has been idle longest is evicted again before its next request.",
+        "parti_gateway/test_handover.py::test_beyond_the_limit_only_idle_keys_are_evicted_again",
+    ),
+    row(
         "Connections and gRPC calls of clients",
-        gateway.CLIENTS_MAX,
+        f"{gateway.CLIENTS_MAX:,}{_FEW_FILES}",
         "503",
         f"{_FLOODS}connections_beyond_the_limit_get_503",
     ),
@@ -617,6 +709,12 @@ ENTITIES = (
         size(entities.VALUE_BYTES_MAX),
         _TURN_FAILS,
         *(f"{_ENTITY}[{case}]" for case in ("state", "answer", "tell", "entry")),
+    ),
+    row(
+        "The delay or the period of a reminder",
+        f"{entities.SPAN_S_MAX // (365 * 86_400):,} years",
+        _TURN_FAILS,
+        f"{_ENTITY}[delay]",
     ),
     row(
         "All chunks of one turn together",

@@ -166,6 +166,8 @@ COPIES = [
     (GO_WORKER, "unsettledMax", sdk.UNSETTLED_ITEMS_MAX),
     (GO_WORKER, "unsettledBytesMax", sdk.UNSETTLED_BYTES_MAX),
     (GO_WORKER, "creditsMax", worker_service.CREDITS_MAX),
+    (GO_WORKER, "callbacksMax", sdk.CALLBACKS_MAX),
+    (GO_WORKER, "preparesMax", sdk.PREPARES_MAX),
     (GO_WORKER, "chainLinksMax", chains.LINKS_MAX),
     (GO_WORKER, "itemNameBytesMax", items.NAME_BYTES_MAX),
     (GO_WORKER, "itemWeightMax", items.WEIGHT_MAX),
@@ -185,3 +187,12 @@ def test_typescript_and_go_have_the_limits_of_python() -> None:
 def test_typescript_and_go_accept_what_the_host_and_the_sidecar_send(folder, body, silence) -> None:
     assert constant(folder, body) >= host.REQUEST_BYTES_TARGET + host.LINE_BYTES_MAX
     assert constant(folder, silence) >= 2 * events.KEEP_ALIVE_S * 1000
+
+
+def test_the_page_names_the_limits_that_only_typescript_and_go_have() -> None:
+    page = (ROOT / "docs/limits.md").read_text()
+    depth, requests_max = constant(GO, "depthMax"), constant(GO, "connectionsMax")
+    assert f"DEPTH_MAX = {depth};" in (ROOT / "sdk" / TYPESCRIPT / "values.ts").read_text()
+    assert constant(TYPESCRIPT, "CONNECTIONS_MAX") == requests_max
+    assert f"nested {depth} levels" in page
+    assert f"runs {requests_max} requests" in page

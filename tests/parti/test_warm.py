@@ -295,3 +295,20 @@ async def test_the_result_for_an_abandoned_move_is_dropped(sidecar: FakeSidecar)
         await sidecar.revoke(4)
         await sidecar.assign(3)
         assert app.prepared[3] == 10
+
+
+async def test_callbacks_beyond_the_limit_wait_for_their_turn(eventually: Eventually) -> None:
+    begun, finish = [], asyncio.Event()
+
+    async def on_assigned(_partition: int, _epoch: int) -> None:
+        begun.append(finish.is_set())
+        await finish.wait()
+
+    async with (
+        FakeSidecar(partitions=limits.CALLBACKS_MAX + 1) as sidecar,
+        parti.Worker(nothing, sidecar.address, on_assigned=on_assigned),
+    ):
+        await eventually(lambda: len(begun) >= limits.CALLBACKS_MAX)
+        finish.set()
+        await sidecar.wait_started()
+    assert begun == [False] * limits.CALLBACKS_MAX + [True]

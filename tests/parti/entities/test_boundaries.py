@@ -70,6 +70,9 @@ class Sized(parti.Entity):
     async def plan(self, name: str) -> None:
         self.remind(Sized.count, after=3_600, name=name)
 
+    async def delay(self, span_s: int) -> None:
+        self.remind(Sized.count, after=span_s)
+
     async def wake(self, count: int) -> None:
         for number in range(count):
             self.tell(Log.add_slowly, str(number), "due")
@@ -135,6 +138,9 @@ BOUNDARIES = {
     "key": Boundary(KEY_BYTES_MAX, lambda box, n: box.entity(Sized, "k" * n).count()),
     "reminder name": Boundary(
         limits.NAME_BYTES_MAX, lambda box, n: box.entity(Sized, "a").plan("n" * n)
+    ),
+    "delay": Boundary(
+        limits.SPAN_S_MAX, lambda box, n: box.entity(Sized, "a").delay(n), "1,000 years"
     ),
     "state": Boundary(
         limits.VALUE_BYTES_MAX, lambda box, n: box.entity(Sized, "a").keep(n - FIELD_OVERHEAD)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from parti_common.formats import gateway_routes
 from parti_common.formats.gateway_routes import ROUTES_MAX, routes_from_flags
 from parti_gateway import limits
 from parti_gateway.http.routing import key_of
@@ -31,6 +32,18 @@ BOUNDARIES = {
         lambda n: find_key("/c", "Cookie: sid=k" + ";a=1" * (n - 1)),
     ),
     "routes": (ROUTES_MAX, lambda n: routes_from_flags([f"/r{i}/{{key}}" for i in range(n)])),
+    "path": (
+        gateway_routes.PATH_CHARACTERS_MAX,
+        lambda n: routes_from_flags(["/{key}/".ljust(n, "p")]),
+    ),
+    "pattern": (
+        gateway_routes.PATTERN_CHARACTERS_MAX,
+        lambda n: routes_from_flags(["/{key},pattern=" + "p" * n]),
+    ),
+    "timeout": (
+        gateway_routes.TIMEOUT_MS_MAX // 3_600_000,
+        lambda n: routes_from_flags([f"/{{key}},timeout={n}h"]),
+    ),
 }
 
 
@@ -38,5 +51,5 @@ BOUNDARIES = {
 def test_the_limit_passes_and_one_more_is_refused_by_name(case: str) -> None:
     limit, attempt = BOUNDARIES[case]
     assert attempt(limit)
-    with pytest.raises(Exception, match=rf"\b{limit}\b"):
+    with pytest.raises(Exception, match=rf"\b{limit}h?\b"):
         attempt(limit + 1)

@@ -477,3 +477,14 @@ def test_a_result_lost_to_a_snapshot_leaves_the_outcome_unknown(
     harness.cut = set()
     harness.wait(lambda: outcome(harness, B, "w") is not None, 10_000)
     assert failure(harness, B, "w") == (reason, Executed.UNKNOWN)
+
+
+def test_a_timeout_above_the_limit_is_shortened(harness: Harness) -> None:
+    harness.cut |= {B}
+    began_ms = harness.clock(B)
+    read(harness, B, "r", timeout_ms=2 * access.TIMEOUT_MS_MAX)
+    harness.run(access.TIMEOUT_MS_MAX - 1_000)
+    assert outcome(harness, B, "r") is None
+    harness.wait(lambda: outcome(harness, B, "r") is not None)
+    assert failure(harness, B, "r") == (Reason.DEADLINE_EXCEEDED, Executed.NO)
+    assert harness.clock(B) - began_ms <= access.TIMEOUT_MS_MAX + 1_000

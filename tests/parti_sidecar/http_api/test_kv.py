@@ -219,6 +219,13 @@ async def test_a_wait_for_a_lock_ends_when_the_sidecar_stops(api, monkeypatch):
     assert (await waiting)["session"] in api.store.sessions.open
 
 
+async def test_a_long_wait_for_a_lock_is_shortened_and_keeps_its_place(api, monkeypatch):
+    monkeypatch.setattr("parti_sidecar.http_api.kv.locks.WAIT_MS_MAX", 10)
+    await api.ask("POST", "/v1/lock/acquire?name=a&ttl_ms=600000")
+    answer = await api.ask("POST", "/v1/lock/acquire?name=a&ttl_ms=600000&wait_ms=600000")
+    assert (answer["held"], api.store.lock(b"a").waiting) == (False, 1)
+
+
 async def test_an_election_is_observed_as_events(api):
     async with api.events("/v1/lock/watch?name=main") as read:
         assert (await read())["held"] is False

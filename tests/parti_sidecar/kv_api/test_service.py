@@ -12,6 +12,7 @@ import pytest
 from parti_kv import limits
 from parti_proto import errors_pb2, kv_pb2
 from parti_shard.errors import Executed, Reason
+from parti_shard.protocol.kv_frames import KEEP_SESSIONS_MAX
 from parti_sidecar.driver.driver import Driver
 from parti_sidecar.kv_api import stream
 from parti_sidecar.process.grpc_servers import ApiServers, ApiSettings
@@ -519,3 +520,11 @@ async def test_a_client_that_outruns_the_answers_is_not_read_any_further(
         seen += (await call.read()).seq
     assert seen == list(range(50))
     assert (await bench.get(b"a")).value == b"49"
+
+
+async def test_a_keep_alive_names_a_limited_number_of_sessions(bench: Bench) -> None:
+    request = kv_pb2.KvKeepAliveRequest(session=range(1, KEEP_SESSIONS_MAX + 1))
+    assert len((await bench.client.open("KV.KeepAlive", request)).alive) == KEEP_SESSIONS_MAX
+    request.session.append(1)
+    with pytest.raises(grpc.aio.AioRpcError, match=f"the limit is {KEEP_SESSIONS_MAX}"):
+        await bench.client.open("KV.KeepAlive", request)

@@ -21,6 +21,7 @@ from parti_kv import limits as store
 from parti_proto import app_pb2
 from parti_server.http.server import BODY_BYTES_MAX
 from parti_shard.limits import RouterLimits
+from parti_shard.owner.reported_load import AMOUNT_MAX
 from parti_sidecar.app_api.router_service import WATCHERS_MAX
 from parti_sidecar.app_api.worker_service import CREDITS_MAX, NAME_CHARACTERS_MAX
 from parti_sidecar.http_api.batches import LINES_MAX
@@ -147,6 +148,13 @@ async def post_items(api: Api, count: int) -> None:
     assert json.loads(await api.http("POST", "/v1/items?set=http", body))["added"] == count
 
 
+async def accept_memory(_partition: int, _epoch: int, memory: bytes | None) -> None: ...
+
+
+async def charge(api: Api, amount: int) -> None:
+    parti.Worker(answer, api.client.address).charge(0, amount)
+
+
 BOUNDARIES = {
     "payload": Boundary(
         ROUTER.payload_bytes_max, lambda api, n: api.client.send(key="k", payload=bytes(n))
@@ -197,6 +205,11 @@ BOUNDARIES = {
     ),
     "http items": Boundary(items.BATCH_ITEMS, post_items),
     "credits": Boundary(CREDITS_MAX, lambda api, n: api.attach(credits=n)),
+    "memory format": Boundary(
+        sdk.MEMORY_FORMAT_CHARS_MAX,
+        lambda api, n: api.attach(memory_format="f" * n, on_assigned=accept_memory),
+    ),
+    "charge": Boundary(int(AMOUNT_MAX), charge, r"1e\+15"),
     "worker name": Boundary(NAME_CHARACTERS_MAX, lambda api, n: api.attach(name="w" * n)),
 }
 
