@@ -210,8 +210,8 @@ export class Invocation implements Turn<unknown>, Parent, Owner {
 
   /** Sets the state that the method begins with. */
   load(saved: Record<string, unknown> | null): void {
-    this.#loaded = this.code?.shape.load(saved, (field, problem) =>
-      this.environment.log.field(this.line, field, problem),
+    this.#loaded = this.code?.shape.load(saved, (...warning) =>
+      this.environment.log.field(this.line, ...warning),
     );
     this.#state = this.#loaded?.state;
   }

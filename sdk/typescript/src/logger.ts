@@ -17,12 +17,17 @@ export class Logger {
     console.error("parti: %s (%s):", topic, identity(line), ...details);
   }
 
-  /** Warns of a saved field once, for up to `WARNINGS_MAX` fields of each kind. */
-  field(line: Line, field: string, problem: string): void {
-    const warned = this.#warned.get(line.kind) ?? new Set();
+  /**
+   * Warns of a saved field once, for up to `WARNINGS_MAX` fields of each kind and problem. A field
+   * inside a map has a name for each key, which must not use up the warnings of other problems.
+   */
+  field(line: Line, field: string, problem: string, detail?: string): void {
+    const topic = `${line.kind} ${problem}`;
+    const warned = this.#warned.get(topic) ?? new Set();
     if (warned.has(field) || warned.size >= WARNINGS_MAX) return;
-    this.#warned.set(line.kind, warned.add(field));
-    console.warn("parti: %s (%s): %s %s", line.kind, identity(line), oneLine(field), problem);
+    this.#warned.set(topic, warned.add(field));
+    const text = detail ? `${problem} ${oneLine(detail)}` : problem;
+    console.warn("parti: %s (%s): %s %s", line.kind, identity(line), oneLine(field), text);
   }
 }
 

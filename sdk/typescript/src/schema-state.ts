@@ -13,8 +13,8 @@ import { isPlainObject, REPLACED, stringify, toJson } from "./values.js";
 export type Fields = Record<string, unknown>;
 export type Path = (string | number)[];
 
-/** Receives the name of a saved field and what happens to it. */
-export type Warn = (field: string, problem: string) => void;
+/** Receives the name of a saved field and what happens to it. Only `detail` may quote data. */
+export type Warn = (field: string, problem: string, detail?: string) => void;
 
 /** The state of one run of a method. */
 export interface Loaded {
@@ -37,6 +37,8 @@ const OVERWRITTEN = "is saved as the schema has read it, because a turn has chan
 interface Difference {
   /** The object of the schema's output. */
   holder: Fields;
+  /** The object of the schema's input. */
+  source: Fields;
   name: string;
   key: string;
   given: unknown;
@@ -56,10 +58,10 @@ export function parsed(schema: Schema, saved: unknown, name: string): Fields {
 
 /** Returns the state for saved fields. */
 export function loadWithSchema(schema: Schema, saved: Fields, warn: Warn): Loaded {
-  const { state, differences } = readSaved(schema, saved);
+  const { state, differences } = readSaved(schema, saved, "the saved state");
   const replaced = differences.filter(({ isUnknown }) => !isUnknown);
   for (const { name, isUnknown } of differences) warn(name, isUnknown ? UNREAD : KEPT);
-  for (const difference of replaced) mark(difference);
+  for (const difference of replaced) mark(difference, warn);
   const before = differences.length ? objectsIn(state) : undefined;
   const save = (left: Marked) => {
     if (left !== state) keepTopLevel(state, left, differences);
@@ -80,15 +82,36 @@ export function loadWithSchema(schema: Schema, saved: Fields, warn: Warn): Loade
   return { state, save };
 }
 
+/**
+ * Returns the saved form of a converted state. What `convert` has left alone stays as it was saved.
+ * The state itself, and each object that it has changed, lose the fields that the schema lacks.
+ */
+export function upgradeWithSchema(
+  schema: Schema,
+  saved: Fields,
+  convert: (saved: Fields) => Fields,
+): Fields {
+  const before = new Set(
+    [...objectsIn(saved)].flatMap((x) => [x, ...Object.values(x)].map(stringify)),
+  );
+  const wasSaved = (value: unknown) => succeeds(() => before.has(toJson(value, "state")));
+  const { state, differences } = readSaved(schema, convert(saved), "the upgraded state");
+  for (const { holder, source, key, given, isUnknown } of differences) {
+    if (isUnknown && (holder === state || !wasSaved(source))) Reflect.deleteProperty(holder, key);
+    if (!isUnknown && wasSaved(given)) define(holder, key, given);
+  }
+  return state;
+}
+
 /** Returns the names of the fields that a schema's output lacks, such as `args[0].note`. */
 export function droppedFields(given: unknown, output: unknown, name: string): string[] {
   return [...compare(given, output, name)].flatMap((each) => (each.isUnknown ? [each.name] : []));
 }
 
 /** Reads a saved state. Go saves an empty slice or map as `null`, which a schema may refuse. */
-function readSaved(schema: Schema, saved: Fields): ReturnType<typeof read> {
+function readSaved(schema: Schema, saved: Fields, name: string): ReturnType<typeof read> {
   try {
-    return read(schema, saved, "the saved state");
+    return read(schema, saved, name);
   } catch (error) {
     const copy = structuredClone(saved);
     const nulls = issuePaths(schema, copy).flatMap((path) => {
@@ -104,7 +127,7 @@ function readSaved(schema: Schema, saved: Fields): ReturnType<typeof read> {
       if (refused.has(pathName("", path))) define(holder as Fields, key, {});
     }
     if (!nulls.length || issuePaths(schema, copy).length) throw error;
-    return read(schema, copy, "the saved state");
+    return read(schema, copy, name);
   }
 }
 
@@ -124,11 +147,26 @@ function* compare(input: unknown, output: unknown, outer: string): Generator<Dif
   } else if (isPlainObject(input) && isPlainObject(output)) {
     for (const [key, given] of Object.entries(input)) {
       const isUnknown = !Object.hasOwn(output, key);
-      if (isUnknown || isReplaced(given, output[key])) {
-        yield { holder: output, name: `${outer}.${key}`, key, given, isUnknown };
-      } else if (typeof given === "object") yield* compare(given, output[key], `${outer}.${key}`);
+      if (!isUnknown && given === output[key]) continue;
+      const name = `${outer}.${key}`;
+      const isWhole = isUnknown || isReplaced(given, output[key]);
+      const inner = isWhole ? [] : [...compare(given, output[key], name)];
+      if (isWhole || (Array.isArray(given) && isReordered(inner))) {
+        yield { holder: output, source: input, name, key, given, isUnknown };
+      } else yield* inner;
     }
   }
+}
+
+/** Returns whether a value has moved to another item, so that an index does not identify an item. */
+function isReordered(differences: Difference[]): boolean {
+  const changed = differences.filter((x) => !x.isUnknown && typeof x.given !== "object");
+  if (changed.length < 2) return false;
+  const shown = new Map<string, Set<unknown>>();
+  for (const { holder, name, key } of changed) {
+    shown.set(name, (shown.get(name) ?? new Set()).add(holder[key]));
+  }
+  return changed.some(({ name, given }) => shown.get(name)?.has(given));
 }
 
 /** Returns whether two values differ in more than the fields of their objects. */
@@ -139,10 +177,11 @@ function isReplaced(a: unknown, b: unknown): boolean {
 }
 
 /** Notes a replaced value at its object, until any value is assigned, even the fallback itself. */
-function mark({ holder, name, key, given }: Difference): void {
+function mark({ holder, name, key, given }: Difference, warn: Warn): void {
   const [marked, value] = [holder as Marked, holder[key]];
   marked[REPLACED] = new Map(marked[REPLACED]).set(key, { name, given, shown: stringify(value) });
   const set = (next: unknown) => {
+    if (value && typeof value === "object") warn(`the changed ${name}`, OVERWRITTEN);
     marked[REPLACED] = new Map([...(marked[REPLACED] ?? [])].filter(([each]) => each !== key));
     define(holder, key, next);
   };
@@ -165,6 +204,12 @@ function withSavedValues(value: unknown, warn: Warn): unknown {
     const replaced = (value as Marked)[REPLACED]?.get(key);
     if (replaced && part !== undefined && stringify(part) === replaced.shown) {
       return [key, replaced.given];
+    }
+    if (replaced && Array.isArray(part) && Array.isArray(replaced.given)) {
+      const given: unknown[] = replaced.given;
+      if (stringify(part.slice(0, given.length)) === replaced.shown) {
+        return [key, given.concat(withSavedValues(part.slice(given.length), warn))];
+      }
     }
     if (replaced && typeof part === "object") warn(`the changed ${replaced.name}`, OVERWRITTEN);
     return [key, withSavedValues(part, warn)];

@@ -10,7 +10,7 @@
 
 import { isSchema, pathName, type Schema } from "./schema.js";
 import type { Fields, Loaded, Path, Warn } from "./schema-state.js";
-import { define, loadWithSchema, parsed, UNREAD } from "./schema-state.js";
+import { define, loadWithSchema, parsed, UNREAD, upgradeWithSchema } from "./schema-state.js";
 import { isPlainObject, stringify, toJson } from "./values.js";
 
 /** The declared state of a kind. */
@@ -56,8 +56,8 @@ function plainShape(given: Fields): Shape {
           warn(pathName("state", [...path, key]), DEFAULTED);
         } else {
           const other = pathName("state", [...path, ...undeclared.slice(0, 1)]);
-          const cause = `gets no default, because the saved object has the undeclared ${other}`;
-          warn(pathName("state", [...path, key]), `${cause}: ${USE_SCHEMA}`);
+          const cause = "gets no default, because the saved object has the undeclared";
+          warn(pathName("state", [...path, key]), cause, `${other}: ${USE_SCHEMA}`);
         }
       }
     });
@@ -164,8 +164,7 @@ function schemaShape(schema: Schema, kind: string): Shape {
   return {
     defaults: stringify(parsed(schema, {}, `the default of ${kind}'s state`)),
     load: (saved, warn) => loadWithSchema(schema, splitRemoved(saved)[0], warn),
-    upgrade: (saved, convert) =>
-      parsed(schema, convert(splitRemoved(saved)[0]), "the upgraded state"),
+    upgrade: (saved, convert) => upgradeWithSchema(schema, splitRemoved(saved)[0], convert),
   };
 }
 

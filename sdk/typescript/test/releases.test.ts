@@ -70,9 +70,16 @@ function picker(seed: number): Pick {
   return (count) => ((value = (Math.imul(value, 1664525) + 1013904223) >>> 0) >>> 12) % count;
 }
 
-function release(state: Schema<State>, change: (c: { state: State }) => unknown) {
+function release(state: Schema<State>, change: (c: { state: State }) => unknown, version = 1) {
   const turns = { run: (c: { state: State }) => void change(c) };
-  return entity("Shop", { state, turns, shared: { read: (c) => c.state as unknown } });
+  const upgrade = (saved: object) => saved;
+  return entity("Shop", {
+    state,
+    version,
+    upgrade,
+    turns,
+    shared: { read: (c) => c.state as unknown },
+  });
 }
 
 test("after any edits of old code, new code reads each value with its own object", async (t) => {
@@ -104,7 +111,13 @@ test("after any edits of old code, new code reads each value with its own object
       await sandbox.entity(Old, "a").run();
       edit(truth);
     }
-    sandbox.restart(New);
+    if (seed % 3 === 0) {
+      // A release that raises the version before the newer fields return.
+      sandbox.restart(release(older, () => null, 2));
+      await sandbox.entity(New, "a").run();
+      delete truth.credit;
+    }
+    sandbox.restart(release(newer, () => null, seed % 3 ? 1 : 2));
     const expected = (newer as z.ZodType).parse(truth);
     assert.deepEqual(await sandbox.entity(New, "a").read(), expected, `PARTI_SEED=${seed}`);
   }
@@ -119,6 +132,83 @@ test("a turn that rebuilds an object is saved, with a warning that names the fie
   sandbox.restart(Old);
   await sandbox.entity(Old, "a").run();
   assert.match(log.join(), /the loss of state\.last\.note is possible/);
+});
+
+/** Returns what is saved after one turn of a schema's code on a saved state. */
+async function savedAfter<S extends object>(
+  saved: object,
+  state: Schema<S>,
+  change: (state: S) => unknown,
+  upgrade?: (saved: Record<string, unknown>) => object,
+): Promise<unknown> {
+  const raw = (version: number) =>
+    entity("Shop", {
+      state: {},
+      version,
+      turns: { run: (c) => void (c.state = saved) },
+      shared: { read: (c) => c.state },
+    });
+  const sandbox = new Sandbox(raw(1));
+  const shop = sandbox.entity(raw(1), "a");
+  await shop.run();
+  const turns = { run: (c: { state: object }) => void change(c.state as S) };
+  sandbox.restart(
+    entity("Shop", {
+      state: state as Schema<object>,
+      turns,
+      ...(upgrade && { version: 2, upgrade }),
+    }),
+  );
+  await shop.run();
+  sandbox.restart(raw(2));
+  return shop.read();
+}
+
+test("an upgrade drops undeclared fields only from the objects that it changes", async (t) => {
+  captureLog(t);
+  const state = z.object({
+    scope: z.union([z.object({ org: z.string() }), z.object({ team: z.string() })]).optional(),
+    fee: z.object({ cents: z.number(), plan: z.literal("free").catch("free") }).optional(),
+    tags: z.array(z.string()).default([]),
+  });
+  const saved = { scope: { org: "a", team: "b" }, fee: { euros: 1, plan: "team" }, tags: null };
+  const upgrade = (old: Record<string, unknown>) => (
+    Object.assign(old.fee as object, { cents: 100 }),
+    old
+  );
+  const expected = { scope: saved.scope, fee: { cents: 100, plan: "team" }, tags: [] };
+  assert.deepEqual(await savedAfter(saved, state, () => null, upgrade), expected);
+});
+
+test("a schema that sorts an array gives no item the fields of another", async (t) => {
+  const log = captureLog(t);
+  const orders = z.array(z.object({ id: z.number() })).default([]);
+  const state = z.object({ orders: orders.transform((all) => all.sort((a, b) => a.id - b.id)) });
+  const saved = { orders: [{ id: 2, paid: true }, { id: 1 }] };
+  assert.deepEqual(await savedAfter(saved, state, () => null), saved);
+  assert.deepEqual(await savedAfter(saved, state, (s) => s.orders.pop()), { orders: [{ id: 1 }] });
+  assert.match(log.join(), /the changed state\.orders is saved as the schema has read it/);
+});
+
+test("an item behind a fallback survives a push, and is otherwise lost with a warning", async (t) => {
+  const log = captureLog(t);
+  const state = z.object({ roles: z.array(z.enum(["guest", "owner"]).catch("guest")).default([]) });
+  const saved = { roles: ["editor"] };
+  assert.deepEqual(await savedAfter(saved, state, (s) => s.roles.push("owner")), {
+    roles: ["editor", "owner"],
+  });
+  assert.doesNotMatch(log.join(), /the changed/);
+  await savedAfter(saved, state, (s) => (s.roles = ["owner", ...s.roles]));
+  assert.match(log.join(), /the changed state\.roles is saved as the schema has read it/);
+});
+
+test("the unread fields of a large map do not suppress the warning of a loss", async (t) => {
+  const log = captureLog(t);
+  const state = z.object({ byKey: z.record(z.string(), z.object({ n: z.number() })).default({}) });
+  const byKey = Object.fromEntries([...Array(150).keys()].map((n) => [`k${n}`, { n, paid: true }]));
+  await savedAfter({ byKey }, state, (s) => (s.byKey.k0 = { n: 1 }));
+  assert.match(log.join(), /the loss of state\.byKey\.k0\.paid/);
+  assert.equal(log.length, 101);
 });
 
 test("an argument's unknown field is dropped with a warning", async (t) => {
