@@ -38,6 +38,7 @@ type record struct {
 	field   string  // its name in warnings, such as .items[*]
 	address any     // the pointer through which it was reached, or nil
 	known   string  // its JSON, as this code writes it
+	extra   Extra   // the one that it embeds, if any
 
 	saved   string  // its JSON as it was loaded
 	unknown fields  // its own fields in saved that this code does not declare
@@ -175,6 +176,7 @@ func noteUnknown(pointer any, data json.RawMessage) []*record {
 		maps.DeleteFunc(r.unknown, func(key string, _ json.RawMessage) bool { return shape.field(key) != nil })
 		if extra := extraOf(v); extra != nil && len(r.unknown) > 0 {
 			extra.fields = string(show(r.unknown))
+			r.extra = *extra
 		}
 		return nil
 	}}.walk(v, data, record{})
@@ -183,8 +185,11 @@ func noteUnknown(pointer any, data json.RawMessage) []*record {
 
 // recordsOf returns the structs of a value whose JSON is data.
 func recordsOf(v reflect.Value, data json.RawMessage) (records []*record) {
-	walker{visit: func(r *record, _ reflect.Value, data json.RawMessage) fields {
+	walker{visit: func(r *record, v reflect.Value, data json.RawMessage) fields {
 		r.known, records = string(data), append(records, r)
+		if extra := extraOf(v); extra != nil {
+			r.extra = *extra
+		}
 		return nil
 	}}.walk(v, data, record{})
 	return records
@@ -201,6 +206,7 @@ func withUnknown(pointer any, data json.RawMessage, before []*record, name strin
 	if before != nil {
 		matchRecords(before, after)
 		warnOfDropped(before, after, name)
+		warnOfRebuilt(before[1:], after[1:], name) // the outermost struct always keeps its fields
 	}
 	merged := walker{visit: func(_ *record, v reflect.Value, _ json.RawMessage) fields {
 		r := after[next]
@@ -214,6 +220,31 @@ func withUnknown(pointer any, data json.RawMessage, before []*record, name strin
 		return data
 	}
 	return merged
+}
+
+// warnOfRebuilt warns of the fields of each Extra that has left the state while more structs of its
+// type have an empty one, because a new struct may be its successor.
+func warnOfRebuilt(before, after []*record, name string) {
+	type group struct {
+		reflect.Type
+		Extra
+	}
+	growth := map[group]int{}
+	for _, old := range before {
+		growth[group{old.Type, old.extra}]--
+	}
+	for _, now := range after {
+		growth[group{now.Type, now.extra}]++
+	}
+	for _, old := range before {
+		if growth[group{old.Type, old.extra}] < 0 && growth[group{old.Type, Extra{}}] > 0 {
+			for key := range old.unknown {
+				const message = "a turn has removed a struct with a saved field that this code does not read, and " +
+					"constructed another; if that is meant to be the same one, edit or assign the original instead"
+				warnOnce(message, name+old.field+"."+key)
+			}
+		}
+	}
 }
 
 // hasExtra reports whether any Extra in a value holds fields.

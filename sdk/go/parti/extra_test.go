@@ -59,6 +59,19 @@ func TestExtraFollowsItsStructThroughALogButIsNotSent(t *testing.T) {
 	of(swap.Call(t.Context(), sandbox, "a", newOrder{})).is(t, paid)
 }
 
+func TestRebuildingAStructWithExtraIsLoggedButEditingRemovingOrAddingOneIsNot(t *testing.T) {
+	type desk struct{ Due []extraOrder }
+	logged := captureLog(t)
+	warns := func(change func(*desk)) bool {
+		after(parti.NewKind[desk]("Gauge"), `{"Due":[{"ID":"a","Paid":true},{"ID":"b","Paid":true}]}`, change)
+		return strings.Contains(logged.String(), "the original instead field=Gauge.Due[*].Paid")
+	}
+	equal(t, warns(func(d *desk) { d.Due[0].ID = "c" }), false)
+	equal(t, warns(func(d *desk) { d.Due = d.Due[1:] }), false)
+	equal(t, warns(func(d *desk) { d.Due = append(d.Due, extraOrder{}) }), false)
+	equal(t, warns(func(d *desk) { d.Due[0] = extraOrder{ID: "a"} }), true)
+}
+
 func TestExtraMustBeEmbedded(t *testing.T) {
 	defer func() { contains(t, recover().(string), "state.Rest must be embedded") }()
 	parti.NewKind[struct{ Rest parti.Extra }]("Shop")

@@ -19,6 +19,9 @@ func (k *Kind[S]) load(l *line, whole bool) (S, stored, error) {
 	}
 	if data != nil && l.Version < k.version && k.upgrade != nil {
 		state, err := k.upgrade(data, l.Version)
+		if err == nil {
+			k.checkUpgrade(data, &state)
+		}
 		return state, stored{}, err
 	}
 	state, before, err := decodeState[S](data, k.defaults, whole)

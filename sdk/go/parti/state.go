@@ -74,6 +74,36 @@ func encodeState[S any](state *S, before stored, kind *Kind[S]) (json.RawMessage
 	return data, err
 }
 
+// checkUpgrade warns of each field that an upgrade has returned as json.Unmarshal reads it, if that
+// has lost a default, a digit or a nested field. It cannot refuse, because that may be the purpose
+// of the new version.
+func (k *Kind[S]) checkUpgrade(data json.RawMessage, state *S) {
+	var plain S
+	_ = json.Unmarshal(data, &plain) // a field whose type has changed may not fit
+	given, unmarshaled, returned := objectOf(data), objectOf(show(&plain)), objectOf(show(state))
+	for _, f := range shapeOf(reflect.TypeFor[S]()).fields {
+		if !bytes.Equal(returned[f.key], unmarshaled[f.key]) {
+			continue
+		}
+		alone := fields{}
+		if given[f.key] != nil {
+			alone[f.key] = given[f.key]
+		}
+		var exact S
+		unknown, err := decodeKnown(show(alone), k.defaults, &exact, k.name, true)
+		for _, path := range unknown {
+			warnOnce("the function of WithVersion drops a saved field that this code does not declare", path)
+		}
+		if errors.As(err, new(*lossError)) {
+			warnOnce("the function of WithVersion changes a saved value that its Go type cannot keep", k.name+"."+f.key)
+		} else if err == nil && !bytes.Equal(objectOf(show(&exact))[f.key], returned[f.key]) {
+			const message = "the function of WithVersion returns zero for what the saved state lacks; " +
+				"WithDefaults does not apply, so set the default in that function"
+			warnOnce(message, k.name+"."+f.key)
+		}
+	}
+}
+
 // objectOf returns the fields of a JSON object, or nil for any other value.
 func objectOf(data json.RawMessage) (object fields) {
 	_ = json.Unmarshal(data, &object)

@@ -111,6 +111,24 @@ func TestANewNestedFieldGetsItsDefaultButADeletedKeyOrAnOmittedZeroDoesNot(t *te
 	contains(t, logged.String(), "only in new entities", "Gauge.Terms.Rebate")
 }
 
+func TestAnUpgradeThatChangesAFieldOnlyByUnmarshalingItIsLogged(t *testing.T) {
+	type account struct {
+		Limit, Points, Kept int
+		Owner               any
+		Lines               []item
+	}
+	logged := captureLog(t)
+	kind := parti.NewKind[account]("Gauge").WithDefaults(account{Limit: 5, Points: 5, Kept: 5})
+	kind.WithVersion(2, func(saved json.RawMessage, _ int) (a account, err error) {
+		a.Points = 10
+		err = json.Unmarshal(saved, &a)
+		return a, err
+	})
+	after(kind, `{"Bought":1,"Kept":0,"Owner":9007199254740993,"Lines":[{"ID":1,"Paid":true}]}`, func(*account) {})
+	contains(t, logged.String(), "function field=Gauge.Limit", "keep field=Gauge.Owner", "declare field=Gauge.Lines[*].Paid")
+	equal(t, strings.Count(logged.String(), "function of WithVersion"), 3)
+}
+
 func TestASavedFieldThatIsNotReadIsLoggedOnce(t *testing.T) {
 	logged := captureLog(t)
 	for range 2 {
