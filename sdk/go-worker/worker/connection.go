@@ -83,6 +83,7 @@ func awaitWelcome(conn *grpc.ClientConn, cancel func(), open func() (*pb.Welcome
 type backoff struct {
 	first, longest time.Duration
 	failures       int
+	since          time.Time // when the current stream was established, or zero
 }
 
 func reconnects() backoff { return backoff{first: reconnectPause, longest: reconnectPauseMax} }
@@ -93,8 +94,19 @@ func (b *backoff) next() time.Duration {
 	return pause + rand.N(pause/4)
 }
 
+// established notes that a stream works. If it lasts, the next retry begins with the first pause.
+func (b *backoff) established() {
+	if b.since.IsZero() {
+		b.since = time.Now()
+	}
+}
+
 // retry logs the first and some later failures, pauses, and reports whether ctx is still alive.
 func (b *backoff) retry(ctx context.Context, log *slog.Logger, what string, err error) bool {
+	if !b.since.IsZero() && time.Since(b.since) >= stableAfter {
+		b.failures = 0
+	}
+	b.since = time.Time{}
 	if ctx.Err() == nil && b.failures%failuresPerLog == 0 {
 		log.Warn(what, "error", err, "attempt", b.failures+1)
 	}

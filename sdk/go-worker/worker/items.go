@@ -106,7 +106,7 @@ func (n *itemNames) watch(ctx context.Context, after uint64, pauses *backoff) er
 	for err == nil {
 		var reply *pb.KvWatchReply
 		if reply, err = stream.Recv(); err == nil {
-			*pauses = reconnects()
+			pauses.established()
 		}
 		for _, change := range reply.GetChanges() {
 			n.note(string(bytes.TrimPrefix(change.Key, []byte(n.prefix))), !change.Deleted)

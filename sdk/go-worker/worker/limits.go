@@ -24,7 +24,8 @@ const (
 	streamEndTimeout  = time.Second // for the sidecar to end a stream that this side has closed
 	reconnectPause    = 50 * time.Millisecond
 	reconnectPauseMax = 2 * time.Second
-	failuresPerLog    = 16 // of a loop that retries
+	stableAfter       = time.Second // a stream that lasts this long resets the backoff
+	failuresPerLog    = 16          // of a loop that retries
 
 	// The client.
 	defaultTimeout    = 30 * time.Second

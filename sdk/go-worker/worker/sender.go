@@ -148,7 +148,7 @@ func (s *sender) runStream(ctx context.Context, pauses *backoff) *failure {
 	if failed != nil {
 		return failed
 	}
-	*pauses = reconnects()
+	pauses.established()
 	s.mu.Lock()
 	s.draining, s.lastError = false, nil
 	s.mu.Unlock()

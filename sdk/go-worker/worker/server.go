@@ -46,7 +46,7 @@ func (s *server) serve(stop context.Context) error {
 	s.followItems(life, stop)
 	pauses := reconnects()
 	for stop.Err() == nil {
-		a := newAttachment(life, s)
+		a, began := newAttachment(life, s), time.Now()
 		err := a.serve(stop)
 		if errors.Is(err, ErrReplaced) {
 			return err
@@ -58,7 +58,7 @@ func (s *server) serve(stop context.Context) error {
 			return fromStatus(err)
 		}
 		if a.welcome != nil {
-			pauses = reconnects()
+			pauses.since = began
 		}
 		pauses.retry(stop, s.Logger, "parti: the worker is not attached to its sidecar", fromStatus(err))
 	}
