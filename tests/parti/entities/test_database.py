@@ -77,6 +77,26 @@ async def test_the_record_of_a_missing_id_is_replaced_only_for_a_database_that_h
         await store.close()
 
 
+@pytest.mark.process
+async def test_a_store_with_partitions_reads_from_no_other_database_behind_its_url(postgres):
+    url = postgres.fresh_url()
+    schema = url.rpartition("=")[2]
+    serving, waiting = PostgresStore(url), PostgresStore(url)
+    own = await serving.identity("c")
+    await serving.take("c", [Fence(1, 0, 1, 1)])
+    await serving.close()  # as when the server restarts, here without its data
+    postgres.sql(f"ALTER SCHEMA {schema} RENAME TO {schema}_away; CREATE SCHEMA {schema}")
+    with pytest.raises(ConnectionError, match=own):
+        await serving.load([("Log", "a")])
+    assert await waiting.identity("c") != own
+    await waiting.close()
+
+    postgres.sql(f"DROP SCHEMA {schema} CASCADE; ALTER SCHEMA {schema}_away RENAME TO {schema}")
+    for store in (serving, waiting):
+        assert await store.identity("c") == own
+        await store.close()
+
+
 async def _store_without_an_id(postgres):
     url = postgres.fresh_url()
     first = PostgresStore(url)

@@ -51,6 +51,7 @@ class PostgresStore:
         self._url = self._read_url()
         self._target = parse_url(self._url, options)
         self._identity = ("", "")  # the database's id, and the URL under which it was read first
+        self._taken_in = ""  # the id of the database in which a partition was last taken
         self._urls = list(self._target.urls)  # a host that fails moves to the end
         self._cluster_id: str | None = None
         self._pool = Pool(self._open_session)
@@ -69,6 +70,8 @@ class PostgresStore:
     async def take(self, cluster_id: str, fences: Sequence[Fence]) -> Taken:
         self._cluster_id = cluster_id
         ((owner, buckets, tokens),) = await self._fetch(_TAKE, cluster_id, *_columns(fences, 4))
+        if tokens:
+            self._taken_in = self._identity[0]
         return Taken(owner, buckets, frozenset(tokens))
 
     async def commit(self, writes: Sequence[Write]) -> frozenset[int]:
@@ -163,7 +166,7 @@ class PostgresStore:
         try:
             session = await Session.connect(url, self._target)
             await session.guarded(session.open(self._target.search_path, self._cluster_id))
-            if self._identity[1] not in ("", self._url):
+            if self._taken_in or self._identity[1] not in ("", self._url):
                 await session.guarded(self._check_identity(session))
         except BaseException:
             self._urls.sort(key=lambda one: one == url)
@@ -175,12 +178,13 @@ class PostgresStore:
         return session
 
     async def _check_identity(self, session: Session) -> None:
-        """Refuse another database behind a changed URL, whose entities would all seem new."""
+        """Refuse another database, whose entities would all seem new: no fence guards a read."""
         ((found,),) = await session.fetch(_IDENTITY, ())
-        if str(found) != self._identity[0]:
+        own = self._taken_in or self._identity[0]
+        if str(found) != own:
             raise ConnectionError(
-                f"the changed URL leads to database {found}, but this worker uses database "
-                f"{self._identity[0]}: correct the URL, or restart the worker"
+                f"the URL now leads to database {found}, but this worker uses database {own}: "
+                "bring that database back, correct the URL, or restart the worker"
             )
 
 
