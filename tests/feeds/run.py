@@ -29,6 +29,9 @@ from tests.process.line import answering
 KEYS_PER_PARTITION = 3
 BURSTS_PER_S = 20
 CATCH_UP_S = 90.0
+# After this long in `caught_up`, publishing pauses. On a busy machine the fullest partition runs
+# records more slowly than they arrive, and its backlog would grow from fault to fault.
+LOADED_CATCH_UP_S = 5.0
 MAY_REPEAT = ("kill", "freeze")
 
 
@@ -60,6 +63,7 @@ class Run(PatientHarness):
         self.published = 0  # to each source
         self.publishing: asyncio.Task[None] | None = None
         self.enough = False
+        self.overloaded = False
 
     @property
     def worker_command(self) -> list[str]:
@@ -71,6 +75,9 @@ class Run(PatientHarness):
     async def publish(self, sources: Sequence[Any], rate: int) -> None:
         assert rate // BURSTS_PER_S <= self.keys, "within a burst there is no order"
         while not self.enough:
+            if self.overloaded:
+                await asyncio.sleep(1 / BURSTS_PER_S)
+                continue
             burst = range(self.published, self.published + rate // BURSTS_PER_S)
             records = [
                 publish_once(one, key, n) for key, n in map(self.record, burst) for one in sources
@@ -81,13 +88,22 @@ class Run(PatientHarness):
     async def caught_up(self, more: int = 0) -> None:
         """Wait until every feed has run the records published so far, and `more` further ones."""
         wanted = set(map(self.record, range(self.published + more)))
+        pause_at_s = time.monotonic() + LOADED_CATCH_UP_S
 
         def all_ran() -> bool:
             if self.publishing.done():
                 self.publishing.result()
+            self.overloaded = self.published >= len(wanted) and time.monotonic() > pause_at_s
             return all(wanted <= one.done for one in self.ledger.tallies.values())
 
-        await eventually(all_ran, f"nothing is lost after {self.ledger.fault}", CATCH_UP_S)
+        try:
+            await eventually(all_ran, f"nothing is lost after {self.ledger.fault}", CATCH_UP_S)
+        except AssertionError as error:
+            missing = {feed: len(wanted - one.done) for feed, one in self.ledger.tallies.items()}
+            error.add_note(f"of {len(wanted)} records, these have not run: {missing}")
+            raise
+        finally:
+            self.overloaded = False
 
     @contextlib.asynccontextmanager
     async def fault(self, name: str) -> AsyncIterator[None]:
