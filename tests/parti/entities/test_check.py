@@ -94,6 +94,13 @@ async def test_it_finds_what_fails_is_ambiguous_and_is_not_read(tmp_path):
     assert (tmp_path / "bank.db").read_bytes() == before
 
 
+async def test_an_error_of_upgrade_names_the_method_and_its_line(tmp_path):
+    await fill(tmp_path, url := f"sqlite:///{tmp_path}/bank.db")
+    fields = "version = 2\n    @classmethod\n    def upgrade(cls, raw, version): raw['limt']"
+    _, lines = await check(tmp_path, url, fields=fields)
+    assert having(lines, "fails", "Account.upgrade, line 18", "KeyError: 'limt'", "2 of them")
+
+
 async def test_a_missing_database_is_an_error_and_is_not_created(tmp_path):
     status, lines = await check(tmp_path, "sqlite:///missing.db")
     assert status == 2

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import re
 import time
+import traceback
 from collections import Counter
 from collections.abc import Callable, Iterator
 from types import ModuleType
@@ -197,7 +198,8 @@ class DryRun:
             yield
         except Exception as error:  # noqa: BLE001 - `upgrade` may raise anything
             is_ours = isinstance(error, TypeError | ValueError | msgspec.MsgspecError)
-            self._note(FAILS, str(error) if is_ours else f"{type(error).__name__}: {error}", name)
+            text = str(error) if is_ours else f"{type(error).__name__}: {error}"
+            self._note(FAILS, _hook_that_raised(error) + text, name)
 
     def _note(self, verdict: str, text: str, row: str) -> None:
         counts, group = self._counts[verdict], text
@@ -217,6 +219,15 @@ class DryRun:
 
     def _progress(self) -> str:
         return "read " + ", ".join(f"{what}: {count}" for what, count in self._read.items())
+
+
+def _hook_that_raised(error: Exception) -> str:
+    """Return the beginning of a finding for an error of the application's `upgrade` methods."""
+    for frame, line in traceback.walk_tb(error.__traceback__):
+        name = frame.f_code.co_qualname
+        if name.endswith((".upgrade", ".upgrade_entry")) and "<locals>" not in name:
+            return f"{name}, line {line}: "
+    return ""
 
 
 def _in_any_order(value: object) -> object:
