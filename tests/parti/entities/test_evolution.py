@@ -8,7 +8,8 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass, make_dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
-from typing import Any, TypedDict
+from enum import Enum
+from typing import Any, NamedTuple, TypedDict
 
 import msgspec
 import pydantic
@@ -16,6 +17,7 @@ import pytest
 
 import parti
 from parti.entities._model.kinds import kind_for
+from parti.entities._model.values.codec import Codec
 from parti.entities.testing import Sandbox
 from tests.parti.entities import evolution
 from tests.parti.entities.test_values import edited, kind_of, loaded, pack, saved, unpack
@@ -101,6 +103,77 @@ def test_a_member_is_not_taken_for_its_twin_after_it_gained_a_required_field():
     twin = record("Twin")
     with pytest.raises(TypeError, match="account"):
         loaded(record("In", "account") | twin, saved(In | twin, In(1)))
+
+
+def row(name, letters):
+    return NamedTuple(name, [(letter, int) for letter in letters])
+
+
+def moved(cls, module):
+    cls.__module__ = module
+    return cls
+
+
+# An older member, what it becomes, and a value of another member that then fits it too.
+INDISTINCT = {
+    "enums": (Enum("Order", {"A": "a"}), Enum("Order", {"B": "b"}), Enum("Bill", {"B": "b"}).B),
+    "tuples": (row("In", "x"), row("In", "xy"), row("Out", "xz")(1, 2)),
+    "one name": (In, NotedIn, moved(record("In", "note"), "bank")(1, "rent")),
+}
+
+
+@pytest.mark.parametrize("name", INDISTINCT)
+def test_a_member_that_a_table_cannot_describe_keeps_its_class(name):
+    old, new, value = INDISTINCT[name]
+    old, new = old | type(value), new | type(value)
+    assert type(loaded(new, saved(old, value))) is type(value)
+    sender = Codec(old, "argument")
+    sent = *sender.send(value, checked=True), sender.unions.table
+    assert type(Codec(new, "argument").receive(*sent, msgpack=True)) is type(value)
+
+
+def test_a_member_is_told_from_its_namesake_after_its_module_was_renamed():
+    old, new = (moved(record("In", "why"), module) for module in ("bank", "payments.bank"))
+    assert loaded(In | new, saved(In | old, old(1, "rent"))) == new(1, "rent")
+
+
+@pytest.mark.parametrize("copies", [False, True])
+async def test_unknown_fields_follow_an_object_into_a_log_or_the_loss_is_counted(copies):
+    def desk(cls):
+        class Desk(parti.Entity):
+            waiting: list[cls | Out] = []
+            done: parti.Log[Out | cls]
+
+            async def add(self) -> None:
+                self.waiting.append(cls(1, "rent"))
+
+            async def finish(self) -> None:
+                event = self.waiting.pop()
+                self.done.append(dataclasses.replace(event) if copies else event)
+                self.waiting += [] if copies else [cls(2)]
+
+            async def read(self) -> list[cls | Out]:
+                return await self.done.read(0)
+
+        return Desk
+
+    old, new = desk(In), desk(NotedIn)
+    async with Sandbox(new) as box:
+        await box.entity(new, "k").add()
+        await box.restart(old)
+        await box.entity(old, "k").finish()
+        assert box.worker.entity_counts.dropped_fields == copies
+        assert await box.entity(old, "k").read() == [In(1)]
+        await box.restart(new)
+        assert await box.entity(new, "k").read() == [NotedIn(1, "" if copies else "rent")]
+
+
+def test_an_aliased_field_that_older_code_kept_is_not_reported_as_unread():
+    old = model("Item", tags=(Any, None))
+    new = model("Item", tags=(Any, None), paid_by=(str, pydantic.Field("", alias="paidBy")))
+    data = edited(old, saved(new, new(paidBy="ann")), lambda value: setattr(value, "tags", {1}))
+    assert loaded(new, data).paid_by == "ann"
+    assert not kind_of(new).restored(1, data)[1]
 
 
 def test_each_place_has_its_own_order_of_members():

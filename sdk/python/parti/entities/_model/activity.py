@@ -13,6 +13,7 @@ from typing import Any, Final
 from parti.entities import _limits as limits
 from parti.entities._model import inner_calls
 from parti.entities._model.logs import Logs
+from parti.entities._model.unknown_fields import UnknownFields
 from parti.entities._model.wire import Call
 from parti_common.formats.entity_calls import ROUTE_HEADER
 
@@ -35,6 +36,7 @@ class Turn:
     # What identifies the turn in all its attempts, if `name` does not: a reminder's tick or a tell.
     origin: bytes = b""
     logs: Logs | None = None  # None if the entity can have none
+    unknown: UnknownFields | None = None  # set if the state has data that this code does not read
     cancelled: bool = False  # its task was cancelled because its call was
     # False once the turn has ended; tasks that it started may still be running then.
     running: bool = True
@@ -69,7 +71,7 @@ class Turn:
 
     def end(self) -> None:
         """Mark the turn as finished, and wake the tasks in `until_ended`."""
-        self.running = False
+        self.running, self.unknown = False, None
         if self._ended is not None:
             self._ended.set()
 

@@ -98,8 +98,7 @@ class Loader:
             paths = codec.unread(stored.plain, ours.plain)
             if stored.exact != ours.exact and stored.exact and not paths:
                 exact_form = ours.exact or codec.exact_form(codec.restore(ours))
-                found = unknown.paths(unpack(stored.exact), unpack(exact_form))
-                paths = [path for path in found if not path.endswith(".p")]
+                paths = unknown.paths(exact.without_plain(unpack(stored.exact)), unpack(exact_form))
         if paths:
             # The path of the unknown data may contain users' dict keys, so log only its last part.
             where = f"`{paths[0].rpartition('.')[2]}` in " if name in known else ""

@@ -105,6 +105,10 @@ class LogField:
         except ValueError:
             text = f"an entry of {self.title} has more than {limits.VALUE_BYTES_MAX} bytes"
             raise ValueError(text) from None
+        turn = activity.current()
+        unknown = turn.unknown if isinstance(turn, activity.Turn) else None
+        if unknown and (found := unknown.entry_form(self.value_codec, values[self.name], data)):
+            return found
         if not unions.table:
             return data
         return with_tables(data, {self.name: unions.shortened(values[self.name])})

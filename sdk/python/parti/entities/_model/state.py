@@ -46,6 +46,7 @@ class StateCodec:
         self.default_of = defaults
         self._subject = subject
         self._tables = {x: one.unions.table for x, one in self.codecs.items() if one.unions.table}
+        self._has_indistinct = any(one.unions.indistinct for one in self.codecs.values())
         self._is_ordinary = check_of(hints.values()) if self.struct.is_native else None
         self._copier = copies.OrdinaryCopier(name, {} if self._is_ordinary is None else hints)
         # Whether decoding can run application code, such as a validator or `__post_init__`.
@@ -79,9 +80,10 @@ class StateCodec:
             decoded = msgspec.structs.astuple(self.struct.unpack(state))
             comparison = Comparison()
             if comparison.same([*values.values()], [*decoded]):
-                if not comparison.aliased:
+                if comparison.aliased:
+                    self._warn_of_aliases()
+                elif not self._has_indistinct:
                     return within_limit(state, "state")
-                self._warn_of_aliases()
         except VALUE_ERRORS:
             pass  # encoding is repeated field by field below, so that the error names the field
         conformer = Conformer()
@@ -194,7 +196,7 @@ class StateCodec:
                 old, plain = forms[name], pack(values[name])
                 if plain == old.plain:
                     decoded[name] = kept[name]
-                elif old.exact:
+                elif old.exact or codec.unions.indistinct:
                     forms[name] = self._forms(name, values, Conformer())
                     decoded[name] = codec.restore(forms[name])
                 else:

@@ -6,7 +6,7 @@ from operator import is_
 
 from parti.entities._model import saved_fields
 from parti.entities._model.state import StateCodec, Values
-from parti.entities._model.values.codec import Forms, warn_once
+from parti.entities._model.values.codec import Codec, Forms, warn_once
 from parti.entities._model.values.located import objects_in
 from parti.entities._model.values.owners import Owners
 from parti.entities._model.values.unions import names_in
@@ -29,7 +29,15 @@ class UnknownFields:
             noted = self._owners.into_plain(values[name], self._before[name].plain)
             if codec.codecs[name].unread(stored.plain, noted):
                 self._unowned.add(name)
+        self._entries: list[object] = []  # what the turn has appended to logs
         self.dropped = False  # the turn has lost unknown data, perhaps by mistake
+
+    def entry_form(self, codec: Codec, entry: object, data: bytes) -> bytes | None:
+        """Return the data of a log's new entry with its unknown fields, or None if it has none."""
+        self._entries.append(entry)
+        [(name, forms)] = saved_fields.split(data).items()
+        found = self._with_owned(codec, entry, forms)
+        return saved_fields.joined({name: found}) if found else None
 
     def saved_form(self, values: Values, state: bytes) -> tuple[bytes, bytes]:
         """Return the bytes to save for the turn's state, and the unknown data for the next turn."""
@@ -37,7 +45,7 @@ class UnknownFields:
         forms = saved_fields.split(state, self._codec.name)
         kept = {name: one for name, one in self._stored.items() if name not in codecs}
         if self._objects:
-            for cls in self._owners.follow_copies(values[name] for name in codecs):
+            for cls in self._owners.follow_copies([values[x] for x in codecs], self._entries):
                 self._warn(f"a {cls.__name__}", "and made a new one", "change or copy the object")
             for name in codecs:
                 if found := self._with_unknown(name, values[name], forms[name]):
@@ -52,9 +60,13 @@ class UnknownFields:
             return self._stored[name]
         if name in self._unowned:
             self._warn(f"a part of {name}", "by changing it", "declare them")
+        return self._with_owned(self._codec.codecs[name], value, forms)
+
+    def _with_owned(self, codec: Codec, value: object, forms: Forms) -> Forms | None:
+        """Return a value's forms with the unknown fields of its objects, if they have any."""
         if not (owners := self._owners.among(value)):
             return None
-        codec, tables = self._codec.codecs[name], [one.members for one in self._stored.values()]
+        tables = [one.members for one in self._stored.values()]
         plain = self._owners.into_plain(value, forms.plain)
         # With its unknown fields, a member of a union may look like another, so name its class.
         members = codec.unions.names.union(*map(names_in, tables))

@@ -14,7 +14,7 @@ import msgspec
 from msgspec import Raw
 
 from parti.entities._model.values import exact, records, unknown
-from parti.entities._model.values.compare import SCALARS, Comparison, same
+from parti.entities._model.values.compare import SCALARS, Comparison, reachable, same
 from parti.entities._model.values.conform import Conformer, MaskedSecretError
 from parti.entities._model.values.decoding import SAVED, Builder, Reader
 from parti.entities._model.values.hints import entry_hints, mentioned, options
@@ -79,7 +79,7 @@ class Codec(Reader):
         plain = pack(value)
         if self.needs_exact or not same(value, self.unpack(plain)):
             return Forms(plain, self.exact_form(value))
-        return Forms(plain)
+        return Forms(plain, self._naming_members(value))
 
     def restore(self, forms: Forms) -> Any:
         """Return the value that was saved with these encodings, whatever validators do."""
@@ -146,7 +146,7 @@ class Codec(Reader):
             return data, b""
         is_scalar = type(value) in SCALARS and not self.needs_exact
         if is_scalar or same(value, decoded, fields_set=True):
-            return data, b""
+            return data, self._naming_members(value)
         try:
             value = self._conformed_copy(value)
             return data, b"" if same(value, decoded, fields_set=True) else self.exact_form(value)
@@ -190,6 +190,14 @@ class Codec(Reader):
                     f"{self.title} has `{paths[0].rpartition('.')[2]:.80}`, which this code does "
                     "not declare and drops: roll out an attribute before callers send it"
                 )
+
+    def _naming_members(self, value: Any) -> bytes:
+        """Return an exact form if other code could take a member of a union for another."""
+        members = self.unions.indistinct
+        if members and not members.isdisjoint(map(type, reachable([value]).values())):
+            with contextlib.suppress(TypeError):  # a model may hold what only pydantic can encode
+                return self.exact_form(value)
+        return b""
 
     def _conformed_copy(self, value: Any) -> Any:
         try:

@@ -23,7 +23,7 @@ import functools
 import operator
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -186,6 +186,19 @@ def read_for_upgrade(node: Any, scope: Scope) -> Any:
     return inner(content)
 
 
+def without_plain(node: Any) -> Any:
+    """Return a tree without the fields under "p", which the value's plain form has too."""
+    if isinstance(node, list):
+        return [*map(without_plain, node)]
+    if not isinstance(node, dict):
+        return node
+    rest, content = {key: node[key] for key in node if key != "p"}, node["v"]
+    if not isinstance(content, dict) or node["t"] not in ("record", *_CONTAINERS):
+        return rest | {"v": without_plain(content)}
+    plain = node.get("p", ())
+    return rest | {"v": {x: without_plain(item) for x, item in content.items() if x not in plain}}
+
+
 def _read_leaf(node: dict[str, Any], scope: Scope) -> Any:
     tag, content = node["t"], node["v"]
     if tag in _TEXTS:
@@ -270,7 +283,7 @@ def _record_class(node: dict[str, Any], scope: Scope) -> Any:
         with contextlib.suppress(UnknownClassError):
             if isinstance(cls := _annotation(node["g"]), type) and records.is_model(cls):
                 return cls
-    return _find(node["c"], scope, lambda cls: records.fields(cls) is not None)
+    return _find(node["c"], scope, lambda cls: records.fields(cls) is not None, node["v"])
 
 
 def _generic_parts(hint: Any) -> tuple[Any, tuple[Any, ...]]:
@@ -312,7 +325,9 @@ def _name(cls: type, scope: Scope) -> list[Any]:
     return [cls.__module__, cls.__qualname__, scope == (cls,)]
 
 
-def _find(name: list[Any], scope: Scope, accepts: Callable[[Any], bool]) -> Any:
+def _find(
+    name: list[Any], scope: Scope, accepts: Callable[[Any], bool], fields: Iterable[str] = ()
+) -> Any:
     """Return the named class: an annotated one or its subclass, even if moved, or a loaded one."""
     module, qualname, was_only = name
     related = [cls for base in scope for cls in (base, *_descendants(base))]
@@ -324,6 +339,8 @@ def _find(name: list[Any], scope: Scope, accepts: Callable[[Any], bool]) -> Any:
         named.append(loaded)
     if not named:
         raise UnknownClassError(module, qualname)
+    if len({*named}) > 1:  # if its module was renamed, only its fields tell it from a namesake
+        named.sort(key=lambda cls: len((records.fields(cls) or {}).keys() ^ fields))
     return next((cls for cls in named if cls.__module__ == module), named[0])
 
 

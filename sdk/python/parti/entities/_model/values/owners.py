@@ -56,10 +56,11 @@ class Owners:
                 unknown.exact = found
                 unknown.plain_in_exact = [key for key in node.get("p", ()) if key in found]
 
-    def follow_copies(self, values: Iterable[Any]) -> set[type]:
+    def follow_copies(self, values: Iterable[Any], entries: list[Any]) -> set[type]:
         """Give the unknown fields of removed owners to their changed copies.
 
-        Returns the classes of which an owner is gone while another object was constructed.
+        Returns the classes of which an owner is gone while another object was constructed. The
+        turn's log `entries` are encoded already, so a copy among them counts as constructed.
         """
         present = {id(one): one for value in values for one in objects_in(value)}
         gone = self._unknown.keys() - present.keys()
@@ -71,7 +72,9 @@ class Owners:
                 copied.add(id(source))
             elif source is None or id(source) in present:
                 constructed.add(type(one))
-        return constructed & {type(self._before[at]) for at in gone - copied}
+        logged = {id(one): type(one) for one in objects_in(entries)}
+        constructed.update(cls for at, cls in logged.items() if at not in self._before)
+        return constructed & {type(self._before[at]) for at in gone - copied - logged.keys()}
 
     def among(self, value: Any) -> list[Any]:
         """Return the objects within a value that have unknown fields."""

@@ -11,7 +11,9 @@ the annotation. The annotated value itself has the place "".
 from __future__ import annotations
 
 import functools
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from enum import Enum
+from itertools import combinations
 from typing import Any, Final, Literal, get_args, get_origin
 
 import msgspec
@@ -41,7 +43,9 @@ class Unions:
     def __init__(self, hint: Any) -> None:
         self._members: dict[str, list[tuple[str, list[str] | None]]] = {}
         self._untagged: dict[str, None] = {}
+        self.indistinct: set[type] = set()  # members that only an exact form tells apart
         for place, choices in records.places(hint):
+            self.indistinct.update(_indistinct(choices))
             maps, listed = maps_among(choices), self._members.setdefault(place, [])
             listed += (member for member in map(_member, maps) if member not in listed)
             if _need_table([option.cls for option in maps]):
@@ -167,6 +171,26 @@ def _need_table(classes: list[Any]) -> bool:
     first, *others = map(_literals, classes)
     shared = (key for key in first if all(key in other for other in others))
     return not any(any(first[key].isdisjoint(other[key]) for other in others) for key in shared)
+
+
+def _indistinct(choices: Sequence[Option]) -> Iterator[type]:
+    """Yield the members that a table cannot describe: several enums, several classes that are
+    encoded without field names, and untagged records of one name.
+    """
+    classes = [x.cls for x in choices if get_origin(x.hint) is not Literal]
+    for group in ({x for x in classes if issubclass(x, Enum)}, {*filter(_lacks_names, classes)}):
+        yield from group if len(group) > 1 else ()
+    for one, other in combinations(maps_among(choices), 2):
+        is_other = (one.cls, one.args) != (other.cls, other.args)
+        if is_other and one.cls.__name__ == other.cls.__name__:
+            yield from pair if _need_table(pair := [one.cls, other.cls]) else ()
+
+
+def _lacks_names(cls: Any) -> bool:
+    """Return whether the plain form of a class with fields has neither their names nor a tag."""
+    if config := getattr(cls, "__struct_config__", None):
+        return config.array_like and config.tag is None
+    return hasattr(cls, "_fields") or getattr(cls, "__pydantic_root_model__", False)
 
 
 def _literals(cls: type) -> dict[str, set[Any]]:

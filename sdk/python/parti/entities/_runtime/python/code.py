@@ -54,6 +54,7 @@ class PythonCode:
             unknown = None
             if cell.unknown:
                 unknown = UnknownFields(kind.state, vars(entity), cell.state, cell.unknown)
+            turn.unknown = unknown
             work = getattr(entity, method.name)(*arguments[0], **arguments[1])
             if method.streams:
                 work = pass_chunks(work, method, turn, msgpack=msgpack)
