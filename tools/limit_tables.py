@@ -40,6 +40,7 @@ from parti_sidecar.http_api.kv import locks
 from parti_sidecar.http_api.live.routes import VIEWERS_MAX
 from parti_sidecar.http_worker import bridge
 from parti_sidecar.kv_api import service, watches
+from parti_sidecar.metrics.feeds import PAGES_MAX
 from parti_sidecar.rpc import large_requests
 
 
@@ -711,6 +712,18 @@ ENTITIES = (
         *(f"{_ENTITY}[{case}]" for case in ("state", "answer", "tell", "entry")),
     ),
     row(
+        "A Python state together with the exact forms that keep its values' classes",
+        size(entities.EXACT_BYTES_MAX),
+        _TURN_FAILS,
+        "parti/entities/test_boundaries.py::test_a_state_with_its_exact_forms_has_a_limit",
+    ),
+    row(
+        "The `version` of a class; one less if it has logs",
+        entities.VERSION_MAX,
+        "The class is refused.",
+        f"{_ENTITY}[version]",
+    ),
+    row(
         "The delay or the period of a reminder",
         f"{entities.SPAN_S_MAX // (365 * 86_400):,} years",
         _TURN_FAILS,
@@ -847,6 +860,12 @@ FEEDS = (
         span(feeds.CALL_S_MAX * 1000),
         "The feed reports the error and tries again.",
         "feeds/test_timeouts.py::test_a_source_that_hangs_while_it_opens_is_opened_again",
+    ),
+    row(
+        "The checkpoints that the metrics read, one for each partition of each feed",
+        PAGES_MAX * kv.RANGE_ITEMS_MAX,
+        "The feeds run, but the metrics leave out the further checkpoints.",
+        "feeds/test_metrics.py::test_a_scrape_reads_a_limited_number_of_checkpoints",
     ),
 )
 

@@ -8,7 +8,7 @@ import parti
 from parti.testing import FakeSidecar
 from parti_common.formats.checkpoints import PREFIX, Checkpoint
 from parti_sidecar.metrics.catalog import FEEDS
-from parti_sidecar.metrics.feeds import owned_checkpoints
+from parti_sidecar.metrics.feeds import PAGES_MAX, owned_checkpoints
 
 
 async def test_metrics_count_only_current_valid_checkpoints_of_owned_partitions(
@@ -34,3 +34,11 @@ async def test_metrics_count_only_current_valid_checkpoints_of_owned_partitions(
         "parti_feed_dead_letters": {"a": 5, "b": 0},
         "parti_feed_gaps": {"a": 4, "b": 0},
     }
+
+
+async def test_a_scrape_reads_a_limited_number_of_checkpoints(sidecar, monkeypatch) -> None:
+    monkeypatch.setattr("parti_sidecar.metrics.feeds.RANGE_ITEMS_MAX", 1)
+    async with parti.Client(sidecar.address) as client:
+        for partition in range(PAGES_MAX + 1):
+            await client.kv.put(f"{PREFIX}a/1024/{partition}", Checkpoint(1).encoded())
+    assert len(owned_checkpoints(sidecar.store.store, lambda _: True)["a"]) == PAGES_MAX

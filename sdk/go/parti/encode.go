@@ -104,7 +104,7 @@ func marshal(value any) ([]byte, error) {
 // checkValue returns the first part of a value that is known to change without decoding it.
 func checkValue(v reflect.Value, use purpose, depth int) *lossError {
 	if depth > depthMax {
-		return lossy("circular or too deep", "use ids")
+		return lossy(fmt.Sprintf("circular or over %d levels deep", depthMax), "use ids")
 	}
 	shape := shapeOf(v.Type())
 	if shape.encodesItself(v) {

@@ -96,6 +96,13 @@ test("each lossy value is refused by name, wherever it goes", async () => {
   assert.equal((await probe.read()).count, 0);
 });
 
+test("a value may be nested as deep as the limit and no deeper", async () => {
+  const { probe } = fresh();
+  const nested = (levels: number): unknown => (levels ? [nested(levels - 1)] : 1);
+  assert.deepEqual(await probe.keep(nested(199)), nested(199)); // the state is a level too
+  await assert.rejects(probe.keep(nested(200)), /200 levels/);
+});
+
 test("reminders are set, replaced and cancelled", async () => {
   const { key, probe } = fresh();
   await probe.plan("add", { afterMs: 3_600_000, args: [100] });

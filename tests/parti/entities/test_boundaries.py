@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import AsyncIterator
+from decimal import Decimal
+from typing import Any
 
 import aiohttp
 import pytest
@@ -134,7 +136,20 @@ async def serve_manifest(_box: Sandbox, size: int) -> None:
         await fetch_manifest(Endpoint("127.0.0.1", server.sockets[0].getsockname()[1]))
 
 
+async def serve_version(_box: Sandbox, number: int) -> None:
+    class Versioned(parti.Entity):
+        version = number
+        count: int = 0
+
+        async def add(self) -> None:
+            self.count += 1
+
+    async with Sandbox(Versioned, partitions=1) as box:
+        await box.entity(Versioned, "a").add()
+
+
 BOUNDARIES = {
+    "version": Boundary(limits.VERSION_MAX, serve_version),
     "key": Boundary(KEY_BYTES_MAX, lambda box, n: box.entity(Sized, "k" * n).count()),
     "reminder name": Boundary(
         limits.NAME_BYTES_MAX, lambda box, n: box.entity(Sized, "a").plan("n" * n)
@@ -166,6 +181,23 @@ BOUNDARIES = {
 @pytest.mark.parametrize("case", BOUNDARIES)
 async def test_the_limit_passes_and_one_more_is_refused_by_name(box: Sandbox, case: str) -> None:
     await BOUNDARIES[case].check(box)
+
+
+class Loose(parti.Entity):
+    values: list[Any] = []
+
+    async def keep(self, count: int) -> int:
+        before, self.values = len(self.values), [Decimal(n) for n in range(count)]
+        return before
+
+
+async def test_a_state_with_its_exact_forms_has_a_limit(monkeypatch) -> None:
+    monkeypatch.setattr(limits, "EXACT_BYTES_MAX", 1_000)
+    async with Sandbox(Loose, partitions=1) as box:
+        await box.entity(Loose, "a").keep(10)
+        with pytest.raises(parti.PartiError, match=r"\b1000\b"):
+            await box.entity(Loose, "a").keep(200)
+        assert await box.entity(Loose, "a").keep(0) == 10
 
 
 async def test_entities_beyond_the_limit_run_their_tells_later(box: Sandbox) -> None:
