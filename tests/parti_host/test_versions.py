@@ -6,6 +6,7 @@ import json
 import math
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from enum import Enum
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -122,15 +123,19 @@ class Note:
     text: str
 
 
+Colour, Size = Enum("Colour", {"RED": "red"}), Enum("Size", {"LARGE": "large"})
+
+
 class Mixed(parti.Entity, name="Log"):
     """Describes the application's kind to a caller in Python."""
 
-    async def add(self, line: Note | Photo) -> int: ...
+    async def add(self, line: Note | Photo | Colour | Size) -> int: ...
 
 
-async def test_an_argument_may_be_annotated_as_a_union_of_records(box, app):
-    assert await box.client.entity(Mixed, "a").add(Note("x")) == 1
-    assert app.seen[-1]["args"] == [{"text": "x"}]
+@pytest.mark.parametrize(("value", "seen"), [(Note("x"), {"text": "x"}), (Size.LARGE, "large")])
+async def test_an_argument_may_be_annotated_as_a_union_of_classes(box, app, value, seen):
+    assert await box.client.entity(Mixed, "a").add(value) == 1
+    assert app.seen[-1]["args"] == [seen]
 
 
 async def test_periods_and_cron_schedules_report_missed_ticks(box, app):

@@ -17,7 +17,6 @@ import pytest
 
 import parti
 from parti.entities._model.kinds import kind_for
-from parti.entities._model.values.codec import Codec
 from parti.entities.testing import Sandbox
 from tests.parti.entities import evolution
 from tests.parti.entities.test_values import edited, kind_of, loaded, pack, saved, unpack
@@ -123,13 +122,21 @@ INDISTINCT = {
 
 
 @pytest.mark.parametrize("name", INDISTINCT)
-def test_a_member_that_a_table_cannot_describe_keeps_its_class(name):
+async def test_a_member_that_a_table_cannot_describe_keeps_its_class(name):
     old, new, value = INDISTINCT[name]
     old, new = old | type(value), new | type(value)
     assert type(loaded(new, saved(old, value))) is type(value)
-    sender = Codec(old, "argument")
-    sent = *sender.send(value, checked=True), sender.unions.table
-    assert type(Codec(new, "argument").receive(*sent, msgpack=True)) is type(value)
+
+    def echo(hint):
+        class Echo(parti.Entity):
+            async def echo(self, given: hint) -> hint:
+                return given
+
+        return Echo
+
+    for caller, worker in ((old, new), (new, old)):
+        async with Sandbox(echo(worker)) as box:
+            assert type(await box.client.entity(echo(caller), "k").echo(value)) is type(value)
 
 
 def test_a_member_is_told_from_its_namesake_after_its_module_was_renamed():

@@ -155,6 +155,8 @@ class Method:
             data, form = codec.send(value, checked=False)
             if form:
                 exact[str(name)] = form
+            elif form := codec.naming_form(value):  # a host would refuse it among the exact forms
+                members[f"{name}.exact"] = form
             if codec.unions.table:
                 members[str(name)] = codec.unions.table
             return Raw(data)
@@ -215,6 +217,7 @@ class Method:
     def answer(self, result: object, *, msgpack: bool) -> bytes:
         """Encode a result. One that is not as annotated raises TypeError and fails the turn."""
         data, exact = self.result.send(result, checked=True)
+        exact = exact or self.result.naming_form(result)
         if msgpack and (exact or self.result.unions.table):
             return result_answer(Raw(data), exact, self.result.unions.table)
         ok = data if msgpack else checked_json(result, self.result.title)
@@ -251,4 +254,5 @@ class Method:
 
 
 def _forms(call: Call | Plan, name: int | str, data: Raw) -> Forms:
-    return Forms(bytes(data), call.exact.get(str(name), b""), call.members.get(str(name), b""))
+    exact = call.exact.get(str(name)) or call.members.get(f"{name}.exact", b"")
+    return Forms(bytes(data), exact, call.members.get(str(name), b""))

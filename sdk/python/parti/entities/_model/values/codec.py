@@ -79,7 +79,7 @@ class Codec(Reader):
         plain = pack(value)
         if self.needs_exact or not same(value, self.unpack(plain)):
             return Forms(plain, self.exact_form(value))
-        return Forms(plain, self._naming_members(value))
+        return Forms(plain, self.naming_form(value))
 
     def restore(self, forms: Forms) -> Any:
         """Return the value that was saved with these encodings, whatever validators do."""
@@ -146,7 +146,7 @@ class Codec(Reader):
             return data, b""
         is_scalar = type(value) in SCALARS and not self.needs_exact
         if is_scalar or same(value, decoded, fields_set=True):
-            return data, self._naming_members(value)
+            return data, b""
         try:
             value = self._conformed_copy(value)
             return data, b"" if same(value, decoded, fields_set=True) else self.exact_form(value)
@@ -191,7 +191,7 @@ class Codec(Reader):
                     "not declare and drops: roll out an attribute before callers send it"
                 )
 
-    def _naming_members(self, value: Any) -> bytes:
+    def naming_form(self, value: Any) -> bytes:
         """Return an exact form if other code could take a member of a union for another."""
         members = self.unions.indistinct
         if members and not members.isdisjoint(map(type, reachable([value]).values())):
