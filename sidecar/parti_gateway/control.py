@@ -86,6 +86,7 @@ class Located(_Message, frozen=True):
     member: int
     host: str
     port: int
+    error: str = ""  # why the member could not be asked
 
 
 class Draining(_Message, frozen=True):
@@ -160,6 +161,7 @@ class Report(_Message, frozen=True):
     # By route: the counts of the buckets of `RESPONSE_BOUNDS_MS`, the count above them, the sum.
     waits: dict[str, list[int]] = {}
     log_lines_dropped: int = 0
+    failing_links: dict[int, str] = {}  # by member, how the link to it fails
 
 
 Order = Identity | TableRows | Lease | Start | Revoke | Located | Draining | Leave

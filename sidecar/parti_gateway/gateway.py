@@ -134,6 +134,7 @@ class Gateway:
             responses=dict(counts.responses),
             waits=counts.waits,
             log_lines_dropped=counts.log_lines_dropped,
+            failing_links=self.dispatcher.links.failing(self._reported_ms),
         )
 
     def _flush_access_log(self) -> None:

@@ -8,6 +8,7 @@ import socket
 import msgspec
 import pytest
 
+from parti_common.net.link_health import BREAKS_MIN, STABLE_AFTER_MS, UNREACHABLE_AFTER_MS
 from parti_gateway.limits import BURST_BYTES_MAX, WINDOW_BYTES
 from parti_gateway.links import frames, outbound, socket_link
 from parti_gateway.links.frames import LOCAL, REFUSE, VERSION, Batch, Hello, Open
@@ -77,6 +78,51 @@ async def test_an_owner_without_a_gateway_port_is_logged_and_asked_less_often(
     assert caplog.text.count("gateway link failed") == 1
     await rig.advance(1_000)
     await rig.owner.receive()
+
+
+def failing_links(rig) -> dict[int, str]:
+    return rig.origin.gateway.take_report().failing_links
+
+
+async def dial_in_vain(rig, *pauses_ms: int) -> None:
+    """Let the origin, which has no request, fail to dial the owner after each pause."""
+    gateway = rig.origin.gateway
+    links, port, rig.owner.link_port = gateway.dispatcher.links, rig.owner.link_port, 0
+    for pause_ms in pauses_ms:
+        await rig.advance(pause_ms)
+        links.want(2, gateway.context.now_ms())
+        await rig.until(lambda: not links._dials)
+    rig.owner.link_port = port
+
+
+@pytest.mark.parametrize("end", ["the network", "the session"])
+async def test_a_link_that_cannot_be_opened_is_reported_until_that_ends(rig, end):
+    await dial_in_vain(rig, 0, UNREACHABLE_AFTER_MS // 2, UNREACHABLE_AFTER_MS // 2)
+    assert failing_links(rig)[2].startswith("cannot be opened (gateway: ")
+    if end == "the network":
+        await rig.advance(outbound.REDIALS.longest_ms)
+    else:
+        rig.origin.gateway.dispatcher.links.follow_sessions({})
+    await rig.until(lambda: not failing_links(rig))
+
+
+async def test_two_failed_dials_that_are_far_apart_are_not_reported(rig):
+    await dial_in_vain(rig, 0, 2 * UNREACHABLE_AFTER_MS)
+    assert not failing_links(rig)
+
+
+async def test_a_link_that_keeps_breaking_is_reported_until_it_is_stable(rig):
+    links = rig.origin.gateway.dispatcher.links
+    for _ in range(BREAKS_MIN):
+        assert not failing_links(rig)
+        links.want(2, rig.origin.gateway.context.now_ms())
+        await rig.until(lambda: 2 in links.up)
+        links.up[2].close()
+    await rig.advance(outbound.CHECK_MS)
+    await rig.until(lambda: 2 in links.up)
+    assert failing_links(rig)[2].startswith("keeps breaking (gateway: ")
+    await rig.advance(STABLE_AFTER_MS)
+    assert not failing_links(rig)
 
 
 async def test_another_member_cannot_use_a_local_route(rig):

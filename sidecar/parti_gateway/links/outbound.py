@@ -14,6 +14,7 @@ from typing import Final
 from parti_common.logs import event
 from parti_common.net.addresses import join_address
 from parti_common.net.backoff import Schedule
+from parti_common.net.link_health import LinkHealth
 from parti_gateway.context import Context
 from parti_gateway.control import Identity, Locate, Located, Settings
 from parti_gateway.deadlines import Deadlines
@@ -50,14 +51,24 @@ class OutboundLinks:
         self._dial_at_ms: dict[int, int] = {}
         self._dials: dict[int, asyncio.Task[None] | None] = {}  # None while the sidecar locates it
         self._failures: dict[int, int] = {}  # failed dials in a row
+        self._health: dict[int, LinkHealth] = {}
         self._check_at_ms = 0
         self._ending: Deadlines[SocketLink] = Deadlines(LAST_BYTES_MS, SocketLink.close)
 
     def want(self, member: int, now_ms: int) -> None:
         """Begin to dial a member, unless an attempt is running or has just failed."""
         if member not in self._dials and now_ms >= self._dial_at_ms.get(member, 0):
+            self._health_of(member).was_idle(now_ms - self._dial_at_ms.get(member, 0))
             self._dials[member] = None
             self._context.notify(Locate(member))
+
+    def failing(self, now_ms: int) -> dict[int, str]:
+        """Return the members to which the link fails, each with how it fails."""
+        problems = {member: health.problem(now_ms) for member, health in self._health.items()}
+        return {member: problem for member, problem in problems.items() if problem}
+
+    def _health_of(self, member: int) -> LinkHealth:
+        return self._health.setdefault(member, LinkHealth())
 
     def located(self, answer: Located) -> None:
         """Dial the address that the sidecar has found."""
@@ -86,7 +97,7 @@ class OutboundLinks:
             if not link.is_up:
                 link.close()
         if not link.is_up:
-            self._failed(target, why)
+            self._failed(target, target.error or why)
 
     def _failed(self, target: Located, why: str) -> None:
         """Delay the next dial, and log the first failure of a series."""
@@ -94,6 +105,7 @@ class OutboundLinks:
         failures = self._failures.get(member, 0)
         self._failures[member] = failures + 1
         self._dial_at_ms[member] = self._context.now_ms() + REDIALS.step_ms(failures)
+        self._health_of(member).failed(self._context.now_ms(), f"gateway: {why}")
         if not failures:
             to = join_address(target.host, target.port) if target.port else f"{member:016x}"
             event(_log, "gateway link failed", level=logging.WARNING, to=to, why=why)
@@ -101,13 +113,21 @@ class OutboundLinks:
     def _changed(self, link: SocketLink, member: int) -> None:
         if link.is_up:
             self._failures.pop(member, None)
+            self._health_of(member).opened(self._context.now_ms())
             self._links[link] = member
             self.up[member] = link
             self._on_up()
             return
         self._links.pop(link, None)
         if self.up.get(member) is link:
-            del self.up[member]
+            self._broke(member, "the connection was closed")
+
+    def _broke(self, member: int, why: str) -> None:
+        """Give the member's link no new streams, and count that as a failure."""
+        del self.up[member]
+        now_ms = self._context.now_ms()
+        self._dial_at_ms[member] = now_ms
+        self._health_of(member).failed(now_ms, f"gateway: {why}")
 
     def follow_sessions(self, sessions: dict[int, int]) -> None:
         """Close the links to members whose session has ended, since these may never answer."""
@@ -115,6 +135,9 @@ class OutboundLinks:
             if sessions.get(member) != self._sessions.get(member):
                 self._retire(link, member)
                 self._ending.start(link, self._context.now_ms())
+        for member in list(self._health):
+            if member not in sessions or sessions[member] != self._sessions.get(member):
+                del self._health[member]
         self._sessions = sessions
 
     def renew(self) -> list[SocketLink]:
@@ -130,7 +153,7 @@ class OutboundLinks:
     def _retire_failing(self) -> None:
         for link, member in self._links.items():
             if self.up.get(member) is link and link.loses_packets():
-                del self.up[member]
+                self._broke(member, "its packets are lost")
                 what = "gateway link loses its packets; new requests get a new connection"
                 event(_log, what, level=logging.WARNING, peer=f"{member:016x}")
 
@@ -139,6 +162,10 @@ class OutboundLinks:
         if now_ms >= self._check_at_ms:
             self._check_at_ms = now_ms + CHECK_MS
             self._retire_failing()
+            # A failing link is dialled even without requests, so that its report ends with it.
+            for member in self.failing(now_ms):
+                if member not in self.up:
+                    self.want(member, now_ms)
         self._ending.tick(now_ms)
         for link, member in self._links.items():
             is_spare = self.up.get(member) is not link and not link.ends

@@ -149,7 +149,8 @@ class Driver:
         """Return the names of the members to which a link fails, each with how it fails."""
         if self.links is None or self.member is None:
             return {}
-        members, failing = self.member.table.members, self.links.failing()
+        of_gateway = {MemberId(to): how for to, how in self._meters.gateway.failing_links.items()}
+        members, failing = self.member.table.members, of_gateway | self.links.failing()
         return {members[each].name: how for each, how in failing.items() if each in members}
 
     def _renew_links(self) -> None:

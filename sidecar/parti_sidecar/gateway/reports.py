@@ -41,6 +41,7 @@ class Reports:
         meter.cuts.update(report.cuts)
         meter.bytes.update(report.bytes)
         meter.connections, meter.waiting = report.connections, report.waiting
+        meter.failing_links = report.failing_links
         self.traffic.CopyFrom(_traffic_of(report))
         self._span_counts.dropped += report.spans_dropped
         for span in report.spans:
@@ -50,6 +51,7 @@ class Reports:
         """Count a restart, and reset the gauges."""
         self._meter.restarts += 1
         self._meter.connections, self._meter.waiting = {}, 0
+        self._meter.failing_links = {}
         self.traffic.Clear()
 
     def _export(self, span: FinishedSpan) -> None:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Iterable
-from contextlib import suppress
 from typing import Final
 
 from parti_common.formats.gateway_routes import GatewayProtocol, routes_from_json
@@ -181,13 +180,15 @@ class GatewayService:
         child.send(table_rows(table, changed, with_names=self._config.gateway_access_log))
 
     async def _locate(self, child: Child, local: LocalPeer, member: MemberId) -> None:
-        address, host, port = self._sidecar.address_of(member), "", 0
+        address, host, port, why = self._sidecar.address_of(member), "", 0, ""
         request = peer_pb2.StreamPortRequest(handshake=local.handshake(member))
         if address:
-            with suppress(PartiError):  # the member's own links log why it is unreachable
+            try:
                 reply = await ask_port(address, request, self._sidecar.credentials)
                 host, port = split_address(address)[0], reply.gateway_port
-        child.send(control.Located(member, host, port))
+            except PartiError as error:
+                why = f"{address}: {error}"
+        child.send(control.Located(member, host, port, why))
 
     async def _attach(self, child: Child) -> None:
         """Attach the gateway as the worker whenever the server is healthy, until it exits."""

@@ -72,6 +72,7 @@ class GatewayMeter:
     connections: dict[str, int] = field(default_factory=dict)
     waiting: int = 0
     restarts: int = 0
+    failing_links: dict[int, str] = field(default_factory=dict)  # by member, how it fails
 
 
 @dataclass(slots=True)

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from parti_common.logs import event
 from parti_common.net.backoff import Backoff, Schedule
 from parti_common.net.credentials import Credentials, needs_redial
+from parti_common.net.link_health import LinkHealth
 from parti_common.streams.errors import BadFrameError
 from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason
@@ -23,7 +24,6 @@ from parti_shard.ids import MemberId
 from parti_sidecar.peer_api.dialling import HANDSHAKE_MS, Route, run_stream
 from parti_sidecar.peer_api.duplicate_identity import is_refusal_of_copy
 from parti_sidecar.peer_api.handshake import LocalPeer
-from parti_sidecar.peer_api.link_health import LinkHealth
 from parti_sidecar.rpc.grpc_streams import StreamBrokenError
 from parti_sidecar.rpc.message_stream import Duplex
 from parti_sidecar.running.peers import PeerSidecar

@@ -11,6 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from parti_common.logs import HumanFormatter
+from parti_common.net import link_health
 from parti_common.net.backoff import Backoff
 from parti_common.net.credentials import Credentials, load_credentials
 from parti_common.net.listening_sockets import stop_listening
@@ -18,7 +19,7 @@ from parti_proto import app_pb2, peer_pb2
 from parti_shard.errors import Failure, Reason
 from parti_shard.ids import MemberId
 from parti_shard.member.router import Router
-from parti_sidecar.peer_api import dialling, link, link_health, raft_link
+from parti_sidecar.peer_api import dialling, link, raft_link
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.outbound_links import PeerLinks
 from parti_sidecar.rpc.grpc_streams import StreamBrokenError

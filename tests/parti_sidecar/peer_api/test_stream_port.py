@@ -12,11 +12,12 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from parti_common.net import link_health
 from parti_common.net.addresses import split_address
 from parti_common.net.listening_sockets import stop_listening
 from parti_shard.ids import MemberId
 from parti_sidecar.config.settings import GrpcServer, SidecarConfig
-from parti_sidecar.peer_api import link_health, outbound_links
+from parti_sidecar.peer_api import outbound_links
 from parti_sidecar.process.grpc_servers import ApiAddresses, ApiSettings
 from tests.parti_sidecar.stub_sidecar import ANY_PORTS, FakeCluster
 from tests.support.waiting import until

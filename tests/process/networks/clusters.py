@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import os
+import re
 import subprocess
 import sys
 from contextlib import AsyncExitStack, closing, suppress
@@ -13,6 +14,7 @@ import grpc.aio
 import h11
 
 from parti_common.net.addresses import join_address
+from parti_common.text.problems import problem_lines
 from parti_proto import admin_pb2, admin_pb2_grpc
 from parti_shard.keys import partition_of
 from tests.parti_gateway.wire import Peer
@@ -85,9 +87,9 @@ class Cluster:
             process = subprocess.Popen(command, env=os.environ | variables, stdout=log, stderr=log)
         self._processes.append(process)
 
-    async def _ask(self, method, request):
+    async def _ask(self, method, request, host=HOSTS[0]):
         options = [("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1)]
-        async with grpc.aio.insecure_channel(self.address(HOSTS[0], 2), options) as channel:
+        async with grpc.aio.insecure_channel(self.address(host, 2), options) as channel:
             return await getattr(admin_pb2_grpc.AdminStub(channel), method)(request, timeout=10)
 
     async def members(self):
@@ -95,6 +97,19 @@ class Cluster:
 
     async def followers(self):
         return sorted(each.name for each in await self.members() if not each.leader)
+
+    async def until_reported(self, links):
+        """Wait until the members report exactly these links as failing, each a pair of hosts."""
+        outsider = next(host for host in HOSTS if all(host not in link for link in links))
+        request = admin_pb2.ListMembersRequest(ask_members=True)
+
+        async def is_reported():
+            reply = await self._ask("ListMembers", request, outsider)
+            lines = "\n".join(problem_lines(reply.members))
+            found = set(re.findall(r"(.+): the link to (\w+)", lines))
+            return found == links and (links or not lines)
+
+        await eventually(is_reported, f"the cluster {self.name} reports {links}", START_S)
 
     async def owners(self):
         """Return the host that owns each partition, or "" where none does."""

@@ -3,7 +3,8 @@
     python -m tests.process.networks.scenarios NAME FOLDER IP NFT
 
 It must run in network, mount and process namespaces of its own, which `test_networks.py` makes.
-After every scenario, all calls succeed again, and the judge checks the whole history.
+After every scenario, all calls succeed again, no member reports a problem, and the judge checks
+the whole history.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import asyncio
 import os
 import sys
 from contextlib import AsyncExitStack
+from itertools import permutations
 from pathlib import Path
 
 from tests.process.networks.clusters import GatewayCluster, SdkCluster
@@ -71,7 +73,7 @@ async def forgotten_connections(network, clusters):
 
 
 async def cut_between_followers(network, clusters):
-    """Only the calls from one follower to the other fail, and no partition moves."""
+    """Only the calls from one follower to the other fail, both say so, and no partition moves."""
     pairs = {cluster: await cluster.followers() for cluster in clusters}
     network.drop(*(match for each, pair in pairs.items() for match in dialling(each, pair, pair)))
 
@@ -86,6 +88,7 @@ async def cut_between_followers(network, clusters):
         failed = await steadily(cluster, 40, timeout_s=5)
         assert all(each == across for each in failed), (cluster.name, across, failed)
         assert await cluster.owners() == owners
+        await cluster.until_reported(set(permutations(pairs[cluster])))
 
     await both(clusters, check)
 
@@ -147,6 +150,7 @@ async def main(name, folder, ip, nft):
         assert network.dropped() or name == "ipv6-only", "the rules have dropped no packet"
         network.drop()
         await both(clusters, lambda cluster: cluster.until_served(padding=LARGE_BYTES))
+        await both(clusters, lambda cluster: cluster.until_reported(set()))
         for cluster in clusters:
             say(f"{cluster.name}: {cluster.judge()}")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from parti_sidecar.peer_api.link_health import LinkHealth
+from parti_common.net.link_health import LinkHealth
 
 FLAPPING = "open 0, fail 7, open 8, fail 15, open 16, fail 23, open 24"
 # Events with their seconds, the second at which the link is judged, and its problem.
