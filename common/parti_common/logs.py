@@ -16,6 +16,8 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from typing import TextIO
 
+from parti_common.text.escapes import visible
+
 _VALUES = "parti_values"  # the LogRecord attribute that holds an event's values
 
 
@@ -111,12 +113,12 @@ class HumanFormatter(logging.Formatter):
         words = [
             _time(record),
             f"{record.levelname:7}",
-            _one_line(record.getMessage()),
+            visible(record.getMessage()),
             *(f"{key}={_shown(value)}" for key, value in values.items()),
         ]
         line = " ".join(words)
         if record.exc_info:
-            line += "\n" + self.formatException(record.exc_info)
+            line += "\n" + visible(self.formatException(record.exc_info), keep="\n\t")
         return line
 
 
@@ -124,10 +126,6 @@ def _time(record: logging.LogRecord) -> str:
     return datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds")
 
 
-def _one_line(text: str) -> str:
-    return text.replace("\r", "\\r").replace("\n", "\\n")
-
-
 def _shown(value: object) -> str:
-    text = _one_line(str(value))
+    text = visible(str(value))
     return json.dumps(text) if " " in text or not text or '"' in text else text

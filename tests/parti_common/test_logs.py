@@ -66,6 +66,12 @@ def test_human_lines_quote_ambiguous_values() -> None:
     assert rest == 'INFO    moved member=m1 partition=7 reason="no worker" text=a\\nb empty=""\n'
 
 
+def test_human_lines_escape_what_a_terminal_would_obey() -> None:
+    stream, text = set_up(LogFormat.HUMAN), "\x1b[2J\u202e"
+    event(logging.getLogger("x"), text, key=text, error=ValueError(text))
+    assert stream.getvalue().count(r"\x1b[2J\u202e") == 3
+
+
 def test_human_tracebacks_follow_the_line() -> None:
     stream = set_up(LogFormat.HUMAN)
     event(logging.getLogger("x"), "failed", error=failure())
