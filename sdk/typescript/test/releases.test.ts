@@ -154,7 +154,7 @@ async function savedAfter<S extends object>(
   const turns = { run: (c: { state: object }) => void change(c.state as S) };
   sandbox.restart(
     entity("Shop", {
-      state: state as Schema<object>,
+      state,
       turns,
       ...(upgrade && { version: 2, upgrade }),
     }),
