@@ -25,6 +25,10 @@ type caller struct {
 
 type callerKey struct{}
 
+// targetKey holds the target of the worker's sidecar. Any other may belong to another cluster, in
+// which the partitions with the chain's numbers do not wait.
+type targetKey struct{}
+
 func withCaller(ctx context.Context, c *caller) context.Context {
 	return context.WithValue(ctx, callerKey{}, c)
 }
@@ -43,9 +47,9 @@ func (c *caller) link() string {
 }
 
 // chainOf returns the chain for a message that is sent with ctx; it is empty outside a handler.
-func chainOf(ctx context.Context) string {
+func chainOf(ctx context.Context, target string) string {
 	c, _ := ctx.Value(callerKey{}).(*caller)
-	if c == nil || c.returned.Load() {
+	if c == nil || c.returned.Load() || ctx.Value(targetKey{}) != target {
 		return ""
 	}
 	links := strings.Fields(c.before + " " + c.link())

@@ -57,7 +57,7 @@ func (c *Client) Close() error {
 //
 // An error matches [ErrNotExecuted], [ErrUnknownOutcome] or [ErrHandlerFailed].
 func (c *Client) Send(ctx context.Context, m Outgoing) (Reply, error) {
-	request, failed := requestOf(ctx, m)
+	request, failed := c.requestOf(ctx, m)
 	if failed != nil {
 		return Reply{}, failed
 	}
@@ -76,7 +76,7 @@ func (c *Client) Send(ctx context.Context, m Outgoing) (Reply, error) {
 // message is never sent again.
 func (c *Client) Stream(ctx context.Context, m Outgoing) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		request, failed := requestOf(ctx, m)
+		request, failed := c.requestOf(ctx, m)
 		if failed != nil {
 			yield(nil, failed)
 			return
@@ -184,7 +184,7 @@ type deadlineError struct{ error }
 func (deadlineError) Unwrap() error { return context.DeadlineExceeded }
 
 // requestOf validates a message, and adds the chain of the handler that sends it.
-func requestOf(ctx context.Context, m Outgoing) (*pb.SendRequest, *failure) {
+func (c *Client) requestOf(ctx context.Context, m Outgoing) (*pb.SendRequest, *failure) {
 	// The data is copied, because a frame may still be written after its caller has given up.
 	request := &pb.SendRequest{Payload: append([]byte(nil), m.Data...), Idempotent: m.Idempotent}
 	switch {
@@ -201,7 +201,7 @@ func requestOf(ctx context.Context, m Outgoing) (*pb.SendRequest, *failure) {
 	default:
 		request.Partition = new(uint32(*m.Partition))
 	}
-	chain := chainOf(ctx)
+	chain := chainOf(ctx, c.conn.Target())
 	if len(m.Headers) == 0 && chain == "" {
 		return request, nil
 	}

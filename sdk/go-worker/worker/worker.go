@@ -117,7 +117,7 @@ func (w *Worker) Serve(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
-	return newServer(settings, conn).serve(ctx)
+	return newServer(settings, conn).serve(context.WithValue(ctx, targetKey{}, conn.Target()))
 }
 
 var memoryFormat = regexp.MustCompile(`^[!-~]{0,64}$`)

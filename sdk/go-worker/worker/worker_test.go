@@ -223,6 +223,17 @@ func TestAHandlerThatWouldWaitForItselfIsRefused(t *testing.T) {
 	}
 }
 
+func TestAHandlerReachesThePartitionWithItsNumberInAnotherCluster(t *testing.T) {
+	far := serve(t, 1, worker.Worker{Handle: func(context.Context, *worker.Message) ([]byte, error) {
+		return []byte("far"), nil
+	}})
+	near := serve(t, 1, worker.Worker{Handle: func(ctx context.Context, m *worker.Message) ([]byte, error) {
+		reply, err := far.Client.Send(ctx, worker.Outgoing{Key: m.Key})
+		return reply.Data, err
+	}})
+	equal(t, ask(t, near, "a", ""), "far")
+}
+
 func TestChunksAreStreamedOrJoined(t *testing.T) {
 	s := serve(t, 1, worker.Worker{Handle: func(_ context.Context, m *worker.Message) ([]byte, error) {
 		for range 300 {

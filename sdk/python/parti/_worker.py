@@ -15,6 +15,7 @@ from typing import Any, Final, Self, TypeVar
 
 from parti import _limits as limits
 from parti._arguments import as_text, check_function, seconds, seconds_or_none, whole
+from parti._context.call_chain import WORKER_ADDRESS
 from parti._errors import NotExecuted, PartiError, Reason
 from parti._items.each import Each, register
 from parti._items.runs import ItemFunction
@@ -338,6 +339,7 @@ class Worker:
     async def _stay_attached(self) -> None:
         """Attach and reattach until the worker is stopped or permanently refused."""
         sidecar = Sidecar(self.address)
+        WORKER_ADDRESS.set(self.address)
         backoff = StreamBackoff()
         self._watch.start()
         try:

@@ -63,6 +63,17 @@ async def many(client: Client, message: Message) -> None:
         raise outcome
 
 
+async def test_a_handler_reaches_the_partition_with_its_number_in_another_cluster(
+    sidecar: FakeSidecar,
+) -> None:
+    async with (
+        FakeSidecar(cluster_id="other") as other,
+        serving(other, direct) as far,
+        serving(sidecar, lambda _near, message: direct(far, message)) as near,
+    ):
+        assert (await near.send(partition=0, payload=b"on")).payload == b"0"
+
+
 @pytest.mark.parametrize("way", [direct, bounded, many])
 @pytest.mark.parametrize("refused_by", ["sidecar", "worker"])
 async def test_a_message_that_would_wait_for_itself_fails_at_once(

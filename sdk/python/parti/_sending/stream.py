@@ -92,7 +92,11 @@ class Link(StreamKeeper):
             target_of(key, partition),
             b"" if key is None else checked_key(key, key_max),
             checked(payload, "payload", payload_max),
-            with_chain(header_bytes(headers, headers_max) if headers else b"", headers_max),
+            with_chain(
+                header_bytes(headers, headers_max) if headers else b"",
+                headers_max,
+                self._sidecar.address,
+            ),
             bool(idempotent),
             deadline,
             None,
