@@ -15,7 +15,7 @@ from typing import Any, Final, Self, TypeVar
 
 from parti import _limits as limits
 from parti._arguments import as_text, check_function, seconds, seconds_or_none, whole
-from parti._context.call_chain import WORKER_ADDRESS
+from parti._context.call_chain import IS_OWN
 from parti._errors import NotExecuted, PartiError, Reason
 from parti._items.each import Each, register
 from parti._items.runs import ItemFunction
@@ -339,7 +339,7 @@ class Worker:
     async def _stay_attached(self) -> None:
         """Attach and reattach until the worker is stopped or permanently refused."""
         sidecar = Sidecar(self.address)
-        WORKER_ADDRESS.set(self.address)
+        IS_OWN.set(self._is_own_cluster)
         backoff = StreamBackoff()
         self._watch.start()
         try:
@@ -353,6 +353,10 @@ class Worker:
         finally:
             self._watch.stop()
             await sidecar.close()
+
+    def _is_own_cluster(self, address: str, cluster_id: str) -> bool:
+        """Compare cluster ids, or the addresses if a client has not been told its id yet."""
+        return cluster_id == self.cluster_id if cluster_id else address == self.address
 
     async def _attach(self, sidecar: Sidecar, backoff: StreamBackoff) -> None:
         attachment = Attachment(

@@ -74,6 +74,15 @@ async def test_a_handler_reaches_the_partition_with_its_number_in_another_cluste
         assert (await near.send(partition=0, payload=b"on")).payload == b"0"
 
 
+async def test_a_deadlock_is_detected_through_another_address_of_the_cluster(sidecar) -> None:
+    alias = sidecar.address.replace("127.0.0.1", "localhost")
+    async with Client(alias) as other, serving(sidecar, lambda _, m: direct(other, m)) as client:
+        assert other.address != client.address
+        await other.send(partition=0)
+        with pytest.raises(HandlerFailed, match="would wait for itself"):
+            await client.send(partition=0, payload="go", timeout=AT_ONCE_S)
+
+
 @pytest.mark.parametrize("way", [direct, bounded, many])
 @pytest.mark.parametrize("refused_by", ["sidecar", "worker"])
 async def test_a_message_that_would_wait_for_itself_fails_at_once(

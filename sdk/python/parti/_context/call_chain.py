@@ -22,9 +22,9 @@ from parti_common.formats.headers import encode_headers
 
 # Returns the chain for a message that is sent now: empty outside a handler's own task or thread.
 CALLER: ContextVar[Callable[[], str] | None] = ContextVar("parti-caller", default=None)
-# The address of the running worker's sidecar. Any other may belong to another cluster, in which the
-# partitions with the chain's numbers do not wait.
-WORKER_ADDRESS: ContextVar[str] = ContextVar("parti-worker-address", default="")
+# Returns whether the sidecar with this address and cluster id is in the running worker's cluster.
+# In another cluster, the partitions with the chain's numbers do not wait.
+IS_OWN: ContextVar[Callable[[str, str], bool] | None] = ContextVar("parti-is-own", default=None)
 
 
 def current_chain() -> str:
@@ -33,10 +33,10 @@ def current_chain() -> str:
     return "" if caller is None else caller()
 
 
-def with_chain(headers: bytes, bytes_max: int, address: str) -> bytes:
+def with_chain(headers: bytes, bytes_max: int, address: str, cluster_id: str) -> bytes:
     """Add the current chain and trace to serialized headers, as far as `bytes_max` allows."""
     chain = current_chain()
-    if chain and address == WORKER_ADDRESS.get():
+    if chain and (is_own := IS_OWN.get()) is not None and is_own(address, cluster_id):
         longer = headers + encode_headers({chains.HEADER: chain})
         headers = longer if len(longer) <= bytes_max else headers
     return with_trace(headers, bytes_max)

@@ -48,6 +48,7 @@ class Link(StreamKeeper):
         self.pending = Pending(retry=retry)
         # The sidecar's greeting on the open stream; None while no stream is open.
         self.welcome: app_pb2.Welcome | None = None
+        self._cluster_id = ""  # of the last welcome
         self.connects_count = 0
         # Whether the open stream accepts no more messages, so that they wait for the next stream.
         self._draining = False
@@ -96,6 +97,7 @@ class Link(StreamKeeper):
                 header_bytes(headers, headers_max) if headers else b"",
                 headers_max,
                 self._sidecar.address,
+                self._cluster_id,
             ),
             bool(idempotent),
             deadline,
@@ -140,7 +142,7 @@ class Link(StreamKeeper):
             raise UnknownOutcome("the first frame has no welcome", Reason.MALFORMED_FRAME)
         transport.check_welcome(frame.welcome)
         assert frame.welcome.in_flight_max > 0
-        self.welcome = frame.welcome
+        self.welcome, self._cluster_id = frame.welcome, frame.welcome.cluster_id
         self.pending.outage = ""
         self.pending.limits = MessageLimits.of(frame.welcome)
         self.pending.can_stream = frame.welcome.streams_max > 0
