@@ -133,7 +133,7 @@ def test_settings_and_fields_named_on_pages_exist() -> None:
     known = {row.name for row in SETTINGS} | METRICS
     known |= {"now_ms"}  # of the entity host's request lines, which are written as bytes
     known |= {"autovacuum_vacuum_scale_factor"}  # of PostgreSQL
-    known |= {"java_package"}  # an option of protobuf
+    known |= {"java_package", "omit_defaults"}  # options of protobuf and msgspec
     known |= {"hot_standby_feedback", "max_connections", "pg_dump", "statement_timeout"}
     known |= {"synchronous_commit", "connection_limit", "pool_size"}  # the last two: of its drivers
     for values in (Policy, RouterLimits, CoordinatorTimes, Line, Resumable):
