@@ -2,6 +2,7 @@
 
 import dataclasses
 import functools
+import sys
 import warnings
 from collections import deque
 from collections.abc import AsyncIterator
@@ -9,6 +10,7 @@ from dataclasses import dataclass, make_dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
 from enum import Enum
+from types import SimpleNamespace
 from typing import Any, NamedTuple, TypedDict
 
 import msgspec
@@ -139,9 +141,33 @@ async def test_a_member_that_a_table_cannot_describe_keeps_its_class(name):
             assert type(await box.client.entity(echo(caller), "k").echo(value)) is type(value)
 
 
-def test_a_member_is_told_from_its_namesake_after_its_module_was_renamed():
-    old, new = (moved(record("In", "why"), module) for module in ("bank", "payments.bank"))
-    assert loaded(In | new, saved(In | old, old(1, "rent"))) == new(1, "rent")
+# How to define a class `In`, and how to get a value of it.
+ONE_NAME = {
+    "records": (lambda: record("In"), lambda cls: cls(1)),
+    "enums": (lambda: Enum("In", {"A": "a"}), lambda cls: cls.A),
+    "tuples": (lambda: row("In", "x"), lambda cls: cls(1)),
+}
+
+
+@pytest.mark.parametrize("name", ONE_NAME)
+def test_a_moved_member_with_a_shared_name_is_refused_until_its_former_module_imports_it(
+    name, monkeypatch
+):
+    define, value_of = ONE_NAME[name]
+    other, old, new = (moved(define(), module) for module in ("shop", "bank", "payments"))
+    stored = saved(other | old, value_of(old))
+    with pytest.raises(TypeError, match=r"bank\.In.*payments and shop"):
+        loaded(other | new, stored)
+    monkeypatch.setitem(sys.modules, "bank", SimpleNamespace(In=new))
+    assert type(loaded(other | new, stored)) is new
+
+
+def test_the_only_annotated_class_can_move_although_a_subclass_has_its_name():
+    old, new = (moved(make_dataclass("In", [("x", Any)]), name) for name in ("bank", "payments"))
+    subclass = moved(type("In", (new,), {}), "shop")
+    value = loaded(new, saved(old, old(Decimal(1))))
+    assert value == new(Decimal(1))
+    assert not isinstance(value, subclass)
 
 
 @pytest.mark.parametrize("copies", [False, True])

@@ -23,7 +23,7 @@ import functools
 import operator
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -51,10 +51,15 @@ _FACTORIES: Final = {x.__name__: x for x in (*SCALARS, *CONTAINERS, Counter, Dec
 
 
 class UnknownClassError(TypeError):
-    """A value names a class that this process has not loaded."""
+    """A value names a class that this process has not loaded, or cannot identify."""
 
-    def __init__(self, module: str, qualname: str) -> None:
+    def __init__(self, module: str, qualname: str, candidates: Sequence[str] = ()) -> None:
         text = "import it in every process, or name it in the annotation"
+        if candidates:
+            text = (
+                f"{' and '.join(candidates)} each have a class of that name; "
+                f"keep a module {module} that imports the right one, and import it in every process"
+            )
         super().__init__(f"the class {module}.{qualname} is not known: {text}")
         self.name = qualname.rpartition(".")[2]
 
@@ -283,7 +288,7 @@ def _record_class(node: dict[str, Any], scope: Scope) -> Any:
         with contextlib.suppress(UnknownClassError):
             if isinstance(cls := _annotation(node["g"]), type) and records.is_model(cls):
                 return cls
-    return _find(node["c"], scope, lambda cls: records.fields(cls) is not None, node["v"])
+    return _find(node["c"], scope, lambda cls: records.fields(cls) is not None)
 
 
 def _generic_parts(hint: Any) -> tuple[Any, tuple[Any, ...]]:
@@ -325,9 +330,7 @@ def _name(cls: type, scope: Scope) -> list[Any]:
     return [cls.__module__, cls.__qualname__, scope == (cls,)]
 
 
-def _find(
-    name: list[Any], scope: Scope, accepts: Callable[[Any], bool], fields: Iterable[str] = ()
-) -> Any:
+def _find(name: list[Any], scope: Scope, accepts: Callable[[Any], bool]) -> Any:
     """Return the named class: an annotated one or its subclass, even if moved, or a loaded one."""
     module, qualname, was_only = name
     related = [cls for base in scope for cls in (base, *_descendants(base))]
@@ -339,9 +342,14 @@ def _find(
         named.append(loaded)
     if not named:
         raise UnknownClassError(module, qualname)
-    if len({*named}) > 1:  # if its module was renamed, only its fields tell it from a namesake
-        named.sort(key=lambda cls: len((records.fields(cls) or {}).keys() ^ fields))
-    return next((cls for cls in named if cls.__module__ == module), named[0])
+    modules = [cls.__module__ for cls in named]
+    if module in modules:
+        return named[modules.index(module)]
+    if len({*modules}) == 1 or (was_only and scope == (named[0],)):
+        return named[0]
+    if loaded in named:
+        return loaded  # the former module still imports it
+    raise UnknownClassError(module, qualname, sorted({*modules}))
 
 
 def _loaded(module: str, qualname: str) -> Any:
