@@ -12,7 +12,7 @@ STAMP := $(VENV)/.installed
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo docs check test test-all test-deps verify unit quick pure process external long kube scenarios testbed kube-up kube-down mutants model fuzz dependencies compiled test-compiled images dist bench format proto clean
+.PHONY: help setup demo docs check test test-all test-deps verify unit quick pure process external long kube kube-deps scenarios testbed kube-up kube-down mutants model fuzz dependencies compiled test-compiled images dist bench format proto clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
@@ -129,6 +129,9 @@ kube scenarios testbed: export GOGC := 400
 kube: test-deps ## Tests on a Kubernetes of three nodes, created on this machine, as root
 	$(BIN)/python -m pytest tests/kube --ignore=$(OUTAGE) -m "$(KUBE_MARKS)" --ignore=$(TESTBED)
 
+kube-deps: $(STAMP) ## Build that Kubernetes and the images in advance, as root
+	$(BIN)/python -m tests.kube.prepare
+
 scenarios: test-deps ## All fault scenarios on that Kubernetes, including the slow ones
 	$(BIN)/python -m pytest tests/kube/scenarios
 
@@ -166,7 +169,7 @@ compiled: $(STAMP) ## A copy of the packages in build/compiled, with the busiest
 COMPILED_TESTS ?= unit
 test-compiled: compiled ## `make unit`, or the targets in COMPILED_TESTS, on compiled modules
 	PYTHONPATH=$(COMPILED) \
-	  PYTEST_ADDOPTS="-p tests.compiled -o pythonpath=. --deselect tests/mutants" $(MAKE) $(COMPILED_TESTS)
+	  PYTEST_ADDOPTS="$$PYTEST_ADDOPTS -p tests.compiled -o pythonpath=. --deselect tests/mutants" $(MAKE) $(COMPILED_TESTS)
 
 images: ## Build the images; with REGISTRY=HOST/PATH, push them there. Prints the flags for Helm
 	@$(PYTHON) tools/images.py --registry="$(REGISTRY)" --tag="$(TAG)" --platform="$(PLATFORM)" \

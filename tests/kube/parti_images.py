@@ -33,21 +33,26 @@ BUILT = Images(
 _APP_DOCKERFILE = layout.REPOSITORY / "tests" / "kube" / "app" / "Dockerfile"
 
 
-def build_and_load(testbed: Testbed) -> Images:
-    """Build what has changed, and load all on every running node."""
+def build() -> None:
+    """Build the images of `BUILT`, reusing unchanged layers."""
     for target, name in zip(_TARGETS, astuple(BUILT), strict=False):
         say(f"building {name} (1 min, 5 s when nothing has changed)")
         buildah.build(layout.REPOSITORY, target, name)
     say(f"building {BUILT.app} (5 s)")
     buildah.build(layout.REPOSITORY, "", BUILT.app, _APP_DOCKERFILE)
     buildah.tag(BUILT.app, BUILT.app_next)
+
+
+def build_and_load(testbed: Testbed) -> Images:
+    """Build what has changed, and load all on every running node."""
+    build()
     say("loading the images on every node (20 s)")
     testbed.load_built(astuple(BUILT))
     return BUILT
 
 
-def load_released(testbed: Testbed, source: Path, commit: str = BASELINE) -> str:
-    """Build and load a release's sidecar and operator images; return the sidecar's name.
+def build_released(source: Path, commit: str = BASELINE) -> dict[str, str]:
+    """Build a release's sidecar and operator images; return their names by target.
 
     They get the names that the release's chart uses.
     """
@@ -56,6 +61,12 @@ def load_released(testbed: Testbed, source: Path, commit: str = BASELINE) -> str
     for target, name in names.items():
         say(f"building {name} (1 min)")
         buildah.build(source, target, name)
+    return names
+
+
+def load_released(testbed: Testbed, source: Path, commit: str = BASELINE) -> str:
+    """Build and load a release's sidecar and operator images; return the sidecar's name."""
+    names = build_released(source, commit)
     testbed.load_built(tuple(names.values()))
     return names["sidecar"]
 

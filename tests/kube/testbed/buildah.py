@@ -195,7 +195,8 @@ def _fill_base(rootfs: Path) -> None:
     """
     system = ["--variant=minbase", f"--include={_PACKAGES}", _SUITE, str(rootfs), *_mirror()]
     run(["debootstrap", *system], deadline_s=BASE_DEADLINE_S)
-    run(["chroot", rootfs, "/usr/bin/python3.11", "-m", "venv", "/usr/local"])
+    venv = ["/usr/bin/python3.11", "-m", "venv", "/usr/local"]
+    run(["chroot", rootfs, *venv], deadline_s=BASE_DEADLINE_S)
     for part in _EMPTIED:
         shutil.rmtree(rootfs / part, ignore_errors=True)
         (rootfs / part).mkdir(parents=True)
