@@ -119,7 +119,8 @@ long: test-deps ## Long fault scenarios with real processes, which run weekly
 
 # The nodes' watches and proxies stall for a minute after this test, so only `make scenarios` runs it.
 OUTAGE := tests/kube/scenarios/test_outage.py
-# Some tests wait minutes until kubelets update mounted certificates. `make scenarios` runs those.
+# Some tests take minutes: they upgrade a release, or wait until kubelets update mounted
+# certificates. `make scenarios` runs those.
 KUBE_MARKS ?= not slow_on_kube
 # Tests of the testbed itself. The scenarios already use all its features.
 TESTBED := tests/kube/test_testbed.py

@@ -51,8 +51,8 @@ def build_and_load(testbed: Testbed) -> Images:
     return BUILT
 
 
-def build_released(source: Path, commit: str = BASELINE) -> dict[str, str]:
-    """Build a release's sidecar and operator images; return their names by target.
+def load_released(testbed: Testbed, source: Path, commit: str = BASELINE) -> str:
+    """Build and load a release's sidecar and operator images; return the sidecar's name.
 
     They get the names that the release's chart uses.
     """
@@ -61,12 +61,6 @@ def build_released(source: Path, commit: str = BASELINE) -> dict[str, str]:
     for target, name in names.items():
         say(f"building {name} (1 min)")
         buildah.build(source, target, name)
-    return names
-
-
-def load_released(testbed: Testbed, source: Path, commit: str = BASELINE) -> str:
-    """Build and load a release's sidecar and operator images; return the sidecar's name."""
-    names = build_released(source, commit)
     testbed.load_built(tuple(names.values()))
     return names["sidecar"]
 

@@ -7,12 +7,9 @@ from __future__ import annotations
 
 import sys
 
-import pytest
-
 from tests.kube import parti_images
 from tests.kube.testbed import host, programs
-from tests.kube.testbed.commands import TestbedError, say
-from tests.released.programs import released, released_tree
+from tests.kube.testbed.commands import TestbedError
 
 
 def main() -> None:
@@ -22,13 +19,6 @@ def main() -> None:
     host.install_packages()
     parti_images.build()
     programs.build()
-    try:
-        released()
-    except pytest.skip.Exception as reason:
-        say(f"the images of the upgrade's test are not built: {reason}")
-        return
-    with released_tree() as source:
-        parti_images.build_released(source)
 
 
 if __name__ == "__main__":

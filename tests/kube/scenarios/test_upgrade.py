@@ -34,7 +34,7 @@ HELM_DEADLINE_S = 180.0
 ROLLED_DEADLINE_S = 420.0
 CHART = layout.REPOSITORY / "charts" / "parti"
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.slow_on_kube, pytest.mark.timeout(900)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +155,6 @@ def test_a_sidecar_that_restarts_at_any_moment_of_a_roll_reads_its_own_settings(
     assert names.config_map("orders") in config_maps
 
 
-@pytest.mark.slow_on_kube
 def test_a_released_cluster_goes_to_tls_and_back_before_the_rollback(
     fleet: Fleet, images: Images
 ) -> None:
@@ -191,7 +190,6 @@ def test_a_rollback_brings_the_former_sidecars_back(fleet: Fleet, images: Images
         )
 
 
-@pytest.mark.slow_on_kube
 def test_no_message_fails_in_an_upgrade_with_a_sidecar_restarted_at_each_step(
     fleet: Fleet, images: Images
 ) -> None:
