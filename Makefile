@@ -110,9 +110,8 @@ pure: $(STAMP) ## State machines and simulated clusters, in virtual time
 process: $(STAMP) ## Tests with real sidecar processes; they need an otherwise idle machine
 	$(BIN)/python -m pytest -n 2 -m "process and not external" $(PROCESS)
 
-external: test-deps ## Tests with brokers, PostgreSQL, a browser, other languages or released versions
+external: test-deps model ## Tests with brokers, PostgreSQL, a browser, other languages or released versions
 	$(BIN)/python -m pytest -n 2 $(SHARED) -m external --ignore=tests/kube
-	$(MAKE) model
 
 long: test-deps ## Long fault scenarios with real processes, which run weekly
 	$(BIN)/python -m pytest -m long --ignore=tests/kube

@@ -10,6 +10,7 @@ import sys
 from tests.kube import parti_images
 from tests.kube.testbed import host, programs
 from tests.kube.testbed.commands import TestbedError
+from tests.programs import PROGRAMS
 
 
 def main() -> None:
@@ -17,6 +18,7 @@ def main() -> None:
     if reason := host.obstacle():
         raise TestbedError(reason)
     host.install_packages()
+    PROGRAMS["docker-registry"].get("docker-registry")
     parti_images.build()
     programs.build()
 
