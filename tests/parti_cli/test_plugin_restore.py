@@ -13,6 +13,7 @@ from contextlib import closing
 from copy import deepcopy
 from functools import partial, partialmethod
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -21,7 +22,7 @@ from click.testing import CliRunner
 
 from parti.entities.stores import Fence, store_at
 from parti_cli.errors import CliError
-from parti_cli.kube import restore, restore_checks
+from parti_cli.kube import adopt, restore, restore_checks
 from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
 from parti_cli.plugin import plugin
 from parti_common.formats.backups import decode_backup, encode_backup
@@ -318,3 +319,30 @@ def test_adopt_transfers_the_database_that_a_container_names(api, tmp_path, host
     with closing(sqlite3.connect(tmp_path / "shop.db")) as database:
         content = "".join(database.iterdump())
     assert ("'restored'" in content, "'former'" in content) == (True, False)
+
+
+@pytest.mark.parametrize("starts_after_s", [0, 3, 3600])
+@pytest.mark.parametrize(
+    ("container", "options"), [(names.HOST_CONTAINER, []), ("app", ["--store-variable=DATABASE"])]
+)
+def test_adopt_waits_a_limited_time_for_its_container(
+    api, monkeypatch, container, options, starts_after_s
+):
+    waits, executed = [], []
+
+    def sleep(seconds):
+        waits.append(seconds)
+        api.environment = {container: {}} if sum(waits) >= starts_after_s else {}
+
+    clock = SimpleNamespace(monotonic=lambda: sum(waits), sleep=sleep)
+    monkeypatch.setattr(adopt, "time", clock)
+    monkeypatch.setattr(api, "exec", lambda _pod, where, *_: executed.append(where))
+    api.cluster["spec"]["entities"] = {}
+    sleep(0)
+    result = run("entities", "orders", "adopt", *options)
+    in_time = starts_after_s < adopt.START_TIMEOUT_S
+    assert (result.exit_code, executed) == (
+        (0, [f"--container={container}"]) if in_time else (1, [])
+    )
+    assert sum(waits) == min(starts_after_s, adopt.START_TIMEOUT_S)
+    assert (container in result.stderr) == (starts_after_s > 0)

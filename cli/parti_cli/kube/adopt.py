@@ -6,15 +6,19 @@ and knows its URL. The URL, with its password, stays in the pod.
 
 from __future__ import annotations
 
+import time
 from typing import Any
 
 import click
 
+from parti_cli import output
 from parti_cli.errors import CliError, UsageError
 from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
 
 __all__ = ["adopt"]
 
+POLL_S = 1.0
+START_TIMEOUT_S = 120.0
 _HOST, _HOST_VARIABLE = "parti-host", "PARTI_HOST_STORE"
 _TIMEOUT_S = 90.0  # longer than the limit of the command in the pod
 # A program instead of an option of the SDK's command, because the pod's image may have any release.
@@ -54,12 +58,30 @@ def adopt(target: tuple[Kubectl, str], store_variable: str | None, container: st
         )
     if not (cluster_id := cluster.get("status", {}).get("clusterID")):
         raise CliError(f"particluster/{name} is not bootstrapped yet, so it has no id")
-    pods = [pod["metadata"]["name"] for pod in kubectl.pods_of(name) if _runs(pod, container)]
-    if not pods:
-        raise CliError(f"no pod of particluster/{name} runs the container {container} yet")
     command = ("python", "-c", _PROGRAM, store_variable, cluster_id)
-    where = (pods[0], f"--container={container}")
+    where = (_wait_for_container(kubectl, name, container), f"--container={container}")
     click.echo(kubectl.text("exec", *where, "--", *command, timeout_s=_TIMEOUT_S), nl=False)
+
+
+def _wait_for_container(kubectl: Kubectl, name: str, container: str | None) -> str:
+    """Return the name of a pod in which the container runs, as soon as there is one.
+
+    A restored cluster has its id before the containers that follow the sidecar have started.
+    """
+    deadline_s = time.monotonic() + START_TIMEOUT_S
+    shown = False
+    while not (pods := [pod for pod in kubectl.pods_of(name) if _runs(pod, container)]):
+        if time.monotonic() >= deadline_s:
+            raise CliError(
+                f"no pod of particluster/{name} runs the container {container} "
+                f"after {START_TIMEOUT_S:g} s",
+                hint=f"`kubectl parti status {name}` shows its conditions.",
+            )
+        if not shown:
+            output.note(f"waiting for the container {container} to start")
+            shown = True
+        time.sleep(POLL_S)
+    return str(pods[0]["metadata"]["name"])
 
 
 def _runs(pod: Any, container: str | None) -> bool:
