@@ -17,7 +17,7 @@ from parti_gateway.http.requests import Request
 from parti_gateway.http.responses import FOR_HEAD, FOR_HTTP10, FOR_UPGRADE, SWITCHING_PROTOCOLS
 from parti_gateway.http.routing import encoded_key
 from parti_gateway.http.websocket import ServerFrames
-from parti_gateway.limits import HELD_BYTES, WINDOW_BYTES, WINDOW_UPDATE_BYTES
+from parti_gateway.limits import HELD_BYTES, SMALL_BYTES, WINDOW_BYTES, WINDOW_UPDATE_BYTES
 from parti_gateway.links import frames
 from parti_gateway.links.link import Link
 from parti_gateway.origin.dispatch import Dispatcher, backoff_ms
@@ -46,6 +46,7 @@ class Exchange:
 
     __slots__ = (
         "_attempts",
+        "_body_at",
         "_client",
         "_context",
         "_credit",
@@ -110,6 +111,7 @@ class Exchange:
             head = self._span.written_into(head)
         self._head = head
         self.held: bytes | None = body  # None once the request cannot be repeated
+        self._body_at = 0  # where the body begins in `held`
         self.is_uploaded = last
         self._credit = HELD_BYTES - len(body)
         self.began_ms, self.deadline_ms = now_ms, now_ms + settings.wait_ms
@@ -136,6 +138,8 @@ class Exchange:
         request, key, held = self._request, self.key, self.held
         assert request is not None
         assert held is not None
+        if self._body_at:
+            held = held[self._body_at :]
         if key and (entry := self._entry) is not None:
             entry.partition, entry.owner = partition, self._dispatcher.table.owner_name(key)
         if self.is_keyless:
@@ -146,6 +150,9 @@ class Exchange:
             data = form % (self._head, key, partition, epoch, held)
         else:
             data = b"%b\r\n%b" % (self._head, held)
+        if len(held) > SMALL_BYTES:
+            # All waiting requests may be sent at once, so a second copy would double their memory.
+            self.held, self._body_at = data, len(data) - len(held)
         flags = FOR_HEAD if request.method == b"HEAD" else FOR_UPGRADE if request.is_upgrade else 0
         flags |= FOR_HTTP10 if request.is_http10 else 0
         opening = frames.Open(0, partition, epoch, key, flags, data, self.is_uploaded)
