@@ -44,6 +44,8 @@ async def main(folder: Path) -> None:
 
     async def add(request, context):
         note(request.decode(), context)
+        if request.startswith(b"hold "):
+            await asyncio.Event().wait()  # until the call is cancelled
         await asyncio.sleep(0.02)  # so that faults meet calls that have run but not answered
         return member.encode()
 

@@ -20,6 +20,7 @@ import pytest
 
 from parti_cli.dev.gateway import gateway_flags
 from parti_cli.dev.settings import sidecar_flags
+from parti_shard.keys import partition_of
 from tests.process.chaos.harness import ChaosHarness
 from tests.process.chaos.network import Network
 from tests.process.chaos.ways import Condition
@@ -29,8 +30,9 @@ from tests.process.insisting import insist, shorten_cooldown
 
 pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(900)]
 
-KEYS = [f"k{number}" for number in range(16)]
 PARTITIONS = 8
+# One key for each partition after the split, so that every member gets calls.
+KEYS = list({partition_of(b"k%d" % n, 2 * PARTITIONS): f"k{n}" for n in range(1_000)}.values())
 SETTINGS = (
     "gateway_protocol=grpc",
     "gateway_wait_ms=60s",
@@ -63,6 +65,11 @@ def children(pid):
     with suppress(OSError):  # the process has ended
         return [int(each) for task in tasks for each in task.read_text().split()]
     return []
+
+
+def journal_of(harness):
+    *lines, _unfinished = (harness.notes / "journal").read_text().split("\n")
+    return [json.loads(line) for line in lines]
 
 
 class Load:
@@ -115,8 +122,7 @@ class Load:
 
     def failures(self):
         """Check the journal against the outcomes, and return the failures by kind."""
-        text = (self._harness.notes / "journal").read_text()
-        journal = [json.loads(line) for line in text.splitlines()]
+        journal = journal_of(self._harness)
         runs = Counter(line["what"] for line in journal)
         assert [name for name, count in runs.items() if count > 1] == []
         assert [n for n, each in self.outcomes.items() if each[1] == "no" and runs[n]] == []
@@ -162,6 +168,30 @@ async def loaded(folder):
         await harness.close()
 
 
+async def kill_during_calls(harness, member):
+    """Kill the member while it runs calls that m1 sent, and check that their outcome is unknown."""
+
+    def held():
+        return [line for line in journal_of(harness) if line["what"].startswith("hold ")]
+
+    await harness.wait_spread(3, PARTITIONS)
+    address = harness.cluster.addresses("m1").gateway
+    async with grpc.aio.insecure_channel(address, [("grpc.enable_http_proxy", 0)]) as channel:
+        add = channel.unary_unary("/shop.Carts/Add")
+        calls = {
+            key: add(f"hold {key}".encode(), metadata=[("x-tenant", key)], timeout=3 * WAIT_S)
+            for key in KEYS
+        }
+        await eventually(lambda: len(held()) == len(KEYS), "every key runs a call")
+        await harness.kill(member)
+        lost = [calls[line["key"]] for line in held() if line["member"] == member]
+        endings = {
+            ((await call.code()).name, (await call.trailing_metadata()).get("parti-executed"))
+            for call in lost
+        }
+        assert endings == {("UNAVAILABLE", "unknown")}
+
+
 async def test_no_unary_call_fails_through_scale_up_drain_roll_and_split(tmp_path):
     async with loaded(tmp_path) as (harness, load):
         cluster = harness.cluster
@@ -194,7 +224,7 @@ async def test_no_call_runs_twice_or_too_late_through_kill_freeze_and_a_network_
             await harness.wait_spread(3, PARTITIONS)
             await load.every_key_is_served()
 
-        await harness.kill("m3")
+        await kill_during_calls(harness, "m3")
         await load.every_key_is_served()
         await asyncio.to_thread(cluster.start_ended)
         await recovers()
@@ -214,6 +244,4 @@ async def test_no_call_runs_twice_or_too_late_through_kill_freeze_and_a_network_
         await loses_its_partitions("m3")
         harness.network.heal()
         await recovers()
-    failures = load.failures()
-    assert failures["UNAVAILABLE", "unknown"], "the faults have met no call"
-    assert {status for status, _ in failures} == {"UNAVAILABLE"}
+    assert {status for status, _ in load.failures()} <= {"UNAVAILABLE"}
