@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from parti_gateway.limits import BUFFERED_BYTES_MAX, STALL_MS
+from parti_gateway.limits import BUFFERED_BYTES_MAX, STALL_MS, UNCHECKED_BYTES_MAX
 
 
 class Holder(Protocol):
@@ -30,6 +30,7 @@ class Buffers:
     def __init__(self) -> None:
         self.bytes_max = BUFFERED_BYTES_MAX
         self._holders: dict[Holder, tuple[int, int]] = {}  # (last progress, unsent bytes)
+        self._unchecked_bytes = 0
 
     def watch(self, holder: Holder, now_ms: int) -> None:
         """Track a connection until it holds nothing."""
@@ -39,8 +40,17 @@ class Buffers:
         """Stop tracking a connection."""
         self._holders.pop(holder, None)
 
+    def needs_check_after(self, size: int) -> bool:
+        """Count the bytes that a link has delivered, and return whether `tick` must run now.
+
+        Between two regular ticks, a fast machine can buffer as much again as the limit allows.
+        """
+        self._unchecked_bytes += size
+        return self._unchecked_bytes > UNCHECKED_BYTES_MAX
+
     def tick(self, now_ms: int) -> None:
         """Cut the stalled connections, and then the slowest ones until the rest fit the limit."""
+        self._unchecked_bytes = 0
         sizes = {}
         for holder, (since_ms, before) in list(self._holders.items()):
             unsent = holder.unsent_bytes()

@@ -35,7 +35,7 @@ class Gateway:
     ) -> None:
         self.context = context
         self._network = network
-        self._local, self._local_owner = LocalLink.pair()
+        self._local, self._local_owner = LocalLink.pair(context)
         self.dispatcher = Dispatcher(context, network, self._local)
         self.clients = Clients(context, self.dispatcher, clients_max)
         self.owner = Owner(context, self._local, read_orders)

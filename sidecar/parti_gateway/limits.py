@@ -8,6 +8,7 @@ CLIENTS_MAX: Final = 10_000  # connections and gRPC calls
 CALLS_PER_CONNECTION_MAX: Final = 1_024
 WAITING_MAX: Final = 4_096  # requests that wait for an owner, and those that wait for their key
 BUFFERED_BYTES_MAX: Final = 128 << 20  # over all connections; beyond it, the slowest is reset
+UNCHECKED_BYTES_MAX: Final = 8 << 20  # received over links; beyond it, the buffers are checked
 BURST_BYTES_MAX: Final = 8 << 20  # queued on a congested link; beyond it, all its streams pause
 COPY_BYTES_MAX: Final = 5 << 20  # of a call that may be repeated; gRPC's default message is 4 MiB
 COPIES_BYTES_MAX: Final = 32 << 20  # over all calls; beyond it, the oldest copy is dropped

@@ -111,6 +111,19 @@ async def test_beyond_the_memory_limit_the_reader_that_stalled_first_is_reset(ri
     assert len((await other.read_response()).body) == LARGE
 
 
+async def test_the_memory_limit_is_applied_between_ticks_when_much_data_passes(either_rig):
+    rig = either_rig
+    slowest, _ = await stalled_download(rig)
+    client, server = await rig.websocket()
+    rig.origin.gateway.context.buffers.bytes_max = 0
+    piece = bytes(limits.SMALL_BYTES)
+    for _ in range(limits.UNCHECKED_BYTES_MAX // len(piece)):
+        server.send(frame(piece))
+        await client.read_frame()
+    assert rig.origin.cuts() == {"memory": 1}
+    assert (await slowest.ending())[1] == "reset"
+
+
 async def test_a_head_must_be_complete_in_time_however_it_trickles(rig):
     silent, slow = await rig.origin.connect(), await rig.origin.connect()
     await rig.until(lambda: len(rig.origin.gateway.clients.open) == 2)

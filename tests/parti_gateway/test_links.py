@@ -189,8 +189,8 @@ async def test_a_renewed_certificate_closes_no_websocket_but_a_removed_ca_does(t
         assert await client.read_frame() == (CLOSE, (1012).to_bytes(2, "big"))
 
 
-async def test_a_burst_on_a_congested_link_pauses_the_streams_that_have_not_read_yet():
-    link, _ = LocalLink.pair()
+async def test_a_burst_on_a_congested_link_pauses_the_streams_that_have_not_read_yet(rig):
+    link, _ = LocalLink.pair(rig.origin.gateway.context)
 
     class End:
         is_paused = False

@@ -11,6 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Protocol
 
+from parti_gateway.context import Context
 from parti_gateway.limits import BURST_BYTES_MAX, WINDOW_BYTES
 from parti_gateway.links.frames import ALL_FEATURES, Frame, Open
 
@@ -34,7 +35,8 @@ class Link(asyncio.Protocol, ABC):
     It is a protocol only for `SocketLink`, since a compiled class cannot have two bases.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, context: Context) -> None:
+        self._context = context
         self.ends: dict[int, StreamEnd] = {}
         self.blocked: list[StreamEnd] = []
         self.is_congested = False
@@ -111,6 +113,11 @@ class Link(asyncio.Protocol, ABC):
             if end is not None:
                 end.on_frame(kind, number, data)
 
+    def _delivered(self, size: int) -> None:
+        """Apply the limit on buffers if that is due. It may cut any stream, and this link."""
+        if self._context.buffers.needs_check_after(size):
+            self._context.buffers.tick(self._context.now_ms())
+
     def _drained(self) -> None:
         self.is_congested, self._burst_bytes = False, 0
         blocked, self.blocked = self.blocked, []
@@ -124,14 +131,19 @@ class LocalLink(Link):
     other: LocalLink
 
     @classmethod
-    def pair(cls) -> tuple[LocalLink, LocalLink]:
+    def pair(cls, context: Context) -> tuple[LocalLink, LocalLink]:
         """Return two connected sides."""
-        first, second = cls(), cls()
+        first, second = cls(context), cls(context)
         first.other, second.other = second, first
         return first, second
 
     def _batch_full(self) -> None:
         self.is_congested = True
+
+    def _flush_due(self) -> None:
+        size = self._queued_bytes
+        super()._flush_due()
+        self._delivered(size)
 
     def _transmit(self, opens: list[Open], frames: list[Frame]) -> None:
         self.other.receive(opens, frames)

@@ -43,9 +43,8 @@ class SocketLink(Link):
     def __init__(
         self, context: Context, hello: Hello | None, on_change: Callable[[SocketLink], None]
     ) -> None:
-        super().__init__()
+        super().__init__(context)
         self.is_up = self.is_closed = False
-        self._context = context
         self._hello = hello  # None while this member is in no cluster
         self._on_change = on_change
         self._reader = PacketReader(_HELLO_BYTES_MAX)
@@ -76,6 +75,7 @@ class SocketLink(Link):
             return
         for batch in batches:
             self.receive(batch.opens, batch.frames)
+        self._delivered(len(data))
 
     def _check_hello(self, theirs: Hello) -> None:
         assert self._transport is not None
