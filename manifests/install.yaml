@@ -13,7 +13,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.5.0.dev0
+    app.kubernetes.io/version: 0.6.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2256,7 +2256,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.5.0.dev0
+    app.kubernetes.io/version: 0.6.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 rules:
@@ -2419,7 +2419,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.5.0.dev0
+    app.kubernetes.io/version: 0.6.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
@@ -2444,7 +2444,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.5.0.dev0
+    app.kubernetes.io/version: 0.6.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
@@ -2475,7 +2475,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.5.0.dev0
+    app.kubernetes.io/version: 0.6.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
     rbac.authorization.k8s.io/aggregate-to-view: 'true'
@@ -2498,7 +2498,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.5.0.dev0
+    app.kubernetes.io/version: 0.6.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 roleRef:
@@ -2518,7 +2518,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.5.0.dev0
+    app.kubernetes.io/version: 0.6.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2532,7 +2532,7 @@ spec:
       labels:
         app.kubernetes.io/name: parti-operator
         app.kubernetes.io/instance: parti
-        app.kubernetes.io/version: 0.5.0.dev0
+        app.kubernetes.io/version: 0.6.0.dev0
         app.kubernetes.io/component: operator
         app.kubernetes.io/part-of: parti
     spec:
@@ -2548,7 +2548,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
       - name: operator
-        image: ghcr.io/parti-dev/parti-operator:0.5.0.dev0
+        image: ghcr.io/parti-dev/parti-operator:0.6.0.dev0
         imagePullPolicy: IfNotPresent
         env:
         - name: PARTI_OPERATOR_POD_NAME
@@ -2564,7 +2564,7 @@ spec:
         - name: PARTI_OPERATOR_LEASE_NAME
           value: parti-operator
         - name: PARTI_OPERATOR_SIDECAR_IMAGE
-          value: ghcr.io/parti-dev/parti-sidecar:0.5.0.dev0
+          value: ghcr.io/parti-dev/parti-sidecar:0.6.0.dev0
         - name: PARTI_OPERATOR_ROLLS_MAX
           value: '1'
         - name: PARTI_OPERATOR_HTTP_ADDRESS
@@ -2639,7 +2639,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.5.0.dev0
+    app.kubernetes.io/version: 0.6.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2658,7 +2658,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.5.0.dev0
+    app.kubernetes.io/version: 0.6.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 rules:
@@ -2701,7 +2701,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.5.0.dev0
+    app.kubernetes.io/version: 0.6.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 roleRef:
@@ -2721,7 +2721,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.5.0.dev0
+    app.kubernetes.io/version: 0.6.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2743,7 +2743,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.5.0.dev0
+    app.kubernetes.io/version: 0.6.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 automountServiceAccountToken: false

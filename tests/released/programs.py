@@ -46,11 +46,13 @@ BASELINE: Final = "72016c8ad6fa2381dfa8f9505194ed3ecb362efc"
 RELEASE_0_2: Final = "490b49e638dbbdc3d79327af679c8e60fa1f0266"
 RELEASE_0_3: Final = "2987f4ddbeb966054453f5538caae9893696ded6"
 RELEASE_0_4: Final = "ea0ebf737d94809abb4b413682c946c31224e6d4"
+RELEASE_0_5: Final = "50788056461e5bda21708a16952fb74acacf0861"
 RELEASES: Final[Mapping[str, str]] = {
     "0.1.0": BASELINE,
     "0.2.0": RELEASE_0_2,
     "0.3.0": RELEASE_0_3,
     "0.4.0": RELEASE_0_4,
+    "0.5.0": RELEASE_0_5,
 }
 # Installed from the release's development requirements, where it has them.
 _EXTRAS: Final = re.compile(
