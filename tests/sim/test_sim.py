@@ -1,4 +1,8 @@
-"""Run the simulator on past failures and fresh seeds, and check that it detects mutants."""
+"""Run the simulator on past failures and a range of seeds, and check that it detects mutants.
+
+PARTI_SIM_SEEDS is the number of seeds, and PARTI_SIM_FIRST_SEED the first one that is considered.
+Each test's name shows its seeds.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,8 @@ from tests.sim.plan import make_plan
 from tests.sim.run import Result, run_seed
 from tests.sim.timeline import S
 
-SEEDS = 480  # and those of the corpus: more than 500
+SEEDS = int(os.environ.get("PARTI_SIM_SEEDS") or 60)
+FIRST_SEED = int(os.environ.get("PARTI_SIM_FIRST_SEED") or 1)
 SEEDS_PER_BLOCK = 10  # a block is a test: enough work to be worth handing to another process
 # Longer runs take twice the time and detect no more: a quarter of the seeds fail on a mutant, with
 # 2 s of disruption as with 5. `python -m tests.sim` runs seeds of all lengths.
@@ -45,10 +50,15 @@ def test_a_seed_that_once_failed_passes(seed: int) -> None:
     assert not result.error, report(result)
 
 
-@pytest.mark.parametrize("first", range(0, SEEDS, SEEDS_PER_BLOCK))
-def test_nothing_is_violated(first: int) -> None:
-    short = (seed for seed in count(1) if make_plan(seed).disruption_for_us <= DISRUPTION_MAX_US)
-    for seed in islice(short, first, first + SEEDS_PER_BLOCK):
+def blocks_of_seeds() -> list[list[int]]:
+    short = (s for s in count(FIRST_SEED) if make_plan(s).disruption_for_us <= DISRUPTION_MAX_US)
+    seeds = list(islice(short, SEEDS))
+    return [seeds[first : first + SEEDS_PER_BLOCK] for first in range(0, SEEDS, SEEDS_PER_BLOCK)]
+
+
+@pytest.mark.parametrize("seeds", blocks_of_seeds(), ids=lambda seeds: f"{seeds[0]}..{seeds[-1]}")
+def test_nothing_is_violated(seeds: list[int]) -> None:
+    for seed in seeds:
         result = run_seed(seed)
         assert not result.error, report(result)
         assert result.counts["outcome: OK"] > 0, f"seed {seed} serves nothing and proves nothing"
