@@ -55,6 +55,13 @@ LEVELS: Final = {
             "members that do not vote get fewer heartbeats",
         ),
     ),
+    5: Level(
+        "0.6",
+        (
+            "members have a node, and voters are spread over nodes",
+            "partitions return to a member that has restarted",
+        ),
+    ),
 }
 NEWEST_LEVEL: Final = max(LEVELS)
 ANNOUNCED_MOVES_LEVEL: Final = 3  # also of the policy's `move_patience_ms` and `load_by`

@@ -19,6 +19,7 @@ from tests.surface.released import kept, printed
 
 EXCUSED: Final = {
     "setting initial_level is `3` if absent": "it is the newest level, as before",
+    "setting initial_level is `4` if absent": "it is the newest level, as before",
     "command parti dev logs --part is 'sidecar' if absent": "still so where one member is named",
     "command parti prepare-to-stop --wait takes text": "its number takes the same units",
 }
