@@ -376,13 +376,14 @@ class Load(_message.Message):
     def __init__(self, partition: _Optional[_Iterable[int]] = ..., seconds: _Optional[_Iterable[float]] = ..., charges: _Optional[_Iterable[float]] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("protocol_version", "name", "credits", "partition_credits", "follows_splits", "item_sets", "memory_format", "prepares")
+    __slots__ = ("protocol_version", "name", "credits", "partition_credits", "follows_splits", "item_sets", "key_order", "memory_format", "prepares")
     PROTOCOL_VERSION_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     CREDITS_FIELD_NUMBER: _ClassVar[int]
     PARTITION_CREDITS_FIELD_NUMBER: _ClassVar[int]
     FOLLOWS_SPLITS_FIELD_NUMBER: _ClassVar[int]
     ITEM_SETS_FIELD_NUMBER: _ClassVar[int]
+    KEY_ORDER_FIELD_NUMBER: _ClassVar[int]
     MEMORY_FORMAT_FIELD_NUMBER: _ClassVar[int]
     PREPARES_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
@@ -391,9 +392,10 @@ class Hello(_message.Message):
     partition_credits: int
     follows_splits: bool
     item_sets: ItemSets
+    key_order: bool
     memory_format: str
     prepares: bool
-    def __init__(self, protocol_version: _Optional[int] = ..., name: _Optional[str] = ..., credits: _Optional[int] = ..., partition_credits: _Optional[int] = ..., follows_splits: _Optional[bool] = ..., item_sets: _Optional[_Union[ItemSets, _Mapping]] = ..., memory_format: _Optional[str] = ..., prepares: _Optional[bool] = ...) -> None: ...
+    def __init__(self, protocol_version: _Optional[int] = ..., name: _Optional[str] = ..., credits: _Optional[int] = ..., partition_credits: _Optional[int] = ..., follows_splits: _Optional[bool] = ..., item_sets: _Optional[_Union[ItemSets, _Mapping]] = ..., key_order: _Optional[bool] = ..., memory_format: _Optional[str] = ..., prepares: _Optional[bool] = ...) -> None: ...
 
 class Started(_message.Message):
     __slots__ = ("partition", "epoch")

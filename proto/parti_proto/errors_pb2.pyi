@@ -83,7 +83,7 @@ EXECUTED_YES: Executed
 EXECUTED_UNKNOWN: Executed
 
 class ErrorDetail(_message.Message):
-    __slots__ = ("reason", "executed", "retry_after_ms", "owner", "epoch", "table_index", "message", "newer_reason", "not_executed", "partitions")
+    __slots__ = ("reason", "executed", "retry_after_ms", "owner", "epoch", "table_index", "message", "newer_reason", "not_executed", "partitions", "worker_died")
     REASON_FIELD_NUMBER: _ClassVar[int]
     EXECUTED_FIELD_NUMBER: _ClassVar[int]
     RETRY_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
@@ -94,6 +94,7 @@ class ErrorDetail(_message.Message):
     NEWER_REASON_FIELD_NUMBER: _ClassVar[int]
     NOT_EXECUTED_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    WORKER_DIED_FIELD_NUMBER: _ClassVar[int]
     reason: Reason
     executed: Executed
     retry_after_ms: int
@@ -104,7 +105,8 @@ class ErrorDetail(_message.Message):
     newer_reason: Reason
     not_executed: bool
     partitions: int
-    def __init__(self, reason: _Optional[_Union[Reason, str]] = ..., executed: _Optional[_Union[Executed, str]] = ..., retry_after_ms: _Optional[int] = ..., owner: _Optional[int] = ..., epoch: _Optional[int] = ..., table_index: _Optional[int] = ..., message: _Optional[str] = ..., newer_reason: _Optional[_Union[Reason, str]] = ..., not_executed: _Optional[bool] = ..., partitions: _Optional[int] = ...) -> None: ...
+    worker_died: bool
+    def __init__(self, reason: _Optional[_Union[Reason, str]] = ..., executed: _Optional[_Union[Executed, str]] = ..., retry_after_ms: _Optional[int] = ..., owner: _Optional[int] = ..., epoch: _Optional[int] = ..., table_index: _Optional[int] = ..., message: _Optional[str] = ..., newer_reason: _Optional[_Union[Reason, str]] = ..., not_executed: _Optional[bool] = ..., partitions: _Optional[int] = ..., worker_died: _Optional[bool] = ...) -> None: ...
 
 class ItemError(_message.Message):
     __slots__ = ("position", "detail")

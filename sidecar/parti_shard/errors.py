@@ -67,6 +67,7 @@ class Failure(msgspec.Struct, frozen=True):
     epoch: Epoch = NO_EPOCH
     table_index: LogIndex = LogIndex(0)
     partitions: int = 0  # the partition count, if a worker refused a misrouted key
+    worker_died: bool = False  # the worker went away with this message while its sidecar lived
 
 
 class PartiError(Exception):

@@ -204,9 +204,11 @@ class Router:
         now_ms: int,
         *,
         follows_splits: bool = True,
+        key_order: bool = False,
     ) -> None:
         """Attach a worker, replacing any other. Raises MalformedFrameError if it has no credits."""
         self._owner.attach(worker, name, credits, partition_credits, now_ms)
+        self._intake.key_order = key_order
         self.worker_follows_splits = follows_splits
         self.worker_item_sets = None
         self._run_local(now_ms)

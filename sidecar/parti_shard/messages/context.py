@@ -96,6 +96,7 @@ class RouterStats:
     admitted: int = 0
     admitted_overtime: int = 0  # admitted after the lease ended, in available mode
     pings: int = 0
+    shed: int = 0  # messages refused here or by the worker because they had waited too long
     refused: dict[Reason, int] = field(default_factory=dict)
     answers_dropped: int = 0  # answers dropped because the stream to the origin had closed
     frames_superseded: int = 0  # frames received on a stream that its origin has since replaced

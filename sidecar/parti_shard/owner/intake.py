@@ -44,6 +44,7 @@ class Intake:
         self.ring: deque[HeldPartition] = deque()
         # How many messages per partition the attached worker accepts at a time.
         self.partition_credits = 0
+        self.key_order = False  # whether the newest worker needs order only within each key
         self.wheel: DeadlineWheel[Arrival] = DeadlineWheel()
         # The unanswered messages that asked for a streamed reply, by inbound stream and id.
         self.streamed: dict[tuple[StreamId, int], Arrival] = {}

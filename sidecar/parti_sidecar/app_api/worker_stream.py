@@ -58,6 +58,7 @@ class AttachedWorker:
             partition_credits,
             now_ms,
             follows_splits=hello.follows_splits,
+            key_order=hello.key_order,
         )
         self._router.warm.describe_worker(hello.memory_format, prepares=hello.prepares)
         if hello.HasField("item_sets") and hello.item_sets.ByteSize() <= ITEM_SETS_BYTES_MAX:

@@ -95,6 +95,7 @@ def detail_of(failure: Failure) -> errors_pb2.ErrorDetail:
         epoch=failure.epoch,
         table_index=failure.table_index,
         partitions=failure.partitions,
+        worker_died=failure.worker_died,
         message=failure.message,
     )
 
@@ -111,6 +112,7 @@ def failure_from(detail: errors_pb2.ErrorDetail) -> Failure:
         epoch=Epoch(detail.epoch),
         table_index=LogIndex(detail.table_index),
         partitions=detail.partitions,
+        worker_died=detail.worker_died,
     )
 
 
