@@ -10,7 +10,8 @@ from parti_operator import names
 from parti_operator.actions import DeletePod, EvictPod, TransferLeader
 from parti_operator.names import EventReason
 from parti_operator.observed import Intent, MemberSeen, PodProblem, PodSeen, Role, StatefulSetSeen
-from parti_operator.plan.rollout.rolling import RESTART_GRACE_MS, Rolling, plan_rolling
+from parti_operator.plan.rollout.rolling import Rolling, plan_rolling
+from parti_operator.plan.rollout.steps import RESTART_GRACE_MS
 from tests.parti_operator.plan.observations import (
     NEWEST,
     UID,

@@ -1,0 +1,89 @@
+"""Report the step of a rolling update in the status and in Events. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from parti_operator.names import EventReason
+from parti_operator.observed import MemberSeen
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.pod_health import (
+    is_outdated,
+)
+from parti_operator.plan.model.progress import progress
+from parti_operator.plan.model.values import Event
+from parti_operator.plan.rollout.batches import (
+    recorded_ordinals,
+)
+from parti_operator.plan.rollout.fallback import fallback_of
+from parti_operator.plan.rollout.release import slot_marker
+from parti_operator.plan.rollout.steps import (
+    DRAINING,
+    TRANSFERRING,
+    WAITING,
+    Step,
+)
+
+_PROGRESS_KEYS = ("phase", "revision", "pod", "pods", "updated", "remaining")
+
+
+def roll_status(
+    state: ClusterState, revision: str, outdated: int, step: Step, members: list[MemberSeen]
+) -> dict[str, Any]:
+    """Return `status.roll`."""
+    status: dict[str, Any] = {
+        "phase": step.phase,
+        "revision": revision,
+        "updated": len(state.desired_pods) - outdated,
+        "total": state.want,
+        "remaining": sum(member.partitions_owned for member in members),
+        "reason": step.reason,
+    }
+    if step.ordinals:
+        status["pod"] = state.pod_name(step.ordinals[0])
+    if len(step.ordinals) > 1:
+        status["pods"] = [state.pod_name(ordinal) for ordinal in step.ordinals]
+    if step.stop is not None:
+        status["stopped"] = step.stop
+    if fallback := fallback_of(state):
+        status["fallback"] = fallback
+    moments = progress(state.status.get("roll"), status, _PROGRESS_KEYS, state.now_ms)
+    return {**status, "since": moments.since, "lastProgress": moments.last_progress}
+
+
+def why_stalled(state: ClusterState, status: Mapping[str, Any]) -> str:
+    """Return why the roll is stopped or overdue, as a message, or "" if it is neither."""
+    moving = status["phase"] in (DRAINING, TRANSFERRING)
+    limit_ms = state.spec.derived.stall_after_ms if moving else state.spec.timeouts.failure_ms
+    if status["phase"] == WAITING:
+        limit_ms += state.spec.min_ready_ms
+    if "stopped" in status:
+        text = str(status["reason"])
+    elif state.since_ms(status["lastProgress"]) >= limit_ms:
+        text = f"no progress since {status['lastProgress']}: {status['reason']}"
+    else:
+        return ""
+    behind = state.observed.slot.behind if slot_marker(state) else 0
+    return f"{text}; {behind} clusters wait for a rollout slot behind this one" if behind else text
+
+
+def roll_events(
+    state: ClusterState, status: Mapping[str, Any], step: Step, stalled: str, *, skip: bool
+) -> tuple[Event, ...]:
+    """Return the Events for what has changed since the recorded status."""
+    before = state.status.get("roll")
+    if not before:
+        text = f"{status['total'] - status['updated']} pods move to revision {status['revision']}"
+        return (Event(EventReason.ROLL_STARTED, text),)
+    events = []
+    former = [state.pods.get(o) for o in recorded_ordinals(state.status) if o not in step.ordinals]
+    done = [pod.name for pod in former if pod is not None and not is_outdated(state, pod)]
+    if done:
+        text = f"{', '.join(done)} {'have' if len(done) > 1 else 'has'} the newest revision"
+        events.append(Event(EventReason.POD_REPLACED, text))
+    if skip:
+        events.append(Event(EventReason.DRAIN_CHECK_SKIPPED, stalled, warning=True))
+    elif stalled:
+        events.append(Event(EventReason.ROLL_WAITING, stalled, warning=True))
+    return tuple(events)
