@@ -9,7 +9,7 @@ import pytest
 
 import parti
 from tests.feeds.memory import Seen, checkpoints, stored
-from tests.released.programs import RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, released
+from tests.released.programs import RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, released
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 
@@ -38,8 +38,12 @@ asyncio.run(main(*sys.argv[1:]))
 
 @pytest.mark.parametrize(
     "release",
-    [RELEASE_0_2, *(pytest.param(x, marks=pytest.mark.long) for x in (RELEASE_0_3, RELEASE_0_4))],
-    ids=["0.2", "0.3", "0.4"],
+    [
+        RELEASE_0_2,
+        *(pytest.param(x, marks=pytest.mark.long) for x in (RELEASE_0_3, RELEASE_0_4)),
+        RELEASE_0_5,
+    ],
+    ids=["0.2", "0.3", "0.4", "0.5"],
 )
 async def test_positions_pass_to_a_worker_of_a_release_and_back(broker, sidecar, release):
     name, seen = await broker.stream(), Seen()

@@ -42,6 +42,7 @@ PARTITIONS = 8
         ("0.3.0", 3),
         ("0.4.0", 3),
         ("0.4.0", 4),
+        ("0.5.0", 4),
     ],
 )
 @pytest.mark.parametrize("seed", range(2))

@@ -1,4 +1,4 @@
-"""Workers of 0.3, 0.4 and today take turns on one database, while the application changes, too."""
+"""Workers of releases and of today take turns on one database, while the application changes."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.released.programs import RELEASE_0_3, RELEASE_0_4, released
+from tests.released.programs import RELEASES, released
 
 pytestmark = [pytest.mark.external, pytest.mark.timeout(900)]
 SCRIPT = Path(__file__).with_name("releases_in_turns.py")
@@ -17,7 +17,7 @@ SCRIPT = Path(__file__).with_name("releases_in_turns.py")
 @pytest.fixture
 def step(tmp_path):
     """Run a step with a release's worker; return what its account and its journal then hold."""
-    pythons = {"0.3": released(RELEASE_0_3).python, "0.4": released(RELEASE_0_4).python}
+    pythons = {name: released(RELEASES[f"{name}.0"]).python for name in ("0.3", "0.4", "0.5")}
 
     def run(release: str, classes: str, name: str) -> list[str]:
         python = pythons.get(release, sys.executable)
@@ -41,6 +41,12 @@ def test_each_release_reads_and_extends_the_unions_of_the_others(step):
         assert step(release, "old", "book") == expected, release
     step("today", "old", "read")  # which adds the table
     assert step("today", "new", "read")[0] == booked(7)
+
+
+@pytest.mark.parametrize(("writer", "reader"), [("0.5", "today"), ("today", "0.5")])
+def test_union_tables_pass_between_0_5_and_today(step, writer, reader):
+    step(writer, "old", "book")
+    assert step(reader, "new", "read") == [booked(1), booked(1)]
 
 
 def test_a_table_outlasts_the_turns_of_older_releases_on_other_fields(step):

@@ -47,7 +47,14 @@ async def test_a_stored_directory_opens_whole(archive: Path, tmp_path: Path) -> 
 
 @pytest.mark.parametrize(
     ("version", "source"),
-    [("0.2.0", "data"), ("0.3.0", "data"), ("0.3.0", BACKUP), ("0.4.0", "data"), ("0.4.0", BACKUP)],
+    [
+        ("0.2.0", "data"),
+        *(
+            (version, source)
+            for version in ("0.3.0", "0.4.0", "0.5.0")
+            for source in ("data", BACKUP)
+        ),
+    ],
 )
 async def test_store_items_and_feed_positions_are_kept(
     version: str, source: str, tmp_path: Path
