@@ -16,12 +16,13 @@ import pytest
 
 from tests.sim.__main__ import corpus_seeds, run_many
 from tests.sim.mutants import MUTANTS, SEEDS_TO_CATCH
-from tests.sim.plan import make_plan
+from tests.sim.plan import MOVE_SEEDS_FROM, make_plan
 from tests.sim.run import Result, run_seed
 from tests.sim.timeline import S
 
 SEEDS = int(os.environ.get("PARTI_SIM_SEEDS") or 60)
-FIRST_SEED = int(os.environ.get("PARTI_SIM_FIRST_SEED") or 1)
+# Higher seeds have special plans, which other files test.
+FIRST_SEED = int(os.environ.get("PARTI_SIM_FIRST_SEED") or 1) % MOVE_SEEDS_FROM
 SEEDS_PER_BLOCK = 10  # a block is a test: enough work to be worth handing to another process
 # Longer runs take twice the time and detect no more: a quarter of the seeds fail on a mutant, with
 # 2 s of disruption as with 5. `python -m tests.sim` runs seeds of all lengths.
