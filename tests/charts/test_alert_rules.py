@@ -27,6 +27,10 @@ CASES = {
         {"parti_entity_database_failing{}": "0x9 1x5"},
         {"parti_entity_database_failing{}": "0x14 1"},
     ),
+    "PartiDatabaseLostCommits": (
+        {"parti_entity_lost_commits_total{}": "0x13 4 4"},
+        {"parti_entity_lost_commits_total{}": "4x15"},
+    ),
     "PartiCallsFailing": (
         {"parti_entity_call_failures_total{}": "0+5x15", "parti_entity_turns_total{}": "7x15"},
         {"parti_entity_call_failures_total{}": "0+1x15", "parti_entity_turns_total{}": "0+99x15"},

@@ -61,6 +61,12 @@ parti-clusters:
     annotations:
       summary: "{{ $labels.namespace }}/{{ $labels.pod }} cannot use the database of entities"
       description: Calls of entities fail, or a new pod cannot start. The condition Degraded of the PartiCluster names the cause.
+  - alert: PartiDatabaseLostCommits
+    expr: sum by (namespace, parti_dev_cluster) (increase(parti_entity_lost_commits_total[1h])) > 0
+    labels: {severity: critical}
+    annotations:
+      summary: "The database of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} has lost turns that were answered"
+      description: It was restored, or failed over to a standby that lagged. The entities continue from the older state.
   - alert: PartiCallsFailing
     expr: >-
       sum by (namespace, parti_dev_cluster) (rate(parti_entity_call_failures_total[5m]))

@@ -1594,6 +1594,7 @@ type EntityCounts struct {
 	Fenced        uint64 `protobuf:"varint,7,opt,name=fenced,proto3" json:"fenced,omitempty"`
 	ReusedIds     uint64 `protobuf:"varint,8,opt,name=reused_ids,json=reusedIds,proto3" json:"reused_ids,omitempty"`
 	CallFailures  uint64 `protobuf:"varint,21,opt,name=call_failures,json=callFailures,proto3" json:"call_failures,omitempty"`
+	LostCommits   uint64 `protobuf:"varint,36,opt,name=lost_commits,json=lostCommits,proto3" json:"lost_commits,omitempty"`
 	Crashes       uint64 `protobuf:"varint,22,opt,name=crashes,proto3" json:"crashes,omitempty"`
 	DroppedFields uint64 `protobuf:"varint,30,opt,name=dropped_fields,json=droppedFields,proto3" json:"dropped_fields,omitempty"`
 	// Current values.
@@ -1694,6 +1695,13 @@ func (x *EntityCounts) GetReusedIds() uint64 {
 func (x *EntityCounts) GetCallFailures() uint64 {
 	if x != nil {
 		return x.CallFailures
+	}
+	return 0
+}
+
+func (x *EntityCounts) GetLostCommits() uint64 {
+	if x != nil {
+		return x.LostCommits
 	}
 	return 0
 }
@@ -1991,6 +1999,9 @@ type Hello struct {
 	// The sets whose items the worker runs; items of other sets are reported as unserved.
 	// Absent: unknown, and nothing is reported.
 	ItemSets *ItemSets `protobuf:"bytes,11,opt,name=item_sets,json=itemSets,proto3" json:"item_sets,omitempty"`
+	// The worker runs each key's messages one at a time, and needs no order between keys. Sidecars then
+	// let other keys pass the backlog of a busy key.
+	KeyOrder bool `protobuf:"varint,12,opt,name=key_order,json=keyOrder,proto3" json:"key_order,omitempty"`
 	// Memory is passed only between workers that name the same format. Empty: none is used.
 	MemoryFormat  string `protobuf:"bytes,20,opt,name=memory_format,json=memoryFormat,proto3" json:"memory_format,omitempty"`
 	Prepares      bool   `protobuf:"varint,21,opt,name=prepares,proto3" json:"prepares,omitempty"` // the worker answers Prepare
@@ -2068,6 +2079,13 @@ func (x *Hello) GetItemSets() *ItemSets {
 		return x.ItemSets
 	}
 	return nil
+}
+
+func (x *Hello) GetKeyOrder() bool {
+	if x != nil {
+		return x.KeyOrder
+	}
+	return false
 }
 
 func (x *Hello) GetMemoryFormat() string {
@@ -2949,7 +2967,7 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\x04load\x18\b \x01(\v2\x0e.parti.v1.LoadR\x04load\x12-\n" +
 	"\x06memory\x18\x14 \x01(\v2\x15.parti.v1.MemoryPieceR\x06memory\x12\x1a\n" +
 	"\bprepared\x18\x15 \x03(\rR\bprepared\x12;\n" +
-	"\rentity_counts\x18\x1e \x01(\v2\x16.parti.v1.EntityCountsR\fentityCounts\"\xc0\x04\n" +
+	"\rentity_counts\x18\x1e \x01(\v2\x16.parti.v1.EntityCountsR\fentityCounts\"\xe3\x04\n" +
 	"\fEntityCounts\x12\x14\n" +
 	"\x05turns\x18\x01 \x01(\x04R\x05turns\x12\x18\n" +
 	"\acommits\x18\x02 \x01(\x04R\acommits\x12\x18\n" +
@@ -2960,7 +2978,8 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\x06fenced\x18\a \x01(\x04R\x06fenced\x12\x1d\n" +
 	"\n" +
 	"reused_ids\x18\b \x01(\x04R\treusedIds\x12#\n" +
-	"\rcall_failures\x18\x15 \x01(\x04R\fcallFailures\x12\x18\n" +
+	"\rcall_failures\x18\x15 \x01(\x04R\fcallFailures\x12!\n" +
+	"\flost_commits\x18$ \x01(\x04R\vlostCommits\x12\x18\n" +
 	"\acrashes\x18\x16 \x01(\x04R\acrashes\x12%\n" +
 	"\x0edropped_fields\x18\x1e \x01(\x04R\rdroppedFields\x12\x14\n" +
 	"\x05awake\x18\t \x01(\x04R\x05awake\x12#\n" +
@@ -2987,7 +3006,7 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\x04Load\x12\x1c\n" +
 	"\tpartition\x18\x01 \x03(\rR\tpartition\x12\x18\n" +
 	"\aseconds\x18\x02 \x03(\x01R\aseconds\x12\x18\n" +
-	"\acharges\x18\x03 \x03(\x01R\acharges\"\xa6\x02\n" +
+	"\acharges\x18\x03 \x03(\x01R\acharges\"\xc3\x02\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -2995,7 +3014,8 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\x11partition_credits\x18\x04 \x01(\rR\x10partitionCredits\x12%\n" +
 	"\x0efollows_splits\x18\n" +
 	" \x01(\bR\rfollowsSplits\x12/\n" +
-	"\titem_sets\x18\v \x01(\v2\x12.parti.v1.ItemSetsR\bitemSets\x12#\n" +
+	"\titem_sets\x18\v \x01(\v2\x12.parti.v1.ItemSetsR\bitemSets\x12\x1b\n" +
+	"\tkey_order\x18\f \x01(\bR\bkeyOrder\x12#\n" +
 	"\rmemory_format\x18\x14 \x01(\tR\fmemoryFormat\x12\x1a\n" +
 	"\bprepares\x18\x15 \x01(\bR\bprepares\"=\n" +
 	"\aStarted\x12\x1c\n" +

@@ -232,7 +232,10 @@ type ErrorDetail struct {
 	// `executed` defaults to NO, but this to false. Version 0.1 never sets it; workers need not.
 	NotExecuted bool `protobuf:"varint,9,opt,name=not_executed,json=notExecuted,proto3" json:"not_executed,omitempty"`
 	// The cluster's partition count, if a worker refused a key that belongs to another partition; else 0.
-	Partitions    uint32 `protobuf:"varint,10,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions uint32 `protobuf:"varint,10,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// With WORKER_LOST: the worker went away while it held this message and its sidecar lived. The
+	// message may be the cause, so do not send it again after the second such failure.
+	WorkerDied    bool `protobuf:"varint,11,opt,name=worker_died,json=workerDied,proto3" json:"worker_died,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -337,6 +340,13 @@ func (x *ErrorDetail) GetPartitions() uint32 {
 	return 0
 }
 
+func (x *ErrorDetail) GetWorkerDied() bool {
+	if x != nil {
+		return x.WorkerDied
+	}
+	return false
+}
+
 // An item of a frame that did not succeed; items that are not listed did.
 type ItemError struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -394,7 +404,7 @@ var File_parti_v1_errors_proto protoreflect.FileDescriptor
 
 const file_parti_v1_errors_proto_rawDesc = "" +
 	"\n" +
-	"\x15parti/v1/errors.proto\x12\bparti.v1\"\xec\x02\n" +
+	"\x15parti/v1/errors.proto\x12\bparti.v1\"\x8d\x03\n" +
 	"\vErrorDetail\x12(\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x10.parti.v1.ReasonR\x06reason\x12.\n" +
 	"\bexecuted\x18\x02 \x01(\x0e2\x12.parti.v1.ExecutedR\bexecuted\x12$\n" +
@@ -409,7 +419,9 @@ const file_parti_v1_errors_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\n" +
 	" \x01(\rR\n" +
-	"partitions\"V\n" +
+	"partitions\x12\x1f\n" +
+	"\vworker_died\x18\v \x01(\bR\n" +
+	"workerDied\"V\n" +
 	"\tItemError\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\rR\bposition\x12-\n" +
 	"\x06detail\x18\x02 \x01(\v2\x15.parti.v1.ErrorDetailR\x06detail*\x95\x06\n" +

@@ -521,6 +521,7 @@ _COUNTERS = {
     "fenced": "Writes of entities that the database rejected as stale.",
     "reused_ids": "Calls of entities that reused an id with other arguments.",
     "call_failures": "Calls of entities whose method failed or timed out; not `EntityError`s.",
+    "lost_commits": "Confirmed commits that the database has lost, counted for each partition.",
     "crashes": "Times that the application died again during the same call, reminder or tell.",
     "dropped_fields": "Turns that replaced an object which had saved fields unknown to the code.",
 }

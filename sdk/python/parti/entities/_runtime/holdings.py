@@ -1,4 +1,8 @@
-"""Takes and releases a worker's partitions in the database. The fence is set before any read."""
+"""Takes and releases a worker's partitions in the database. The fence is set before any read.
+
+A take starts a fence's token at a random value, and each commit increments it. So the stored token
+is never below the confirmed one, unless the database has lost commits in a restore or a failover.
+"""
 
 from __future__ import annotations
 
@@ -6,17 +10,22 @@ import asyncio
 import contextlib
 import math
 import secrets
+from collections import deque
 from collections.abc import Callable
+from typing import Final
 
 from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
-from parti.entities._runtime.common import Batcher, Common, DatabaseUnavailableError
+from parti.entities._runtime.common import Batcher, Common, DatabaseUnavailableError, logger
 from parti.entities._runtime.database_check import DatabaseCheck
 from parti.entities._runtime.memory import Memory
 from parti.entities._runtime.receipts import Receipts
 from parti.entities._runtime.records import Holding
 from parti.entities.stores import Fence, Taken
 from parti_common.net.backoff import Backoff
+
+_COMMITS_MAX: Final = 1 << 40  # tokens that are further apart come from different takes
+_UNANSWERED_TAKES_MAX: Final = 4_096
 
 
 class FencedError(Exception):
@@ -37,6 +46,9 @@ class Holdings:
         self._memory = memory
         self._cluster_id = cluster_id
         self._takes = Batcher[Fence, Taken](common, lambda x: common.database.take(cluster_id(), x))
+        # The tokens of takes that failed. One may arrive late, which is no loss of commits.
+        self._unanswered = deque[int](maxlen=_UNANSWERED_TAKES_MAX)
+        self._fences = Batcher[Fence, list[Fence]](common, common.optional.stored_fences)
         self._database = database
         self._checks = Batcher[bool, str](common, lambda x: database.conflict(record=any(x)))
         self._retaking: dict[int, asyncio.Task[None]] = {}
@@ -54,9 +66,11 @@ class Holdings:
         loop = asyncio.get_running_loop()
         deadline, backoff = loop.time() + limits.TAKE_S_MAX, Backoff()
         while True:
+            fence = Fence(modulus, partition, epoch, secrets.randbits(62))
             try:
-                return await self._take(Fence(modulus, partition, epoch, secrets.randbits(62)))
+                return await self._take(fence)
             except DatabaseUnavailableError:
+                self._unanswered.append(fence.token)
                 if loop.time() >= deadline:
                     raise
             await asyncio.sleep(backoff.next_s(limits.DATABASE_RETRIES))
@@ -95,23 +109,53 @@ class Holdings:
             self._retaking[partition] = self._common.spawn(self._retake(holding.fence))
 
     async def tidy(self) -> None:
-        """Evict idle entities, and delete expired receipts from memory and the database."""
+        """Evict idle entities, verify the fences, and delete expired receipts everywhere."""
         now_ms = self._common.now_ms()
         self._memory.tidy()
         for holding in self.held.values():
             holding.receipts.forget(now_ms)
         if self.held:
             with contextlib.suppress(DatabaseUnavailableError):
+                await self._verify()
                 await self._common.ask(self._common.database.prune(now_ms - limits.RECEIPT_MS_MIN))
 
+    async def _verify(self) -> None:
+        """Reload the partitions whose stored fence is not the one that the database confirmed."""
+        confirmed = {holding: holding.fence for holding in self.held.values()}
+        found = await self._common.ask(self._common.optional.stored_fences([*confirmed.values()]))
+        stored = {fence[:2]: fence for fence in found}
+        for holding, fence in confirmed.items():
+            if not _is_current(stored.get(fence[:2]), fence):
+                self.reload(holding, "the database has a later owner or has lost commits")
+
     async def _retake(self, fence: Fence) -> None:
+        """Take a partition again, and report the commits that the database has lost.
+
+        Only a successful take shows that another stored fence was not that of a later owner.
+        """
+        found = None
         while True:
             try:
-                return await self.take(*fence[:3])
+                if found is None:  # read it only once, because a take overwrites it
+                    found = await self._fences.ask(fence)
+                await self.take(*fence[:3])
+                break
             except (DatabaseUnavailableError, FencedError) as error:
                 self._unavailable[fence.partition] = str(error)
                 self._common.warn("retake", f"cannot reload partition {fence.partition}: {error}")
+                if isinstance(error, FencedError):
+                    found = []
             await asyncio.sleep(limits.RETAKE_PAUSE_S)
+        # A missing fence shows no loss, because `adopt` deletes all of them.
+        stored = next((one for one in found if one[:2] == fence[:2]), fence)
+        if (lost := _lost_commits(stored, fence)) and stored.token not in self._unanswered:
+            self._common.counts.lost_commits += lost
+            logger.error(
+                "the database has lost at least %d confirmed commits of partition %d, as after a "
+                "restore or a failover to a standby that lagged; its entities continue from the "
+                "older state. See the runbook PartiDatabaseLostCommits",
+                *(lost, fence.partition),
+            )
 
     async def _take(self, fence: Fence) -> None:
         common = self._common
@@ -144,6 +188,19 @@ class Holdings:
     async def _check_database(self, *, record: bool) -> None:
         if conflict := await self._checks.ask(record):
             raise FencedError(conflict)
+
+
+def _is_current(stored: Fence | None, confirmed: Fence) -> bool:
+    """Return whether the database has all confirmed commits, and no other take since."""
+    return stored is not None and 0 <= stored.token - confirmed.token < _COMMITS_MAX
+
+
+def _lost_commits(stored: Fence, confirmed: Fence) -> int:
+    """Return at least how many commits are lost, given that the partition has no later owner."""
+    if _is_current(stored, confirmed):
+        return 0
+    behind = confirmed.token - stored.token
+    return behind if 0 < behind < _COMMITS_MAX else 1  # the take itself is lost
 
 
 def _refusal(fence: Fence, taken: Taken, cluster_id: str) -> str:

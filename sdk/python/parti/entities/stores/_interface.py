@@ -210,7 +210,7 @@ class OptionalMethods:
     def of(store: Store) -> OptionalMethods:
         """Return the optional methods of a store, which need not be a subclass of this class."""
         methods = OptionalMethods()
-        for name in ("identity", "kinds", "pending", "stored_sizes"):
+        for name in ("identity", "kinds", "pending", "stored_fences", "stored_sizes"):
             setattr(methods, name, getattr(store, name, None) or getattr(methods, name))
         return methods
 
@@ -237,6 +237,13 @@ class OptionalMethods:
         The commands of `parti entities` for reminders need it.
         """
         raise NotImplementedError
+
+    async def stored_fences(self, held: Sequence[Fence]) -> list[Fence]:
+        """Return the fences that are stored now for the partitions of these fences.
+
+        With them, workers notice that the database has lost commits, as after a restore.
+        """
+        return list(held)
 
     async def stored_sizes(self, ids: Sequence[EntityId]) -> dict[EntityId, int]:  # noqa: ARG002
         """Return the size in bytes of each state that `load` would return, without loading it.

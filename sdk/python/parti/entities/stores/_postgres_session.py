@@ -77,6 +77,8 @@ class Session:
         self._schema = ""  # the schema's name, quoted for SQL
         self._pooled = True
         self._prepared: dict[str, Any] = {}
+        self._unreplicated = False  # a commit's wait for the synchronous standby was cancelled
+        connection.add_log_listener(self._on_notice)
 
     @classmethod
     async def connect(cls, url: str, target: Target) -> Session:
@@ -117,15 +119,20 @@ class Session:
         try:
             if self._pooled:  # a named statement would stay on a shared server connection
                 text = statement.format(self._schema)
-                return await self.connection.fetch(text, self._schema, *values)
-            if statement not in self._prepared:
-                text = statement.format(self._schema)
-                self._prepared[statement] = await self.connection.prepare(text)
-            return await self._prepared[statement].fetch(self._schema, *values)
+                rows = await self.connection.fetch(text, self._schema, *values)
+            else:
+                if statement not in self._prepared:
+                    text = statement.format(self._schema)
+                    self._prepared[statement] = await self.connection.prepare(text)
+                rows = await self._prepared[statement].fetch(self._schema, *values)
         except asyncpg.PostgresError as error:
             if error.sqlstate.startswith(_DATA_ERRORS):
                 raise StoreRefusedError(str(error)) from error
             raise
+        # PostgreSQL reports success. A retry locks its fences, and so waits for the standby again.
+        if self._unreplicated:
+            raise ConnectionError("the wait for the synchronous standby was cancelled")
+        return rows
 
     async def has_room(self) -> bool:
         """Return whether the server can spare connections. Those to a pooler take none of its."""
@@ -148,6 +155,10 @@ class Session:
             self.connection.terminate()
             await asyncio.gather(running, return_exceptions=True)
             raise
+
+    def _on_notice(self, _connection: object, notice: Any) -> None:
+        # The warning has no code of its own, and its text depends on the server's language.
+        self._unreplicated |= notice.server_source_function == "SyncRepWaitForLSN"
 
     async def _choose(self, schemas: Sequence[Any], cluster_id: str | None) -> Any:
         """Return the first schema of the search path, unless this cluster's data is further on.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Callable, Sequence
 from typing import Any, Final
@@ -33,6 +34,13 @@ WHERE $1::text NOTNULL ON CONFLICT DO NOTHING"""
 _TAKE: Final = "CALL {}.parti_run_take($1, $2, $3, $4, $5, $6, NULL, NULL, NULL)"
 _COMMIT: Final = f"CALL {{}}.parti_run_commit({', '.join(f'${n}' for n in range(1, 25))}, NULL)"
 _SIZES: Final = "SELECT r_kind, r_key, octet_length(r_data) FROM {}.parti_load($1, $2, $3)"
+# `parti_identity` rejects a standby, whose older fences would look like a loss.
+_FENCES: Final = """SELECT modulus, partition, epoch, token FROM {0}.parti_fence
+JOIN unnest($2::int[], $3::int[]) AS u (modulus, partition) USING (modulus, partition)
+WHERE (SELECT coalesce({0}.parti_identity($1), '')) NOTNULL"""
+_TIMELINE: Final = """SELECT CASE WHEN pg_is_in_recovery() THEN ''
+ELSE left(pg_walfile_name(pg_current_wal_lsn()), 8) END"""
+_OTHER_HOST_S_MAX: Final = 2.0  # for asking another host whether it is a primary too
 _DUE: Final = "SELECT * FROM {}.parti_due_rows($1, $2, $3, $4, $5, $6, $7, $8, $9)"
 
 
@@ -96,6 +104,10 @@ class PostgresStore:
     async def load(self, ids: Sequence[EntityId]) -> dict[EntityId, Saved]:
         rows = await self._fetch("SELECT * FROM {}.parti_load($1, $2, $3)", *_columns(ids, 2))
         return {(kind, key): verbatim(version, data) for kind, key, version, data in rows}
+
+    async def stored_fences(self, held: Sequence[Fence]) -> list[Fence]:
+        """Return the fences that are stored now for the partitions of these fences."""
+        return [Fence(*row) for row in await self._fetch(_FENCES, *_columns(held, 4)[:2])]
 
     async def stored_sizes(self, ids: Sequence[EntityId]) -> dict[EntityId, int]:
         """Return the size in bytes of each state that `load` would return."""
@@ -166,6 +178,8 @@ class PostgresStore:
         try:
             session = await Session.connect(url, self._target)
             await session.guarded(session.open(self._target.search_path, self._cluster_id))
+            if len(self._urls) > 1:
+                await session.guarded(self._refuse_former_primary(session, url))
             if self._taken_in or self._identity[1] not in ("", self._url):
                 await session.guarded(self._check_identity(session))
         except BaseException:
@@ -176,6 +190,26 @@ class PostgresStore:
                 self._warned.add(text)
                 logger.warning(text)
         return session
+
+    async def _refuse_former_primary(self, session: Session, url: str) -> None:
+        """Refuse a primary if another host has a higher timeline, which each promotion raises."""
+        others = await asyncio.gather(*(self._timeline(x) for x in self._urls if x != url))
+        if any(others) and max(others) > await session.connection.fetchval(_TIMELINE):
+            number = self._target.urls.index(url) + 1
+            text = f"host {number} of the database's URL is a former primary and is not used"
+            logger.error("%s: stop it, or make it a standby of the promoted host", text)
+            raise ConnectionError(text)
+
+    async def _timeline(self, url: str) -> str:
+        """Return a host's timeline in hexadecimal, or "" if it is a standby or does not answer."""
+        try:
+            async with asyncio.timeout(_OTHER_HOST_S_MAX):
+                other = await Session.connect(url, self._target)
+                timeline = await other.guarded(other.connection.fetchval(_TIMELINE))
+        except Exception:  # noqa: BLE001 - a failover must work while the failed host is away
+            return ""
+        other.connection.terminate()
+        return str(timeline)
 
     async def _check_identity(self, session: Session) -> None:
         """Refuse another database, whose entities would all seem new: no fence guards a read."""

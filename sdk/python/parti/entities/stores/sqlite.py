@@ -71,6 +71,7 @@ _TOKENS: Final = """
 SELECT group_concat(token) FROM ({})
 CROSS JOIN parti_fence ON modulus = column1 AND partition = column2
 """
+_FENCES: Final = _TOKENS.replace("group_concat(token)", "parti_fence.*")
 _SAVE: Final = """
 INSERT INTO parti_entity {} ON CONFLICT (kind, key)
 DO UPDATE SET version = excluded.version, data = excluded.data
@@ -125,6 +126,11 @@ class _Tables(ABC):
 
     async def load(self, ids: Sequence[EntityId]) -> dict[EntityId, Saved]:
         return await self._run(lambda database: _load(database, ids))
+
+    async def stored_fences(self, held: Sequence[Fence]) -> list[Fence]:
+        """Return the fences that are stored now for the partitions of these fences."""
+        rows = await self._run(lambda database: _with_values(database, _FENCES, held))
+        return [Fence(*row) for row in rows]
 
     async def stored_sizes(self, ids: Sequence[EntityId]) -> dict[EntityId, int]:
         """Return the size in bytes of each state that `load` would return."""

@@ -62,6 +62,15 @@ class StoreContract:
         _expect(await store.commit([_write(teller, "a")]), {100})
         await _expect_rows(store, [])
 
+    async def test_stored_fences_show_each_commit(self, store: Store) -> None:
+        """The optional method `stored_fences` returns the current fences, and no missing one."""
+        optional, fence = OptionalMethods.of(store), Fence(2, 0, 1, 100)
+        if optional.has("stored_fences"):
+            await store.take("c", [fence])
+            await store.commit([_write(fence, "a")])
+            found = await optional.stored_fences([fence, Fence(2, 1, 1, 200)])
+            _expect(found, [Fence(2, 0, 1, 101)])
+
     async def test_concurrent_commits_with_one_token_apply_only_one(self, store: Store) -> None:
         """The comparison of the token and the write are one atomic step."""
         fence = Fence(1, 0, 1, 100)
