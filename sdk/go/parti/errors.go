@@ -21,6 +21,19 @@ const (
 	ExecutedUnknown Executed = "UNKNOWN"
 )
 
+// Every [Error] matches exactly one of these outcomes with [errors.Is], according to its Executed.
+var (
+	// ErrNotExecuted means that the request certainly did not run, so repeating it is safe.
+	ErrNotExecuted = errors.New("parti: not executed")
+	// ErrUnknownOutcome means that the request may have run.
+	ErrUnknownOutcome = errors.New("parti: unknown outcome")
+	// ErrHandlerFailed means that the request ran, but failed or gave no usable result. An
+	// [EntityError] matches it too.
+	ErrHandlerFailed = errors.New("parti: the handler failed")
+)
+
+var outcomes = []error{ErrNotExecuted, ErrUnknownOutcome, ErrHandlerFailed}
+
 // Error is the failure of a request.
 type Error struct {
 	// Reason is the machine-readable cause, such as HANDLER_FAILED or DEADLINE_EXCEEDED.
@@ -37,7 +50,33 @@ func (e *Error) Error() string {
 }
 
 // Unwrap returns the error of the context or the connection, if that was the cause.
-func (e *Error) Unwrap() error { return e.cause }
+func (e *Error) Unwrap() error {
+	if slices.ContainsFunc(outcomes, func(outcome error) bool { return errors.Is(e.cause, outcome) }) {
+		return withoutOutcome{e.cause}
+	}
+	return e.cause
+}
+
+// Is reports whether target is the outcome of the request.
+func (e *Error) Is(target error) bool {
+	switch e.Executed {
+	case ExecutedNo:
+		return target == ErrNotExecuted
+	case ExecutedYes:
+		return target == ErrHandlerFailed
+	}
+	return target == ErrUnknownOutcome
+}
+
+// withoutOutcome is a cause that is the failure of another request. It hides that request's
+// outcome, so that a request which ran never matches ErrNotExecuted.
+type withoutOutcome struct{ error }
+
+func (w withoutOutcome) As(target any) bool { return errors.As(w.error, target) }
+
+func (w withoutOutcome) Is(target error) bool {
+	return !slices.Contains(outcomes, target) && errors.Is(w.error, target)
+}
 
 // ReasonOf returns the Reason of an [Error] in err's chain, or "".
 func ReasonOf(err error) string {
@@ -63,10 +102,10 @@ func NewEntityError(code string, args ...any) *EntityError { return &EntityError
 
 func (e *EntityError) Error() string { return fmt.Sprintf("%s %v", e.Code, e.Args) }
 
-// Is reports whether target is an EntityError with the same Code.
+// Is reports whether target is an EntityError with the same Code, or [ErrHandlerFailed].
 func (e *EntityError) Is(target error) bool {
 	other, ok := target.(*EntityError)
-	return ok && other.Code == e.Code
+	return ok && other.Code == e.Code || target == ErrHandlerFailed
 }
 
 // ErrLockLost means that a lock's session has expired or may have, so another holder may begin.
