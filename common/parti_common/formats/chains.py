@@ -54,6 +54,7 @@ def refusal(partition: int) -> str:
     return (
         f"partition {partition} waits for the reply to this message, which would wait for itself:"
         " a handler sends to its own partition, or to one that waits for it. Do not await such a"
-        " reply in the handler (let a task of its own send), or let keys run independently of each"
-        " other (Worker(concurrency='key')), or do the work in the handler itself"
+        " reply in the handler (send from a task or goroutine of its own), or let keys run"
+        " independently of each other (Worker(concurrency='key') in Python, worker.ByKey in Go),"
+        " or do the work in the handler itself"
     )

@@ -30,7 +30,7 @@ type attachment struct {
 }
 
 func newAttachment(life context.Context, s *server) *attachment {
-	ctx, cancel := context.WithCancel(life)
+	ctx, cancel := withCause(life, ErrCutOff)
 	return &attachment{
 		server: s, ctx: ctx, cancel: cancel, lease: newLease(), out: newOutbox(),
 		ahead:  make(chan struct{}, preparesMax),
@@ -46,6 +46,9 @@ func (a *attachment) serve(stop context.Context) error {
 	if err != nil {
 		return err
 	}
+	a.Monitor.attachments.Add(1)
+	a.Monitor.attached.Store(a)
+	defer a.Monitor.attached.Store(nil)
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
@@ -57,6 +60,12 @@ func (a *attachment) serve(stop context.Context) error {
 		if err = a.apply(frame); err == nil {
 			frame, err = a.stream.Recv()
 		}
+	}
+	a.mu.Lock()
+	left := len(a.epochs)
+	a.mu.Unlock()
+	if stop.Err() != nil && a.ctx.Err() == nil && left > 0 {
+		a.Logger.Warn("parti: the sidecar was lost before all partitions were handed over", "partitions", left, "error", err)
 	}
 	return err
 }

@@ -3,8 +3,10 @@ package worker
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/crypto/blake2b"
@@ -22,6 +24,10 @@ type caller struct {
 	key         string
 	returned    atomic.Bool
 }
+
+var warnOfDroppedChain = sync.OnceFunc(func() {
+	slog.Warn("parti: a message's headers leave no room for " + chainHeader + ", so a deadlock would last until its deadline")
+})
 
 type callerKey struct{}
 

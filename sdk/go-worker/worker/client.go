@@ -217,6 +217,7 @@ func (c *Client) requestOf(ctx context.Context, m Outgoing) (*pb.SendRequest, *f
 	if chain != "" {
 		if request.Headers.Values[chainHeader] = chain; proto.Size(request.Headers) > headersBytesMax {
 			delete(request.Headers.Values, chainHeader)
+			warnOfDroppedChain()
 		}
 	}
 	return request, nil

@@ -84,6 +84,7 @@ type backoff struct {
 	first, longest time.Duration
 	failures       int
 	since          time.Time // when the current stream was established, or zero
+	logged         string    // the kind of error that retry has logged last
 }
 
 func reconnects() backoff { return backoff{first: reconnectPause, longest: reconnectPauseMax} }
@@ -101,13 +102,15 @@ func (b *backoff) established() {
 	}
 }
 
-// retry logs the first and some later failures, pauses, and reports whether ctx is still alive.
+// retry logs each new kind of failure and some repeats, pauses, and reports whether ctx is still alive.
 func (b *backoff) retry(ctx context.Context, log *slog.Logger, what string, err error) bool {
 	if !b.since.IsZero() && time.Since(b.since) >= stableAfter {
 		b.failures = 0
 	}
 	b.since = time.Time{}
-	if ctx.Err() == nil && b.failures%failuresPerLog == 0 {
+	kind := kindOf(fmt.Sprint(err))
+	if ctx.Err() == nil && (b.failures%failuresPerLog == 0 || kind != b.logged) {
+		b.logged = kind
 		log.Warn(what, "error", err, "attempt", b.failures+1)
 	}
 	return sleep(ctx, b.next())

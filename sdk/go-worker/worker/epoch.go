@@ -32,20 +32,24 @@ type epoch struct {
 	started  chan struct{}
 	released chan struct{}
 	work     sync.WaitGroup // lanes and background work; it grows only under mu while serving
+	overdue  time.Duration  // since the cut-off; only server.watch uses it
 
 	// Guarded by server.mu.
 	handler func(context.Context, *Message) ([]byte, error) // nil until the epoch has started
 	lanes   map[laneName]*lane
+	opened  Partition        // the result of Open
+	calls   map[*source]bool // the application code that runs, apart from handlers
 	meter   meter
 }
 
 func newEpoch(a *attachment, order *pb.Assign) *epoch {
 	e := &epoch{
 		attachment: a, partition: int(order.Partition), number: order.Epoch,
-		started: make(chan struct{}), released: make(chan struct{}), lanes: map[laneName]*lane{},
+		started: make(chan struct{}), released: make(chan struct{}),
+		lanes: map[laneName]*lane{}, calls: map[*source]bool{},
 	}
-	e.alive, e.cutOff = context.WithCancel(a.ctx)
-	e.serving, e.revoke = context.WithCancel(e.alive)
+	e.alive, e.cutOff = withCause(a.ctx, ErrCutOff)
+	e.serving, e.revoke = withCause(e.alive, ErrMoving)
 	count := cmp.Or(order.Partitions, a.welcome.Partitions)
 	e.grant = &Grant{Partition: e.partition, Epoch: int64(order.Epoch), Count: int(count), epoch: e}
 	for _, former := range order.FormerPartitions {
@@ -72,11 +76,13 @@ func (e *epoch) live(predecessors []*epoch, ahead *preparation) {
 	} else if ahead != nil {
 		ahead.cancel()
 	}
+	e.report(e.alive, "parti: a partition could not be opened", e.source("Open"), err)
 	if err == nil {
+		e.Monitor.partitions.Add(1)
 		e.start(opened)
 		<-e.serving.Done()
+		e.Monitor.partitions.Add(-1)
 	} else if e.alive.Err() == nil {
-		e.logError("parti: a partition could not be opened", err, "partition", e.partition, "epoch", e.number)
 		released.Error = wireText(fmt.Sprint(err))
 	}
 	e.mu.Lock()
@@ -100,8 +106,7 @@ func (e *epoch) awaitPredecessors(predecessors []*epoch) error {
 		case <-e.alive.Done():
 			return e.alive.Err()
 		case <-late:
-			return fmt.Errorf("application code of epoch %d of partition %d still runs after %v: it must return when its context ends",
-				earlier.number, earlier.partition, cutOffTimeout)
+			return fmt.Errorf("after %v, %s: it must return when its context ends", cutOffTimeout, earlier.stillRunning())
 		}
 	}
 	return nil
@@ -125,8 +130,11 @@ func (e *epoch) openPartition(ahead *preparation) (opened Partition, err error) 
 		return plainPartition(e.Handle), nil
 	}
 	defer func() { e.grant.Memory, e.grant.Prepared = nil, nil }()
-	e.callbacks <- struct{}{}
-	defer func() { <-e.callbacks }()
+	select {
+	case e.callbacks <- struct{}{}:
+		defer func() { <-e.callbacks }()
+	case <-e.alive.Done(): // nothing below calls application code then
+	}
 	if e.grant.Prepared, err = e.prepared(ahead); err != nil {
 		return nil, err
 	}
@@ -140,12 +148,18 @@ func (e *epoch) openPartition(ahead *preparation) (opened Partition, err error) 
 	}
 	blocked := &caller{partition: e.partition}
 	defer blocked.returned.Store(true)
-	err = protect(func() (err error) {
+	err = e.callback("Open", func() (err error) {
 		if opened, err = e.Open(withCaller(ctx, blocked), e.grant); opened == nil && err == nil {
 			err = errors.New("the function Open returned neither a partition nor an error")
 		}
 		return err
 	})
+	if err == nil {
+		e.checkWarm(opened)
+		e.mu.Lock()
+		e.opened = opened
+		e.mu.Unlock()
+	}
 	return opened, err
 }
 
@@ -167,19 +181,17 @@ func (e *epoch) closePartition(opened Partition) (memory []byte) {
 	e.callbacks <- struct{}{}
 	defer func() { <-e.callbacks }()
 	succeeds := func(what string, call func() error) bool {
-		err := protect(call)
-		if err != nil {
-			e.logError(what, err, "partition", e.partition, "epoch", e.number)
-		}
+		err := e.callback(what, call)
+		e.report(context.Background(), "parti: "+what+" failed", e.source(what), err)
 		return err == nil
 	}
 	if warm, ok := opened.(WarmPartition); ok && e.MemoryFormat != "" && e.alive.Err() == nil {
-		if !succeeds("parti: Memory failed", func() (err error) { memory, err = warm.Memory(); return err }) {
+		if !succeeds("Memory", func() (err error) { memory, err = warm.Memory(); return err }) {
 			memory = nil
 		}
 		memory = slices.Clone(memory) // Close may reuse the buffer
 	}
-	if !succeeds("parti: Close failed", func() error { return opened.Close(e.alive.Err() == nil) }) {
+	if !succeeds("Close", func() error { return opened.Close(e.alive.Err() == nil) }) {
 		return nil
 	}
 	return memory
@@ -221,22 +233,22 @@ func (e *epoch) spawn(work func()) {
 }
 
 // whileHeld calls run whenever the lease holds, until ctx ends or run returns nil uninterrupted.
-func (e *epoch) whileHeld(ctx context.Context, run func(context.Context) error, logged ...any) {
+func (e *epoch) whileHeld(ctx context.Context, from source, run func(context.Context) error) {
 	pauses := backoff{first: restartPause, longest: restartPauseMax}
 	for term := e.lease.wait(ctx); term != nil; term = e.lease.wait(ctx) {
-		leased, cancel := context.WithCancel(ctx)
-		unlink, began := context.AfterFunc(term, cancel), time.Now()
-		err := protect(func() error { return run(leased) })
+		leased, cancel := context.WithCancelCause(ctx)
+		unlink, began := context.AfterFunc(term, func() { cancel(ErrLeaseExpired) }), time.Now()
+		err := e.call(leased, from, func() error { return run(leased) })
 		unlink()
-		cancel()
 		interrupted := ctx.Err() != nil || term.Err() != nil
+		e.report(leased, "parti: background work failed", from, err)
+		cancel(nil)
 		if _, crashed := err.(*panicked); interrupted && !crashed {
 			continue
 		}
 		if err == nil {
 			return
 		}
-		e.logFailure("parti: background work failed", err, slices.Concat(logged, []any{"partition", e.partition})...)
 		if time.Since(began) > restartPauseMax {
 			pauses.failures = 0
 		}

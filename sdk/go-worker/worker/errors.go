@@ -14,18 +14,24 @@ import (
 )
 
 // Every error of a [Client] is one of these three outcomes. Test for them with [errors.Is].
+// The errors of the package parti match the same values.
 var (
 	// ErrNotExecuted means that the request certainly did not run, so repeating it is safe.
-	ErrNotExecuted = errors.New("parti: not executed")
+	ErrNotExecuted = parti.ErrNotExecuted
 	// ErrUnknownOutcome means that the request may have run.
-	ErrUnknownOutcome = errors.New("parti: unknown outcome")
+	ErrUnknownOutcome = parti.ErrUnknownOutcome
 	// ErrHandlerFailed means that the message ran, and its handler returned an error or panicked.
-	ErrHandlerFailed = errors.New("parti: the handler failed")
+	ErrHandlerFailed = parti.ErrHandlerFailed
 )
 
 // ErrReplaced is returned by [Worker.Serve] when another worker has attached to the same sidecar.
 // Let the process exit: if it served again, the two workers would keep replacing each other.
 var ErrReplaced = errors.New("parti: another worker has attached to this sidecar, which serves one")
+
+// ErrStuck is returned by [Worker.Serve], after it has handed over the other partitions, when
+// application code still runs a minute after its epoch was cut off. Let the process exit: nothing
+// else stops that code, and its partition cannot open here again.
+var ErrStuck = errors.New("parti: application code does not return")
 
 // Error has the Reason and the Message of a failed request. Get it with [errors.As].
 type Error = parti.Error
@@ -61,16 +67,7 @@ func malformed(what string) *failure {
 
 func (f *failure) Error() string { return f.detail.Error() }
 
-func (f *failure) Unwrap() []error {
-	outcome := ErrUnknownOutcome
-	switch f.detail.Executed {
-	case parti.ExecutedNo:
-		outcome = ErrNotExecuted
-	case parti.ExecutedYes:
-		outcome = ErrHandlerFailed
-	}
-	return []error{&f.detail, outcome, f.cause}
-}
+func (f *failure) Unwrap() []error { return []error{&f.detail, f.cause} }
 
 func (f *failure) reason() pb.Reason { return pb.Reason(pb.Reason_value["REASON_"+f.detail.Reason]) }
 

@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"fmt"
+	"log/slog"
 
 	"github.com/zeebo/xxh3"
 )
@@ -75,7 +76,20 @@ func (g *Grant) Ending() <-chan struct{} { return g.epoch.serving.Done() }
 // has failed or panicked. Once the partition is leaving, Go does nothing.
 func (g *Grant) Go(run func(ctx context.Context) error) {
 	e := g.epoch
-	e.spawn(func() { e.whileHeld(e.serving, run) })
+	from := e.source("background work")
+	if e.serving.Err() != nil {
+		e.failures.add(topic{level: slog.LevelInfo, message: "parti: Grant.Go starts nothing, because the partition is leaving"}, "", from.with())
+	}
+	e.spawn(func() { e.whileHeld(e.serving, from, run) })
+}
+
+// Opened returns what [Worker.Open] has returned for this grant, or nil without Open and during it.
+// Items and background work start after Open and return before Close, so they can always use it.
+// They run beside the handlers, so the state that they share needs a lock.
+func (g *Grant) Opened() Partition {
+	g.epoch.mu.Lock()
+	defer g.epoch.mu.Unlock()
+	return g.epoch.opened
 }
 
 // Charge adds to the partition's load under the policy load_by=charges. Placement weighs an amount

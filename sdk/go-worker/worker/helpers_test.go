@@ -1,6 +1,7 @@
 package worker_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,7 +71,7 @@ func (e events) expect(t *testing.T, want ...string) {
 }
 
 func quiet(w worker.Worker) worker.Worker {
-	w.Logger = slog.New(slog.DiscardHandler)
+	w.Logger = cmp.Or(w.Logger, slog.New(slog.DiscardHandler))
 	return w
 }
 

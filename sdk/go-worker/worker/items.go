@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"log/slog"
 	"maps"
 	"sync"
 
@@ -57,7 +58,7 @@ type runningItem struct {
 	// Only the goroutine that checks the item uses these. created is 0 while nothing has started.
 	created uint64
 	data    []byte
-	stop    func()
+	stop    func(cause error)
 }
 
 func newItemNames(s *server, set string, run func(context.Context, Item) error) *itemNames {
@@ -204,21 +205,30 @@ func (n *itemNames) reconcile(s *share, name string, item *runningItem) (stopped
 	}
 	data := decodeItem(name, entry.Value).Data
 	if item.created != 0 {
-		if entry.Found && entry.Created == item.created && bytes.Equal(data, item.data) {
+		switch {
+		case !entry.Found || entry.Created != item.created:
+			item.stop(ErrItemRemoved)
+		case !bytes.Equal(data, item.data):
+			item.stop(ErrItemChanged)
+		default:
 			return false // a new weight does not restart it
 		}
-		item.stop()
 		item.created = 0
 		return true
 	}
 	if !entry.Found {
 		return false
 	}
-	ctx, cancel := context.WithCancel(s.serving)
+	from := s.source("an item")
+	from.set, from.item = n.set, name
+	if len(entry.Value) > 0 && json.Unmarshal(entry.Value, new(struct{})) != nil {
+		s.Logger.Warn("parti: an item starts without data, because its stored value is no JSON object", from.with()...)
+	}
+	ctx, cancel := context.WithCancelCause(s.serving)
 	done := make(chan struct{})
 	item.created, item.data = entry.Created, data
-	item.stop = func() {
-		cancel()
+	item.stop = func(cause error) {
+		cancel(cause)
 		select {
 		case <-done:
 		case <-s.serving.Done():
@@ -226,10 +236,12 @@ func (n *itemNames) reconcile(s *share, name string, item *runningItem) (stopped
 	}
 	s.spawn(func() {
 		defer close(done)
-		defer cancel()
-		s.whileHeld(ctx, func(ctx context.Context) error {
+		defer cancel(nil)
+		s.whileHeld(ctx, from, func(ctx context.Context) error {
+			s.Monitor.items.Add(1)
+			defer s.Monitor.items.Add(-1)
 			return n.run(ctx, Item{name, bytes.Clone(data), s.partition, int64(s.number), s.grant})
-		}, "set", n.set, "item", name)
+		})
 	})
 	return false
 }
@@ -248,7 +260,8 @@ func (n *itemNames) read(s *share, name string) *pb.KvGetReply {
 			return entry
 		}
 		if s.serving.Err() == nil {
-			n.server.logFailure("parti: cannot read an item", err, "set", n.set, "item", name)
+			about := topic{level: slog.LevelError, message: "parti: cannot read an item", source: source{set: n.set}}
+			s.failures.add(about, err.Error(), []any{"set", n.set, "item", name, "error", err})
 		}
 	}
 	return nil

@@ -95,3 +95,50 @@ func TestNothingIsAddedBesideAnInvalidItem(t *testing.T) {
 	check(t, err)
 	equal(t, len(listed), 0)
 }
+
+func TestAnItemLearnsWhyItEndsAndItsLastErrorIsLogged(t *testing.T) {
+	seen, causes, log := newEvents(), make(chan error, 9), new(worker.Log)
+	w := eachTenant(func(ctx context.Context, _ worker.Item) error {
+		seen.add("start")
+		<-ctx.Done()
+		causes <- context.Cause(ctx)
+		return fmt.Errorf("not saved after %v", context.Cause(ctx))
+	})
+	w.Logger, w.Concurrency = log.Logger(), worker.ByKey
+	s := serve(t, 1, w)
+	tenants := s.Client.Items("tenants")
+	check(t, tenants.Add(t.Context(), worker.ItemSpec{Name: "a"}))
+	ends := func(want error, change func() error) {
+		seen.expect(t, "start")
+		check(t, change())
+		equal(t, receive(t, causes), want)
+		equal(t, errors.Is(want, context.Canceled), true)
+	}
+	ends(worker.ErrItemChanged, func() error { return tenants.Add(t.Context(), worker.ItemSpec{Name: "a", Data: []byte("1")}) })
+	ends(worker.ErrMoving, func() error { return s.Move("a") })
+	ends(worker.ErrCutOff, func() error { return s.Lose("a") })
+	ends(worker.ErrLeaseExpired, func() error { s.ExpireLease(); s.RenewLease(); return nil })
+	ends(worker.ErrItemRemoved, func() error { return tenants.Remove(t.Context(), "a") })
+	check(t, s.Stop())
+	log.Expect(t, 5, "ERROR", "set=tenants item=a", "not saved")
+	log.Expect(t, 1, "Concurrency has no effect")
+}
+
+func TestAnItemReachesItsPartitionAndTheMonitorCountsBoth(t *testing.T) {
+	reached, opened := make(chan worker.Partition, 1), &partition{handle: echo}
+	w := eachTenant(func(ctx context.Context, item worker.Item) error {
+		reached <- item.Grant.Opened()
+		<-ctx.Done()
+		panic("boom")
+	})
+	w.Open = func(context.Context, *worker.Grant) (worker.Partition, error) { return opened, nil }
+	w.Monitor = &worker.Monitor{}
+	equal(t, w.Monitor.Stats(), worker.Stats{})
+	s := serve(t, 2, w)
+	check(t, s.Client.Items("tenants").Add(t.Context(), worker.ItemSpec{Name: "a"}))
+	equal(t, receive(t, reached), worker.Partition(opened))
+	ask(t, s, "a", "")
+	equal(t, w.Monitor.Stats(), worker.Stats{Attached: true, LeaseHeld: true, Partitions: 2, Items: 1, Attachments: 1, Succeeded: 1})
+	check(t, s.Stop())
+	equal(t, w.Monitor.Stats(), worker.Stats{Attachments: 1, Succeeded: 1, WorkFailures: 1, Panics: 1})
+}

@@ -14,8 +14,9 @@ import (
 // lane is a queue whose messages run one at a time. It serves a partition, a key or one message,
 // and has a goroutine while it is not empty.
 type lane struct {
-	name  laneName
-	queue []*Message
+	name    laneName
+	queue   []*Message
+	running *Message
 }
 
 type laneName struct {
@@ -91,7 +92,8 @@ func (a *attachment) admit(m *Message, serialized []byte) {
 	}
 	if m.caller.before != "" && slices.Contains(strings.Fields(m.caller.before), m.caller.link()) {
 		a.refuse(m, pb.Reason_REASON_INVALID_ARGUMENT, fmt.Sprintf(
-			"a handler in partition %d waits for the reply to this message, which would wait for that handler", m.Partition))
+			"a handler in partition %d waits for the reply to this message, which would wait for that handler. "+
+				"Do the work in the handler itself, or send from a goroutine with context.Background() and do not wait for it", m.Partition))
 		return
 	}
 	name := e.laneNameOf(m)
@@ -107,6 +109,7 @@ func (a *attachment) admit(m *Message, serialized []byte) {
 // refuse answers a message that has not started. It needs a.mu.
 func (a *attachment) refuse(m *Message, reason pb.Reason, text string) {
 	delete(a.streamed, m.id)
+	a.Monitor.refused.Add(1)
 	a.out.result(m.id, nil, &pb.ErrorDetail{Reason: reason, Executed: pb.Executed_EXECUTED_NO, Message: text})
 }
 
@@ -153,6 +156,8 @@ func (e *epoch) next(l *lane) *Message {
 			e.refuse(m, pb.Reason_REASON_DEADLINE_EXCEEDED, "its deadline passed before it could start")
 		default:
 			m.begin(e.alive)
+			l.running = m
+			e.Monitor.running.Add(1)
 			e.meter.advance(now, +1)
 			return m
 		}
@@ -181,13 +186,13 @@ func (e *epoch) run(l *lane, m *Message) {
 				defer e.work.Go(func() { e.drain(l) })
 			}
 		}
-		e.answer(m, reply, err)
+		e.answer(l, m, reply, err)
 	}()
 	reply, err = e.handler(m.ctx, m)
 	returned = true
 }
 
-func (e *epoch) answer(m *Message, reply []byte, err error) {
+func (e *epoch) answer(l *lane, m *Message, reply []byte, err error) {
 	m.caller.returned.Store(true)
 	payload, broken := m.finish(e, reply)
 	if err == nil {
@@ -196,12 +201,21 @@ func (e *epoch) answer(m *Message, reply []byte, err error) {
 	var detail *pb.ErrorDetail
 	if err != nil {
 		payload, detail = nil, e.detailOf(m, err)
+		e.Monitor.failed.Add(1)
+		e.report(m.ctx, "parti: a handler failed", m.source(), err)
+	} else {
+		e.Monitor.succeeded.Add(1)
 	}
 	if m.cancel(nil); m.stopTimer != nil {
 		m.stopTimer()
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	l.running = nil
+	e.Monitor.running.Add(-1)
+	if m.overdue >= overdueAfter {
+		e.Monitor.stuck.Add(-1)
+	}
 	e.meter.advance(time.Now(), -1)
 	delete(e.streamed, m.id)
 	e.out.result(m.id, payload, detail)
@@ -219,7 +233,6 @@ func (e *epoch) detailOf(m *Message, err error) *pb.ErrorDetail {
 		detail.Reason = pb.Reason_REASON_CANCELLED
 	default:
 		detail.Reason, detail.Executed = pb.Reason_REASON_HANDLER_FAILED, pb.Executed_EXECUTED_YES
-		e.logFailure("parti: a handler failed", err, "partition", e.partition)
 	}
 	return detail
 }

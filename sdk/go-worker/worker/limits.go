@@ -48,9 +48,17 @@ const (
 	chainLinksMax           = 64
 	loadInterval            = time.Second
 	chargeMax               = 1e15
-	failureLogInterval      = time.Second
 	restartPause            = 100 * time.Millisecond // of background work that failed
 	restartPauseMax         = 30 * time.Second
+
+	// Failures and stuck code.
+	failureLogInterval = 10 * time.Second // between the lines that count an error's repeats
+	failureKindsMax    = 32               // of one topic in that interval
+	watchInterval      = time.Second
+	overdueAfter       = 5 * time.Second  // code that outlives its context by this much is logged
+	slowCallback       = 30 * time.Second // and so is an Open or Close that takes this long
+	stuckTimeout       = time.Minute      // an epoch that outlives its cut-off by this much ends Serve
+	stuckNamesMax      = 8
 
 	// Items.
 	itemNameBytesMax  = 512

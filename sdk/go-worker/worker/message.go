@@ -23,7 +23,8 @@ type Message struct {
 	Grant *Grant
 
 	id        uint64
-	deadline  time.Time // zero: none
+	deadline  time.Time     // zero: none
+	overdue   time.Duration // since its context has ended; server.watch writes it under server.mu
 	caller    caller
 	ctx       context.Context // set under server.mu when the handler starts
 	cancel    context.CancelCauseFunc

@@ -1,16 +1,13 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"runtime/debug"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/parti-dev/parti/sdk/go-worker/internal/clock"
 	pb "github.com/parti-dev/parti/sdk/go-worker/partiv1"
 	"google.golang.org/grpc"
 )
@@ -21,8 +18,8 @@ type server struct {
 	conn      *grpc.ClientConn
 	itemSets  []*itemNames
 	callbacks chan struct{} // a semaphore for Open and Close
-	failures  atomic.Int64
-	logAfter  atomic.Int64
+	failures  failureLog
+	warned    sync.Map // the messages of warnOnce
 
 	// mu guards unreleased, and the state of all attachments, epochs and lanes. A frame is applied
 	// under it as a whole, so no message starts between a new lease and a cancellation beside it.
@@ -31,19 +28,38 @@ type server struct {
 }
 
 func newServer(settings Worker, conn *grpc.ClientConn) *server {
+	settings.Monitor = cmp.Or(settings.Monitor, &Monitor{})
 	return &server{
 		Worker: settings, conn: conn,
+		failures:  failureLog{logger: settings.Logger, topics: map[topic]map[string]*repeats{}},
 		callbacks: make(chan struct{}, callbacksMax), unreleased: map[int][]*epoch{},
 	}
 }
 
-// serve attaches again and again, until stop ends or the sidecar refuses this worker permanently.
+// serve serves until stop ends, an epoch is stuck, or the sidecar refuses this worker permanently.
 func (s *server) serve(stop context.Context) error {
+	if s.Handle == nil && s.Open == nil && s.Concurrency != ByPartition {
+		s.warnOnce("parti: Concurrency has no effect, because it applies only to messages and this worker has only items")
+	}
 	// The handover after stop needs the stream and the handlers, so their context outlives it.
 	life, end := context.WithCancel(context.WithoutCancel(stop))
 	defer end()
+	defer s.failures.flush()
 	defer s.awaitReleased()
+	stop, giveUp := context.WithCancelCause(stop)
+	defer giveUp(nil)
+	go s.watch(life, giveUp)
+	go s.failures.flushEvery(life, failureLogInterval)
 	s.followItems(life, stop)
+	err := s.keepAttached(life, stop)
+	if cause := context.Cause(stop); err == nil && errors.Is(cause, ErrStuck) {
+		return cause
+	}
+	return err
+}
+
+// keepAttached attaches again and again, until stop ends or the sidecar refuses this worker permanently.
+func (s *server) keepAttached(life, stop context.Context) error {
 	pauses := reconnects()
 	for stop.Err() == nil {
 		a, began := newAttachment(life, s), time.Now()
@@ -79,27 +95,20 @@ func (s *server) followItems(life, stop context.Context) {
 		select {
 		case <-names.listed:
 		case <-limit.Done():
+			if stop.Err() == nil {
+				s.warnOnce("parti: the sets of items are not listed yet, so their items may start late")
+			}
 		}
 	}
 }
 
-// awaitReleased gives the epochs that were cut off some time to close.
-func (s *server) awaitReleased() {
-	var epochs []*epoch
+func (s *server) unreleasedEpochs() (epochs []*epoch) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, each := range s.unreleased {
 		epochs = append(epochs, each...)
 	}
-	s.mu.Unlock()
-	late := time.After(cutOffTimeout)
-	for _, e := range epochs {
-		select {
-		case <-e.released:
-		case <-late:
-			s.Logger.Error("parti: application code still runs after its context has ended", "partition", e.partition)
-			return
-		}
-	}
+	return epochs
 }
 
 // predecessors returns the unreleased epochs that held the keys of an assignment. It needs s.mu.
@@ -113,53 +122,4 @@ func (s *server) predecessors(order *pb.Assign) []*epoch {
 		}
 	}
 	return found
-}
-
-// logFailure logs a failure of a handler or of background work, at a limited rate.
-func (s *server) logFailure(what string, err error, args ...any) {
-	count, now, after := s.failures.Add(1), clock.Now(), s.logAfter.Load()
-	if now >= after && s.logAfter.CompareAndSwap(after, now+failureLogInterval.Milliseconds()) {
-		s.logError(what, err, append(args, "failures", count)...)
-	}
-}
-
-func (s *server) logError(what string, err error, args ...any) {
-	args = append(args, "error", fmt.Sprint(err))
-	if crash, ok := err.(*panicked); ok {
-		args = append(args, "stack", crash.stack)
-	}
-	s.Logger.Error(what, args...)
-}
-
-// panicked is the error of application code that has panicked or called runtime.Goexit.
-type panicked struct {
-	value any
-	stack string
-}
-
-func newPanicked(recovered any) *panicked {
-	if recovered == nil {
-		recovered = "the goroutine has exited"
-	}
-	return &panicked{recovered, string(debug.Stack())}
-}
-
-func (p *panicked) Error() string { return fmt.Sprint("panic: ", p.value) }
-
-// protect calls application code and returns its panic as an error. The call has a goroutine of its
-// own, because runtime.Goexit, as in t.Fatal, cannot be recovered.
-func protect(call func() error) (err error) {
-	done := make(chan struct{})
-	go func() {
-		returned := false
-		defer func() {
-			if !returned {
-				err = newPanicked(recover())
-			}
-			close(done)
-		}()
-		err, returned = call(), true
-	}()
-	<-done
-	return err
 }

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	pb "github.com/parti-dev/parti/sdk/go-worker/partiv1"
@@ -35,6 +36,17 @@ func (m *arrivingMemory) wait(ctx context.Context) (data []byte) {
 	return data
 }
 
+// checkWarm warns if only one of the two things that a warm move needs is there.
+func (e *epoch) checkWarm(opened Partition) {
+	switch _, warm := opened.(WarmPartition); {
+	case !warm && e.MemoryFormat != "":
+		e.warnOnce(fmt.Sprintf("parti: MemoryFormat has no effect, because %T has no method Memory() ([]byte, error): "+
+			"check its signature and its receiver", opened))
+	case warm && e.MemoryFormat == "":
+		e.warnOnce(fmt.Sprintf("parti: the method Memory of %T is never called: set MemoryFormat", opened))
+	}
+}
+
 // piecesOf cuts memory into pieces. Memory above the limit becomes one empty piece with its size,
 // so that the sidecar counts it.
 func (e *epoch) piecesOf(memory []byte) (pieces []*pb.MemoryPiece) {
@@ -43,6 +55,8 @@ func (e *epoch) piecesOf(memory []byte) (pieces []*pb.MemoryPiece) {
 		if memory = nil; limit > 0 {
 			e.Logger.Warn("parti: a partition starts cold, because its memory exceeds memory_bytes_max",
 				"partition", e.partition, "bytes", size, "limit", limit)
+		} else {
+			e.warnOnce("parti: MemoryFormat has no effect, because the sidecar's memory_bytes_max is 0")
 		}
 	}
 	chunks := slices.Collect(slices.Chunk(memory, memoryPieceBytes))
@@ -99,22 +113,20 @@ func (a *attachment) prepareAhead(ctx context.Context, partition int, p *prepara
 	if !p.begun {
 		return
 	}
-	p.result, p.err = a.callPrepare(ctx, partition)
+	from := source{what: "Prepare", partition: partition}
+	p.err = a.call(ctx, from, func() (err error) { p.result, err = a.callPrepare(ctx, partition); return err })
+	a.report(ctx, "parti: Prepare failed", from, p.err)
 	wanted := ctx.Err() == nil
 	close(p.done)
 	if wanted {
-		if p.err != nil {
-			a.logError("parti: Prepare failed", p.err, "partition", partition)
-		}
 		a.out.prepared(partition)
 	}
 }
 
-func (a *attachment) callPrepare(ctx context.Context, partition int) (result any, err error) {
+func (a *attachment) callPrepare(ctx context.Context, partition int) (any, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	err = protect(func() (err error) { result, err = a.Prepare(ctx, partition); return err })
-	return result, err
+	return a.Prepare(ctx, partition)
 }
 
 // claimPreparation removes the preparation of an assigned partition, and returns it if it has
@@ -145,5 +157,7 @@ func (e *epoch) prepared(ahead *preparation) (any, error) {
 	if e.Prepare == nil || e.alive.Err() != nil {
 		return nil, nil
 	}
-	return e.callPrepare(e.alive, e.partition)
+	var result any
+	err := e.callback("Prepare", func() (err error) { result, err = e.callPrepare(e.alive, e.partition); return err })
+	return result, err
 }

@@ -77,14 +77,16 @@ type Worker struct {
 	Name string
 	// Logger is slog.Default() by default.
 	Logger *slog.Logger
+	// Monitor, if it is set, collects the figures of this worker.
+	Monitor *Monitor
 
 	sets map[string]func(context.Context, Item) error
 }
 
 // Each makes the worker call run, in a goroutine, for each item of a set that it owns. The context
 // ends when the item is removed or gets new data, when its partition leaves, and when the lease
-// expires; run must return then. After an error or a panic, it is called again after a growing
-// pause. Each panics if the set has a function already.
+// expires; run must return then, and [context.Cause] tells which it was. After an error or a panic,
+// it is called again after a growing pause. Each panics if the set has a function already.
 func (w *Worker) Each(set string, run func(ctx context.Context, item Item) error) {
 	if _, taken := w.sets[set]; taken || run == nil {
 		panic(fmt.Sprintf("parti: the items of %q need exactly one function", set))
@@ -105,8 +107,10 @@ func (w *Worker) Run() error {
 
 // Serve serves partitions until ctx ends, hands them over, and returns nil. It waits for a sidecar
 // that is absent, and attaches again after a restart of the sidecar. It returns an error if the
-// worker's fields are invalid or the sidecar refuses it permanently, and [ErrReplaced] if another
-// worker has attached. The contexts of handlers have the values of ctx, but outlive it.
+// worker's fields are invalid or the sidecar refuses it permanently, [ErrReplaced] if another
+// worker has attached, and [ErrStuck] if application code does not return.
+//
+// The contexts of handlers have the values of ctx, but outlive it.
 func (w *Worker) Serve(ctx context.Context) error {
 	settings, err := w.withDefaults()
 	if err != nil {
