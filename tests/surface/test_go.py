@@ -6,6 +6,7 @@ The release's surface is printed from its commit by the same Go as today's, so n
 from __future__ import annotations
 
 import shutil
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -18,32 +19,42 @@ from tests.support.sdks import go_app
 
 pytestmark = [pytest.mark.external, pytest.mark.timeout(900)]
 
-BEFORE_GO = {"0.1.0", "0.2.0"}
-PACKAGE = "sdk/go/parti"
+# The first release of each package, and a lower bound of its number of lines.
+PACKAGES = {
+    "sdk/go/parti": ("0.3.0", 150),
+    "sdk/go-worker/worker": ("0.5.0", 50),
+    "sdk/go-worker/workertest": ("0.5.0", 3),
+    "sdk/go-worker/partiv1": ("0.5.0", 150),
+}
+VERSIONS = list(RELEASES)
 
 
+@cache
 def surface(package):
     command = [*go_app(Path(__file__).with_name("go_api")), package]
     variables = {"GOROOT": output(["go", "env", "GOROOT"], ROOT).strip(), "GOFLAGS": "-trimpath"}
     return set(output(command, ROOT, CGO_ENABLED="0", **variables).splitlines())
 
 
-@pytest.fixture(scope="module")
-def today():
-    return surface(ROOT / PACKAGE)
-
-
-@pytest.mark.parametrize("version", sorted(RELEASES.keys() - BEFORE_GO))
-def test_every_released_name_and_signature_still_exists(version, today):
+@pytest.mark.parametrize(
+    ("package", "version"),
+    [
+        (package, version)
+        for package, (first, _) in PACKAGES.items()
+        for version in VERSIONS[VERSIONS.index(first) :]
+    ],
+)
+def test_every_released_name_and_signature_still_exists(package, version):
     if reason := missing_history(RELEASES[version]):
         cannot(reason, demanded_by=REQUIRED)
     with released_tree(RELEASES[version]) as tree:
-        released = surface(tree / PACKAGE)
-    assert len(released) > 150
-    assert sorted(released - today) == []
+        released = surface(tree / package)
+    assert len(released) > PACKAGES[package][1]
+    assert sorted(released - surface(ROOT / package)) == []
 
 
-def test_a_changed_signature_is_noticed(tmp_path, today):
-    server = shutil.copytree(ROOT / PACKAGE, tmp_path / "parti") / "server.go"
+def test_a_changed_signature_is_noticed(tmp_path):
+    server = shutil.copytree(ROOT / "sdk/go", tmp_path / "go") / "parti/server.go"
     server.write_text(server.read_text().replace("func Serve(", "func Serve(port int, "))
+    today = surface(ROOT / "sdk/go/parti")
     assert today - surface(server.parent) == {"func Serve([]parti.AnyKind...) (error)"}

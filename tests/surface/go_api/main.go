@@ -9,8 +9,10 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
+	"io"
 	"log"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -27,7 +29,7 @@ func main() {
 		}
 		files = append(files, file)
 	}
-	checked, err := (&types.Config{Importer: importer.Default()}).Check("parti", positions, files, nil)
+	checked, err := (&types.Config{Importer: importer.ForCompiler(positions, "gc", exports(os.Args[1]))}).Check(files[0].Name.Name, positions, files, nil)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -41,10 +43,26 @@ func main() {
 			public(object, "func %s%s%s", name, parameters(object.Signature().TypeParams()), show(object.Type()))
 		case *types.TypeName:
 			if object.Exported() {
-				describe(name, object.Type().(*types.Named))
+				describe(name, types.Unalias(object.Type()).(*types.Named))
 			}
 		}
 	}
+}
+
+// exports returns the lookup of the compiled packages that the package in a folder imports.
+func exports(folder string) importer.Lookup {
+	list := exec.Command("go", "list", "-e", "-deps", "-export", "-f", "{{.ImportPath}} {{.Export}}")
+	list.Dir, list.Stderr = folder, os.Stderr
+	lines, err := list.Output()
+	if err != nil {
+		log.Fatal(err)
+	}
+	files := map[string]string{}
+	for _, line := range strings.Split(string(lines), "\n") {
+		path, file, _ := strings.Cut(line, " ")
+		files[path] = file
+	}
+	return func(path string) (io.ReadCloser, error) { return os.Open(files[path]) }
 }
 
 func public(object types.Object, format string, args ...any) {
