@@ -6,6 +6,8 @@ BIN := $(VENV)/bin
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 UV := VIRTUAL_ENV=$(VENV) $(BIN)/uv --quiet pip
 STAMP := $(VENV)/.installed
+CHECK_PYTHON := $(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
+  || { echo "parti needs Python 3.11 or later; set PYTHON=..."; exit 1; }
 
 # Without cached bytecode, each of the many processes that the tests start would compile parti again,
 # which takes longer than the rest of its start.
@@ -20,8 +22,7 @@ help: ## Show this list
 setup: $(STAMP) ## Create the virtual environment; the other targets do this themselves
 
 $(STAMP): requirements/dev.txt pyproject.toml
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
-	  || { echo "parti needs Python 3.11 or later; set PYTHON=..."; exit 1; }
+	@$(CHECK_PYTHON)
 	@# Another interpreter would break an existing environment: venv keeps its link to the first one.
 	$(BIN)/python -m pip --version >/dev/null 2>&1 || $(PYTHON) -m venv $(VENV)
 	$(PIP) "uv>=0.5"  # it needs a third of pip's time, but does not know pip's settings
@@ -31,8 +32,18 @@ $(STAMP): requirements/dev.txt pyproject.toml
 	$(UV) install --no-deps --no-build-isolation -e .
 	@touch $(STAMP)
 
-demo: $(STAMP) ## A real cluster on this machine: grows, drains, survives a crash, loses nothing
-	$(BIN)/python -m examples.demo
+# The demo has an environment of its own, because some developers' tools need a compiler on a new Python.
+DEMO := build/demo
+$(DEMO)/.installed: requirements/sidecar.txt pyproject.toml
+	@$(CHECK_PYTHON)
+	$(PYTHON) -m venv --clear $(DEMO)
+	@# The sidecar's pinned versions, without their hashes, which pip refuses beside a local project.
+	cut -d ' ' -f 1 requirements/sidecar.txt > $(DEMO)/versions.txt
+	$(DEMO)/bin/python -m pip install --quiet --disable-pip-version-check -c $(DEMO)/versions.txt -e '.[sidecar]'
+	@touch $@
+
+demo: $(DEMO)/.installed ## A real cluster on this machine: grows, drains, survives a crash, loses nothing
+	$(DEMO)/bin/python -m examples.demo
 
 docs: $(STAMP) ## Build the manual as a site with search, which needs no network
 	rm -rf build/site
