@@ -12,9 +12,10 @@ CHECK_PYTHON := $(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' 
 # Without cached bytecode, each of the many processes that the tests start would compile parti again,
 # which takes longer than the rest of its start.
 unexport PYTHONDONTWRITEBYTECODE
+PYTEST := $(BIN)/python -m pytest --durations=10
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo docs check test test-all test-deps verify unit quick pure process external long kube kube-deps scenarios testbed kube-up kube-down mutants model fuzz dependencies compiled test-compiled images dist bench format proto clean
+.PHONY: help setup demo docs check test test-all test-deps verify unit quick pure smoke process external long kube kube-deps scenarios testbed kube-up kube-down mutants model fuzz dependencies compiled test-compiled images dist bench format proto clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
@@ -55,13 +56,13 @@ check: $(STAMP) ## Lint, types and the tests of the files that differ from SINCE
 	$(BIN)/python tools/check.py $(SINCE)
 	@$(MAKE) --no-print-directory types
 
-test: verify ## All checks, and the tests that need only the virtual environment
-	$(BIN)/python tools/beside.py "$(MAKE) pure" "$(MAKE) quick process"
+test: verify ## All checks, and the quicker tests that need only the virtual environment
+	$(BIN)/python tools/beside.py "$(MAKE) pure" "$(MAKE) quick smoke"
 
 test-all: ## `make test`, then with compiled modules, external programs and Kubernetes, as root
 	$(MAKE) test
-	$(MAKE) test-compiled COMPILED_TESTS="quick process"
-	$(MAKE) external kube
+	$(MAKE) test-compiled
+	$(MAKE) --jobs=1 external model kube
 
 test-deps: $(STAMP) ## Install the brokers, databases, toolchains and released versions that tests use
 	$(BIN)/python -m tests.released.programs
@@ -96,7 +97,8 @@ generated:
 	$(BIN)/python -m tools.render_manifests --check
 	@$(BIN)/python -m pytest -q tests/surface -k still_holds $(SHOWN_IF_WRONG)
 
-unit: quick pure process external ## All tests except those on Kubernetes
+unit: ## All tests except those on Kubernetes, one suite after the other
+	$(MAKE) --jobs=1 quick pure process external model
 
 # An idle worker takes tests from the others. Otherwise one worker would get all simulated clusters,
 # which are the slowest tests and the last files.
@@ -110,22 +112,29 @@ PURE := tests/parti_raft tests/parti_shard tests/parti_kv tests/parti_operator/p
 PROCESS = $(shell grep -rl --include='test_*.py' 'pytest\.mark\.process' tests | sort)
 
 # With this variable, a test fails if it uses an external program without the marker.
-quick pure process: export PARTI_VENV_ONLY := 1
+quick pure smoke process: export PARTI_VENV_ONLY := 1
 
 quick: $(STAMP) ## Tests within one process; many wait, so there is one more worker than processors
-	$(BIN)/python -m pytest -n 3 $(SHARED) -m "not process and not external" --ignore=tests/kube $(PURE:%=--ignore=%)
+	$(PYTEST) -n 3 $(SHARED) -m "not process and not external" --ignore=tests/kube $(PURE:%=--ignore=%)
 
 pure: $(STAMP) ## State machines and simulated clusters, in virtual time
-	$(BIN)/python -m pytest -n 2 $(SHARED) -m "not process and not kube and not external" --timeout 600 $(PURE)
+	$(PYTEST) -n 2 $(SHARED) -m "not process and not kube and not external" --timeout 600 $(PURE)
+
+SMOKE := tests/process/membership/test_crash.py tests/process/membership/test_graceful.py \
+  tests/process/partitions/test_moves.py tests/process/partitions/test_workers.py \
+  tests/process/features/test_kv.py tests/process/features/test_streaming.py \
+  tests/process/gateway/test_moves.py tests/examples/test_tutorial.py
+smoke: $(STAMP) ## About thirty of the tests with real sidecar processes
+	$(PYTEST) -n 2 $(SHARED) -m "process and not external" $(SMOKE)
 
 process: $(STAMP) ## Tests with real sidecar processes; they need an otherwise idle machine
-	$(BIN)/python -m pytest -n 2 -m "process and not external" $(PROCESS)
+	$(PYTEST) -n 2 -m "process and not external" $(PROCESS)
 
-external: test-deps model ## Tests with brokers, PostgreSQL, a browser, other languages or released versions
-	$(BIN)/python -m pytest -n 2 $(SHARED) -m external --ignore=tests/kube
+external: test-deps ## Tests with brokers, PostgreSQL, a browser, other languages or released versions
+	$(PYTEST) -n 2 $(SHARED) -m external --ignore=tests/kube
 
 long: test-deps ## Long fault scenarios with real processes, which run weekly
-	$(BIN)/python -m pytest -m long --ignore=tests/kube
+	$(PYTEST) -m long --ignore=tests/kube
 
 # The nodes' watches and proxies stall for a minute after this test, so only `make scenarios` runs it.
 OUTAGE := tests/kube/scenarios/test_outage.py
@@ -138,16 +147,16 @@ TESTBED := tests/kube/test_testbed.py
 # Less frequent garbage collection in Kubernetes' programs trades memory for processor time.
 kube scenarios testbed: export GOGC := 400
 kube: test-deps ## Tests on a Kubernetes of three nodes, created on this machine, as root
-	$(BIN)/python -m pytest tests/kube --ignore=$(OUTAGE) -m "$(KUBE_MARKS)" --ignore=$(TESTBED)
+	$(PYTEST) tests/kube --ignore=$(OUTAGE) -m "$(KUBE_MARKS)" --ignore=$(TESTBED)
 
 kube-deps: $(STAMP) ## Build that Kubernetes and the images in advance, as root
 	$(BIN)/python -m tests.kube.prepare
 
 scenarios: test-deps ## All fault scenarios on that Kubernetes, including the slow ones
-	$(BIN)/python -m pytest tests/kube/scenarios
+	$(PYTEST) tests/kube/scenarios
 
 testbed: $(STAMP) ## Tests of that Kubernetes itself; run them after changing tests/kube/testbed
-	$(BIN)/python -m pytest $(TESTBED)
+	$(PYTEST) $(TESTBED)
 
 kube-up: $(STAMP) ## Start a Kubernetes of three nodes for manual work, as root
 	$(BIN)/python -m tests.kube.by_hand up
@@ -176,11 +185,12 @@ compiled: $(STAMP) ## A copy of the packages in build/compiled, with the busiest
 	$(BIN)/python tools/compile_modules.py $(COMPILED)
 	$(BIN)/python -m compileall -q $(COMPILED)/parti*/
 
-# Mutants change source files, which compiled modules do not read.
-COMPILED_TESTS ?= unit
-test-compiled: compiled ## `make unit`, or the targets in COMPILED_TESTS, on compiled modules
-	PYTHONPATH=$(COMPILED) \
-	  PYTEST_ADDOPTS="$$PYTEST_ADDOPTS -p tests.compiled -o pythonpath=. --deselect tests/mutants" $(MAKE) $(COMPILED_TESTS)
+# Mutants change source files, which compiled modules do not read. The others test no compiled code.
+NOT_COMPILED := tests/mutants tests/parti_operator tests/charts tests/repo tests/lincheck
+COMPILED_TESTS ?= quick pure process
+test-compiled: compiled ## The targets in COMPILED_TESTS on compiled modules, with 480 simulated clusters
+	PYTHONPATH=$(COMPILED) PARTI_SIM_SEEDS=$${PARTI_SIM_SEEDS:-480} \
+	  PYTEST_ADDOPTS="$$PYTEST_ADDOPTS -p tests.compiled -o pythonpath=. $(NOT_COMPILED:%=--deselect %)" $(MAKE) $(COMPILED_TESTS)
 
 images: ## Build the images; with REGISTRY=HOST/PATH, push them there. Prints the flags for Helm
 	@$(PYTHON) tools/images.py --registry="$(REGISTRY)" --tag="$(TAG)" --platform="$(PLATFORM)" \

@@ -1,9 +1,9 @@
 """Runs two commands at once, one of them at the lowest priority.
 
 `python tools/beside.py BACKGROUND FOREGROUND`, each a command line. The background command runs in
-its own session, and its output is shown after the foreground command has exited. Both run to
-completion. The exit code is the foreground's, or the background's if that was 0. A signal that
-stops this program stops both.
+its own session. When the foreground command has exited, the background gets its priority back, and
+its output is shown as it comes. Both run to completion. The exit code is the foreground's, or the
+background's if that was 0. A signal that stops this program stops both.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ def main(background: str, foreground: str) -> int:
     stops: list[int] = []
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda number, _: stops.append(number))
-    with tempfile.TemporaryFile() as output, _started(background, output) as behind:
+    with tempfile.NamedTemporaryFile() as output, _started(background, output) as behind:
         first = _run(foreground, stops)
-        _wait(behind, stops)
+        if not stops:
+            _set_priority(behind.pid, os.nice(0))
+            print(f"\n{'=' * 20} beside it: {background}", flush=True)
+            _follow(behind, Path(output.name), stops)
         if stops:
             return 128 + stops[0]
-        output.seek(0)
-        print(f"\n{'=' * 20} beside it: {background}", flush=True)
-        sys.stdout.buffer.write(output.read())
     second = behind.returncode
     print(f"beside: `{foreground}` ended with {first}, `{background}` with {second}", flush=True)
     return first or second
@@ -56,21 +56,23 @@ def _started(command: str, output: IO[bytes]) -> Iterator[subprocess.Popen[bytes
         start_new_session=True,
     )
     try:
-        _yield_to_others(process.pid)
+        _set_priority(process.pid, LOWEST_PRIORITY)
         yield process
     finally:
         _end(process)
 
 
-def _yield_to_others(leader: int) -> None:
-    """Give a session the lowest CPU priority.
+def _set_priority(leader: int, niceness: int) -> None:
+    """Set the CPU priority of a session.
 
     With autogroups, Linux divides CPU time among sessions, and a process's niceness counts only
-    within its session. So the autogroup needs the niceness too.
+    within its session. So the autogroup needs the niceness too. Only root may raise the priority
+    of a process again, but every user may raise that of an autogroup.
     """
-    os.setpriority(os.PRIO_PGRP, leader, LOWEST_PRIORITY)
+    with suppress(PermissionError, ProcessLookupError):
+        os.setpriority(os.PRIO_PGRP, leader, niceness)
     with suppress(OSError):  # the kernel has no autogroups
-        Path(f"/proc/{leader}/autogroup").write_text(str(LOWEST_PRIORITY), encoding="ascii")
+        Path(f"/proc/{leader}/autogroup").write_text(str(niceness), encoding="ascii")
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:
@@ -89,6 +91,18 @@ def _run(command: str, stops: Sequence[int]) -> int:
         if stops and stops[0] != signal.SIGINT:
             process.terminate()  # the terminal has already sent it SIGINT
         return process.wait()  # it may have to clean up
+
+
+def _follow(process: subprocess.Popen[bytes], output: Path, stops: Sequence[int]) -> None:
+    """Show a process's output until it has exited or this program has received a signal."""
+    with output.open("rb") as reader:
+        while not stops:
+            has_exited = process.poll() is not None
+            sys.stdout.buffer.write(reader.read())
+            sys.stdout.flush()
+            if has_exited:
+                return
+            time.sleep(POLL_S)
 
 
 def _wait(process: subprocess.Popen[bytes], stops: Sequence[int]) -> None:

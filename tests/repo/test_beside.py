@@ -43,11 +43,14 @@ def test_both_run_to_their_ends_and_both_must_succeed(
     assert shown.endswith(f" with {background}\n")
 
 
-def test_only_the_background_has_the_lowest_priority() -> None:
-    script = _shell(f"sleep 0.3; nice; cut -d\\  -f6 /proc/$$/stat; cat {AUTOGROUP} || true")
-    done = subprocess.run(
-        _beside(script, script), capture_output=True, text=True, timeout=DEADLINE_S, check=True
+def test_only_the_background_has_the_lowest_priority(tmp_path: Path) -> None:
+    os.mkfifo(begun := tmp_path / "begun")
+    os.mkfifo(ended := tmp_path / "ended")
+    script = f"nice; cut -d\\  -f6 /proc/$$/stat; cat {AUTOGROUP}"
+    command = _beside(
+        _shell(f"cat {begun}; {script}; : > {ended}"), _shell(f": > {begun}; {script}; cat {ended}")
     )
+    done = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, check=True)
     before, shown = done.stdout.split("beside it:")
     niceness, session, *group = before.splitlines()[:3]
     assert int(niceness) == os.nice(0)
@@ -58,6 +61,19 @@ def test_only_the_background_has_the_lowest_priority() -> None:
     if AUTOGROUP.exists():
         assert group[0].split() != low_group[0].split()
         assert low_group[0].endswith(" nice 19")
+
+
+def test_the_background_is_shown_and_regains_its_priority_after_the_foreground(tmp_path) -> None:
+    os.mkfifo(go_on := tmp_path / "go_on")
+    script = f"echo waiting; timeout {DEADLINE_S} cat {go_on}; nice; cat {AUTOGROUP} || true"
+    # Linux lets a user change the priority of autogroups only ten times a second.
+    command = _beside(_shell(script), "sleep 0.2")
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        assert "waiting\n" in process.stdout
+        go_on.write_text("")
+        niceness, group = process.stdout.read().splitlines()[:2]
+    assert os.geteuid() or int(niceness) == os.nice(0)
+    assert not AUTOGROUP.exists() or group.endswith(f" nice {os.nice(0)}")
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
