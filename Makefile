@@ -15,7 +15,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PYTEST := $(BIN)/python -m pytest --durations=10
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo docs check test test-all test-deps verify unit quick pure smoke process external long kube kube-deps scenarios testbed kube-up kube-down mutants model fuzz dependencies compiled test-compiled images dist bench format proto clean
+.PHONY: help setup demo docs check test test-all test-deps verify unit quick pure smoke process external explore long kube kube-deps scenarios testbed kube-up kube-down mutants model fuzz dependencies compiled test-compiled images dist bench format proto clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
@@ -132,6 +132,16 @@ process: $(STAMP) ## Tests with real sidecar processes; they need an otherwise i
 
 external: test-deps ## Tests with brokers, PostgreSQL, a browser, other languages or released versions
 	$(PYTEST) -n 2 $(SHARED) -m external --ignore=tests/kube
+
+# Each day has its own range of seeds.
+SEEDS ?= 5000
+FIRST_SEED ?= $(shell date -u +%y%m%d)00000
+PROPERTIES = $(shell grep -rl --include='test_*.py' '^from hypothesis' tests | sort)
+explore: $(STAMP) ## Simulate SEEDS clusters with today's new seeds, and draw new examples for properties
+	@echo "Seeds from $(FIRST_SEED) on. Replay one: $(BIN)/python -m tests.sim --replay SEED --verbose"
+	$(BIN)/python -m tests.sim --seeds $(FIRST_SEED)..$$(($(FIRST_SEED) + $(SEEDS) - 1)) --jobs $$(nproc)
+	$(PYTEST) -n 2 $(SHARED) -m "hypothesis and not external" --timeout 600 \
+	  --hypothesis-profile explore --hypothesis-seed $(FIRST_SEED) $(PROPERTIES)
 
 long: test-deps ## Long fault scenarios with real processes, which run weekly
 	$(PYTEST) -m long --ignore=tests/kube

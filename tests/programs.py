@@ -4,6 +4,7 @@
 
 `make test-deps` installs the missing ones, outside the tests' time limits. If that fails,
 a program's tests are skipped and say why; `PARTI_PROGRAMS_REQUIRED=1` makes that a failure.
+`python -m tests.programs --missing-packages` prints the packages that only root can install.
 """
 
 from __future__ import annotations
@@ -43,18 +44,19 @@ class Packaged:
     elsewhere: str = ""
 
     def get(self, name: str) -> Path:
-        if found := self._find(name):
+        if found := self.find(name):
             return found
         if os.geteuid() or not shutil.which("apt-get"):
             raise TestbedError(f"install the package {self.package}")
         say(f"installing {self.package}")
         apt_get("update")
         apt_get("install", "--yes", "--no-install-recommends", self.package)
-        if found := self._find(name):
+        if found := self.find(name):
             return found
         raise TestbedError(f"the package {self.package} does not have it")
 
-    def _find(self, name: str) -> Path | None:
+    def find(self, name: str) -> Path | None:
+        """Return the path of the program, if it is installed."""
         if on_path := shutil.which(name):
             return Path(on_path)
         return max(Path("/").glob(self.elsewhere), default=None) if self.elsewhere else None
@@ -279,7 +281,18 @@ def program(name: str) -> Path:
         cannot(f"{name} is not available: {error}", demanded_by=REQUIRED)
 
 
-if __name__ == "__main__":
+def missing_packages() -> list[str]:
+    """Return the distribution's packages that the programs or their builds still need."""
+    needed = {"npm": Packaged("npm"), "mvn": Packaged("maven"), **PROGRAMS}
+    return [
+        source.package
+        for name, source in needed.items()
+        if isinstance(source, Packaged) and not source.find(name)
+    ]
+
+
+def install_all() -> None:
+    """Install every missing program. Exit if one is demanded and cannot be installed."""
     for each in PROGRAMS:
         try:
             program(each)
@@ -287,3 +300,10 @@ if __name__ == "__main__":
             sys.stderr.write(f"tests will be skipped: {reason}\n")
         except pytest.fail.Exception as reason:
             sys.exit(str(reason))
+
+
+if __name__ == "__main__":
+    if sys.argv[1:] == ["--missing-packages"]:
+        sys.stdout.writelines(f"{package}\n" for package in missing_packages())
+    else:
+        install_all()

@@ -20,20 +20,28 @@ jobs:
         with:
           fetch-depth: 0 # released programs are built from the history
           persist-credentials: false
-      - uses: actions/setup-python@v6
-        with:
-          python-version: "3.11"
-      - uses: actions/setup-go@v6
-        with:
-          go-version: stable
-          cache-dependency-path: tests/**/go.sum
-      - uses: mamba-org/setup-micromamba@v2
-      - name: Install the servers that need root
-        run: sudo apt-get update && sudo apt-get install --yes postgresql pgbouncer redis-server socat
-      - run: make test-compiled
+      - uses: ./.github/actions/toolchains
+      - run: make test-compiled COMPILED_TESTS=unit
         env:
           PARTI_PROGRAMS_REQUIRED: "1"
           PARTI_RELEASED_REQUIRED: "1"
+
+  daily:
+    if: github.event_name == 'workflow_dispatch' || github.event.schedule == '17 3 * * *'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [process, explore]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - run: make ${{ matrix.target }}
 
   mutants:
     if: github.event_name == 'workflow_dispatch' || github.event.schedule == '47 4 * * 1'
@@ -44,16 +52,7 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-python@v6
-        with:
-          python-version: "3.11"
-      - uses: actions/setup-go@v6
-        with:
-          go-version: stable
-          cache-dependency-path: tests/**/go.sum
-      - uses: mamba-org/setup-micromamba@v2
-      - name: Install the servers that need root
-        run: sudo apt-get update && sudo apt-get install --yes postgresql pgbouncer redis-server socat
+      - uses: ./.github/actions/toolchains
       - run: make mutants
 
   long:
@@ -69,14 +68,7 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-python@v6
-        with:
-          python-version: "3.11"
-      - uses: actions/setup-go@v6
-        with:
-          go-version: stable
-          cache-dependency-path: tests/**/go.sum
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/toolchains
       - name: Run as root, which network namespaces and the testbed need
         run: |
           sudo git config --system --add safe.directory "$PWD"

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from tests.programs import program
+from tests.programs import missing_packages, program
 from tests.repo.tidy_rules import unknown_targets
 from tests.support.layout import ROOT
 
@@ -18,6 +18,13 @@ def test_actionlint_accepts_the_workflows():
     command = [program("actionlint"), *WORKFLOWS]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_the_workflows_are_told_the_packages_of_missing_programs_only(tmp_path, monkeypatch):
+    (tmp_path / "socat").touch(mode=0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert {"spin", "lua5.1", "docker-registry", "maven"} <= set(missing_packages())
+    assert "socat" not in missing_packages()
 
 
 @pytest.mark.parametrize("workflow", WORKFLOWS, ids=lambda path: path.name)
