@@ -83,11 +83,15 @@ class Built:
         return home / name
 
 
-def go_module(module: str, version: str) -> Built:
+def go_module(module: str, version: str, name: str = "") -> Built:
+    """A Go program of a published module. With `name`, it is renamed."""
+
     def build(home: Path) -> None:
         environment = {**os.environ, "GOBIN": str(home), "CGO_ENABLED": "0"}
         command = ["go", "install", "-trimpath", f"{module}@{version}"]
         run(command, environment=environment, folder=home, deadline_s=BUILD_S)
+        if name:
+            next(home.iterdir()).rename(home / name)
 
     return Built(version, build)
 
@@ -237,6 +241,7 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "nats_go": go_folder(BENCH / "nats_go"),
     **{name: Built(version, build) for name, version, build in http_programs.recipes()},
     "nats-server": go_module("github.com/nats-io/nats-server/v2", "v2.15.3"),
+    "old-nats-server": go_module("github.com/nats-io/nats-server/v2", "v2.11.8", "old-nats-server"),
     "java": Packaged("default-jre-headless"),
     "kafka": Built("4.0.0", kafka_jars),
     "h2spec": go_folder(

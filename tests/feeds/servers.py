@@ -104,10 +104,11 @@ class Broker:
 
 class Nats(Broker):
     kind = "nats"
+    program_name = "nats-server"
 
     def command(self) -> list[object]:
         own = ["-js", "-a", HOST, "-p", self.port, "-sd", self.folder]
-        return [program("nats-server"), *own, *self.arguments]
+        return [program(self.program_name), *own, *self.arguments]
 
     def secure(self) -> None:
         files = (f"--tls{one}={certificate(self.folder)}" for one in ("cert", "key", "cacert"))

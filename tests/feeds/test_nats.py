@@ -61,6 +61,16 @@ async def test_a_stream_with_records_is_copied(nats: Nats, sidecar: FakeSidecar)
     assert seen.by_key() == {"a": [1, 2]}
 
 
+@pytest.mark.parametrize("retention", ["limits", "workqueue", "interest"])
+async def test_the_advice_to_copy_warns_if_that_can_empty_the_stream(nats: Nats, retention) -> None:
+    config = {"name": retention, "subjects": [f"{retention}.>"], "retention": retention}
+    await nats.call("STREAM.CREATE", retention, config)
+    options = f"--subject '{retention}.*' --partitions 1 --server {nats.address}"
+    advice = await parti_command(f"nats prepare {retention} {options}", fails=True)
+    assert "--copy-of" in advice
+    assert ("empty" in advice) == (retention != "limits")
+
+
 async def test_publishers_that_choose_the_partition_agree_with_direct_messages(nats: Nats) -> None:
     await nats.call("STREAM.CREATE", "OWN", {"name": "OWN", "subjects": ["own.>"]})
     await nats.publish(f"own.{parti.partition_of('a.b', 8)}.a.b", 1)

@@ -76,6 +76,7 @@ class Consumers:
             client = await self._server.client()
             next_subject = self._server.subject("CONSUMER.MSG.NEXT", info["name"])
             pulls = Pulls(client, next_subject, after, info["config"])
+            pulls.was_empty = not info["num_pending"]
             subscription = await client.subscribe(pulls.inbox, cb=pulls.arrived)
             try:
                 with self._server.watching(next_subject, pulls.interrupted):
@@ -83,6 +84,16 @@ class Consumers:
             finally:
                 with contextlib.suppress(errors.Error):
                     await subscription.unsubscribe()
+
+    async def first_record(self, subject: str, start: int) -> tuple[int, int] | None:
+        """Return the sequence and the time of a subject's first record from `start` on, if any."""
+        async with self.pulling(subject, start - 1) as pulls:
+            if pulls.was_empty:
+                return None
+            await pulls.pull()
+            if not pulls.count((await pulls.take())[0]):
+                raise ConnectionError(f"NATS has not delivered a pending record of {subject}")
+            return pulls.sequence, int(pulls.stored_ns)
 
 
 class Pulls:
@@ -97,6 +108,7 @@ class Pulls:
         self.stored_ns = ""  # when the server stored the last delivered record, in digits
         self.records_left = 0  # records that the current pull request may still deliver
         self.at_end = False  # the server's last message reported no pending records
+        self.was_empty = False  # no record was pending when the consumer was created
         self._client = client
         self._subject = subject
         self._delivered = 0

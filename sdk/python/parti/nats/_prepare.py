@@ -120,6 +120,16 @@ def _consumer_limit(account: Mapping[str, Any], replicas: int) -> int:
     return int(tier["limits"]["max_consumers"])
 
 
+def _effect_of_a_copy(config: Mapping[str, Any]) -> str:
+    """Return a warning to append, if a stream deletes the records that a consumer has read."""
+    if (retention := config.get("retention", "limits")) == "limits":
+        return ""
+    return (
+        f". Warning: its retention is {retention}, so the copy consumes its records and can "
+        "empty it; stop its present consumers first"
+    )
+
+
 def _adapted(info: Mapping[str, Any], wanted: Mapping[str, Any]) -> dict[str, Any]:
     config, layout = dict(info["config"]), stored_layout(wanted)
     if layout is None:
@@ -129,7 +139,7 @@ def _adapted(info: Mapping[str, Any], wanted: Mapping[str, Any]) -> dict[str, An
         if in_use or "sources" in wanted or config.get("subjects") != wanted["subjects"]:
             raise SourceError(
                 f"stream {config['name']} has records or subjects without a partition: prepare "
-                f"a second stream with --copy-of {config['name']}"
+                f"a second stream with --copy-of {config['name']}{_effect_of_a_copy(config)}"
             )
         config["subject_transform"] = wanted["subject_transform"]
     layout.check(config)

@@ -24,6 +24,7 @@ from parti.nats._positions import (
     Positions,
     deleted_between,
     last_stored_ns,
+    nanoseconds,
     stored_ns_of,
     time_text,
 )
@@ -77,8 +78,7 @@ class NatsStream(ProvingSource):
         config = (await self._server.info())["config"]
         layout = self._layout_of(config)
         layout.check(config)
-        version = (await self._server.client()).connected_server_version
-        by_default = CONSUMERS_BY_DEFAULT if (version.major, version.minor) >= (2, 15) else 0
+        by_default = CONSUMERS_BY_DEFAULT if await self._server_version() >= (2, 15) else 0
         self._consumers_max = max(config.get("max_consumers", 0), 0) or by_default
         self._opened, self.partitions, self._hash = layout, layout.partitions, layout.hash_of
 
@@ -195,6 +195,10 @@ class NatsStream(ProvingSource):
             raise NotOpenError.of(self)
         return self._opened
 
+    async def _server_version(self) -> tuple[int, int]:
+        version = (await self._server.client()).connected_server_version
+        return version.major, version.minor
+
     def _layout_of(self, config: Mapping[str, Any]) -> Layout:
         subject, partitions, key_hash = self._given
         stored = stored_layout(config)
@@ -236,15 +240,31 @@ class NatsStream(ProvingSource):
         if stored_ns is None or last_stored_ns(state) <= stored_ns or state["first_seq"] > sequence:
             return
         subject = self._layout.template.filter(partition)
-        async with self._consumers.created(subject, time_text(stored_ns + 1)) as newer:
-            if newer["delivered"]["stream_seq"] >= sequence:
-                return
+        # Among deleted records, older servers start a consumer for a time too early or too late.
+        if not state.get("num_deleted") or await self._server_version() >= (2, 15):
+            async with self._consumers.created(subject, time_text(stored_ns + 1)) as newer:
+                if newer["delivered"]["stream_seq"] >= sequence:
+                    return
         # An earlier record is also newer if the server's clock was set back.
-        async with self._consumers.pulling(subject, sequence - 1) as pulls:
-            await pulls.pull()
-            pulls.count((await pulls.take())[0])
-        if (pulls.sequence, pulls.stored_ns) != (sequence, str(stored_ns)):
+        if await self._consumers.first_record(subject, sequence) == (sequence, stored_ns):
+            return
+        if nanoseconds(state["first_ts"]) > stored_ns or await self._has_newer_record(
+            subject, state["first_seq"], sequence, stored_ns
+        ):
             raise self._positions.lost(position)
+
+    async def _has_newer_record(self, subject: str, first: int, last: int, stored_ns: int) -> bool:
+        """Return whether a record in a range of sequences is newer than a time, by bisection."""
+        while first <= last:
+            middle = (first + last) // 2
+            found = await self._consumers.first_record(subject, middle)
+            if found is None or found[0] > last:
+                last = middle - 1
+            elif found[1] > stored_ns:
+                return True
+            else:
+                first = found[0] + 1
+        return False
 
     async def _state(self, pulls: Pulls, created: str) -> Mapping[str, Any]:
         """Return the state of the stream that a consumer reads, or raise ConsumerLostError."""
