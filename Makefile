@@ -15,7 +15,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PYTEST := $(BIN)/python -m pytest --durations=10
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo docs check test test-all test-deps verify unit quick pure smoke process external explore long kube kube-deps scenarios testbed kube-up kube-down mutants model fuzz dependencies compiled test-compiled images dist bench format proto clean
+.PHONY: help setup demo docs check test test-all test-deps verify unit quick pure smoke process external explore long soak kube kube-deps scenarios testbed kube-up kube-down mutants model fuzz dependencies compiled test-compiled images dist bench format proto clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
@@ -145,6 +145,10 @@ explore: $(STAMP) ## Simulate SEEDS clusters with today's new seeds, and draw ne
 
 long: test-deps ## Long fault scenarios with real processes, which run weekly
 	$(PYTEST) -m long --ignore=tests/kube
+
+MINUTES ?= 60
+soak: compiled ## Move, replace and write for MINUTES, and check that the memory of each process levels off
+	PYTHONPATH=$(COMPILED) $(BIN)/python -m tests.bench.soak --minutes $(MINUTES)
 
 # The nodes' watches and proxies stall for a minute after this test, so only `make scenarios` runs it.
 OUTAGE := tests/kube/scenarios/test_outage.py

@@ -55,14 +55,14 @@ def idle_memory_mb(
         time.sleep(_SETTLE_S)
         leader = cluster.members()[0]
         assert leader.sidecar is not None
-        before = _resident_mb(leader.sidecar.pid)
+        before = resident_mb(leader.sidecar.pid)
         with closing(HTTPConnection(cluster.addresses(leader.name).http, timeout=30)) as http:
             http.request("GET", "/metrics")
             assert b"parti_" in http.getresponse().read()
-        return before, _resident_mb(leader.sidecar.pid)
+        return before, resident_mb(leader.sidecar.pid)
 
 
-def _resident_mb(pid: int) -> float:
+def resident_mb(pid: int) -> float:
     status = Path(f"/proc/{pid}/status").read_text()
     resident = next(line for line in status.splitlines() if line.startswith("VmRSS"))
     return int(resident.split()[1]) / 1024
