@@ -29,7 +29,7 @@ LIMIT_MIB = 256  # as docs/sizing.md says
 GROWTH_MAX_MIB = 4
 SUCCEEDED_MIN = 0.9  # the share of each kind of work; the kills make some fail
 SAMPLE_S = 5.0
-REPLACE_S = 45.0
+REPLACEMENTS_MAX = 45  # each new member takes ten of the 500 reserved ports
 BATCH = 50  # messages or writes that are sent together
 STORED_KEYS = 2_000
 VALUE_BYTES_MAX = 8_192
@@ -48,7 +48,8 @@ class Soak:
         self._random = Random(1)
 
     async def run(self) -> None:
-        pauses_s = {self.send: 0.5, self.write: 1, self.move: 2, self.replace: REPLACE_S}
+        replace_s = self._left_s() / REPLACEMENTS_MAX
+        pauses_s = {self.send: 0.5, self.write: 1, self.move: 2, self.replace: replace_s}
         async with asyncio.TaskGroup() as group:
             for step, pause_s in (pauses_s | {self.sample: SAMPLE_S}).items():
                 group.create_task(self._repeat(step, pause_s))

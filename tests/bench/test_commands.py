@@ -28,7 +28,7 @@ SHORT_RUNS = [
     ("members", "roll --members 3", "PARTITIONS=16", ", 0 failed"),
     ("members", "idle --members 3 --seconds 1", "PARTITIONS=16, SETTLE_S=0", "mean member"),
     ("since_release", "--rounds 1 --limit 0", "HOST_CALLS=256", "host"),
-    ("soak", "--minutes 0.1", "SAMPLE_S=0.2, REPLACE_S=1, GROWTH_MAX_MIB=64", "m3 worker"),
+    ("soak", "--minutes 0.1", "SAMPLE_S=0.2, REPLACEMENTS_MAX=2, GROWTH_MAX_MIB=64", "m3 worker"),
     ("streams", "", "STREAMS=5, ROUNDS=1, PAUSE_S=0.001", "cancellation"),
     ("warm", "cache pauses", "KEYS=100, MOVES=2", "pause with 16 MB"),
 ]
