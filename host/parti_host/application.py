@@ -59,8 +59,9 @@ class Application:
         self._timer: asyncio.TimerHandle | None = None
         self._expiry_s = math.inf
         self._queue: deque[Job] = deque()
-        self._suspects: list[Job] = []  # jobs that wait to run alone
-        self._suspect: Job | None = None  # the one that is running
+        self._suspects: list[Job] = []  # lost jobs, which start one at a time
+        self._suspect: Job | None = None  # the one for which the others wait
+        self._alone_s = limits.ALONE_S
         self._requests: set[Request] = set()
         self._pool = IdlePool(endpoint, Connection, self._now_ms, self._dialled)
         self._flush_scheduled = False
@@ -76,7 +77,7 @@ class Application:
         self._jobs.add(job)
         if job.deadline_s < self._expiry_s:
             self._expire_at(job.deadline_s)
-        (self._suspects if job.losses >= limits.LOSSES_BEFORE_ALONE else self._queue).append(job)
+        (self._suspects if job.losses else self._queue).append(job)
         self._schedule_flush()
         try:
             return await job.answer
@@ -162,8 +163,10 @@ class Application:
 
     def _next_jobs(self) -> list[Job]:
         if self._suspects and self._suspect is None:
-            self._suspect = min(self._suspects, key=lambda job: job.rank)
+            # The newest job is the most likely cause of the crash.
+            self._suspect = min(self._suspects, key=lambda job: (job.rank, -job.number))
             self._suspects.remove(self._suspect)
+            self._loop.call_later(self._alone_s, self._stop_waiting_for, self._suspect)
             return [self._suspect]
         jobs: list[Job] = []
         room_bytes = limits.REQUEST_BYTES_TARGET
@@ -176,6 +179,11 @@ class Application:
                 jobs.append(job)
                 room_bytes = 0 if alone else room_bytes - len(job.fields)
         return jobs
+
+    def _stop_waiting_for(self, suspect: Job) -> None:
+        if suspect is self._suspect:
+            self._suspect, self._alone_s = None, self._alone_s / 2
+            self._flush()
 
     def _send(self, connection: Connection, jobs: list[Job]) -> None:
         now_s = self._loop.time()
@@ -210,7 +218,7 @@ class Application:
             self.close(_CHANGED)
         elif not request.status:
             self._doubt()
-            for job in reversed(self._lose(request)):
+            for job in self._lose(request):
                 self._repeat(job)
         elif self._queue:
             self._schedule_flush()
@@ -234,10 +242,9 @@ class Application:
         if not job.repeatable:
             text = "the connection to the application broke after a chunk"
             job.resolve(Line(busy=text) if job.resumable else Line(failed=text))
-        elif job.losses >= limits.LOSSES_BEFORE_ALONE:
-            self._suspects.append(job)
         else:
-            self._queue.appendleft(job)
+            self._alone_s = limits.ALONE_S
+            self._suspects.append(job)
 
     def _expire_at(self, time_s: float) -> None:
         if self._timer is not None:

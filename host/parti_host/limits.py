@@ -17,9 +17,10 @@ LINE_BYTES_MAX: Final = 20 << 20
 READ_S_MAX: Final = 20.0  # a read of a log waits this long for the commits of earlier turns
 EXCERPT_BYTES: Final = 200  # how much of a wrong answer an error quotes
 
-# After this many losses a job runs alone, so that a job that kills the application fails alone.
-LOSSES_BEFORE_ALONE: Final = 2
-LOSSES_MAX: Final = 3
+LOSSES_MAX: Final = 2  # a job fails when the application has died this often with it
+# Lost jobs start one at a time, so that a job that kills the application fails alone. The next one
+# waits at most this long. The time halves whenever it runs out, so long jobs delay others little.
+ALONE_S: Final = 0.5
 LOSSES_KEPT_MS: Final = 3_600_000  # as long as a caller can keep repeating a call
 LOSS_SAVE_S_MAX: Final = 5.0
 

@@ -11,7 +11,6 @@ import asyncio
 import contextlib
 import functools
 import logging
-import time
 from collections.abc import Callable
 
 from parti.entities._hosting import Cell, Effect, EntityCounts, entity_limits
@@ -31,7 +30,6 @@ class Losses:
         self._save = save
         self._counts = counts
         self._now_ms = now_ms
-        self._quiet_until_s: dict[str, float] = {}
 
     def follow(self, job: Job, cell: Cell, title: str, name: bytes) -> None:
         """Give a job the losses of its call's earlier attempts, and record its further ones.
@@ -48,23 +46,11 @@ class Losses:
         if name and losses < limits.LOSSES_MAX:
             receipt = (_receipt_of(name, losses), b"", self._now_ms() + limits.LOSSES_KEPT_MS)
             self._save(Effect(cell, receipts=[receipt], size_bytes=entity_limits.ROW_BYTES))
-        if losses == 1:  # an ordinary crash or restart interrupts every call once
-            return
-        self._counts.crashes += 1
-        now_s = time.monotonic()
-        if losses >= limits.LOSSES_MAX or now_s >= self._quiet_until_s.get(title, now_s):
-            self._quiet_until_s[title] = now_s + entity_limits.LOG_EVERY_S
+        if losses >= limits.LOSSES_MAX:  # an ordinary crash or restart interrupts every call once
+            self._counts.crashes += 1
             kind, _, method = title.rpartition(".")
-            text = "a call may be killing the application"
-            event(
-                _log,
-                text,
-                level=logging.ERROR,
-                kind=kind,
-                method=method,
-                key=cell.id[1],
-                deaths=losses,
-            )
+            text, key = "a call may be killing the application", cell.id[1]
+            event(_log, text, level=logging.ERROR, kind=kind, method=method, key=key, deaths=losses)
 
 
 async def until_losses_saved(cell: Cell) -> None:

@@ -194,8 +194,8 @@ ENTITIES: Final = (
         "a call that crashes the application fails its neighbors too",
         "parti_host/application.py",
         "Application._repeat",
-        "elif job.losses >= limits.LOSSES_BEFORE_ALONE:",
-        "elif False:",
+        "self._suspects.append(job)",
+        "self._queue.append(job)",
         (_HOST + "a_poison_call_fails_alone",),
     ),
     Mutant(

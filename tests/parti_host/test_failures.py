@@ -47,13 +47,22 @@ async def test_a_slow_turn_delays_no_neighbor(box, app):
 @batched_or_not
 async def test_a_turn_that_a_crash_interrupts_counts_once(box, app):
     turn = ensure_future(box.entity(Log, "a").add_slowly("g"))
-    for count in (1, 2):
-        await until(lambda count=count: len(app.seen) == count)
-        app.crash()
-    await until(lambda: len(app.seen) == 3)
+    await until(lambda: len(app.seen) == 1)
+    app.crash()
+    await until(lambda: len(app.seen) == 2)
     GATES["g"].open.set()
     assert await turn == 1
-    assert (box.host.counts.lost_turns, box.host.counts.attaches) == (2, 1)
+    assert (box.host.counts.lost_turns, box.host.counts.attaches) == (1, 1)
+
+
+async def test_long_turns_that_a_crash_interrupts_do_not_wait_for_each_other(box, app, monkeypatch):
+    monkeypatch.setattr(limits, "ALONE_S", 0.01)
+    turns = gather(*(box.entity(Log, key).add_slowly("g") for key in KEYS))
+    await until(lambda: len(app.seen) == len(KEYS))
+    app.crash()
+    await until(lambda: len(app.seen) == 2 * len(KEYS))
+    GATES["g"].open.set()
+    assert await turns == [1] * len(KEYS)
 
 
 async def test_a_poison_call_fails_alone(box, app):
@@ -62,9 +71,9 @@ async def test_a_poison_call_fails_alone(box, app):
     innocent = gather(*turns, return_exceptions=True)
     await until(lambda: len(app.seen) == len(KEYS))
     deadly = ensure_future(box.entity(Log, "bad").add("poison"))
-    await until(lambda: box.host.counts.lost_turns >= 2 * len(KEYS) + 2)
+    await until(lambda: box.host.counts.lost_turns >= len(KEYS) + 2)
     GATES["g"].open.set()
-    with pytest.raises(parti.HandlerFailed, match="broke 3 times"):
+    with pytest.raises(parti.HandlerFailed, match="broke 2 times"):
         await deadly
     assert await innocent == [1] * len(KEYS)
     assert await lines_of(box, ["bad"]) == [[]]
@@ -74,7 +83,7 @@ async def test_a_poison_reminder_backs_off_and_runs_once_it_is_harmless(box, app
     poison(app)
     await box.entity(Log, "a").add_later("poison", 10)
     await box.advance(10)
-    assert (box.worker.entity_counts.due_failures, box.host.counts.lost_turns) == (1, 3)
+    assert (box.worker.entity_counts.due_failures, box.host.counts.lost_turns) == (1, 2)
     assert await box.entity(Log, "a").add() == 1
     app.turns["add"] = app.add
     await box.advance(1)
@@ -183,19 +192,19 @@ async def test_deaths_count_with_the_call_across_slow_restarts(
 ):
     restart_slowly(box, app, monkeypatch, method)
     got = await call(app.url, f"Log.{method}", "bad", timeout_ms=100_000)
-    assert (got.status, len(app.seen)) == (504, 3)
-    assert "broke 3 times" in got.body["message"]
+    assert (got.status, len(app.seen)) == (504, 2)
+    assert "broke 2 times" in got.body["message"]
     logged = [x.parti_values for x in caplog.records if "killing" in x.message]
-    assert logged[-1] == {"kind": "Log", "method": method, "key": "bad", "deaths": 3}
-    await box.attached(4)
+    assert logged[-1] == {"kind": "Log", "method": method, "key": "bad", "deaths": 2}
+    await box.attached(3)
 
 
 async def test_a_repeat_of_a_fatal_call_gets_one_attempt_and_may_succeed(box, app):
     poison(app)
-    for seen in (3, 4):
+    for seen in (2, 3):
         got = await call(app.url, "Log.add", "a", "poison", id="1")
         assert (got.status, len(app.seen)) == (502, seen)
-    assert box.worker.entity_counts.crashes == 3
+    assert box.worker.entity_counts.crashes == 2
     app.turns["add"] = app.add
     assert (await call(app.url, "Log.add", "a", "poison", id="1")).body == 1
 

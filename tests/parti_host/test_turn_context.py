@@ -72,13 +72,13 @@ async def test_on_cancel_gets_the_chunks_so_far_and_the_arguments(box, app):
     assert app.hangups == 1
 
 
-async def test_readers_of_a_resumable_turn_may_return_after_two_crashes(box, app):
+async def test_readers_of_a_resumable_turn_may_return_after_a_crash(box, app):
     outcomes = []
-    for _ in range(3):
+    for _ in range(2):
         chunks = events(app.url, "speak", "a", "@", query="&id=1")
         assert await anext(chunks) == "a"
         app.crash()
         [(_, failure)] = await rest(chunks)
         outcomes.append(failure["executed"])
-    assert outcomes == ["UNKNOWN", "UNKNOWN", "YES"]
+    assert outcomes == ["UNKNOWN", "YES"]
     assert "keep" not in [line["method"] for line in app.seen]
