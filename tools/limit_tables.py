@@ -213,6 +213,13 @@ WORKERS = (
         "parti/test_warm.py::test_callbacks_beyond_the_limit_wait_for_their_turn",
     ),
     row(
+        "Plain handlers that run at once in a Python worker",
+        f"{sdk.HANDLER_THREADS}, and {sdk.OVERDUE_THREADS_MAX} more that are "
+        f"{span(sdk.OVERDUE_MS)} past their deadline",
+        "The others wait, and their keys take turns.",
+        "parti/_serving/test_shedding.py::test_keys_take_turns_for_threads",
+    ),
+    row(
         "Calls of `prepare` that run at once ahead of their moves",
         sdk.PREPARES_MAX,
         "The others wait.",
@@ -820,7 +827,7 @@ HOST = (
     row(
         "The times that the connection to the application breaks during one call",
         host.LOSSES_MAX,
-        "The call fails with an unknown outcome.",
+        "The call fails. If its partition has moved meanwhile, its outcome is unknown.",
         "parti_host/test_failures.py::test_a_poison_call_fails_alone",
     ),
     row(

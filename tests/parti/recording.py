@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from parti import Client, Message, Reason, UnknownOutcome, Worker
+from parti import Client, Message, PartiError, Reason, Worker
 from parti._serving.assignment_state import Concurrency
 from parti.testing import FakeSidecar
 
@@ -57,7 +57,7 @@ async def send_and_let_expire(client: Client, sidecar: FakeSidecar) -> None:
     """Send "late" to partition 0, and return once its deadline has also passed at the worker."""
     timeout_s = 1.0
     await client.ready()
-    with pytest.raises(UnknownOutcome) as caught:  # the fake cannot know that it will not start
+    with pytest.raises(PartiError) as caught:  # unknown, if the refusal comes too late
         await client.send(partition=0, payload=b"late", timeout=timeout_s)
     assert caught.value.reason is Reason.DEADLINE_EXCEEDED
     await sidecar.move(7)  # arrives after the message, whose timeout counts from its arrival

@@ -116,7 +116,7 @@ async def test_timed_out_message_does_not_start(
         first = asyncio.create_task(client.send(partition=0, payload=b"a"))
         await sidecar.wait_until(lambda: sidecar.running_count == 1, 5)
         await send_and_let_expire(client, sidecar)
-        assert sidecar.running_count == 2
+        assert sidecar.running_count == 1
         recorder.go.set()
         await first
         await eventually(lambda: sidecar.running_count == 0)

@@ -15,6 +15,7 @@ from parti_proto import errors_pb2 as errors
 PAUSES: Final = Schedule(20, 1_000)
 # An attempt with less time is not made: its timeout would turn "not executed" into "unknown".
 ATTEMPT_S_MIN: Final = 0.1
+DEATHS_MAX: Final = 2  # of workers that held the call; it may be what ends them
 
 _LOST: Final = (errors.REASON_CONNECTION_LOST, errors.REASON_OWNER_LOST, errors.REASON_WORKER_LOST)
 
@@ -28,6 +29,8 @@ class Failed(Protocol):
     def executed(self) -> int: ...
     @property
     def message(self) -> str: ...
+    @property
+    def worker_died(self) -> bool: ...
 
 
 class Failure(NamedTuple):
@@ -36,6 +39,7 @@ class Failure(NamedTuple):
     reason: int
     executed: int
     message: str
+    worker_died: bool = False
 
 
 def failure_in(busy: str | None, unknown: str | None) -> Failure | None:
@@ -48,10 +52,11 @@ def failure_in(busy: str | None, unknown: str | None) -> Failure | None:
 class Attempts:
     """The attempts of one call so far. `doubt` describes the last one that may have run."""
 
-    __slots__ = ("_backoff", "_deadline_s", "doubt")
+    __slots__ = ("_backoff", "_deadline_s", "_deaths", "doubt")
 
     def __init__(self, now_s: float, timeout_s: float) -> None:
         self.doubt = ""
+        self._deaths = 0
         self._deadline_s = now_s + timeout_s
         self._backoff = Backoff()
 
@@ -67,6 +72,9 @@ class Attempts:
             return None
         if not refused:
             self.doubt = _text(failure)
+        self._deaths += failure.worker_died
+        if self._deaths >= DEATHS_MAX:
+            return None
         pause_s = self._backoff.next_s(PAUSES)
         return None if now_s + pause_s + ATTEMPT_S_MIN > self._deadline_s else pause_s
 
@@ -75,6 +83,9 @@ class Attempts:
 
         Only the entity's own answer removes a doubt: a refusal describes the last attempt alone.
         """
+        if self._deaths >= DEATHS_MAX:
+            text = "two workers died while they held this call, so it is not sent again"
+            return Failure(errors.REASON_HANDLER_FAILED, errors.EXECUTED_UNKNOWN, text)
         if not self.doubt or last.executed == errors.EXECUTED_UNKNOWN:
             return last
         return Failure(last.reason, errors.EXECUTED_UNKNOWN, f"{self.doubt}; then: {_text(last)}")

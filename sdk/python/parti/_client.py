@@ -341,6 +341,7 @@ class Batch:
         self._open_count = 0
         self._waiter: asyncio.Future[None] | None = None
         self._wake_at_count = 0
+        self._window = limits.SEND_MANY_WINDOW
 
     def add(self) -> int:
         """Reserve a slot for one outcome and return its index."""
@@ -358,9 +359,16 @@ class Batch:
             waiter.set_result(None)
 
     async def wait_for_room(self) -> None:
-        """If the window of pending messages is full, wait until half of it is free."""
-        if self._open_count >= limits.SEND_MANY_WINDOW:
-            await self._wait_until(limits.SEND_MANY_WINDOW // 2)
+        """If the window of pending messages is full, wait until half of it is free.
+
+        A window that stays full grows, so that a slow partition does not hold back the others.
+        """
+        if self._open_count >= self._window:
+            try:
+                async with asyncio.timeout(limits.SEND_MANY_STALL_MS / 1000):
+                    await self._wait_until(self._window // 2)
+            except TimeoutError:
+                self._window *= 2
 
     async def wait_for_one(self) -> None:
         """Wait until a message settles, or briefly: other callers' messages free space too."""

@@ -73,7 +73,10 @@ class PartiError(Exception):
         owner: the owner's member id, according to the refusing member; 0 if unknown.
         epoch: the partition's epoch, according to the refusing member; 0 if unknown.
         table_index: the log index of the table that the refusal is based on; 0 if unknown.
+        worker_died: whether the worker's process went away while it held the message.
     """
+
+    worker_died = False
 
     def __init__(
         self,
@@ -165,7 +168,9 @@ def error_from_detail(detail: ErrorDetail) -> PartiError:
     if executed is Executed.NO:
         return NotExecuted(message, reason, **details)
     if executed is Executed.UNKNOWN:
-        return UnknownOutcome(message, reason, **details)
+        unknown = UnknownOutcome(message, reason, **details)
+        unknown.worker_died = detail.worker_died
+        return unknown
     if reason is Reason.HANDLER_FAILED:
         return HandlerFailed(message, **details)
     return PartiError(message, reason, executed, **details)

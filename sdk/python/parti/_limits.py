@@ -23,8 +23,10 @@ KEY_BYTES_MAX: Final = 1 << 10
 HEADERS_BYTES_MAX: Final = 4 << 10
 TIMEOUT_MS_MAX: Final = 3_600_000
 # `send_many` may use this fraction of the limits on pending messages; the rest is for `send`.
+# Above it, messages that met a full queue are not repeated.
 BULK_SHARE: Final = 7 / 8
 SEND_MANY_WINDOW: Final = 8_192  # messages of one send_many that are unsettled at once
+SEND_MANY_STALL_MS: Final = 250  # that window doubles when it has stayed full for this long
 # Flow control of a streamed reply, fixed by the protocol: see `Streams` in app.proto.
 STREAM_WINDOW_BYTES: Final = 64 << 10
 CHUNK_OVERHEAD_BYTES: Final = 64
@@ -52,6 +54,9 @@ CLOCK_RATE_ERROR_PERCENT: Final = 2
 # Extra wait after a deadline for the sidecar's answer, which can report whether the message ran.
 ANSWER_GRACE_MS: Final = 50
 SWEEP_EVERY_MS_MIN: Final = 10  # shortest interval between checks of the deadlines
+SWEEP_REST: Final = 10  # that interval is also at least this many times as long as a check
+# A refused message is repeated only with this much time left: it would probably end unknown.
+RETRY_LEFT_MS_MIN: Final = 100
 RETRY_DELAY_MS: Final = 20  # first retry delay without a hint from the sidecar; doubled, jittered
 RETRY_DELAY_MS_MAX: Final = 1_000
 RETRIES: Final = Schedule(RETRY_DELAY_MS, RETRY_DELAY_MS_MAX)
@@ -96,5 +101,8 @@ MEMORY_PIECE_BYTES: Final = 256 << 10  # per frame, so that results are sent in 
 MEMORY_FORMAT_CHARS_MAX: Final = 64
 PARTITION_CREDITS: Final = 256  # default limit of unanswered messages per partition
 HANDLER_THREADS: Final = 32  # handlers that are plain functions and run at once
+OVERDUE_MS: Final = 5_000  # a handler that runs this long after its deadline is logged
+OVERDUE_THREADS_MAX: Final = 256  # threads of such handlers that are replaced by new ones
+REFUSAL_NOTICE_MS: Final = 30  # a message that still waits is refused this long before its deadline
 ERROR_TEXT_CHARS_MAX: Final = 1_000
 FAILURE_LOG_EVERY_MS: Final = 1_000  # shortest interval between logged handler tracebacks

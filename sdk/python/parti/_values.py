@@ -93,6 +93,7 @@ class Message:
     # The partitions and keys whose handlers wait for this message's reply, for deadlock detection.
     chain: str = field(default="", repr=False, compare=False)
     _end: EpochEnd = field(default_factory=EpochEnd, repr=False, compare=False)
+    _timeout_ms: int = field(default=0, init=False, repr=False, compare=False)  # at its arrival
 
     @property
     def ending(self) -> bool:

@@ -20,6 +20,7 @@ from parti._errors import NotExecuted, PartiError, Reason
 from parti._items.each import Each, register
 from parti._items.runs import ItemFunction
 from parti._runtime.loop import run_with_best_loop, running_loop
+from parti._runtime.loop_monitor import LoopWatch
 from parti._runtime.signals import on_stop_signals
 from parti._runtime.threads import thread_pool, threads_are_greenlets
 from parti._serving import partition_tasks
@@ -37,7 +38,6 @@ from parti._serving.lineage import (
     passed_by_name,
     takes_lineage,
 )
-from parti._serving.loop_monitor import LoopWatch
 from parti._serving.memory import checked_format
 from parti._serving.preparations import Prepare, async_prepare
 from parti._transport import calls as transport
@@ -388,6 +388,7 @@ class Worker:
         hello = transport.hello(self.name, self.credits, self.partition_credits)
         hello.memory_format = self._ownership.memory_format
         hello.prepares = self._ownership.prepare is not None
+        hello.key_order = self.concurrency == "key"
         hello.follows_splits = self._follows_splits
         tasks = self._ownership.partition_tasks
         sets = [task.job.set_name for task in tasks if isinstance(task, Each)]

@@ -307,3 +307,13 @@ def test_lost_stream_sends_nothing_again_without_retry() -> None:
     pending.stream_lost(lost())
     assert isinstance(outcomes.error(0), UnknownOutcome)
     assert not pending.queued
+
+
+@pytest.mark.parametrize(
+    ("now", "items_max", "repeats"), [(0.0, 100, 1), (29.9, 100, 0), (0.0, 1, 0)]
+)
+def test_a_full_queue_is_tried_again_only_with_time_and_room(now, items_max, repeats, monkeypatch):
+    pending, outcomes = sent_one()
+    monkeypatch.setattr(limits, "UNSETTLED_ITEMS_MAX", items_max)
+    assert len(pending.answer(refusal(errors_pb2.REASON_OVERLOADED), now)) == repeats
+    assert [type(each) for each in outcomes.by_index.values()] == [NotExecuted] * (1 - repeats)

@@ -7,6 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
+import parti
 from parti._values import boottime_ms
 from parti.entities import _limits as limits
 from parti.entities.testing import Sandbox
@@ -67,3 +68,34 @@ async def test_a_call_that_has_run_is_not_rejected_as_busy(
     GATES["g"].open.set()
     await slow
     assert repeat.payload == b'{"ok":1}'
+
+
+async def test_a_call_that_expires_behind_a_stuck_turn_frees_its_place(box: Sandbox) -> None:
+    stuck = ensure_future(box.entity(Log, "a").add_slowly("g"))
+    await GATES["g"].reached.wait()
+    with pytest.raises(parti.PartiError):
+        await box.entity(Log, "a", timeout=0.2).add()
+    await until(lambda: box.sidecar.running_count == 1)
+    GATES["g"].open.set()
+    assert (await stuck, await box.entity(Log, "a").add()) == (1, 2)
+
+
+async def test_slow_shared_calls_leave_places_to_other_entities(
+    box: Sandbox, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(limits, "PLACES", 8)
+    slow = gather(*(box.entity(Log, "a").chain(["b"], "g") for _ in range(8)))
+    await GATES["g"].reached.wait()
+    assert await box.entity(Log, "other", timeout=10).read() == []
+    GATES["g"].open.set()
+    await slow
+
+
+async def test_a_call_is_not_sent_again_after_two_workers_died_with_it(box: Sandbox) -> None:
+    call = ensure_future(box.entity(Log, "a").add_slowly("g"))
+    for _ in range(2):
+        await GATES["g"].reached.wait()
+        GATES["g"].reached.clear()
+        box.sidecar.drop_worker()
+    with pytest.raises(parti.UnknownOutcome, match="two workers died"):
+        await call

@@ -32,7 +32,7 @@ def test_only_losses_and_passing_refusals_are_repeated(
 def test_a_call_that_was_only_ever_busy_was_not_executed() -> None:
     attempts = Attempts(0, 30)
     attempts.pause_after(BUSY, 0)
-    assert attempts.outcome(BUSY) == (Reason.OVERLOADED, Executed.NO, "too many")
+    assert attempts.outcome(BUSY) == Failure(Reason.OVERLOADED, Executed.NO, "too many")
 
 
 def test_a_later_refusal_does_not_remove_a_doubt() -> None:
@@ -40,7 +40,7 @@ def test_a_later_refusal_does_not_remove_a_doubt() -> None:
     attempts.pause_after(UNKNOWN, 0)
     attempts.pause_after(BUSY, 1)
     text = "no commit; then: no such method"
-    assert attempts.outcome(REFUSED) == (Reason.INVALID_ARGUMENT, Executed.UNKNOWN, text)
+    assert attempts.outcome(REFUSED) == Failure(Reason.INVALID_ARGUMENT, Executed.UNKNOWN, text)
 
 
 def test_pauses_double_up_to_a_second_and_leave_time_for_the_attempt() -> None:

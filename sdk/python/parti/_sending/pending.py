@@ -383,10 +383,17 @@ class Pending:
         pause_s = pause_ms * random.uniform(1.0, 1.25) / 1000  # noqa: S311 - jitter
         if now + pause_s >= item.deadline:
             return None
+        if error.reason in _QUEUE_FULL and not self._may_queue_again(item, now + pause_s):
+            return None
         item.last_refusal = error
         self.retries_count += 1
         self.waiting.add(item)
         return pause_s
+
+    def _may_queue_again(self, item: Item, at: float) -> bool:
+        """Return whether a repeat has enough time, and leaves room for other targets' messages."""
+        has_time = (item.deadline - at) * 1000 >= limits.RETRY_LEFT_MS_MIN
+        return has_time and self.has_room(item, share=limits.BULK_SHARE)
 
     def _forget(self, item: Item) -> None:
         assert not item.done
@@ -395,6 +402,7 @@ class Pending:
         self.bytes_count -= item.size_bytes
 
 
+_QUEUE_FULL: Final = (Reason.OVERLOADED, Reason.PARKING_FULL)
 LOST_ON_THE_WAY: Final = frozenset(
     {Reason.CONNECTION_LOST, Reason.OWNER_LOST, Reason.WORKER_LOST},
 )

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Mapping
+from time import thread_time
 from typing import ClassVar
 
 from parti import _limits as limits
@@ -56,6 +57,7 @@ class Link(StreamKeeper):
         self._in_flight_max = 0
         self._changed = asyncio.Event()  # set when the sidecar accepts or refuses this client
         self._sweep_at = NEVER
+        self._sweep_rests_until = 0.0
         self._sweep_timer: asyncio.TimerHandle | None = None
 
     def send(
@@ -204,9 +206,13 @@ class Link(StreamKeeper):
         if self._sweep_timer is not None:
             self._sweep_timer.cancel()
         self._sweep_at = when
+        when = max(when, self._sweep_rests_until)
         self._sweep_timer = self.loop.call_at(when, self._sweep) if when != NEVER else None
 
     def _sweep(self) -> None:
         now = self.loop.time()
+        began_s = thread_time()
         due = self.pending.expire(now)
-        self._arm_sweep(max(due, now + limits.SWEEP_EVERY_MS_MIN / 1000))
+        rest_s = (thread_time() - began_s) * limits.SWEEP_REST  # it reads every pending message
+        self._sweep_rests_until = now + max(rest_s, limits.SWEEP_EVERY_MS_MIN / 1000)
+        self._arm_sweep(due)

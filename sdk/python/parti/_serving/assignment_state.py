@@ -13,6 +13,7 @@ from parti._serving.memory import ArrivingMemory
 from parti._serving.outbox import Outbox
 from parti._values import EpochEnd, Message
 from parti_common.formats import chains
+from parti_common.overload import Backlog
 
 Concurrency = Literal["partition", "key", "free"]
 
@@ -133,6 +134,8 @@ class Lane:
 
     __slots__ = (
         "assignment",
+        "backlog",
+        "began_ms",
         "counted_to_s",
         "message",
         "name",
@@ -152,6 +155,8 @@ class Lane:
         self.runner: asyncio.Task[None] | None = None
         self.suspended = False  # a handler has suspended in `runner`, which must therefore end
         self.message: Message | None = None  # the message that is being handled
+        self.began_ms = 0  # when its handler began; 0 once its time is recorded
+        self.backlog: Backlog | None = None  # exists once messages come close to their deadlines
         self.counted_to_s = 0.0  # while it runs: the time up to which it is counted as load
 
     def chain(self) -> str:

@@ -181,6 +181,7 @@ class Assignments:
     def cut_all(self) -> None:
         """Cut off all epochs, because the attachment has ended."""
         self.preparations.close()
+        self._intake.expiry.cancel()
         for assignment in list(self.by_partition.values()):
             self._end(assignment, cut=True)
 

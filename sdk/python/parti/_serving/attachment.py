@@ -22,6 +22,7 @@ from parti._serving.handler_threads import HandlerThreads
 from parti._serving.lanes import Runners
 from parti._serving.load import report_load
 from parti._serving.outbox import Outbox
+from parti._serving.overdue import watch_overdue
 from parti._serving.sidecar_clock import SidecarClock
 from parti._transport import calls as transport
 from parti._transport.connection import Sidecar, decoded
@@ -52,6 +53,7 @@ class Attachment:
             ownership, self.outbox, self.runners, concurrency, hello.credits, self._wake
         )
         self._ownership = ownership
+        self._threads = threads
         self._hello = hello
         self._on_welcome: Callable[[], None] = lambda: None
         self._stream: FrameStream | None = None
@@ -68,6 +70,7 @@ class Attachment:
             asyncio.ensure_future(sidecar.run_stream(self, kind, first)),
             asyncio.ensure_future(self.runners.crash.wait()),
             asyncio.ensure_future(report_load(self.runners, self._ownership.charges, self.outbox)),
+            asyncio.ensure_future(watch_overdue(self.runners.callers, self._threads)),
         }
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

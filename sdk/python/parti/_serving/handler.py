@@ -73,7 +73,7 @@ def async_handler(
         return plain(message)
 
     async def threaded(message: Message) -> HandlerOutput:
-        result = await threads.call(functools.partial(start, message))
+        result = await threads.call(functools.partial(start, message), message)
         return cast("HandlerOutput", await result if inspect.iscoroutine(result) else result)
 
     return threaded
@@ -107,5 +107,5 @@ def async_callback(callback: OnRevoked | None, threads: Executor) -> AsyncOnRevo
 
 async def run_in_thread(threads: Executor, function: Callable[[], T], *, cancellable: bool) -> T:
     """Run a plain function in a thread; if it returns a coroutine, await that too."""
-    result = await in_thread(threads, function, cancellable=cancellable)
+    result = await in_thread(threads.submit, function, cancellable=cancellable)
     return cast("T", await result) if inspect.iscoroutine(result) else result

@@ -12,14 +12,15 @@ import asyncio
 import contextvars
 import functools
 import threading
-from collections import deque
 from collections.abc import Callable, Iterator
-from concurrent.futures import Executor, Future, ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Final, NamedTuple, Self
 
 from parti import _limits as limits
+from parti._runtime.thread_jobs import Job, ThreadJobs
 from parti._runtime.threads import thread_pool
 from parti._serving.in_thread import in_thread
+from parti._values import Message, boottime_ms
 
 _END: Final = object()
 
@@ -31,44 +32,62 @@ class _Begun(NamedTuple):
     thread: ThreadPoolExecutor
 
 
-class HandlerThreads(Executor):
+class HandlerThreads:
     """Runs at most `HANDLER_THREADS` plain handlers at once, and as many steps of generators.
 
     Stalled readers therefore delay no other message. The worker's credits bound the number of
-    threads that their generators keep.
+    threads that their generators keep. Handlers that are long overdue do not count either, so that
+    stuck ones cannot take all threads.
     """
 
     def __init__(self) -> None:
         self.steps = asyncio.Semaphore(limits.HANDLER_THREADS)
         self._lock = threading.RLock()  # guards all of the following
-        self._jobs: deque[tuple[Future[Any], Callable[[], object]]] = deque()
+        self._jobs = ThreadJobs()
+        self._serving_max = limits.HANDLER_THREADS
         self._idle: list[ThreadPoolExecutor] = []
         self._serving_count = 0  # threads that take jobs
         self._waking = False  # one of them is about to take its first
         self._closed = False
 
-    async def call(self, function: Callable[[], object]) -> Any:
-        """Return the result of a plain function; an iterator becomes a `ThreadChunks`."""
+    async def call(self, function: Callable[[], object], message: Message) -> Any:
+        """Return the result of a plain function; an iterator becomes a `ThreadChunks`.
+
+        Raises ShedError if no thread is free in time for the message.
+        """
         context = contextvars.copy_context()
-        result = await in_thread(self, function, cancellable=True, context=context)
+        submit = functools.partial(self._submit, message)
+        result = await in_thread(submit, function, cancellable=True, context=context)
         return ThreadChunks(result, self, context) if type(result) is _Begun else result
 
     def iterate(self, chunks: Iterator[object]) -> ThreadChunks:
         """Give a thread to a plain iterator that an async handler returned."""
         return ThreadChunks(_Begun(chunks, self._take()), self, contextvars.copy_context())
 
-    def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+    def expire(self, now_ms: int) -> float:
+        """Refuse the waiting calls that are about to expire; return when the next one is."""
+        with self._lock:
+            return self._jobs.expire(now_ms)
+
+    def replace_overdue(self, now_ms: int) -> None:
+        """Allow one more thread for each handler that is long overdue."""
+        with self._lock:
+            overdue_count = min(self._jobs.overdue_count(now_ms), limits.OVERDUE_THREADS_MAX)
+            self._serving_max = limits.HANDLER_THREADS + overdue_count
+            self._wake()
+
+    def _submit(self, message: Message, function: Callable[..., Any], *args: Any) -> Future[Any]:
         """Queue a call for the next free thread."""
         future: Future[Any] = Future()
         with self._lock:
-            self._jobs.append((future, functools.partial(function, *args, **kwargs)))
+            self._jobs.add(Job(future, functools.partial(function, *args), message))
             self._wake()
         return future
 
     def put_back(self, thread: ThreadPoolExecutor) -> None:
         """Keep a thread for later handlers, or end it if the pool has enough."""
         with self._lock:
-            if self._closed or len(self._idle) + self._serving_count >= limits.HANDLER_THREADS:
+            if self._closed or len(self._idle) + self._serving_count >= self._serving_max:
                 thread.shutdown(wait=False)
             else:
                 self._idle.append(thread)
@@ -77,8 +96,8 @@ class HandlerThreads(Executor):
         """Drop the queued calls, and end each thread as soon as it is idle."""
         with self._lock:
             self._closed = True
-            while self._jobs:
-                self._jobs.pop()[0].cancel()
+            while self._jobs.waiting_count:
+                self._jobs.pop().future.cancel()
             while self._idle:
                 self.put_back(self._idle.pop())
 
@@ -88,16 +107,14 @@ class HandlerThreads(Executor):
 
     def _wake(self) -> None:
         """Let one more thread take jobs. It wakes the next, so short jobs share one thread."""
-        if self._waking or not self._jobs or self._serving_count >= limits.HANDLER_THREADS:
+        if self._waking or not self._jobs.waiting_count or self._serving_count >= self._serving_max:
             return
         thread = self._take()
         try:
             thread.submit(self._serve, thread)
         except RuntimeError as error:  # the system has no room for another thread
-            while self._jobs and not self._serving_count:
-                future, _ = self._jobs.popleft()
-                if future.set_running_or_notify_cancel():
-                    future.set_exception(error)
+            while self._jobs.waiting_count and not self._serving_count:
+                self._jobs.pop().fail(error)
         else:
             self._waking = True
             self._serving_count += 1
@@ -107,9 +124,7 @@ class HandlerThreads(Executor):
         with self._lock:
             self._waking = False
         while job := self._next_job(thread):
-            future, function = job
-            if not future.set_running_or_notify_cancel():
-                continue
+            future, function, _ = job
             try:
                 result = function()
             except BaseException as error:  # noqa: BLE001 - passed to the handler's task
@@ -117,22 +132,23 @@ class HandlerThreads(Executor):
                 continue
             if isinstance(result, Iterator):
                 with self._lock:
+                    self._jobs.end(thread, boottime_ms())
                     self._serving_count -= 1
                     self._wake()
                 future.set_result(_Begun(result, thread))
                 return
             future.set_result(result)
 
-    def _next_job(
-        self, thread: ThreadPoolExecutor
-    ) -> tuple[Future[Any], Callable[[], object]] | None:
-        """Take the oldest job, or put the thread back if there is none."""
+    def _next_job(self, thread: ThreadPoolExecutor) -> Job | None:
+        """Take the next job, or put the thread back if there is none or the pool has shrunk."""
         with self._lock:
-            if not self._jobs:
+            now_ms = boottime_ms()
+            self._jobs.end(thread, now_ms)
+            is_surplus = self._serving_count > self._serving_max
+            if is_surplus or (job := self._jobs.start(thread, now_ms)) is None:
                 self._serving_count -= 1
                 self.put_back(thread)
                 return None
-            job = self._jobs.popleft()
             self._wake()
             return job
 
@@ -145,7 +161,7 @@ class ThreadChunks:
     ) -> None:
         self._chunks, self._thread = begun
         self._threads = threads
-        self._run = functools.partial(in_thread, self._thread, context=context)
+        self._run = functools.partial(in_thread, self._thread.submit, context=context)
 
     def __aiter__(self) -> Self:
         return self

@@ -8,7 +8,7 @@ import contextvars
 import functools
 import inspect
 from collections.abc import Callable
-from concurrent.futures import Executor, Future
+from concurrent.futures import Future
 from typing import Any, TypeVar
 
 from parti._context.call_chain import CALLER, ThreadCaller, current_chain
@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 async def in_thread(
-    threads: Executor,
+    submit: Callable[..., Future[T]],
     function: Callable[[], T],
     *,
     cancellable: bool,
@@ -30,7 +30,7 @@ async def in_thread(
     that completed gets its `on_revoked`.
     """
     context = contextvars.copy_context() if context is None else context
-    job = threads.submit(context.run, _call, function, current_chain())
+    job = submit(context.run, _call, function, current_chain())
     # One future of its own costs a third of `shield(wrap_future(job))`, which makes two.
     ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
     job.add_done_callback(functools.partial(_report_end, ended))

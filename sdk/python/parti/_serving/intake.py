@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from parti._errors import Executed, NotExecuted, Reason, UnknownOutcome
+from parti._runtime.waiting import Expiry, notice_ms
 from parti._serving.assignment_state import SERVING, Assignment, Concurrency, Lane
 from parti._serving.lanes import Runners
 from parti._serving.outbox import Outbox
@@ -35,6 +36,7 @@ class Intake:
         self._free = concurrency == "free"
         self._credits_max = credits_max
         self._delivered_count = 0
+        self.expiry = Expiry(self._expire)
 
     def deliver(self, arrays: Messages, check_key: KeyCheck | None) -> None:
         """Put the messages of a frame into their lanes."""
@@ -73,6 +75,7 @@ class Intake:
                 chain,
                 assignment.end,
             )
+            message._timeout_ms = timeout_ms  # noqa: SLF001 - hidden from handlers
             if check_key and (refusal := check_key(message, assignment.lineage.partitions)):
                 self._refuse(message_id, refusal.reason, refusal.message, refusal.partitions)
                 continue
@@ -85,6 +88,11 @@ class Intake:
             if not lane.scheduled:
                 self._runners.schedule(lane)
         self._runners.wake()
+        if shortest_ms := min(filter(None, timeouts), default=0):
+            self.expiry.expect(now_ms + shortest_ms - notice_ms(shortest_ms))
+
+    def _expire(self, now_ms: int) -> float:
+        return self._runners.shedding.expire(self._by_partition.values(), now_ms)
 
     def _waits_for(self, message: Message) -> bool:
         """Return whether the message would queue behind a handler that awaits its reply."""

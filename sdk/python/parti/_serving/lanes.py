@@ -7,6 +7,9 @@ remaining ones. So one task serves all handlers that never suspend in one loop i
 handler that suspends blocks only its own lane. This module makes the decisions, and `runner_task`
 does the waiting.
 
+After a time slice, the running lane goes behind the other ready ones, and only one runner continues
+in the next iteration. So handlers that compute do not keep the loop from sending their answers.
+
 A runner ends after a handler that suspended or was a generator, and a new one continues the lane.
 Such a handler may have left something bound to its task: the cancel scope of an abandoned helper
 generator cancels that task later, and would hit an unrelated message. The entity host runs no
@@ -36,19 +39,23 @@ from parti import _limits as limits
 from parti._context.call_chain import CALLER, Callers
 from parti._context.tracing import join_trace
 from parti._errors import Executed, Reason
+from parti._runtime.crash import Crash
+from parti._runtime.waiting import ShedError
 from parti._serving.assignment_state import SERVING, Assignment, Lane, Runner
-from parti._serving.crash import Crash
 from parti._serving.generators import StreamCancelledError, is_generator, run_generator
 from parti._serving.handler import GiveBack, Handler, NotStartedError, async_handler, payload_of
 from parti._serving.handler_threads import HandlerThreads
 from parti._serving.runner_task import CAUGHT, keep_result, resume, run, yield_to_loop
+from parti._serving.shedding import Shedding, refuse
 from parti._values import Message, WorkerCounts, boottime_ms
 from parti_common.clocks import lease_clock_ns
+from parti_common.overload import REFUSAL
 
 logger = logging.getLogger("parti.worker")
 
 RUNNERS_IDLE_MAX: Final = 64
 _RETURNED: Final = object()
+_SLICE_OVER: Final = -1
 
 # A callback for a message that a feed submitted. It gets the message and its handler's error, which
 # is NotStartedError if the partition was revoked first.
@@ -79,6 +86,7 @@ class Runners:
         self._counts = counts
         self._loop = asyncio.get_running_loop()
         self._ready: deque[Lane] = deque()
+        self.shedding = Shedding(self._ready, threads)
         self._unleased: list[Lane] = []  # message queues that are waiting for a lease
         # Message queues paused by a `GiveBack`, each with the timer that resumes it.
         self._paused: dict[Lane, asyncio.TimerHandle] = {}
@@ -178,11 +186,9 @@ class Runners:
             if not self._vacate(runner, lane):
                 return None
             lane = None
-        if self._closed or len(self._idle) >= RUNNERS_IDLE_MAX:
-            return None
-        idle = self._loop.create_future()
-        self._idle.append(idle)
-        return idle
+            if self._slice_until_ms == _SLICE_OVER:
+                break
+        return self._rest()
 
     def raised(self, runner: Runner, error: BaseException) -> None:
         """Handle an exception of a handler or of a wait; raise it if it ends the runner's task."""
@@ -195,6 +201,9 @@ class Runners:
         assignment = lane.assignment
         if isinstance(error, NotStartedError):
             lane.queue.appendleft(message)
+            return
+        if isinstance(error, ShedError):
+            refuse(assignment, message, str(error))
             return
         if runner.offered:
             self._offer_raised(lane, message, error)
@@ -220,6 +229,17 @@ class Runners:
         self._tasks[task] = lane
         task.add_done_callback(self._ended)
 
+    def _rest(self) -> Awaitable[object] | None:
+        """Return what a runner without a lane awaits, or None if it ends."""
+        if self._ready and not self._waking:
+            self._waking = True
+            return yield_to_loop()
+        if self._closed or len(self._idle) >= RUNNERS_IDLE_MAX:
+            return None
+        idle = self._loop.create_future()
+        self._idle.append(idle)
+        return idle
+
     def _occupy(self, runner: Runner, lane: Lane) -> None:
         runner.lane = lane
         lane.runner, lane.suspended, lane.counted_to_s = runner.task, False, perf_counter()
@@ -229,7 +249,7 @@ class Runners:
         """Pass on what is left of a lane; return whether the runner may take another one."""
         runner.lane = None
         self._seconds[lane.assignment.partition] += perf_counter() - lane.counted_to_s
-        if lane.runner is runner.task:  # it neither waits for a lease nor is paused
+        if lane.runner is runner.task:  # it is not ready again, paused or waiting for a lease
             lane.runner = None
             if lane.queue:
                 self._start_runner(lane)
@@ -241,17 +261,19 @@ class Runners:
     def _run_lane(self, runner: Runner, lane: Lane) -> Awaitable[object] | None:
         """Run a lane's messages and return what the runner must await.
 
-        Return None if the lane is empty or paused, the lease has expired or the runner must end.
+        Return None if the lane is empty or paused, the lease or the time slice is over, or the
+        runner must end.
         """
         queue, assignment, task = lane.queue, lane.assignment, runner.task
         while queue and lane.runner is task and not (lane.suspended or task.cancelling()):
             now_ms = lease_clock_ns() // 1_000_000
             if now_ms > self._slice_until_ms:
                 if self._slice_until_ms:
-                    return yield_to_loop()
+                    self._end_slice(runner, lane)
+                    return None
                 self._slice_until_ms = now_ms + limits.WORKER_SLICE_MS
             if now_ms >= self._lease_until_ms and not assignment.ending:
-                lane.runner = None
+                lane.runner, lane.began_ms = None, 0
                 self._unleased.append(lane)
                 return None
             message = queue.popleft()
@@ -262,11 +284,25 @@ class Runners:
                     assignment.count_answered()
                     continue
             elif assignment.state is not SERVING or 0 < message.deadline_ms <= now_ms:
-                self._refuse(assignment, message)
+                self._refuse(lane, message)
                 continue
+            elif (
+                self.shedding.crowded or (queue and (lane.began_ms != now_ms or lane.backlog))
+            ) and self.shedding.refuses(lane, message, now_ms):
+                refuse(assignment, message, REFUSAL)
+                continue
+            lane.began_ms = now_ms
             if (wait := self._handle(runner, lane, message)) is not None:
                 return wait
         return None
+
+    def _end_slice(self, runner: Runner, lane: Lane) -> None:
+        """Make a lane ready again; it keeps its place if it has not run in this slice."""
+        if lane.began_ms < self._slice_until_ms - limits.WORKER_SLICE_MS:
+            self._ready.appendleft(lane)
+        else:
+            self._ready.append(lane)
+        lane.runner, runner.takes_ready, self._slice_until_ms = None, True, _SLICE_OVER
 
     def _handle(self, runner: Runner, lane: Lane, message: Message) -> Awaitable[object] | None:
         """Start a message's handler, or take its result if it was awaited, and answer the message.
@@ -323,7 +359,7 @@ class Runners:
             assignment.outbox.fail(message.id, reason, Executed.NO, text_of(request))
             return False
         lane.queue.appendleft(message)
-        lane.runner = None
+        lane.runner, lane.began_ms = None, 0
         self._paused[lane] = self._loop.call_later(request.after, self._resume, lane)
         return True
 
@@ -339,12 +375,15 @@ class Runners:
         now_ms = boottime_ms()
         return now_ms < self._lease_until_ms and not 0 < message.deadline_ms <= now_ms
 
-    def _refuse(self, assignment: Assignment, message: Message) -> None:
+    def _refuse(self, lane: Lane, message: Message) -> None:
         """Refuse a message whose deadline has passed or whose epoch is ending."""
+        assignment = lane.assignment
         reason, text = Reason.DEADLINE_EXCEEDED, "its deadline passed before it could start"
         # Leave the message to the next owner, since a move waits only for running handlers.
         if assignment.ending:
             reason, text = Reason.STALE_EPOCH, "its epoch ended before it could start"
+        else:
+            self.shedding.missed(lane)
         assignment.outbox.fail(message.id, reason, Executed.NO, text)
         assignment.count_answered()
 

@@ -382,7 +382,9 @@ class FakeSidecar:
         for message_id in list(worker.outstanding):
             message = worker.answered(message_id)
             assert message is not None
-            self._fail(message, Reason.WORKER_LOST, Executed.UNKNOWN, "the worker disconnected")
+            detail = error_detail(Reason.WORKER_LOST, Executed.UNKNOWN, "the worker disconnected")
+            detail.worker_died = True
+            self._settle(message, b"", detail)
         self._changed.set()
 
     def worker_said(self, worker: WorkerStream, frame: app_pb2.WorkerFrame) -> None:

@@ -65,11 +65,13 @@ class Admission:
             self.committer.add(conversion)
 
 
-async def acquire_turn(cell: Cell, *, despite_cancellation: bool = False) -> None:
+async def acquire_turn(request: Request, *, despite_cancellation: bool = False) -> None:
     """Acquire an entity's lock, or raise BusyError if its queue is both long and slow.
 
-    A long queue that moves quickly is admitted, so that a burst of calls keeps its order.
+    A long queue that moves quickly is admitted, so that a burst of calls keeps its order. Raises
+    ShedError if the call's turn would come too late.
     """
+    cell = request.cell
     assert cell.lock is not None
     if cell.users - cell.subscriptions > limits.CALLS_PER_ENTITY_MAX:
         raise BusyError(f"{limits.CALLS_PER_ENTITY_MAX} calls wait for this entity already")
@@ -77,12 +79,12 @@ async def acquire_turn(cell: Cell, *, despite_cancellation: bool = False) -> Non
     waiting = cell.users - cell.shared_calls - cell.subscriptions
     if waiting <= limits.CALLS_PER_SLOW_ENTITY_MAX:
         cell.slow = cell.slow and 2 * waiting > limits.CALLS_PER_SLOW_ENTITY_MAX
-        await cell.lock.acquire(despite_cancellation=despite_cancellation)
+        await cell.lock.acquire(request.message, despite_cancellation=despite_cancellation)
         return
     if not cell.slow:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(limits.SLOW_ENTITY_WAIT_S):
-                await cell.lock.acquire()
+                await cell.lock.acquire(request.message)
             return
         cell.slow = True
     raise BusyError(
@@ -91,12 +93,13 @@ async def acquire_turn(cell: Cell, *, despite_cancellation: bool = False) -> Non
 
 
 @contextlib.contextmanager
-def shared_slot(cell: Cell, depth: int) -> Iterator[None]:
+def shared_slot(cell: Cell, depth: int, free: int) -> Iterator[None]:
     """Count a running shared call; raise BusyError if its entity has too many.
 
-    The limit grows with the depth, so that callers cannot use up the slots of their callees.
+    The limit grows with the depth, so that callers cannot use up the slots of their callees. An
+    entity gets no more slots than its worker has `free`, so that slow ones leave some to others.
     """
-    if cell.shared_calls >= limits.SHARED_PER_ENTITY_MAX * (depth + 1):
+    if cell.shared_calls >= min(limits.SHARED_PER_ENTITY_MAX * (depth + 1), max(1, free)):
         raise BusyError(f"{cell.shared_calls} shared calls of this entity are running already")
     cell.shared_calls += 1
     try:

@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 
 from parti._limits import ERROR_TEXT_CHARS_MAX
+from parti._runtime.waiting import ShedError
 from parti._serving.generators import Interruptible
 from parti._serving.handler import GiveBack
 from parti._values import Message
@@ -148,7 +149,7 @@ class Calls:
             return answer(msgpack=wire.is_msgpack(message.payload), unknown=str(error))
         if isinstance(error, _NOT_RUN):
             return self._not_run(message, error)
-        if not isinstance(error, GiveBack):
+        if not isinstance(error, GiveBack | ShedError):
             self.common.counts.call_failures += 1
         raise error
 

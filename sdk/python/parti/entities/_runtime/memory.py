@@ -14,7 +14,8 @@ from parti.entities._runtime.common import Batcher, Common, DatabaseUnavailableE
 from parti.entities._runtime.logs import ENTRY_KIND, Row, check_logs, lists_as_logs
 from parti.entities._runtime.python import instances
 from parti.entities._runtime.python.tasks import track_tasks
-from parti.entities._runtime.records import Cell, Effect, Holding, TurnLock
+from parti.entities._runtime.records import Cell, Effect, Holding
+from parti.entities._runtime.turn_lock import TurnLock
 from parti.entities.stores import EntityId
 from parti.entities.stores._interface import revision_to_check
 

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import enum
-from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -18,54 +16,8 @@ from parti.entities._model.activity import Turn
 from parti.entities._model.logs import NO_LOGS, SavedLogs
 from parti.entities._runtime.due.agenda import Agenda
 from parti.entities._runtime.receipts import Receipt, Receipts
+from parti.entities._runtime.turn_lock import TurnLock
 from parti.entities.stores import Due, DueId, EntityId, Fence, Saved
-
-
-class TurnLock:
-    """Orders the turns of an entity.
-
-    Unlike `asyncio.Lock`, it lets a cancelled task keep its place. A resumable turn needs that: its
-    reader may leave while it waits, and no later call may overtake it.
-    """
-
-    __slots__ = ("_held", "_waiters")
-
-    def __init__(self) -> None:
-        self._held = False
-        self._waiters: deque[asyncio.Future[None]] | None = None
-
-    async def __aenter__(self) -> None:
-        await self.acquire()
-
-    async def __aexit__(self, *_error: object) -> None:
-        self.release()
-
-    async def acquire(self, *, despite_cancellation: bool = False) -> None:
-        """Wait for the lock. With `despite_cancellation`, the caller checks `Task.cancelling`."""
-        if not self._held:
-            self._held = True
-            return
-        granted = asyncio.get_running_loop().create_future()
-        self._waiters = self._waiters or deque()
-        self._waiters.append(granted)
-        while despite_cancellation and not granted.done():
-            with contextlib.suppress(asyncio.CancelledError):
-                await asyncio.shield(granted)
-        try:
-            await granted
-        except asyncio.CancelledError:
-            if not granted.cancelled():
-                self.release()
-            raise
-
-    def release(self) -> None:
-        """Pass the lock to the first task that still waits."""
-        assert self._held
-        while self._waiters:
-            if not (granted := self._waiters.popleft()).cancelled():
-                granted.set_result(None)
-                return
-        self._held = False
 
 
 @dataclass(slots=True, eq=False)

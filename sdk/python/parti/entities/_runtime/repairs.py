@@ -91,7 +91,7 @@ class Repairs:
                 text = f"start the workers with {REPAIRS_VARIABLE}=true, or set entities.repairs"
                 raise RefusedError(f"repairs are turned off: {text}")  # noqa: TRY301 - is logged
             request.identify()
-            await acquire_turn(request.cell)
+            await acquire_turn(request)
             return await self._locked(request)
         except RefusedError:
             _audit(request, "refused")

@@ -50,7 +50,7 @@ class SharedCalls:
             if not (request.call.generated or depth):
                 request.identify()
                 self._repeats.compare_arguments(request, self._repeats.first_arguments(request))
-            with shared_slot(cell, depth):
+            with shared_slot(cell, depth, limits.PLACES * (depth + 1) - self._count):
                 return await self._run(request, state, logs)
         finally:
             self._count -= 1

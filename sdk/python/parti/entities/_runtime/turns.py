@@ -12,6 +12,7 @@ import secrets
 from collections.abc import Callable
 from functools import partial
 
+from parti._runtime.waiting import ShedError
 from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
 from parti.entities._model.activity import Turn
@@ -63,10 +64,10 @@ class Turns:
         try:
             # Acquire the entity's lock before loading its state, so that no later call overtakes
             # this one.
-            await acquire_turn(request.cell)
-        except BusyError:
-            # If the call has already run, return its first answer; "busy" would claim that it had
-            # not.
+            await acquire_turn(request)
+        except (BusyError, ShedError):
+            # If the call has already run, return its first answer; a refusal would claim that it
+            # had not.
             if first := self._repeats.first_answer(request):
                 return await self._repeats.answer_again(request, first)
             raise

@@ -156,6 +156,11 @@ class EntityWorker(Worker):
         surroundings = Surroundings(self._common.now_ms, self._send, self._stream)
         return PythonCode(kinds, surroundings, turn_timeout_s, self._common.counts)
 
+    def _hello(self) -> Any:
+        hello = super()._hello()
+        hello.key_order = True
+        return hello
+
     async def _run_until_signal(self) -> None:
         # `run_forever` owns the process, so it may tune the garbage collector. At the default
         # threshold, rescanning the calls that wait for a commit takes a fifth of the CPU time.

@@ -115,7 +115,7 @@ class Runs:
             self._runs[request.cell, request.name] = run
         try:
             # Queue for the lock in the caller's task, so that no later call overtakes this one.
-            await acquire_turn(request.cell, despite_cancellation=resumable)
+            await acquire_turn(request, despite_cancellation=resumable)
             self._check_room(request)
         except BaseException:
             self._forget(run)

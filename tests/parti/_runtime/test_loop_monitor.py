@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from parti import Client, Message, Worker
-from parti._serving.loop_monitor import LoopWatch
+from parti._runtime.loop_monitor import LoopWatch
 from parti.testing import FakeSidecar
 from tests.parti.recording import echo
 

@@ -1,0 +1,96 @@
+"""Refuses the messages that wait in lanes and cannot be answered in time (G8).
+
+A message waits behind those of its lane, and a lane waits for the event loop while other handlers
+compute. Each of these queues has a `Backlog`. Records of feeds are never refused.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Iterable
+from time import perf_counter
+from typing import Final
+
+from parti._errors import Executed, Reason
+from parti._runtime.waiting import EXPIRED, give_up_ms, left_ms
+from parti._serving.assignment_state import Assignment, Lane
+from parti._serving.handler_threads import HandlerThreads
+from parti._values import Message
+from parti_common.overload import SAMPLES, Backlog
+
+# A lane records its handler's times once its oldest message has fewer than this many of them left.
+WATCH_WITHIN: Final = 2 * SAMPLES
+
+
+class Shedding:
+    """The backlogs of one attachment. `ready` holds the lanes that wait for the event loop."""
+
+    def __init__(self, ready: deque[Lane], threads: HandlerThreads) -> None:
+        self.crowded = False  # messages have recently expired while they waited for the loop
+        self._ready = ready
+        self._threads = threads
+        self._loop_backlog = Backlog()
+        self._began_s = 0.0  # the last start of a handler, if other lanes were ready then
+
+    def refuses(self, lane: Lane, message: Message, now_ms: int) -> bool:
+        """Return whether to refuse a message that has left its lane's queue and could start."""
+        if lane.queue and _lane_refuses(lane, message, now_ms):
+            return True
+        return self.crowded and self._loop_refuses(message, now_ms)
+
+    def missed(self, lane: Lane) -> None:
+        """Record that a message of this lane has expired before it could start."""
+        if lane.backlog is None:
+            lane.backlog = Backlog()
+        lane.backlog.missed()
+        if self._ready and lane.message is None:
+            self._loop_backlog.missed()
+            self.crowded = True
+
+    def expire(self, assignments: Iterable[Assignment], now_ms: int) -> float:
+        """Refuse the waiting messages that are about to expire; return when the next one is."""
+        lanes = [lane for each in assignments for lane in each.lanes.values() if lane.queue]
+        return min([self._threads.expire(now_ms), *(self._expire(x, now_ms) for x in lanes)])
+
+    def _expire(self, lane: Lane, now_ms: int) -> float:
+        next_ms, queue = math.inf, lane.queue
+        for _ in range(len(queue)):
+            message = queue.popleft()
+            due_ms = give_up_ms(message)
+            # A message that was given back is refused with its handler's reason instead.
+            if due_ms > now_ms or message is lane.message:
+                queue.append(message)
+                next_ms = min(next_ms, due_ms if due_ms > now_ms else math.inf)
+            else:
+                self.missed(lane)
+                refuse(lane.assignment, message, EXPIRED)
+        return next_ms
+
+    def _loop_refuses(self, message: Message, now_ms: int) -> bool:
+        backlog, ready, now_s = self._loop_backlog, self._ready, perf_counter()
+        if self._began_s:
+            backlog.ended((now_s - self._began_s) * 1000, math.inf)
+        newest = ready[-1].queue[-1] if ready and ready[-1].queue else message
+        refused = backlog.refuses(left_ms(message, now_ms), len(ready), left_ms(newest, now_ms))
+        self.crowded = backlog.shedding
+        self._began_s = now_s if ready and self.crowded and not refused else 0.0
+        return refused
+
+
+def refuse(assignment: Assignment, message: Message, why: str) -> None:
+    """Answer a message as not executed, with a reason that no client repeats."""
+    assignment.outbox.fail(message.id, Reason.DEADLINE_EXCEEDED, Executed.NO, why)
+    assignment.count_answered()
+
+
+def _lane_refuses(lane: Lane, message: Message, now_ms: int) -> bool:
+    own_ms, queue = left_ms(message, now_ms), lane.queue
+    if lane.began_ms and lane.message is not None:
+        took_ms, lane.began_ms = now_ms - lane.began_ms, 0
+        if lane.backlog is None and own_ms < WATCH_WITHIN * took_ms:
+            lane.backlog = Backlog()
+        if lane.backlog is not None:
+            lane.backlog.ended(took_ms, left_ms(lane.message, now_ms))
+    backlog = lane.backlog
+    return backlog is not None and backlog.refuses(own_ms, len(queue), left_ms(queue[-1], now_ms))

@@ -1,0 +1,111 @@
+"""The lock that orders the turns of an entity, and refuses the calls that would end too late."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+from collections import deque
+from typing import Final
+
+from parti._runtime.waiting import EXPIRED, Expiry, ShedError, give_up_ms, left_ms
+from parti._values import Message, boottime_ms
+from parti_common.overload import REFUSAL, Backlog
+
+_NO_DEADLINE: Final = Message(0, 0)
+
+
+class TurnLock:
+    """Orders the turns of an entity. `async with` is for reminders and tells, and never refuses.
+
+    Unlike `asyncio.Lock`, it lets a cancelled task keep its place. A resumable turn needs that: its
+    reader may leave while it waits, and no later call may overtake it.
+    """
+
+    __slots__ = ("_held", "_waiters")
+
+    def __init__(self) -> None:
+        self._held = False
+        self._waiters: _Waiters | None = None
+
+    async def __aenter__(self) -> None:
+        await self.acquire(_NO_DEADLINE)
+
+    async def __aexit__(self, *_error: object) -> None:
+        self.release()
+
+    async def acquire(self, message: Message, *, despite_cancellation: bool = False) -> None:
+        """Wait for the lock, or raise ShedError if the message cannot be answered in time.
+
+        With `despite_cancellation`, the caller checks `Task.cancelling`.
+        """
+        if not self._held:
+            self._held = True
+            return
+        self._waiters = self._waiters or _Waiters()
+        refusal = self._waiters.add(message)
+        while despite_cancellation and not refusal.done():
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.shield(refusal)
+        try:
+            why = await refusal
+        except asyncio.CancelledError:
+            if not (refusal.cancelled() or refusal.result()):
+                self.release()
+            raise
+        if why:
+            raise ShedError(why)
+
+    def release(self) -> None:
+        """Pass the lock to the first task that still waits and has enough time."""
+        assert self._held
+        if self._waiters is None or not self._waiters.grant():
+            self._held, self._waiters = False, None
+
+
+class _Waiters:
+    """The calls that wait for one lock."""
+
+    __slots__ = ("_backlog", "_expiry", "_granted_ms", "_holder", "_queue")
+
+    def __init__(self) -> None:
+        self._queue: deque[tuple[asyncio.Future[str], Message]] = deque()
+        self._backlog = Backlog()
+        self._expiry = Expiry(self._expire)
+        self._holder: Message | None = None
+        self._granted_ms = 0
+
+    def add(self, message: Message) -> asyncio.Future[str]:
+        """Queue a call. Its future gets the text of a refusal, or "" with the lock."""
+        refusal: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        self._queue.append((refusal, message))
+        self._expiry.expect(give_up_ms(message))
+        return refusal
+
+    def grant(self) -> bool:
+        """Give the lock to the next call; return False if none is left."""
+        queue, now_ms = self._queue, boottime_ms()
+        if self._holder is not None:
+            self._backlog.ended(now_ms - self._granted_ms, left_ms(self._holder, now_ms))
+        while queue:
+            newest, (refusal, message) = queue[-1][1], queue.popleft()
+            if refusal.cancelled():
+                continue
+            if self._backlog.shedding and self._backlog.refuses(
+                left_ms(message, now_ms), len(queue), left_ms(newest, now_ms)
+            ):
+                refusal.set_result(REFUSAL)
+                continue
+            self._holder, self._granted_ms = message, now_ms
+            refusal.set_result("")
+            return True
+        self._expiry.cancel()
+        return False
+
+    def _expire(self, now_ms: int) -> float:
+        for refusal, message in self._queue:
+            if give_up_ms(message) <= now_ms and not refusal.done():
+                self._backlog.missed()
+                refusal.set_result(EXPIRED)
+        self._queue = deque(waiter for waiter in self._queue if not waiter[0].done())
+        return min((give_up_ms(message) for _, message in self._queue), default=math.inf)
