@@ -27,6 +27,7 @@ SHORT_RUNS = [
     ("grpc_rates", f"members {BRIEFLY}", "", "| 512 |"),
     ("members", "roll --members 3", "PARTITIONS=16", ", 0 failed"),
     ("members", "idle --members 3 --seconds 1", "PARTITIONS=16, SETTLE_S=0", "mean member"),
+    ("overload.__main__", "python --only overload --brief", "", "0 targets missed"),
     ("since_release", "--rounds 1 --limit 0", "HOST_CALLS=256", "host"),
     ("soak", "--minutes 0.1", "SAMPLE_S=0.2, REPLACEMENTS_MAX=2, GROWTH_MAX_MIB=64", "m3 worker"),
     ("streams", "", "STREAMS=5, ROUNDS=1, PAUSE_S=0.001", "cancellation"),
