@@ -743,6 +743,12 @@ ENTITIES = (
         f"{_ENTITY}[chunks]",
     ),
     row(
+        "The reminders and tells that one erasure deletes",
+        entities.ERASED_DUE_MAX,
+        "The call is refused, and nothing is deleted.",
+        "parti/entities/test_erasure.py::test_an_impossible_erasure_changes_nothing",
+    ),
+    row(
         f"The tells, reminders and entries of one turn, with {size(entities.ROW_BYTES)} for each",
         size(entities.TURN_BYTES_MAX),
         _TURN_FAILS,

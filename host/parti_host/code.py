@@ -78,7 +78,7 @@ class RemoteCode:
         name = turn.name
         if not name and turn.origin:  # a reminder or tell
             name = receipt_id(cell.id[1].encode(), Call(turn.title, id=turn.id))
-        more = b',"turn_id":"%b"' % turn.id.encode()
+        more = b',"can_erase":true,"turn_id":"%b"' % turn.id.encode()
         if turn.missed_ticks:
             more += b',"missed_ticks":%d' % turn.missed_ticks
         job = _job(cell, cell.state, target, turn, now_ms, more, self._timeout_s)
@@ -86,15 +86,18 @@ class RemoteCode:
             job.on_chunk = functools.partial(_pass_chunk, job, turn)
             job.resumable = target.method.resumable
         line = await self._run(job, cell, turn.title, name, turn.logs)
+        if line.erased and line.error is None:
+            await turn.prepare_erasure(cell)
         try:
             reply = within_limit(_reply(line), "answer", effect.answer_bytes_max)
             for reminder in line.reminders or ():
                 read_reminder(turn, reminder, target.kind, now_ms)
             for tell in line.tells or ():
                 read_tell(turn, tell, self.kinds, now_ms)
-            state = bytes(line.state) or (b"null" if line.deleted else b"")
+            deleted = line.deleted or line.erased
+            state = bytes(line.state) or (b"null" if deleted else b"")
             if turn.logs is not None or line.append or line.drop_before:
-                change_logs(turn.logs, line, deleted=line.deleted or state == b"null")
+                change_logs(turn.logs, line, deleted=deleted or state == b"null")
             if state:
                 _record_state(effect, target.kind, state)
         except (ValueError, TypeError) as error:

@@ -56,6 +56,7 @@ class Line(msgspec.Struct, frozen=True):
     reminders: list[Reminder] | None = None
     tells: list[Tell] | None = None
     deleted: bool | None = None  # the turn deleted the entity before it made its other changes
+    erased: bool | None = None  # the same, together with its reminders and the tells to it
     append: dict[str, list[Raw]] | None = None  # new entries, by log
     drop_before: dict[str, int] | None = None
 
@@ -63,7 +64,7 @@ class Line(msgspec.Struct, frozen=True):
     def changes(self) -> bool:
         """Whether it asks for something that only a turn may do."""
         asked = (self.state, self.reminders, self.tells, self.append, self.drop_before)
-        return self.deleted or any(asked)
+        return self.deleted or self.erased or any(asked)
 
 
 _decode: Final = msgspec.json.Decoder(Line).decode

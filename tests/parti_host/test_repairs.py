@@ -84,6 +84,22 @@ async def save(store, kind: str, version: int, data: bytes) -> None:
     await store.real._column(query, (kind, version, data))
 
 
+@pytest.mark.parametrize("by", ["turn", "command"])
+@pytest.mark.parametrize("has_state", [True, False])
+async def test_the_host_erases_an_entity_with_its_reminders(box, app, by, has_state):
+    for key in "ab":
+        if has_state:
+            await box.entity(Log, key).add("now")
+        await box.entity(Log, key).add_later("later", 60)
+    assert app.seen[0]["can_erase"] is True
+    turn = ("call", "Log", "a", "answer", '{"ok": null, "erased": true}')
+    result = await run(box, *(turn if by == "turn" else ("delete", "Log", "a", "--erase")))
+    assert result.exit_code == 0, result.output
+    await box.advance(60)
+    assert await rows(box, "list", "Log") == [{"key": "b"}]
+    assert "later" in await box.entity(Log, "b").read()
+
+
 @test_traps.pytestmark
 @either_language
 async def test_a_repair_reaches_memory_and_the_database_once(box, kinds, caplog):

@@ -183,12 +183,13 @@ def set_(
 @entities.command()
 @click.argument("kind")
 @click.argument("key")
+@click.option("--erase", is_flag=True, help="Also delete its reminders and the tells to it.")
 @_id_option
 @app_options
-def delete(settings: Settings, kind: str, key: str, call_id: str | None) -> None:
-    """Repair: delete an entity's state and logs. Its reminders and tells stay."""
-    _repair(settings, kind, key, call_id, "delete", {})
-    _report(settings, {}, f"{kind} {key} is deleted")
+def delete(settings: Settings, kind: str, key: str, call_id: str | None, *, erase: bool) -> None:
+    """Repair: delete an entity's state and logs. Without --erase, its reminders and tells stay."""
+    _repair(settings, kind, key, call_id, "erase" if erase else "delete", {})
+    _report(settings, {}, f"{kind} {key} is {'erased' if erase else 'deleted'}")
 
 
 @entities.command()

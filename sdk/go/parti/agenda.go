@@ -5,6 +5,7 @@ package parti
 import (
 	"cmp"
 	"crypto/rand"
+	"maps"
 	"slices"
 	"time"
 )
@@ -37,6 +38,8 @@ type dueName struct {
 
 type entityID struct{ kind, key string }
 
+func (e entityID) receives(t tell) bool { return t.Kind == e.kind && t.Key == e.key }
+
 type agenda struct {
 	rows  map[dueName]*due
 	added int
@@ -58,6 +61,9 @@ func (a *agenda) apply(of entityID, done answer, trace map[string]string, now ti
 	}
 	for index, t := range done.Tells {
 		rows = append(rows, &due{tell: t, at: now, headers: trace, name: dueName{tell: a.added + index + 1}})
+	}
+	if done.Erased {
+		maps.DeleteFunc(a.rows, func(_ dueName, row *due) bool { return of.receives(row.tell) })
 	}
 	for _, row := range rows {
 		a.added++

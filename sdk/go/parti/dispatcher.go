@@ -30,6 +30,7 @@ type line struct {
 	ID          string              `json:"id"`      // of a shared method: the base of nested calls' ids
 	Depth       int                 `json:"depth"`
 	TurnID      string              `json:"turn_id"`
+	CanErase    bool                `json:"can_erase"`
 	Headers     map[string]string   `json:"headers"`
 	Logs        map[string]bounds   `json:"logs"`
 	Read        string              `json:"read"` // the URL at which entries are read
@@ -45,6 +46,7 @@ type answer struct {
 	Reminders  []reminder                   `json:"reminders,omitempty"`
 	Tells      []tell                       `json:"tells,omitempty"`
 	Deleted    bool                         `json:"deleted,omitempty"`
+	Erased     bool                         `json:"erased,omitempty"`
 	Append     map[string][]json.RawMessage `json:"append,omitempty"`
 	DropBefore map[string]int               `json:"drop_before,omitempty"`
 	Error      string                       `json:"error,omitempty"`

@@ -85,6 +85,18 @@ func TestEntitiesSaveNothingAfterAnError(t *testing.T) {
 	reaches(t, via, key, 1)
 }
 
+func TestEntitiesAreErasedWithTheirRemindersAndTells(t *testing.T) {
+	ctx, via, key := fresh(t)
+	of(add.Call(ctx, via, key, 100)).ok(t)
+	of(plan.Call(ctx, via, key, parti.Schedule{Every: 20 * time.Millisecond})).ok(t)
+	of(forget.Call(ctx, via, key, none{})).ok(t)
+	if sandbox, ok := via.(*parti.Sandbox); ok {
+		equal(t, sandbox.Advance(time.Second), nil)
+	}
+	reaches(t, via, key+" other", 1)
+	reaches(t, via, key, 7)
+}
+
 func TestEntitiesRefuseWrongCalls(t *testing.T) {
 	ctx, via, key := fresh(t)
 	call := func(method string, args ...any) outcome[any] {

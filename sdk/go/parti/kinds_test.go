@@ -119,6 +119,14 @@ var (
 		t.DeleteState()
 		return none{}, nil
 	})
+	forget = parti.NewTurn(gauge, "forget", func(t turn, _ none) (none, error) {
+		add.Tell(t, t.Key, 100)
+		add.Remind(t, 100, parti.Schedule{})
+		add.Tell(t, t.Key+" other", 1)
+		t.EraseEntity()
+		add.Remind(t, 7, parti.Schedule{Name: "after", After: 50 * time.Millisecond})
+		return none{}, nil
+	})
 	wait = parti.NewTurn(gauge, "wait", func(t turn, _ none) (int, error) {
 		return add.Call(t.Context(), parti.NewSandbox(gauge), t.Key, 1)
 	})

@@ -79,7 +79,7 @@ func turnOf[S, A, R any](kind *Kind[S], run func(*Turn[S], A) (R, error)) runner
 			done.State = json.RawMessage("null")
 		}
 		done.Reminders, done.Tells, err = in.end()
-		done.Deleted = t.blank != nil
+		done.Deleted, done.Erased = t.blank != nil, in.erased
 		in.addLogChanges(&done)
 		return done, err
 	}

@@ -59,6 +59,10 @@ func TestStateFromAnotherLanguageIsKeptOrRefusedByName(t *testing.T) {
 	contains(t, post(line(1, "counts", "[]", `{"count":3,"kept":{"new":0}}`, 600_000)), `"ok":3`)
 }
 
+func TestAnErasureFailsUnderAHostThatCannotErase(t *testing.T) {
+	contains(t, post(line(1, "forget", "[]", "null", 600_000)), `"failed"`, "cannot erase")
+}
+
 func TestWrongRequestsRunNothing(t *testing.T) {
 	valid := line(1, "add", "[1]", "null", 600_000)
 	contains(t, post(valid, "Parti-Manifest", "other"), "409 ")

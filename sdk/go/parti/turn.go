@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 )
@@ -59,6 +60,21 @@ func (t *Turn[S]) DeleteState() {
 		for name := range t.logs {
 			t.logs[name] = logView{}
 		}
+	})
+}
+
+// EraseEntity does what DeleteState does, and deletes the entity's reminders and the tells to it.
+// Tells to other entities are still sent, and what the turn changes afterwards is saved. Under a
+// host before parti 0.6, the turn fails and saves nothing.
+func (t *Turn[S]) EraseEntity() {
+	var err error
+	if !t.line.CanErase {
+		err = errors.New("the host cannot erase entities: update it to parti 0.6 or later")
+	}
+	t.DeleteState()
+	t.record(err, func() {
+		t.erased, t.reminders = true, nil
+		t.tells = slices.DeleteFunc(t.tells, entityID{t.line.Kind, t.line.Key}.receives)
 	})
 }
 
@@ -146,6 +162,7 @@ type invocation struct {
 
 	mutex         sync.Mutex // guards the fields below
 	ended         bool
+	erased        bool
 	fault         error
 	reminders     []reminder
 	tells         []tell

@@ -33,6 +33,9 @@ export class Agenda {
   plan(kind: string, key: string, answer: Answer, nowMs: number, trace: Headers): Changes {
     const changes: Changes = new Map();
     const fresh = () => ({ retryAtMs: 0, failures: 0, nonce: randomUUID() });
+    for (const row of answer.erased ? this.#rows.values() : []) {
+      if (row.kind === kind && row.key === key) changes.set(row.name, undefined);
+    }
     for (const reminder of answer.reminders ?? []) {
       const { method, args = [] } = reminder;
       const name = JSON.stringify([kind, key, reminder.name]);

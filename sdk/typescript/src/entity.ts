@@ -62,6 +62,11 @@ export interface Turn<State, Name extends string = string, Logs = unknown> exten
   tell<Turns>(kind: Kind<unknown, Turns>, key: string): Tells<Turns>;
   /** Resets the state to its defaults, empties the logs and deletes the saved row. Reminders stay. */
   deleteState(): void;
+  /**
+   * Does what `deleteState` does, and deletes the entity's reminders and the tells to it. Tells to
+   * other entities are still sent. Throws under a host before parti 0.6.
+   */
+  eraseEntity(): void;
 }
 
 /** The context of a shared method, which reads the last saved state and may `call` entities. */

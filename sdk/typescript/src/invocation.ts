@@ -35,8 +35,8 @@ export class Invocation implements Turn<unknown>, Parent, Owner {
   gotUndefined = false;
   /** Fails the running method. */
   onInterrupt?: (error: unknown) => void;
-  readonly reminders: ReminderLine[] = [];
-  readonly tells: TellLine[] = [];
+  reminders: ReminderLine[] = [];
+  tells: TellLine[] = [];
   appendedBytes = 0;
   readonly #deadline: number;
   #state: unknown;
@@ -46,6 +46,7 @@ export class Invocation implements Turn<unknown>, Parent, Owner {
   #lateCheck?: NodeJS.Immediate;
   /** The JSON of the state that `deleteState` has made, whose defaults may be computed. */
   #blankJson: string | undefined;
+  #erased = false;
   #logs?: Record<string, OpenLog>;
   #counts?: Map<string, number>;
   #sequences?: Map<string, Sequence>;
@@ -208,6 +209,17 @@ export class Invocation implements Turn<unknown>, Parent, Owner {
     for (const each of Object.values(this.logs)) each.clear();
   }
 
+  eraseEntity(): void {
+    this.requireTurn("eraseEntity");
+    if (!this.line.can_erase) {
+      throw new Error("the host cannot erase entities: update it to parti 0.6 or later");
+    }
+    this.deleteState();
+    this.#erased = true;
+    this.reminders = [];
+    this.tells = this.tells.filter(({ kind, key }) => kind !== this.line.kind || key !== this.key);
+  }
+
   /** Sets the state that the method begins with. */
   load(saved: Record<string, unknown> | null): void {
     this.#loaded = this.code?.shape.load(saved, (...warning) =>
@@ -227,7 +239,8 @@ export class Invocation implements Turn<unknown>, Parent, Owner {
   /** Returns the fields of the answer with the changes of logs, each after a comma. */
   logChanges(): string {
     const changes = this.#logs ? OpenLog.changes(Object.values(this.#logs)) : "";
-    return this.#blankJson ? `,"deleted":true${changes}` : changes;
+    const erased = this.#erased ? ',"erased":true' : "";
+    return this.#blankJson ? `,"deleted":true${erased}${changes}` : changes;
   }
 
   /** Logs if the state has changed since the turn ended, because that change is lost. */

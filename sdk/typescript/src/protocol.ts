@@ -17,6 +17,8 @@ export interface Line {
   call_id?: string;
   /** Identifies a turn, also one of a reminder or tell. */
   turn_id?: string;
+  /** Set by a host that understands `erased`. */
+  can_erase?: boolean;
   /** For shared methods: the base of the ids of nested calls. */
   id?: string;
   depth?: number;
@@ -59,6 +61,7 @@ export interface Answer {
   reminders?: ReminderLine[];
   tells?: TellLine[];
   deleted?: boolean;
+  erased?: boolean;
   append?: Record<string, unknown[]>;
   drop_before?: Record<string, number>;
   error?: string;

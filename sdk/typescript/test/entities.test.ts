@@ -78,6 +78,16 @@ test("a turn that throws saves nothing", async () => {
   await reaches(key, 1);
 });
 
+test("an entity is erased with its reminders and tells", async () => {
+  const { key, probe } = fresh();
+  await probe.add(100);
+  await probe.plan("add", { everyMs: 20, args: [100], name: "often" });
+  await probe.forget();
+  if (caller instanceof Sandbox) await caller.advance(1000);
+  await reaches(`${key} other`, 1);
+  await reaches(key, 7);
+});
+
 test("an unknown method is not executed", async () => {
   const missing = caller.entity(remote<{ nothing(): void }>("Probe"), "a").nothing();
   await assert.rejects(missing, { reason: "NOT_FOUND", executed: "no" });

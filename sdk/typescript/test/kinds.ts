@@ -68,6 +68,13 @@ export const Probe = entity("Probe", {
     unplan: (c, name: string) => c.cancelReminder(name),
     tick: (c) => c.state.ticks.push(c.missedTicks),
     erase: (c) => c.deleteState(),
+    forget(c) {
+      c.tell(Self, c.key).add(100);
+      c.remind("add", { afterMs: 0, args: [100] });
+      c.tell(Self, `${c.key} other`).add(1);
+      c.eraseEntity();
+      c.remind("add", { afterMs: 50, args: [7], name: "after" });
+    },
     wait: (c) => call(Self, c.key).add(1),
     async *spell(c, word: string) {
       c.state.count++;

@@ -35,6 +35,13 @@ test("a slow line delays no other, and hanging up aborts it", async (t) => {
   await Promise.all([once(events, "aborted"), reader?.cancel()]);
 });
 
+test("an erasure fails under a host that cannot erase", async (t) => {
+  captureLog(t);
+  const Erased = entity("Gate", { state: {}, turns: { forget: (c) => c.eraseEntity() } });
+  const response = await post(await listen(t, handler(Erased)), line(1, "forget"));
+  assert.match(await response.text(), /"failed":".*cannot erase/);
+});
+
 test("a turn that ignores its timeout saves nothing", async (t) => {
   const log = captureLog(t);
   const response = await post(

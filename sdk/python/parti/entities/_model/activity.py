@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import os
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -44,6 +44,10 @@ class Turn:
     awaited_call: bool = False
     blank: bytes | None = None  # The encoded default state, set if the turn called `delete_state`.
     deleted: Sequence[Any] = ()  # the values of the fields before `delete_state`
+    erases: bool = False  # it called `erase_entity`
+    # Returns the stored reminders and tells of an entity's `Cell`, and what it returned.
+    find_waiting: Callable[[Any], Awaitable[list[tuple[str, str, str]]]] | None = None
+    erased: list[tuple[str, str, str]] | None = None
     size_bytes: int = 0
     # The reminders that the turn set, by name, as (due time, encoded call); None cancels one.
     reminders: dict[str, tuple[int, bytes] | None] = field(default_factory=dict)
@@ -68,6 +72,11 @@ class Turn:
             what = "the tells, reminders and log entries of a turn"
             raise ValueError(f"{what} exceed {limits.TURN_BYTES_MAX} bytes")
         self.size_bytes += size_bytes
+
+    async def prepare_erasure(self, cell: Any) -> None:
+        """Find the reminders and tells to erase. It can fail, so it must precede any change."""
+        assert self.find_waiting is not None
+        self.erased = await self.find_waiting(cell)
 
     def end(self) -> None:
         """Mark the turn as finished, and wake the tasks in `until_ended`."""

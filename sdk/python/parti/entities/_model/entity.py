@@ -233,6 +233,16 @@ class Entity:
         if turn.logs is not None:
             turn.logs.delete()
 
+    def erase_entity(self) -> None:
+        """Do what `delete_state` does, and delete the entity's reminders and the tells to it.
+
+        Tells to other entities are still sent, and what the turn changes afterwards is saved.
+        """
+        turn, own = _turn("erase_entity"), (kind_for(type(self)).name, self.key)
+        self.delete_state()
+        turn.erases, turn.reminders = True, {}
+        turn.tells = [tell for tell in turn.tells if tell[:2] != own]
+
 
 # Setters that write the slots directly, which is faster than `Entity.__setattr__`.
 _set_key = vars(Entity)["_parti_key"].__set__

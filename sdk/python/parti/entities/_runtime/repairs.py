@@ -1,4 +1,4 @@
-"""Repairs: an operator sets a field, deletes an entity, or cancels or runs a reminder.
+"""Repairs: an operator sets a field, deletes or erases an entity, or cancels or runs a reminder.
 
 A repair is ordered, fenced and remembered like a turn, but runs no code of the entity. It works on
 the saved row, because the state may be unreadable, and then replaces what is in memory.
@@ -24,6 +24,7 @@ from parti.entities._model.wire import PLANS, Call, pack, to_json, within_limit
 from parti.entities._runtime.admission import Admission, acquire_turn
 from parti.entities._runtime.code import NewerStateError, RefusedError, ServedKind, Target
 from parti.entities._runtime.common import Common, DatabaseUnavailableError, logger
+from parti.entities._runtime.due.erasure import delete_waiting, find_waiting
 from parti.entities._runtime.inspection import pending
 from parti.entities._runtime.logs import DELETE_ENTRIES, Row, delete_later
 from parti.entities._runtime.records import Cell, Effect, Outcome, until_saved
@@ -35,7 +36,7 @@ from parti_common.formats.entity_calls import CONFLICT, NOT_FOUND, REPAIR_PREFIX
 from parti_common.text.user_input import bare
 
 REPAIRS: Final = frozenset(
-    REPAIR_PREFIX + name for name in ("set", "delete", "cancel-reminder", "run-reminder")
+    REPAIR_PREFIX + name for name in ("set", "delete", "erase", "cancel-reminder", "run-reminder")
 )
 _MASKED_SECRET: Final = b'"**********"'
 _SWITCH: Final = dict.fromkeys(("1", "true", "yes", "on"), True) | dict.fromkeys(
@@ -108,7 +109,7 @@ class Repairs:
                 return await repeats.answer_again(request, first)
             repeats.check_room()
             effect = Effect(cell, size_bytes=limits.ROW_BYTES, is_turn=False)
-            is_of_state = request.target.method.name in ("set", "delete")
+            is_of_state = request.target.method.name in ("set", "delete", "erase")
             change = self._change_state if is_of_state else self._change_reminder
             reply = answer(msgpack=False, ok=await change(request, effect))
             effect.receipts = repeats.receipts(request, reply)
@@ -135,13 +136,15 @@ class Repairs:
             if is_set and isinstance(error, NewerStateError):
                 raise RefusedError(str(error)) from None
         row = await self._saved_row(cell)
+        if request.target.method.name == "erase":
+            delete_waiting(effect, await find_waiting(self.common, cell))
         await self.admission.prepare(request.message, cell, None)
         if is_set and repair.revision not in (row.revision(), unconverted):
             text = f"{kind.name} {cell.id[1]!r} is no longer at revision {repair.revision!r}"
             raise RefusedError(f"{text}: show it again", CONFLICT)
         if is_set:
             row = row._replace(state=_with_field(kind, row.state, repair))
-        elif row.encoded() is None:
+        elif row.encoded() is None and not effect.due:
             raise RefusedError(f"{kind.name} {cell.id[1]!r} has no saved state", NOT_FOUND)
         else:
             for bounds in row.logs.values():

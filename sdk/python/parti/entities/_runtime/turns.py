@@ -28,6 +28,7 @@ from parti.entities._runtime.admission import Admission, BusyError, acquire_turn
 from parti.entities._runtime.code import Code, Target
 from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.common import Common
+from parti.entities._runtime.due.erasure import delete_waiting, find_waiting
 from parti.entities._runtime.logs import open_logs, record_logs
 from parti.entities._runtime.receipts import receipt_id
 from parti.entities._runtime.records import Effect, Outcome, due_row, until_saved
@@ -55,6 +56,7 @@ class Turns:
         self._repeats = repeats
         self._committer = committer
         self._payload_bytes_max = payload_bytes_max
+        self._find_waiting = partial(find_waiting, common)
         mark = secrets.token_hex(8)
         self._tell_names = (f"~{mark}{number:012x}" for number in itertools.count())
 
@@ -123,6 +125,7 @@ class Turns:
     async def execute(self, effect: Effect, target: Target, turn: Turn, *, msgpack: bool) -> bytes:
         """Run a turn's code and return its answer. If it raises, nothing has changed."""
         effect.cell.turn = turn
+        turn.find_waiting = self._find_waiting
         turn.logs = open_logs(self._common, effect.cell, target.kind, turn)
         try:
             reply = await self.code.turn(effect, target, turn, msgpack=msgpack)
@@ -139,6 +142,8 @@ class Turns:
         effect.size_bytes += turn.size_bytes
         if turn.logs is not None:
             record_logs(effect, turn.logs, self._common.now_ms())
+        if turn.erased:
+            delete_waiting(effect, turn.erased)
         if turn.reminders or turn.tells:
             self._record_due(effect, turn)
         return reply

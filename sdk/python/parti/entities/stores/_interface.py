@@ -234,7 +234,7 @@ class OptionalMethods:
     async def pending(self, kind: str, *, after: tuple[str, str], limit: int) -> list[Due]:
         """Return the next reminders and tells of a kind, ordered by key and name.
 
-        The commands of `parti entities` for reminders need it.
+        Erasure needs it, and so do the commands of `parti entities` for reminders.
         """
         raise NotImplementedError
 

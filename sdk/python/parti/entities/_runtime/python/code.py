@@ -59,6 +59,8 @@ class PythonCode:
             if method.streams:
                 work = pass_chunks(work, method, turn, msgpack=msgpack)
             result = await within(self._timeout_s, work, method.title)
+            if turn.erases:
+                await turn.prepare_erasure(cell)
             state = kind.state_of(entity, cell)
             reply = b"" if method.streams else method.answer(result, msgpack=msgpack)
             within_limit(reply, "answer", effect.answer_bytes_max)
@@ -77,7 +79,9 @@ class PythonCode:
             instances.lock(entity)
             turn.end()
         instances.keep(cell, kind, entity)
-        if turn.deleted and instances.refers_to_removed(kind, entity, turn.deleted):
+        if turn.erases or (
+            turn.deleted and instances.refers_to_removed(kind, entity, turn.deleted)
+        ):
             instances.discard(cell)
         return reply
 

@@ -1,0 +1,55 @@
+"""Finds the reminders and tells that the erasure of an entity deletes.
+
+They are deleted by name, in the commit that deletes the state, so a store needs only `pending`.
+Only the entity's own turns set its reminders, and the caller holds its lock. A tell that is saved
+after the search counts as sent after the erasure.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from parti._serving.handler import GiveBack
+from parti.entities import _limits as limits
+from parti.entities._model.wire import PLANS
+from parti.entities._runtime.code import RefusedError
+from parti.entities._runtime.common import Common, DatabaseUnavailableError
+from parti.entities._runtime.logs import DELETE_ENTRIES
+from parti.entities._runtime.records import Cell, Effect, until_saved
+from parti.entities.stores import DueId
+
+_FIRST_PAGE_ROWS: Final = 8  # a page continues with the rows of other entities
+
+
+async def find_waiting(common: Common, cell: Cell) -> list[DueId]:
+    """Return an entity's reminders and the tells to it; raise RefusedError or GiveBack.
+
+    The reminders that delete dropped log entries are left out, because they still have to run.
+    """
+    kind, key = cell.id
+    refusal = f"cannot erase {kind} {key!r}, and nothing was changed"
+    if not common.optional.has("pending"):
+        raise RefusedError(f"{refusal}: {type(common.database).__name__} must implement `pending`")
+    await until_saved(cell)
+    found: list[DueId] = []
+    after, limit = "", _FIRST_PAGE_ROWS
+    while True:
+        try:
+            page = await common.ask(common.optional.pending(kind, after=(key, after), limit=limit))
+        except DatabaseUnavailableError as error:
+            error.raise_if_refused()
+            raise GiveBack(str(error), after=limits.GIVE_BACK_S) from None
+        rows = [row for row in page if row.key == key]
+        found += (row[:3] for row in rows if PLANS.unpack(row.call).method != DELETE_ENTRIES)
+        if len(found) > limits.ERASED_DUE_MAX:
+            text = f"it has more than {limits.ERASED_DUE_MAX} reminders and tells"
+            raise RefusedError(f"{refusal}: {text}; cancel some, or let them run")
+        if not rows or len(rows) < len(page):
+            return found
+        after, limit = rows[-1].name, limits.BATCH_ITEMS_MAX
+
+
+def delete_waiting(effect: Effect, names: list[DueId]) -> None:
+    """Add the deletion of what `find_waiting` returned to an effect."""
+    effect.due.update(dict.fromkeys(names))
+    effect.size_bytes += len(names) * limits.ROW_BYTES
