@@ -15,7 +15,7 @@ import click
 
 from parti_cli import output
 from parti_cli.errors import CliError, UsageError
-from parti_cli.kube.adopt import adopt
+from parti_cli.kube.entity_database import COMMANDS as DATABASE_COMMANDS
 from parti_cli.kube.flags import global_flags, kubectl_options
 from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
 from parti_cli.kube.report import write_report
@@ -282,14 +282,15 @@ def _forwarding(command: str, text: str) -> click.Command:
     @click.argument("rest", nargs=-1, type=click.UNPROCESSED, metavar="[ARGUMENTS]...")
     @kubectl_options
     def run(kubectl: Kubectl, name: str, rest: tuple[str, ...]) -> None:
-        if (command, *rest[:1]) == ("entities", "adopt"):
+        if command == "entities" and rest and (own := DATABASE_COMMANDS.get(rest[0])):
             parent = click.get_current_context()
-            with adopt.make_context("adopt", [*rest[1:]], parent, obj=(kubectl, name)) as context:
-                adopt.invoke(context)
+            with own.make_context(rest[0], [*rest[1:]], parent, obj=(kubectl, name)) as context:
+                own.invoke(context)
         elif not {"-h", "--help"}.isdisjoint((name, *rest)):
             _run(command, [*rest, "--help"] if command in _FORWARDED_TO_APP_API else ["--help"])
             if command == "entities" and {"-h", "--help"}.issuperset(rest):
-                output.echo("  adopt            Transfer the entities' database to this cluster.")
+                for verb, own in DATABASE_COMMANDS.items():
+                    output.echo(f"  {verb:17}{own.short_help}")
         elif name.startswith("-"):  # kubectl would parse the name as one of its options
             usage = f"kubectl parti {command} NAME {name} ..."
             raise UsageError(f"the name of the PartiCluster comes before {name}: `{usage}`")

@@ -22,7 +22,7 @@ from click.testing import CliRunner
 
 from parti.entities.stores import Fence, store_at
 from parti_cli.errors import CliError
-from parti_cli.kube import adopt, restore, restore_checks
+from parti_cli.kube import entity_database, restore, restore_checks
 from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
 from parti_cli.plugin import plugin
 from parti_common.formats.backups import decode_backup, encode_backup
@@ -321,6 +321,13 @@ def test_adopt_transfers_the_database_that_a_container_names(api, tmp_path, host
     assert ("'restored'" in content, "'former'" in content) == (True, False)
 
 
+def test_table_runs_in_the_container_that_names_the_database(api, tmp_path):
+    api.environment = {"app": {"DATABASE": f"sqlite:///{tmp_path}/shop.db"}}
+    command = ("entities", "orders", "table", "Bill", "bills", "--store-variable", "DATABASE")
+    assert "owed: 0 set" in run(*command, "owed:number").stdout
+    assert "is dropped" in run(*command, "--drop").stdout
+
+
 @pytest.mark.parametrize("starts_after_s", [0, 3, 3600])
 @pytest.mark.parametrize(
     ("container", "options"), [(names.HOST_CONTAINER, []), ("app", ["--store-variable=DATABASE"])]
@@ -335,14 +342,14 @@ def test_adopt_waits_a_limited_time_for_its_container(
         api.environment = {container: {}} if sum(waits) >= starts_after_s else {}
 
     clock = SimpleNamespace(monotonic=lambda: sum(waits), sleep=sleep)
-    monkeypatch.setattr(adopt, "time", clock)
+    monkeypatch.setattr(entity_database, "time", clock)
     monkeypatch.setattr(api, "exec", lambda _pod, where, *_: executed.append(where))
     api.cluster["spec"]["entities"] = {}
     sleep(0)
     result = run("entities", "orders", "adopt", *options)
-    in_time = starts_after_s < adopt.START_TIMEOUT_S
+    in_time = starts_after_s < entity_database.START_TIMEOUT_S
     assert (result.exit_code, executed) == (
         (0, [f"--container={container}"]) if in_time else (1, [])
     )
-    assert sum(waits) == min(starts_after_s, adopt.START_TIMEOUT_S)
+    assert sum(waits) == min(starts_after_s, entity_database.START_TIMEOUT_S)
     assert (container in result.stderr) == (starts_after_s > 0)

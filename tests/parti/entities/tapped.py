@@ -81,3 +81,15 @@ async def execute(url: str, statement: str) -> None:
         await link.execute(statement)
     finally:
         await link.close()
+
+
+async def select(url: str, query: str) -> list[tuple[Any, ...]]:
+    """Return the rows of a query, as any other program would get them."""
+    if url.startswith("sqlite"):
+        with closing(sqlite3.connect(url.removeprefix("sqlite:///"))) as database:
+            return database.execute(query).fetchall()
+    link = await asyncpg.connect(url)
+    try:
+        return [*map(tuple, await link.fetch(query))]
+    finally:
+        await link.close()

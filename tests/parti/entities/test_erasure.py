@@ -12,6 +12,7 @@ import parti
 from parti.entities import _limits as limits
 from parti.entities.testing import Sandbox
 from tests.parti.entities import test_traps
+from tests.parti.entities.test_tables import command
 from tests.parti_host.test_inspection import run
 
 KEY, ADDRESS = "customer-4711", "7 Made-up Street"
@@ -83,6 +84,7 @@ def in_dump(url, request):
 @pytest.mark.parametrize("by", ["turn", "reminder", "command"])
 async def test_after_the_documented_time_a_dump_has_neither_key_nor_value(box, url, request, by):
     person = box.entity(Person, KEY)
+    await command("table", url, "Person", "people", "address:text")
     await box.entity(Person, KEY, call_id="chosen", timeout=60).move(ADDRESS)
     await person.move(ADDRESS, reminders=300)
     await box.entity(Person, "neighbor").move("next door")

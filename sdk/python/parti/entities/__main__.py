@@ -7,12 +7,16 @@ import contextlib
 import importlib
 import logging
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 from types import ModuleType
 
 import click
 
+from parti.entities._export import export_kind
 from parti.entities._runtime.python.dry_run import FAILS, DryRun
+from parti.entities._tables.definition import define
+from parti.entities._tables.manage import create_table, drop_table
 from parti.entities.stores import store_at
 from parti.entities.stores._scan import open_scan
 
@@ -29,11 +33,58 @@ def adopt(store: str, cluster_id: str) -> None:
     """Transfer the database at the URL STORE to a new cluster; the old one can no longer write."""
     if not cluster_id.strip():  # as from an unset variable; it would lock the running cluster out
         raise click.UsageError("CLUSTER_ID is empty: `parti stats` shows the cluster's id")
-    try:
+    with _errors_reported():
         asyncio.run(_adopt(store, cluster_id.strip()))
-    except Exception as error:
-        raise click.ClickException(f"{type(error).__name__}: {error}") from error
     click.echo(f"The database now belongs to cluster {cluster_id}.")
+
+
+@main.command()
+@click.argument("store")
+@click.argument("kind")
+@click.argument("name")
+@click.argument("columns", nargs=-1, metavar="[FIELD:TYPE]...")
+@click.option("--replace", is_flag=True, help="Replace the table once the new one is complete.")
+@click.option("--drop", is_flag=True, help="Drop the table, also an unfinished one.")
+def table(
+    store: str, kind: str, name: str, columns: tuple[str, ...], *, replace: bool, drop: bool
+) -> None:
+    """Create the SQL table NAME with fields of all entities of KIND, which turns keep current.
+
+    STORE is the database's URL. A TYPE is text, number, time or bool, as in owed:number. To give a
+    column another name than its field, write due=dueAt:time.
+    """
+    if replace and drop:
+        raise click.UsageError("give --replace or --drop, not both")
+    if not (columns or drop):
+        raise click.UsageError("give the table's name and then its columns, such as owed:number")
+    with _errors_reported():
+        if drop:
+            found = asyncio.run(drop_table(store, name, _note))
+            click.echo(f"The table {name} {'is dropped' if found else 'does not exist'}.")
+            return
+        defined = define(kind, name, columns)
+        counts = asyncio.run(create_table(store, defined, _note, replace=replace))
+    click.echo(f"The table {name} follows {kind}. Entities copied: {counts[0].total():,}")
+    for column, count in zip(defined.columns, counts, strict=True):
+        click.echo(
+            f"{column.name}: {count['set']:,} set, {count['null']:,} null, "
+            f"{count['absent']:,} absent, {count['other']:,} of another type or too large"
+        )
+
+
+@main.command()
+@click.argument("store")
+@click.argument("kind")
+@click.option("--logs", is_flag=True, help="Also write the entries of each entity's logs.")
+def export(store: str, kind: str, *, logs: bool) -> None:
+    """Write each entity of KIND at the URL STORE as a line of JSON: {key, version, state}.
+
+    It reads one snapshot, needs no right to write, and wakes no entity.
+    """
+    with _errors_reported():
+        count = asyncio.run(export_kind(store, kind, sys.stdout.buffer.write, _note, logs=logs))
+        sys.stdout.buffer.flush()
+    _note(f"Entities exported: {count:,}")
 
 
 @main.command()
@@ -70,6 +121,21 @@ async def _check(module: ModuleType, url: str) -> DryRun:
     async with contextlib.aclosing(await open_scan(url)) as scan:
         await run.read_all(scan)
     return run
+
+
+def _note(text: str) -> None:
+    click.echo(text, err=True)
+
+
+@contextlib.contextmanager
+def _errors_reported() -> Iterator[None]:
+    """Turn an exception into one line and exit code 1."""
+    try:
+        yield
+    except BrokenPipeError:
+        raise  # click exits quietly, as `| head` expects
+    except Exception as error:
+        raise click.ClickException(f"{type(error).__name__}: {error}") from error
 
 
 async def _adopt(url: str, cluster_id: str) -> None:

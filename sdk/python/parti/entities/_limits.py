@@ -28,6 +28,7 @@ LOG_READ_BATCH_MAX: Final = 1_024  # entries of one read that one query loads
 LOG_READ_S_MAX: Final = 5.0  # a read waits this long for the database; then its call starts over
 DROPPED_ENTRIES_KEPT_MS: Final = 60_000  # so that calls that are running can still read them
 DELETED_ENTRIES_PER_COMMIT: Final = 1_000
+COLUMN_BYTES_MAX: Final = 1_024  # of a text in a query table; `_tables/fields.sql` has it too
 ERASED_DUE_MAX: Final = 65_536  # reminders and tells that one erasure deletes
 DUE_ERROR_BYTES_MAX: Final = 1 << 10  # of the last error that is saved with a reminder or tell
 

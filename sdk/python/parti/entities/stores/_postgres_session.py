@@ -23,7 +23,7 @@ except ModuleNotFoundError as missing:
 logger = logging.getLogger("parti.entities")
 
 _ROUTINES: Final = "postgres_routines.sql"
-_SET_UP_LOCK: Final = "SELECT pg_advisory_xact_lock(hashtext('parti.entities'));"
+SET_UP_LOCK: Final = "SELECT pg_advisory_xact_lock(hashtext('parti.entities'));"
 # SQLSTATE classes of errors that the data causes: its values, a constraint, its size, a trigger.
 _DATA_ERRORS: Final = ("22", "23", "54", "P0")
 _TIMED_OUT: Final = "57014"
@@ -74,7 +74,7 @@ class Session:
     def __init__(self, connection: Any) -> None:
         self.connection = connection
         self.warnings: list[str] = []  # about the server, found by `open`
-        self._schema = ""  # the schema's name, quoted for SQL
+        self.schema = ""  # the schema's name, quoted for SQL
         self._pooled = True
         self._prepared: dict[str, Any] = {}
         self._unreplicated = False  # a commit's wait for the synchronous standby was cancelled
@@ -101,7 +101,7 @@ class Session:
         schemas = await connection.fetch(_SCHEMAS)
         if not schemas:
             raise LookupError(f"no schema of the search path {path} is usable: run CREATE SCHEMA")
-        self._schema, has_tables, has_routines, up_to_date = await self._choose(schemas, cluster_id)
+        self.schema, has_tables, has_routines, up_to_date = await self._choose(schemas, cluster_id)
         await connection.execute("ROLLBACK")
         self._pooled = pid != connection.get_server_pid()  # poolers invent a process id
         if lazy:
@@ -118,13 +118,13 @@ class Session:
         """Run a statement in which `{}` is the schema, which is also passed as `$1`."""
         try:
             if self._pooled:  # a named statement would stay on a shared server connection
-                text = statement.format(self._schema)
-                rows = await self.connection.fetch(text, self._schema, *values)
+                text = statement.format(self.schema)
+                rows = await self.connection.fetch(text, self.schema, *values)
             else:
                 if statement not in self._prepared:
-                    text = statement.format(self._schema)
+                    text = statement.format(self.schema)
                     self._prepared[statement] = await self.connection.prepare(text)
-                rows = await self._prepared[statement].fetch(self._schema, *values)
+                rows = await self._prepared[statement].fetch(self.schema, *values)
         except asyncpg.PostgresError as error:
             if error.sqlstate.startswith(_DATA_ERRORS):
                 raise StoreRefusedError(str(error)) from error
@@ -188,7 +188,7 @@ class Session:
         except asyncpg.InsufficientPrivilegeError as error:
             remedy = f"run {' and '.join(names)} of {__package__} as the schema's owner"
             raise PermissionError(
-                f"cannot set up schema {self._schema}: {error}; {remedy}"
+                f"cannot set up schema {self.schema}: {error}; {remedy}"
             ) from None
 
     async def _update_routines(self) -> None:
@@ -196,16 +196,16 @@ class Session:
         sql = _read(_ROUTINES)
         try:
             # Skip the file's start, which would give an id to a database that has none.
-            await self._run_script(_SET_UP_LOCK + sql[sql.index("CREATE OR REPLACE") :])
+            await self._run_script(SET_UP_LOCK + sql[sql.index("CREATE OR REPLACE") :])
         except asyncpg.PostgresError as error:
             await self.connection.execute("ROLLBACK")
             self.warnings.append(
-                f"schema {self._schema} has older routines, whose commits get slower with each "
+                f"schema {self.schema} has older routines, whose commits get slower with each "
                 f"partition ({error}): run {_ROUTINES} of {__package__} as the schema's owner"
             )
 
     async def _run_script(self, sql: str) -> None:
-        begin = f"BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL search_path = {self._schema};"
+        begin = f"BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL search_path = {self.schema};"
         await self.connection.execute(f"{begin}\n{sql}\nCOMMIT")
 
 

@@ -1,7 +1,8 @@
 """Reads the rows of a database in pages, without a right to write and without changing it.
 
 The stores cannot do that, because they create their tables and insist on a primary. Each page is a
-transaction of its own, so a long scan holds no snapshot that would slow the workers' commits.
+transaction of its own, so a long scan holds no snapshot that would slow the workers' commits,
+unless the caller asks for one.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import re
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -70,11 +71,22 @@ class Scan(ABC):
     async def _fetch(self, query: str, *values: object) -> Sequence[Any]: ...
 
 
-async def open_scan(url: str) -> Scan:
+def check_kind(kind: str, saved: Sequence[str], note: Callable[[str], None]) -> None:
+    """Warn of a kind without saved entities; raise ValueError if only its letter case is wrong."""
+    if kind in saved:
+        return
+    text = f"the database has no entity of the kind {kind!r}"
+    if similar := [name for name in saved if name.casefold() == kind.strip().casefold()]:
+        raise ValueError(f"{text}: write {similar[0]}")
+    others = ", ".join(name for name in saved if not name.startswith("~"))
+    note(f"Warning: {text}, {f'only of {others}' if others else 'nor of any other'}.")
+
+
+async def open_scan(url: str, *, snapshot: bool = False) -> Scan:
     """Connect to the database at `postgresql://...` or `sqlite:///file.db`."""
     database, rest = split_url(bare(url))
     if database == "sqlite":
-        return _Sqlite(rest.removeprefix("/"))
+        return _Sqlite(rest.removeprefix("/"), snapshot=snapshot)
     if database != "postgresql":
         raise ValueError("the store's URL must begin with postgresql:// or sqlite:///")
     from parti.entities.stores._postgres_session import Session  # noqa: PLC0415 - an extra
@@ -84,20 +96,25 @@ async def open_scan(url: str) -> Scan:
     *others, last = target.urls
     for one in others:
         try:
-            return _Postgres((await Session.connect(one, target)).connection, target.search_path)
+            session = await Session.connect(one, target)
+            break
         except OSError:
             continue  # any host will do, also a standby
-    return _Postgres((await Session.connect(last, target)).connection, target.search_path)
+    else:
+        session = await Session.connect(last, target)
+    return _Postgres(session.connection, target.search_path, snapshot=snapshot)
 
 
 class _Sqlite(Scan):
-    def __init__(self, path: str) -> None:
+    def __init__(self, path: str, *, snapshot: bool) -> None:
         import sqlite3  # noqa: PLC0415 - optional
 
         file = Path(path).expanduser().absolute()
         if not file.is_file():
             raise FileNotFoundError(f"there is no database at {file}")
         self._database = sqlite3.connect(f"{file.as_uri()}?mode=ro", uri=True)
+        if snapshot:
+            self._database.execute("BEGIN")
 
     async def aclose(self) -> None:
         self._database.close()
@@ -107,9 +124,10 @@ class _Sqlite(Scan):
 
 
 class _Postgres(Scan):
-    def __init__(self, connection: Any, search_path: str | None) -> None:
+    def __init__(self, connection: Any, search_path: str | None, *, snapshot: bool) -> None:
         self._connection = connection
         self._search_path = search_path
+        self._snapshot = snapshot
 
     async def aclose(self) -> None:
         self._connection.terminate()
@@ -118,13 +136,19 @@ class _Postgres(Scan):
     async def _fetch(self, query: str, *values: object) -> Sequence[Any]:
         connection = self._connection
         async with asyncio.timeout(_QUERY_S_MAX):
-            # Without statistics, as after a restore, the planner would sort for each page.
-            await connection.execute(
-                "BEGIN READ ONLY; SET LOCAL enable_sort = off; SET LOCAL jit = off"
-            )
-            if self._search_path is not None:
-                setting = "SELECT set_config('search_path', $1, true)"
-                await connection.execute(setting, self._search_path)
+            if not connection.is_in_transaction():
+                await self._begin()
             rows: Sequence[Any] = await connection.fetch(query, *values)
-            await connection.execute("ROLLBACK")
+            if not self._snapshot:
+                await connection.execute("ROLLBACK")
             return rows
+
+    async def _begin(self) -> None:
+        # Without statistics, as after a restore, the planner would sort for each page.
+        await self._connection.execute(
+            "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; "
+            "SET LOCAL enable_sort = off; SET LOCAL jit = off"
+        )
+        if self._search_path is not None:
+            setting = "SELECT set_config('search_path', $1, true)"
+            await self._connection.execute(setting, self._search_path)

@@ -33,6 +33,7 @@ from parti.entities.stores._interface import (
     revision_to_check,
     verbatim,
 )
+from parti.entities.stores._sqlite_tables import copy_changes, has_changes
 
 __all__ = ["MemoryStore", "SqliteStore"]
 
@@ -145,6 +146,8 @@ class _Tables(ABC):
 
     async def prune(self, before_ms: int) -> None:
         await self._column(_PRUNE, (before_ms,))
+        if await self._run(has_changes):  # which a worker of an older release has left
+            await self._write(copy_changes)
 
     async def keys(self, kind: str, *, after: str = "", limit: int = 1_000) -> list[str]:
         query = "SELECT key FROM parti_entity WHERE kind = ? AND key > ? ORDER BY key LIMIT ?"
@@ -293,14 +296,26 @@ def _commit(database: sqlite3.Connection, writes: Sequence[Write]) -> frozenset[
     due = [pair for one in passed for pair in one.due.items()]
     receipts = [(*one.fence[:2], one.receipts_until_ms, one.receipts) for one in passed]
     _with_values(database, "REPLACE INTO parti_fence {}", fences)
-    _with_values(database, _SAVE, [(*name, *saved) for name, saved in states if saved])
-    for name in (name for name, saved in states if saved is None):
-        database.execute("DELETE FROM parti_entity WHERE kind = ? AND key = ?", name)
+    _save_states(database, states)
     _with_values(database, "REPLACE INTO parti_due {}", [row for _, row in due if row])
     _with_values(database, _DELETE_DUE, [name for name, row in due if row is None])
     _with_values(database, "INSERT INTO parti_receipt {}", [row for row in receipts if row[-1]])
     tokens = (one.fence.token for one in writes)
     return frozenset(token for token in tokens if token in stored or token + 1 in stored)
+
+
+def _save_states(
+    database: sqlite3.Connection, states: Sequence[tuple[EntityId, Saved | None]]
+) -> None:
+    """Write and delete states, and update the query tables if a trigger has run."""
+    rows = [(*name, *saved) for name, saved in states if saved]
+    without_triggers = database.total_changes + len(rows)
+    _with_values(database, _SAVE, rows)
+    for name in (name for name, saved in states if saved is None):
+        deleted = database.execute("DELETE FROM parti_entity WHERE kind = ? AND key = ?", name)
+        without_triggers += deleted.rowcount
+    if database.total_changes != without_triggers:
+        copy_changes(database)
 
 
 def _page(database: sqlite3.Connection, window: Window, now_ms: int) -> Page:

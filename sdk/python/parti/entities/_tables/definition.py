@@ -1,0 +1,115 @@
+"""The definition of a query table, and the steps by which a database creates one."""
+
+from __future__ import annotations
+
+import hashlib
+import secrets
+from collections.abc import Sequence
+from typing import Final, NamedTuple, Protocol
+
+from parti.entities.stores._columns import TYPES, Status
+
+NAME_BYTES_MAX: Final = 63  # PostgreSQL would silently shorten a longer name
+PAGE_ROWS: Final = 250  # turns can wait for one page of a fill
+ID_PREFIX: Final = "parti_table_"
+
+
+class Column(NamedTuple):
+    """A column, with the saved field that it shows."""
+
+    name: str
+    field: str
+    type: str
+
+
+class Table(NamedTuple):
+    """A query table. Its triggers and other parts are named by its random `id`."""
+
+    name: str
+    kind: str
+    columns: Sequence[Column]
+    id: str
+
+    @property
+    def draft(self) -> str:
+        """Its name during the fill. It is unique, so no command fills the draft of another."""
+        return draft_prefix(self.name) + self.id.removeprefix(ID_PREFIX)
+
+
+class Database(Protocol):
+    """Manages the query tables of one database."""
+
+    async def kinds(self) -> list[str]:
+        """Return the names of all kinds that have saved state."""
+        ...
+
+    async def tables(self) -> list[str]:
+        """Return the names of all query tables and drafts."""
+        ...
+
+    async def has(self, name: str) -> bool:
+        """Return whether any table, view or index has this name."""
+        ...
+
+    async def begin(self, table: Table) -> None:
+        """Create the empty draft, which every later commit updates."""
+        ...
+
+    async def fill(self, table: Table, after: str) -> tuple[str | None, list[Sequence[Status]]]:
+        """Copy the next page. Return its last key, or None at the end, and each row's statuses."""
+        ...
+
+    async def publish(self, table: Table, *, replace: bool) -> None:
+        """Give the draft its name, and with `replace` drop the table of that name, atomically."""
+        ...
+
+    async def drop(self, name: str) -> None:
+        """Drop a query table or draft."""
+        ...
+
+    async def remove_unused(self) -> bool:
+        """Remove the triggers of dropped tables; return False if a lock prevented that."""
+        ...
+
+    async def aclose(self) -> None:
+        """Close the connection."""
+        ...
+
+
+def define(kind: str, name: str, columns: Sequence[str]) -> Table:
+    """Return a table with columns such as `owed:number` or `due=dueAt:time`; raise ValueError."""
+    if name.lower().startswith(("parti_", "sqlite_")):
+        raise ValueError(f"the name {name!r} is reserved: choose one with another beginning")
+    if ":" in name:
+        raise ValueError(f"the table's name comes before its columns, such as {name!r}")
+    if "." in name:
+        raise ValueError(f"the name {name!r} has a dot: a table is in the schema of the entities")
+    parsed, taken = [*map(_column, columns)], {"key", "version"}
+    for column in parsed:
+        if column.name.lower() in taken:
+            example = f"other_name={column.field}:{column.type}"
+            raise ValueError(f"the table already has a column {column.name!r}: write {example}")
+        taken.add(column.name.lower())
+    return Table(_checked(name), kind, parsed, ID_PREFIX + secrets.token_hex(8))
+
+
+def draft_prefix(name: str) -> str:
+    """Return how the names of all drafts of a table begin."""
+    return f"parti_draft_{hashlib.sha256(name.encode()).hexdigest()[:16]}_"
+
+
+def _column(text: str) -> Column:
+    names, _, wanted = text.partition(":")
+    if wanted.strip().lower() not in TYPES:
+        text = f"the column {text!r} must be FIELD:TYPE, with one of the types {', '.join(TYPES)}"
+        raise ValueError(f"{text}; separate columns with spaces")
+    name, _, field = names.partition("=")
+    return Column(_checked(name), field or name, wanted.strip().lower())
+
+
+def _checked(name: str) -> str:
+    if not name.isprintable() or not 0 < len(name.encode()) <= NAME_BYTES_MAX:
+        raise ValueError(
+            f"the name {name!r} must be printable and have 1 to {NAME_BYTES_MAX} bytes"
+        )
+    return name

@@ -1,0 +1,97 @@
+"""Creates, replaces and drops query tables, on either database."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections import Counter
+from collections.abc import Callable
+from typing import Final
+
+from parti.entities._tables.definition import Database, Table, draft_prefix
+from parti.entities.stores._columns import Status
+from parti.entities.stores._scan import check_kind
+from parti.entities.stores._urls import split_url, store_at
+from parti_common.text.user_input import bare
+
+PROGRESS_EVERY_S: Final = 5.0
+
+Note = Callable[[str], None]  # receives progress and warnings
+
+
+async def create_table(
+    url: str, table: Table, note: Note, *, replace: bool = False
+) -> list[Counter[Status]]:
+    """Create and fill a table while workers run; return the statuses of each column's values."""
+    async with contextlib.aclosing(await _open(url, note)) as database:
+        check_kind(table.kind, await database.kinds(), note)
+        if exists := await _exists(database, table.name):
+            if not replace:
+                raise ValueError(f"the query table {table.name!r} exists: add --replace")
+            note(f"The new {table.name} will not have the old one's indexes, triggers and grants.")
+        await _drop_drafts(database, table.name, note)
+        await database.begin(table)
+        try:
+            counts = await _fill(database, table, note)
+            await database.publish(table, replace=exists)
+        except BaseException:
+            note("The unfinished table slows turns down. Run the command again, or with --drop.")
+            raise
+        await _remove_unused(database, note)
+        return counts
+
+
+async def drop_table(url: str, name: str, note: Note) -> bool:
+    """Drop a query table with its drafts and triggers; return whether there was one."""
+    async with contextlib.aclosing(await _open(url, note)) as database:
+        had_drafts = await _drop_drafts(database, name, note)
+        if exists := await _exists(database, name):
+            await database.drop(name)
+        await _remove_unused(database, note)
+        return exists or had_drafts
+
+
+async def _open(url: str, note: Note) -> Database:
+    store = store_at(url)
+    if split_url(bare(url))[0] == "sqlite":
+        from parti.entities._tables.sqlite import SqliteTables  # noqa: PLC0415 - optional
+
+        return await SqliteTables.open(store)
+    from parti.entities._tables.postgres import PostgresTables  # noqa: PLC0415 - an extra
+
+    return await PostgresTables.open(store, note)
+
+
+async def _exists(database: Database, name: str) -> bool:
+    """Return whether a query table exists; raise ValueError if something else has its name."""
+    exists = name in await database.tables()
+    if not exists and await database.has(name):
+        raise ValueError(f"{name!r} exists and is not a query table, so it is left alone")
+    return exists
+
+
+async def _drop_drafts(database: Database, name: str, note: Note) -> bool:
+    drafts = [one for one in await database.tables() if one.startswith(draft_prefix(name))]
+    for draft in drafts:
+        note(f"Removing the unfinished table {draft} of an earlier command.")
+        await database.drop(draft)
+    return bool(drafts)
+
+
+async def _fill(database: Database, table: Table, note: Note) -> list[Counter[Status]]:
+    counts = [Counter[Status]() for _ in table.columns]
+    after: str | None = ""
+    noted_s = time.monotonic()
+    while after is not None:
+        after, rows = await database.fill(table, after)
+        for number, count in enumerate(counts):
+            count.update(row[number] for row in rows)
+        if time.monotonic() - noted_s >= PROGRESS_EVERY_S:
+            noted_s = time.monotonic()
+            note(f"{counts[0].total():,} entities copied")
+    return counts
+
+
+async def _remove_unused(database: Database, note: Note) -> None:
+    if not await database.remove_unused():
+        note("Idle triggers of a dropped table remain for now. The next command removes them.")

@@ -1,0 +1,207 @@
+"""Query tables in PostgreSQL, which triggers update, so that workers of any release keep them.
+
+A table's primary key, its function and its triggers are named by its id. The function does nothing
+once that primary key is gone. So a plain DROP TABLE fails no turn, and needs no lock on the table
+of entities, for which it would wait behind every export and dump.
+"""
+
+# ruff: noqa: S608 - every name and text is quoted
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from importlib import resources
+from typing import Any, Final
+
+import asyncpg
+
+from parti.entities._limits import VERSION_MAX
+from parti.entities._tables.definition import ID_PREFIX, PAGE_ROWS, Table
+from parti.entities.stores import Store
+from parti.entities.stores._columns import Status, quoted
+from parti.entities.stores._postgres_session import SET_UP_LOCK, Session
+from parti.entities.stores.postgres import PostgresStore
+
+# The time for which each attempt waits for a lock, and turns wait behind it. Autovacuum gives its
+# lock up only after a second.
+LOCK_WAITS_MS: Final = (200, 200, 1_500) * 3
+LOCK_PAUSE_S: Final = 1.0
+_STEP_S_MAX: Final = 120.0
+_TYPES: Final = {"text": "text", "number": "numeric", "time": "timestamptz", "bool": "bool"}
+# The server ends the transaction of a frozen command, whose locks would stop turns.
+_BEGIN: Final = """BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL search_path = {}, pg_temp;
+SET LOCAL lock_timeout = {}; SET LOCAL idle_in_transaction_session_timeout = '10s';
+SET LOCAL enable_seqscan = off; SET LOCAL enable_sort = off; SET LOCAL jit = off;
+SET LOCAL extra_float_digits = 1"""
+_TABLES: Final = f"""SELECT relname FROM pg_constraint JOIN pg_class t ON t.oid = conrelid
+WHERE starts_with(conname, '{ID_PREFIX}') AND connamespace = $1::text::regnamespace"""
+_UNUSED: Final = f"""SELECT proname FROM pg_proc WHERE starts_with(proname, '{ID_PREFIX}')
+AND pronamespace = $1::text::regnamespace AND to_regclass(quote_ident(proname)) ISNULL"""
+_KEYS: Final = f"""SELECT key FROM parti_entity WHERE kind = $1 AND key > $2
+ORDER BY key LIMIT {PAGE_ROWS}"""
+# Waits for the commits that are under way, which may have chosen a table by its former name.
+_PAUSE_COMMITS: Final = "LOCK parti_entity IN SHARE MODE;"
+
+
+class LockedError(Exception):
+    """Another transaction held a lock during all attempts."""
+
+
+class PostgresTables:
+    """Implements `Database`."""
+
+    def __init__(self, session: Session, note: Callable[[str], None]) -> None:
+        self._session = session
+        self._connection = session.connection
+        self._schema = session.schema
+        self._note = note
+
+    @classmethod
+    async def open(cls, store: Store, note: Callable[[str], None]) -> PostgresTables:
+        assert isinstance(store, PostgresStore)
+        async with asyncio.timeout(_STEP_S_MAX):
+            return cls(await store._open_session(), note)  # noqa: SLF001 - not for users
+
+    async def kinds(self) -> list[str]:
+        return await self._column("SELECT parti_kinds($1)", self._schema)
+
+    async def tables(self) -> list[str]:
+        return await self._column(_TABLES, self._schema)
+
+    async def has(self, name: str) -> bool:
+        return any(await self._column("SELECT to_regclass($1::text) NOTNULL", quoted(name)))
+
+    async def begin(self, table: Table) -> None:
+        declared = "".join(f", {quoted(x.name)} {_TYPES[x.type]}" for x in table.columns)
+        kind = _literal(table.kind)
+        await self._script(f"""{SET_UP_LOCK}
+            {(resources.files(__package__) / "fields.sql").read_text()}
+            CREATE TABLE {table.draft} (key text COLLATE "C" CONSTRAINT {table.id} PRIMARY KEY,
+                version int NOT NULL {declared}) WITH (fillfactor = 80);
+            {self._function(table, table.draft)}
+            REVOKE ALL ON FUNCTION {table.id} FROM PUBLIC;
+            CREATE TRIGGER {table.id} AFTER INSERT OR UPDATE ON parti_entity
+                FOR EACH ROW WHEN (new.kind = {kind}) EXECUTE FUNCTION {table.id}();
+            CREATE TRIGGER {table.id}_delete AFTER DELETE ON parti_entity
+                FOR EACH ROW WHEN (old.kind = {kind}) EXECUTE FUNCTION {table.id}();""")
+
+    async def fill(self, table: Table, after: str) -> tuple[str | None, list[Sequence[Status]]]:
+        """Copy a page. Its rows are locked, so that an entity that is deleted does not return.
+
+        Waiting for one lock while holding others could deadlock with a commit. So rows that are
+        being written are skipped at first, and then copied one by one.
+        """
+        keys = await self._column(_KEYS, table.kind, after)
+        rows = await self._fetch(self._copy(table, "SKIP LOCKED"), table.kind, keys)
+        for key in set(keys).difference(row[0] for row in rows):
+            rows += await self._fetch(self._copy(table, ""), table.kind, [key])
+        return keys[-1] if keys else None, [row[1:] for row in rows]
+
+    async def publish(self, table: Table, *, replace: bool) -> None:
+        await self._script(f"ANALYZE {table.draft}")
+        drop = f"DROP TABLE {quoted(table.name)};" if replace else ""
+        await self._script(f"""{_PAUSE_COMMITS} {drop}
+            ALTER TABLE {table.draft} RENAME TO {quoted(table.name)};
+            {self._function(table, table.name)}""")
+
+    async def drop(self, name: str) -> None:
+        await self._script(f"{_PAUSE_COMMITS} DROP TABLE {quoted(name)}")
+
+    async def remove_unused(self) -> bool:
+        if names := await self._column(_UNUSED, self._schema):
+            drop = f"DROP FUNCTION IF EXISTS {', '.join(map(quoted, names))} CASCADE"
+            try:
+                await self._retried(lambda: self._connection.execute(drop), LOCK_WAITS_MS[:2])
+            except LockedError:
+                return False
+        return True
+
+    async def aclose(self) -> None:
+        self._connection.terminate()
+        await asyncio.sleep(0)  # the socket closes in the next loop iteration
+
+    def _function(self, table: Table, name: str) -> str:
+        """Return the SQL that creates the trigger's function. Workers need no right for it."""
+        names = ["version", *(quoted(column.name) for column in table.columns)]
+        old, new = (", ".join(f"{row}.{x}" for x in names) for row in ("t", "excluded"))
+        target = f"{self._schema}.{quoted(name)} AS t"
+        body = f"""DECLARE f text[]; BEGIN
+            IF to_regclass({_literal(f"{self._schema}.{table.id}")}) ISNULL THEN
+                RETURN NULL;
+            ELSIF tg_op = 'DELETE' THEN
+                DELETE FROM {target} WHERE t.key = old.key;
+            ELSE
+                f := {self._fields(table)};
+                INSERT INTO {target} (key, {", ".join(names)}) VALUES ({self._values(table)})
+                ON CONFLICT (key) DO UPDATE SET ({", ".join(names)}) = ({new})
+                WHERE ({old}) IS DISTINCT FROM ({new});
+            END IF;
+            RETURN NULL;
+        END"""
+        return f"""CREATE OR REPLACE FUNCTION {table.id}() RETURNS trigger LANGUAGE plpgsql
+            SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET extra_float_digits = 1
+            AS {_literal(body)};"""
+
+    def _copy(self, table: Table, locking: str) -> str:
+        """Return the statement that copies entities, and returns their keys and statuses."""
+        numbers = range(1, len(table.columns) + 1)
+        names = "key, version" + "".join(f", c{n}" for n in numbers)
+        statuses = ", ".join(
+            f"""CASE WHEN c{n} NOTNULL THEN 'set' WHEN f[{n}] ISNULL THEN 'absent'
+                WHEN f[{n}] = '0' THEN 'null' ELSE 'other' END"""
+            for n in numbers
+        )
+        return f"""WITH page AS MATERIALIZED (
+                SELECT key, version, {self._fields(table)} AS f FROM unnest($2::text[]) AS k,
+                LATERAL (SELECT * FROM parti_entity WHERE kind = $1 AND key = k
+                    FOR SHARE {locking}) AS new),
+            typed (f, {names}) AS (SELECT f, {self._values(table)} FROM page AS new),
+            copied AS (INSERT INTO {table.draft} SELECT {names} FROM typed ON CONFLICT DO NOTHING)
+            SELECT key, {statuses} FROM typed"""
+
+    def _fields(self, table: Table) -> str:
+        names = ", ".join(_literal(column.field) for column in table.columns)
+        return f"{self._schema}.parti_fields(new.version, new.data, ARRAY[{names}])"
+
+    def _values(self, table: Table) -> str:
+        columns = enumerate(table.columns, 1)
+        values = "".join(f", {self._schema}.parti_{x.type}(f[{n}])" for n, x in columns)
+        return f"new.key, (new.version - 1) % {VERSION_MAX} + 1{values}"
+
+    async def _column(self, query: str, *values: object) -> list[Any]:
+        return [value for (value,) in await self._fetch(query, *values)]
+
+    async def _fetch(self, query: str, *values: object) -> Any:
+        return await self._retried(lambda: self._connection.fetch(query, *values), LOCK_WAITS_MS)
+
+    async def _script(self, sql: str) -> None:
+        await self._retried(lambda: self._connection.execute(sql), LOCK_WAITS_MS)
+
+    async def _retried(self, work: Callable[[], Awaitable[Any]], waits_ms: Sequence[int]) -> Any:
+        """Run work in a transaction, and try again after a pause if it gets no lock."""
+        for attempt, wait_ms in enumerate(waits_ms):
+            if attempt:
+                self._note("Waiting for a lock that another transaction holds.")
+                await asyncio.sleep(LOCK_PAUSE_S)
+            async with asyncio.timeout(_STEP_S_MAX):
+                result = await self._session.guarded(self._attempt(work, wait_ms))
+            if result is not None:
+                return result
+        raise LockedError("a long transaction, which pg_stat_activity shows, holds a lock: end it")
+
+    async def _attempt(self, work: Callable[[], Awaitable[Any]], wait_ms: int) -> Any:
+        await self._connection.execute(_BEGIN.format(self._schema, wait_ms))
+        try:
+            result = await work()
+        except (asyncpg.LockNotAvailableError, asyncpg.DeadlockDetectedError):
+            result = None
+        except asyncpg.InsufficientPrivilegeError as error:
+            raise PermissionError(f"{error}: use the role that owns parti's tables") from None
+        await self._connection.execute("ROLLBACK" if result is None else "COMMIT")
+        return result
+
+
+def _literal(text: str) -> str:
+    """Quote a text for SQL, whatever `standard_conforming_strings` is."""
+    return "E'" + text.replace("\\", "\\\\").replace("'", "''") + "'"

@@ -1,0 +1,113 @@
+"""Creates and drops query tables in SQLite. `stores/_sqlite_tables.py` keeps them current."""
+
+# ruff: noqa: S608 - every name and text is quoted
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from collections.abc import Sequence
+from typing import Any, Final
+
+from parti.entities._tables.definition import PAGE_ROWS, Table
+from parti.entities.stores import Store
+from parti.entities.stores._columns import Status, quoted
+from parti.entities.stores._sqlite_tables import TABLES, copy_rows
+from parti.entities.stores.sqlite import SqliteStore
+
+_TYPES: Final = {"text": "TEXT", "number": "NUMERIC", "time": "DATETIME", "bool": "BOOLEAN"}
+_EVENTS: Final = {"insert": "new", "update": "new", "delete": "old"}
+_SCHEMA: Final = (
+    """CREATE TABLE IF NOT EXISTS parti_query_table (
+        id TEXT PRIMARY KEY, kind TEXT NOT NULL, columns TEXT NOT NULL)""",
+    """CREATE TABLE IF NOT EXISTS parti_changed (
+        kind TEXT, key TEXT, PRIMARY KEY (kind, key)) WITHOUT ROWID""",
+)
+_UNUSED: Final = "SELECT id FROM parti_query_table WHERE id NOT IN (SELECT name FROM sqlite_master)"
+_PAGE: Final = f"""SELECT key, version, data FROM parti_entity WHERE kind = ? AND key > ?
+ORDER BY key LIMIT {PAGE_ROWS}"""
+
+
+class SqliteTables:
+    """Implements `Database`."""
+
+    def __init__(self, store: SqliteStore) -> None:
+        self._store = store
+        self._write = store._write  # noqa: SLF001 - not for users
+
+    @classmethod
+    async def open(cls, store: Store) -> SqliteTables:
+        assert isinstance(store, SqliteStore)
+        tables = cls(store)
+        await tables._script(*_SCHEMA)
+        return tables
+
+    async def kinds(self) -> list[str]:
+        return await self._store.kinds()
+
+    async def tables(self) -> list[str]:
+        return await self._column(TABLES)
+
+    async def has(self, name: str) -> bool:
+        query = "SELECT 1 FROM sqlite_master WHERE name = ? COLLATE NOCASE"
+        return any(await self._column(query, name))
+
+    async def begin(self, table: Table) -> None:
+        declared = "".join(f", {quoted(x.name)} {_TYPES[x.type]}" for x in table.columns)
+        kind, columns = _literal(table.kind), _literal(json.dumps(table.columns))
+        # The update changes nothing, but the store sees from the number of changes that it ran.
+        triggers = (
+            f"""CREATE TRIGGER {table.id}_{event} AFTER {event} ON parti_entity
+            WHEN {row}.kind = {kind} BEGIN INSERT INTO parti_changed VALUES ({row}.kind, {row}.key)
+            ON CONFLICT (kind, key) DO UPDATE SET key = excluded.key; END"""
+            for event, row in _EVENTS.items()
+        )
+        await self._script(
+            f"""CREATE TABLE {table.draft} (
+                key TEXT NOT NULL PRIMARY KEY, version INTEGER NOT NULL{declared})""",
+            f"CREATE TRIGGER {table.id} AFTER DELETE ON {table.draft} WHEN 0 BEGIN SELECT 1; END",
+            f"INSERT INTO parti_query_table VALUES ('{table.id}', {kind}, {columns})",
+            *triggers,
+        )
+
+    async def fill(self, table: Table, after: str) -> tuple[str | None, list[Sequence[Status]]]:
+        def copy(database: Any) -> tuple[str | None, list[Sequence[Status]]]:
+            rows = database.execute(_PAGE, (table.kind, after)).fetchall()
+            statuses = copy_rows(database, table.draft, table.columns, rows)
+            return rows[-1][0] if rows else None, statuses
+
+        began_s = time.monotonic()
+        page = await self._write(copy)
+        # Workers only poll for the file's lock, so it must be free for half of the time.
+        await asyncio.sleep(time.monotonic() - began_s)
+        return page
+
+    async def publish(self, table: Table, *, replace: bool) -> None:
+        drop = [f"DROP TABLE {quoted(table.name)}"] if replace else []
+        rename = f"ALTER TABLE {table.draft} RENAME TO {quoted(table.name)}"
+        await self._script(*drop, rename)
+
+    async def drop(self, name: str) -> None:
+        await self._script(f"DROP TABLE {quoted(name)}")
+
+    async def remove_unused(self) -> bool:
+        for name in await self._column(_UNUSED):
+            await self._script(
+                *(f"DROP TRIGGER IF EXISTS {quoted(f'{name}_{event}')}" for event in _EVENTS),
+                f"DELETE FROM parti_query_table WHERE id = {_literal(name)}",
+            )
+        return True
+
+    async def aclose(self) -> None:
+        await self._store.close()
+
+    async def _column(self, query: str, *values: object) -> list[Any]:
+        return await self._write(lambda database: [x[0] for x in database.execute(query, values)])
+
+    async def _script(self, *statements: str) -> None:
+        await self._write(lambda database: [database.execute(x).fetchall() for x in statements])
+
+
+def _literal(text: str) -> str:
+    return "'" + text.replace("'", "''") + "'"

@@ -1,0 +1,111 @@
+"""Converts saved fields to the columns of SQLite's query tables.
+
+No value makes it fail, because that would fail a turn. `_tables/fields.sql` has the same rules for
+PostgreSQL.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import sys
+from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
+from decimal import Decimal
+from typing import Any, Final, Literal
+
+import msgspec
+from msgspec import Raw
+
+from parti.entities._limits import COLUMN_BYTES_MAX, VERSION_MAX
+
+# Whether a column has a value, or why not: "other" is a value that the column cannot hold.
+Status = Literal["set", "null", "absent", "other"]
+
+_NUMBER: Final = re.compile(r"-?\d+(\.\d+)?([eE][-+]?\d{1,3})?", re.ASCII)
+_NUMBER_MAX: Final = Decimal(repr(sys.float_info.max))
+_TIME: Final = re.compile(
+    r"\d{4}-\d\d-\d\d([T ]([01]\d|2[0-3]):[0-5]\d(:[0-5]\d(\.\d{1,9})?)?"
+    r"(Z|[-+](0\d|1[0-5])(:?[0-5]\d)?)?)?",
+    re.ASCII,
+)
+_NOT_TEXT: Final = re.compile(r"[\x00\ud800-\udfff]")
+_ERRORS: Final = (msgspec.DecodeError, ValueError, LookupError, OverflowError, RecursionError)
+
+
+class _Digits(str):
+    """A JSON number as it was written."""
+
+    __slots__ = ()
+
+
+_json_fields: Final = json.JSONDecoder(parse_int=_Digits, parse_float=_Digits).decode
+_msgpack_fields: Final = msgspec.msgpack.Decoder(dict[str, Raw]).decode
+_scalar: Final = msgspec.msgpack.Decoder().decode
+
+
+def quoted(name: str) -> str:
+    """Quote a name for SQL."""
+    return '"' + name.replace('"', '""') + '"'
+
+
+def read_columns(
+    version: int, data: bytes, columns: Sequence[tuple[str, str]]
+) -> list[tuple[object, Status]]:
+    """Return the value and status of each column of a row. A column is a field and a type."""
+    try:
+        if version > VERSION_MAX:  # an entity with logs
+            data = msgspec.msgpack.decode(_msgpack_fields(data)["state"], type=bytes)
+        data = data or b"{}"
+        fields = _json_fields(data.decode()) if data[:1] == b"{" else _msgpack_fields(data)
+    except _ERRORS:
+        return [(None, "other")] * len(columns)
+    return [_read(fields[x], wanted) if x in fields else (None, "absent") for x, wanted in columns]
+
+
+def _read(saved: Any, wanted: str) -> tuple[object, Status]:
+    try:
+        if (value := _scalar(saved) if type(saved) is Raw else saved) is None:
+            return None, "null"
+        value = TYPES[wanted](value)
+    except _ERRORS:
+        value = None
+    return value, "other" if value is None else "set"
+
+
+def _text(value: object) -> str | None:
+    if type(value) is not str:
+        return None
+    text = _NOT_TEXT.sub("\ufffd", value)
+    return text if len(text.encode()) <= COLUMN_BYTES_MAX else None
+
+
+def _number(value: object) -> float | None:
+    text = str(value) if isinstance(value, str | int | float) else ""
+    if len(text) > COLUMN_BYTES_MAX or not _NUMBER.fullmatch(text):
+        return None
+    number = Decimal(text)
+    if -(1 << 63) <= number < 1 << 63 and number == int(number):
+        return int(number)
+    return float(number) if number.copy_abs() <= _NUMBER_MAX else None
+
+
+def _time(value: object) -> str | None:
+    """Return a time in UTC, written as SQLite's `current_timestamp` is."""
+    if type(value) is str and _TIME.fullmatch(value):
+        value = datetime.fromisoformat(value)
+    if not isinstance(value, datetime):
+        return None
+    return (value.astimezone(UTC) if value.tzinfo else value).replace(tzinfo=None).isoformat(" ")
+
+
+def _bool(value: object) -> bool | None:
+    return value if type(value) is bool else None
+
+
+TYPES: Final[dict[str, Callable[[object], object]]] = {
+    "text": _text,
+    "number": _number,
+    "time": _time,
+    "bool": _bool,
+}

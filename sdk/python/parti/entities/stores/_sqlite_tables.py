@@ -1,0 +1,85 @@
+"""Updates SQLite's query tables inside a commit.
+
+SQL cannot decode a state, and a trigger that called Python would fail in every other program. So
+triggers only note the changed entities in `parti_changed`, and the store copies those. What a
+worker before 0.6 changes stays noted until a newer one copies it.
+
+Each table has an idle trigger that is named by its id and goes when the table is dropped.
+"""
+
+# ruff: noqa: S608 - every name is quoted
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from collections.abc import Sequence
+from typing import Any, Final
+
+from parti.entities._limits import VERSION_MAX
+from parti.entities.stores._columns import Status, quoted, read_columns
+from parti.entities.stores._interface import StoreRefusedError
+
+_PAGE_ROWS: Final = 256
+_VARIABLES_MAX: Final = 32_766
+TABLES: Final = """
+SELECT tbl_name, kind, columns FROM sqlite_master JOIN parti_query_table ON id = name
+"""
+_CHANGED: Final = """
+SELECT key, version, data FROM parti_changed LEFT JOIN parti_entity USING (kind, key) WHERE kind = ?
+"""
+
+
+def has_changes(database: sqlite3.Connection) -> bool:
+    """Return whether entities have changed that the tables do not show yet."""
+    exists = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'parti_changed'").fetchall()
+    return bool(exists and database.execute("SELECT 1 FROM parti_changed LIMIT 1").fetchall())
+
+
+def copy_changes(database: sqlite3.Connection) -> None:
+    """Bring all query tables up to date, in the caller's transaction."""
+    if not has_changes(database):
+        return
+    for name, kind, columns in database.execute(TABLES).fetchall():
+        changed = database.execute(_CHANGED, (kind,))
+        try:
+            while rows := changed.fetchmany(_PAGE_ROWS):
+                copy_rows(database, name, json.loads(columns), rows)
+        except sqlite3.OperationalError as error:
+            if error.sqlite_errorcode != sqlite3.SQLITE_ERROR:
+                raise
+            # Such as a dropped column. Repeating the commit would stop all turns.
+            raise StoreRefusedError(f"the query table {name} cannot be updated: {error}") from None
+        finally:
+            changed.close()
+    database.execute("DELETE FROM parti_changed")
+
+
+def copy_rows(
+    database: sqlite3.Connection,
+    table: str,
+    columns: Sequence[tuple[str, str, str]],
+    rows: Sequence[Any],
+) -> list[Sequence[Status]]:
+    """Write keys, versions and data into a table, or delete those without data; return statuses."""
+    wanted = [(field, wanted) for _, field, wanted in columns]
+    values: list[object] = []
+    statuses: list[Sequence[Status]] = []
+    for key, version, data in rows:
+        if data is None:
+            database.execute(f"DELETE FROM {quoted(table)} WHERE key = ?", (key,))
+        else:
+            read = read_columns(version, data, wanted)
+            values += (key, (version - 1) % VERSION_MAX + 1, *(value for value, _ in read))
+            statuses.append([status for _, status in read])
+    names = ["version", *(quoted(name) for name, _, _ in columns)]
+    old, new = (", ".join(f"{row}.{x}" for x in names) for row in ("t", "excluded"))
+    width = len(names) + 1
+    step = _VARIABLES_MAX // width * width
+    for some in (values[start : start + step] for start in range(0, len(values), step)):
+        marks = ",".join([f"({','.join('?' * width)})"] * (len(some) // width))
+        statement = f"""INSERT INTO {quoted(table)} AS t (key, {", ".join(names)}) VALUES {marks}
+            ON CONFLICT (key) DO UPDATE SET ({", ".join(names)}) = ({new})
+            WHERE ({old}) IS NOT ({new})"""
+        database.execute(statement, some)
+    return statuses

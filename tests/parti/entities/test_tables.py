@@ -1,0 +1,268 @@
+"""Query tables are created, kept current, replaced and dropped while turns run."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import sqlite3
+from contextlib import asynccontextmanager
+from datetime import UTC, datetime
+from decimal import Decimal
+
+import asyncpg
+import msgspec
+import pytest
+from click.testing import CliRunner
+
+import parti
+from parti.entities.__main__ import main
+from parti.entities._tables import manage
+from parti.entities._tables import postgres as postgres_tables
+from parti.entities._tables.definition import define
+from parti.entities.stores import Fence, Saved, Write
+from parti.entities.stores._columns import quoted
+from parti.entities.testing import Sandbox
+from tests.parti.entities import test_traps
+from tests.parti.entities.kinds import Log
+from tests.parti.entities.tapped import execute, select
+from tests.released.programs import RELEASE_0_5, released
+from tests.support.postgres import through_pgbouncer
+from tests.support.waiting import until
+
+on_both = test_traps.pytestmark
+on_postgres = pytest.mark.parametrize(
+    "url", [pytest.param("postgres", marks=pytest.mark.process)], indirect=True
+)
+PAST = datetime(2020, 1, 1, tzinfo=UTC)
+OWED = "SELECT key, owed FROM accounts ORDER BY key"
+
+
+class Account(parti.Entity):
+    history: parti.Log[str]
+    owed: Decimal = Decimal(0)
+    due: datetime | None = None
+
+    async def bill(self, owed: int, due: datetime | None = None) -> None:
+        self.owed, self.due = Decimal(owed), due
+        self.history.append("billed")
+
+    async def close(self) -> None:
+        self.delete_state()
+
+
+@pytest.fixture
+async def box(store):
+    async with Sandbox(Account, Log, store=store) as sandbox:
+        await sandbox.entity(Account, "a").bill(1, PAST)
+        yield sandbox
+
+
+async def command(*arguments, exit_code=0):
+    """Run `python -m parti.entities`; return its standard output, or its error."""
+    result = await asyncio.to_thread(CliRunner().invoke, main, arguments)
+    assert result.exit_code == exit_code, result.output
+    return result.stderr if exit_code else result.stdout
+
+
+async def accounts(url, *more, exit_code=0):
+    arguments = ("table", url, "Account", "accounts", "owed:number", *more)
+    return await command(*arguments, exit_code=exit_code)
+
+
+async def save(store, states, kind="K"):
+    """Commit states, each given as its data, as a dict, or as None for a deletion."""
+    packed = {k: msgspec.msgpack.encode(x) if type(x) is dict else x for k, x in states.items()}
+    rows = {(kind, key): data and Saved(1, data) for key, data in packed.items()}
+    await store.take("c", [fence := Fence(1, 0, 1, 0)])
+    assert await store.commit([Write(fence, rows)])
+
+
+async def triggers(url):
+    if url.startswith("sqlite"):
+        return await select(url, "SELECT name FROM sqlite_master WHERE type = 'trigger'")
+    return await select(url, "SELECT 1 FROM pg_trigger WHERE tgrelid = 'parti_entity'::regclass")
+
+
+@asynccontextmanager
+async def open_transaction(url, statement):
+    link = await asyncpg.connect(url)
+    try:
+        await link.execute(f"BEGIN; {statement}")
+        yield
+        await link.execute("COMMIT")
+    finally:
+        await link.close()
+
+
+@on_both
+async def test_a_query_sees_each_answered_turn(box, url):
+    overdue = "SELECT key, version, owed FROM accounts WHERE due < current_timestamp ORDER BY key"
+    await box.entity(Account, "b").bill(5)
+    printed = await accounts(url, "due:TIME", "owde:number", "paid=owed:bool")
+    assert "due: 1 set, 1 null, 0 absent, 0 of" in printed
+    assert "owde: 0 set, 0 null, 2 absent, 0 of" in printed
+    assert "paid: 0 set, 0 null, 0 absent, 2 of" in printed
+    await box.entity(Account, "b").bill(2, PAST)
+    await box.entity(Account, "c").bill(3, PAST.replace(year=2999))
+    await box.entity(Log, "a").add()
+    assert await select(url, overdue) == [("a", 1, 1), ("b", 1, 2)]
+    await box.entity(Account, "a").close()
+    assert await select(url, OWED) == [("b", 2), ("c", 3)]
+
+
+@on_both
+async def test_a_table_is_filled_and_replaced_while_entities_change(url, store):
+    chance, model = random.Random(1), {str(number): {"n": 0} for number in range(1_500)}
+    await save(store, model)
+    for _ in range(2):
+        table = define("K", "ks", ["n:number"])
+        filling = asyncio.create_task(manage.create_table(url, table, print, replace=True))
+        while not filling.done():
+            states = [None, {"n": chance.randrange(1_000)}]
+            some = {str(chance.randrange(1_700)): chance.choice(states) for _ in range(16)}
+            await save(store, some)
+            model |= some
+        await filling
+        expected = {key: state["n"] for key, state in model.items() if state}
+        assert dict(await select(url, "SELECT key, n FROM ks")) == expected
+
+
+@on_postgres
+async def test_a_fill_waits_for_rows_that_are_being_written(url, store, postgres):
+    await save(store, {key: {"n": 1} for key in "abc"})
+    database, table = await manage._open(url, print), define("K", "ks", ["n:number"])
+    await database.begin(table)
+    writing = "DELETE FROM parti_entity WHERE key = 'a'; "
+    async with open_transaction(url, f"{writing}SELECT FROM parti_entity FOR UPDATE"):
+        filling = asyncio.create_task(database.fill(table, ""))
+        await until(lambda: postgres.sql("SELECT 1 FROM pg_locks WHERE NOT granted"))
+    await filling
+    await database.aclose()
+    assert await select(url, f"SELECT key FROM {table.draft} ORDER BY key") == [("b",), ("c",)]
+
+
+@on_both
+@pytest.mark.parametrize("then", ["again", "drop"])
+async def test_an_interrupted_fill_shows_no_table_and_is_cleaned_up(box, url, monkeypatch, then):
+    def interrupt(text):
+        if text == "1 entities copied":
+            raise InterruptedError
+
+    monkeypatch.setattr(manage, "PROGRESS_EVERY_S", 0)
+    with pytest.raises(InterruptedError):
+        await manage.create_table(url, define("Account", "accounts", ["due:time"]), interrupt)
+    with pytest.raises((asyncpg.UndefinedTableError, sqlite3.OperationalError), match="accounts"):
+        await select(url, OWED)
+    await box.entity(Account, "b").bill(2)
+    of_one_table = len(await triggers(url))
+    if then == "again":
+        await accounts(url)
+        assert await select(url, OWED) == [("a", 1), ("b", 2)]
+        assert len(await triggers(url)) == of_one_table
+    assert "is dropped" in await accounts(url, "--drop")
+    assert await triggers(url) == []
+
+
+@on_both
+async def test_a_plain_drop_fails_no_turn_and_a_foreign_table_is_left_alone(box, url):
+    await accounts(url)
+    assert "--replace" in await accounts(url, exit_code=1)
+    await execute(url, "DROP TABLE accounts")
+    await box.entity(Account, "a").bill(2)
+    await execute(url, "CREATE TABLE accounts (key text PRIMARY KEY, version int, owed int)")
+    await box.entity(Account, "a").bill(3)
+    for option in ("--replace", "--drop"):
+        assert "not a query table" in await accounts(url, option, exit_code=1)
+    assert await select(url, OWED) == []
+    assert box.worker.entity_counts.store_failures == 0
+
+
+@on_both
+async def test_a_dropped_column_fails_only_its_kind_until_the_table_is_replaced(box, url):
+    await accounts(url)
+    await execute(url, "ALTER TABLE accounts DROP COLUMN owed")
+    with pytest.raises(parti.HandlerFailed, match="owed"):
+        await box.entity(Account, "a").bill(2)
+    assert await box.entity(Log, "a").add() == 1
+    await accounts(url, "--replace")
+    await box.entity(Account, "b").bill(3)
+    assert await select(url, OWED) == [("a", 1), ("b", 3)]
+
+
+@on_postgres
+async def test_a_drop_during_a_long_transaction_stops_no_turn(box, url, monkeypatch):
+    await accounts(url)
+    monkeypatch.setattr(postgres_tables, "LOCK_WAITS_MS", (200,))
+    async with open_transaction(url, OWED):
+        assert "holds a lock" in await accounts(url, "--drop", exit_code=1)
+        await box.entity(Account, "a").bill(2)
+    async with open_transaction(url, "SELECT FROM parti_entity"):  # as an export or a dump
+        await accounts(url, "--replace")
+        await execute(url, "SET lock_timeout = '5s'; DROP TABLE accounts")
+        await box.entity(Account, "a").bill(3)
+    assert "does not exist" in await accounts(url, "--drop")
+    assert await triggers(url) == []
+
+
+@on_both
+@pytest.mark.parametrize("name", ["x\"'); --$$\\{0}%s? é", "new", "f", "Order", "excluded"])
+async def test_names_and_keys_stay_text(url, store, name):
+    await save(store, {name: {name: name}, "b": {name: ""}, "c": {name: ""}}, name)
+    await command("table", url, name, name, f"{name}:text")
+    await save(store, {"b": {name: name}, "c": None}, name)
+    rows = await select(url, f"SELECT key, {quoted(name)} FROM {quoted(name)}")
+    assert dict(rows) == {name: name, "b": name}
+    assert "is dropped" in await command("table", url, name, name, "--drop")
+
+
+@pytest.mark.parametrize("url", ["sqlite"], indirect=True)
+@pytest.mark.parametrize(
+    ("arguments", "words"),
+    [
+        ("K t a:int", "'a:int'"),
+        ("K t a:text,b:text", "spaces"),
+        ("K t Key:text", "other_name=Key:text"),
+        ("K t a:text A:bool", "'A'"),
+        (f"K t {'é' * 32}:text", "63 bytes"),
+        ("K parti_entity a:text --replace", "reserved"),
+        ("K shop.t a:text", "schema"),
+        ("K a:text b:text", "name comes before"),
+        ("k t a:text", "write K"),
+    ],
+)
+async def test_a_wrong_definition_is_refused(url, store, arguments, words):
+    await save(store, {"a": {"a": 1}})
+    assert words in await command("table", url, *arguments.split(), exit_code=1)
+
+
+@on_postgres
+async def test_a_restricted_worker_keeps_a_table_that_was_made_through_a_pooler(url, postgres):
+    schema = url.rpartition("=")[2]
+    restricted = url.replace("parti@", f"{schema}@")
+    await accounts(url, "--drop")  # creates parti's own tables
+    await execute(
+        url,
+        f"""CREATE ROLE {schema} LOGIN; GRANT USAGE ON SCHEMA {schema} TO {schema};
+        GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA {schema} TO {schema}""",
+    )
+    assert "role that owns" in await accounts(restricted, exit_code=1)
+    async with Sandbox(Account, store=restricted) as box:
+        await box.entity(Account, "a").bill(1)
+        with through_pgbouncer(url) as pooled:
+            await accounts(pooled)
+            await box.entity(Account, "b").bill(2)
+            assert len((await command("export", pooled, "Account", "--logs")).splitlines()) == 2
+    assert await select(url, OWED) == [("a", 1), ("b", 2)]
+
+
+@on_both
+@pytest.mark.process
+@pytest.mark.external
+async def test_a_released_store_still_commits_and_its_changes_reach_the_table(url, store):
+    await save(store, {"deleted": {"n": 1}, "changed": {"n": 1}})
+    await command("table", url, "K", "ks", "n:number")
+    program = released(RELEASE_0_5).with_sdk("tests.released.commit_states", url)
+    assert await (await asyncio.create_subprocess_exec(*program)).wait() == 0
+    if url.startswith("sqlite"):
+        await store.prune(0)  # as a current worker does every five seconds
+    assert dict(await select(url, "SELECT key, n FROM ks")) == {"changed": 3, "new": 3}
