@@ -7,11 +7,12 @@ import logging
 import click
 import uvloop
 
-from tests.bench.entities import faults, hosted, logs, memory, primary, reminders, speed
+from tests.bench.entities import faults, hosted, logs, memory, primary, reminders, speed, tables
 from tests.released.programs import RELEASES
 from tests.support.postgres import running_postgres, running_replicated
 
 PARTS = ("speed", "memory", "reminders", "logs", "primary", "faults", "host-cost", "host-faults")
+PARTS += ("tables", "table-cost")
 
 
 @click.command()
@@ -23,8 +24,9 @@ PARTS = ("speed", "memory", "reminders", "logs", "primary", "faults", "host-cost
     "--against", type=click.Choice(list(RELEASES)[1:]), help="speed: compare with this release."
 )
 @click.option("--entries", default=1_000_000, help="logs: the length of the long log.")
-@click.option("--seconds", default=2.0, help="speed, primary: how long to measure each figure.")
-def main(parts, *, calls, pgbouncer, failover, against, entries, seconds) -> None:
+@click.option("--entities", default=1_000_000, help="tables: the number of entities.")
+@click.option("--seconds", default=2.0, help="speed, primary, table-cost: time for each figure.")
+def main(parts, *, calls, pgbouncer, failover, against, entries, entities, seconds) -> None:
     """Measure entities on real clusters and databases; by default, run all parts."""
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
     known = {
@@ -34,6 +36,8 @@ def main(parts, *, calls, pgbouncer, failover, against, entries, seconds) -> Non
         "logs": lambda postgres: logs.short_and_long(postgres, entries),
         "primary": lambda postgres: primary.ceiling(postgres, seconds),
         "faults": lambda postgres: faults.exact_under_faults(postgres, calls, pooled=pgbouncer),
+        "tables": lambda postgres: tables.fill_and_export(postgres, entities),
+        "table-cost": lambda postgres: tables.cost(postgres, seconds),
         "host-cost": lambda postgres: hosted.cost(postgres, 4_000),
         "host-faults": lambda postgres: hosted.exact_under_faults(postgres, calls),
     }

@@ -11,11 +11,15 @@ import sys
 import time
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
+from decimal import Decimal
 
 import asyncpg
 import uvloop
 
 import parti
+
+FIRST_DUE = datetime(2030, 1, 1, tzinfo=UTC)
 
 
 class Tally(parti.Entity):
@@ -41,6 +45,19 @@ class Counter(parti.Entity):
     async def add_and_tell(self, serial: int) -> int:
         self.tell(Tally.note, "all", serial)
         return await self.add()
+
+
+class Account(parti.Entity):
+    owed: Decimal = Decimal(0)
+    due: datetime = FIRST_DUE
+    email: str = "new@example.com"
+    note: str = "x" * 120
+
+    async def add(self) -> None:
+        self.owed += Decimal("0.01")
+
+    async def close(self) -> None:
+        self.delete_state()
 
 
 class Stock(parti.Entity):
@@ -149,4 +166,5 @@ if __name__ == "__main__":
     if sys.argv[1] == "by-hand":
         uvloop.run(by_hand(sys.argv[2]))
     else:
-        parti.EntityWorker(Counter, Tally, Alarm, Basket, Stock, store=sys.argv[2]).run_forever()
+        kinds = (Counter, Tally, Alarm, Basket, Stock, Account)
+        parti.EntityWorker(*kinds, store=sys.argv[2]).run_forever()
