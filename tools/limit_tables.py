@@ -745,7 +745,7 @@ ENTITIES = (
     row(
         "The reminders and tells that one erasure deletes",
         entities.ERASED_DUE_MAX,
-        "The call is refused, and nothing is deleted.",
+        "The call fails, and nothing is deleted.",
         "parti/entities/test_erasure.py::test_an_impossible_erasure_changes_nothing",
     ),
     row(

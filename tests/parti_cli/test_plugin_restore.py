@@ -324,8 +324,10 @@ def test_adopt_transfers_the_database_that_a_container_names(api, tmp_path, host
 def test_table_runs_in_the_container_that_names_the_database(api, tmp_path):
     api.environment = {"app": {"DATABASE": f"sqlite:///{tmp_path}/shop.db"}}
     command = ("entities", "orders", "table", "Bill", "bills", "--store-variable", "DATABASE")
-    assert "owed: 0 set" in run(*command, "owed:number").stdout
-    assert "is dropped" in run(*command, "--drop").stdout
+    for argument, expected in (("owed:number", ["key", "version", "owed"]), ("--drop", [])):
+        assert run(*command, argument).exit_code == 0
+        with closing(sqlite3.connect(tmp_path / "shop.db")) as database:
+            assert [row[1] for row in database.execute("PRAGMA table_info(bills)")] == expected
 
 
 @pytest.mark.parametrize("starts_after_s", [0, 3, 3600])

@@ -136,7 +136,7 @@ async def test_an_impossible_erasure_changes_nothing(box, store, monkeypatch, wh
             await person.forget(fail=True)
     else:
         monkeypatch.setattr(limits, "ERASED_DUE_MAX", 2)
-        with pytest.raises(parti.PartiError, match=why):
+        with pytest.raises(parti.HandlerFailed, match=why):
             await person.forget()
         assert why in (await run(box, "delete", "Person", KEY, "--erase")).stderr
     assert (await person.read(), await waiting(store)) == (ADDRESS, ["0", "1", "2"])

@@ -76,7 +76,10 @@ class Turn:
     async def prepare_erasure(self, cell: Any) -> None:
         """Find the reminders and tells to erase. It can fail, so it must precede any change."""
         assert self.find_waiting is not None
-        self.erased = await self.find_waiting(cell)
+        try:
+            self.erased = await self.find_waiting(cell)
+        except ValueError as refusal:  # the method has run, so its call fails instead
+            raise RuntimeError(str(refusal)) from None
 
     def end(self) -> None:
         """Mark the turn as finished, and wake the tasks in `until_ended`."""

@@ -127,7 +127,7 @@ class PostgresTables:
         old, new = (", ".join(f"{row}.{x}" for x in names) for row in ("t", "excluded"))
         target = f"{self._schema}.{quoted(name)} AS t"
         body = f"""DECLARE f text[]; BEGIN
-            IF to_regclass({_literal(f"{self._schema}.{table.id}")}) ISNULL THEN
+            IF to_regclass(quote_ident(tg_table_schema) || '.{table.id}') ISNULL THEN
                 RETURN NULL;
             ELSIF tg_op = 'DELETE' THEN
                 DELETE FROM {target} WHERE t.key = old.key;

@@ -14,11 +14,11 @@ from __future__ import annotations
 import json
 import sqlite3
 from collections.abc import Sequence
+from contextlib import closing
 from typing import Any, Final
 
 from parti.entities._limits import VERSION_MAX
 from parti.entities.stores._columns import Status, quoted, read_columns
-from parti.entities.stores._interface import StoreRefusedError
 
 _PAGE_ROWS: Final = 256
 _VARIABLES_MAX: Final = 32_766
@@ -41,17 +41,9 @@ def copy_changes(database: sqlite3.Connection) -> None:
     if not has_changes(database):
         return
     for name, kind, columns in database.execute(TABLES).fetchall():
-        changed = database.execute(_CHANGED, (kind,))
-        try:
+        with closing(database.execute(_CHANGED, (kind,))) as changed:
             while rows := changed.fetchmany(_PAGE_ROWS):
                 copy_rows(database, name, json.loads(columns), rows)
-        except sqlite3.OperationalError as error:
-            if error.sqlite_errorcode != sqlite3.SQLITE_ERROR:
-                raise
-            # Such as a dropped column. Repeating the commit would stop all turns.
-            raise StoreRefusedError(f"the query table {name} cannot be updated: {error}") from None
-        finally:
-            changed.close()
     database.execute("DELETE FROM parti_changed")
 
 

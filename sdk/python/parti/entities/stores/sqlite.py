@@ -296,7 +296,13 @@ def _commit(database: sqlite3.Connection, writes: Sequence[Write]) -> frozenset[
     due = [pair for one in passed for pair in one.due.items()]
     receipts = [(*one.fence[:2], one.receipts_until_ms, one.receipts) for one in passed]
     _with_values(database, "REPLACE INTO parti_fence {}", fences)
-    _save_states(database, states)
+    try:
+        _save_states(database, states)
+    except sqlite3.OperationalError as error:
+        if error.sqlite_errorcode != sqlite3.SQLITE_ERROR:
+            raise
+        # Such as a query table's dropped column. Repeating the commit would stop all turns.
+        raise StoreRefusedError(str(error)) from error
     _with_values(database, "REPLACE INTO parti_due {}", [row for _, row in due if row])
     _with_values(database, _DELETE_DUE, [name for name, row in due if row is None])
     _with_values(database, "INSERT INTO parti_receipt {}", [row for row in receipts if row[-1]])
