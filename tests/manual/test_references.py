@@ -115,7 +115,7 @@ def test_a_command_that_was_checked_shows_its_whole_help(monkeypatch: pytest.Mon
 
 
 def test_metrics_named_on_pages_exist() -> None:
-    known = METRICS
+    known = METRICS | {"parti_entity"}  # the table of entities
     named = {
         word for page in PAGES for word in words(page) if re.fullmatch(r"parti_[a-z_]+[a-z]", word)
     }
@@ -131,7 +131,9 @@ def test_every_metric_that_asks_for_an_alert_is_explained() -> None:
 
 def test_settings_and_fields_named_on_pages_exist() -> None:
     known = {row.name for row in SETTINGS} | METRICS
-    known |= {"now_ms"}  # of the entity host's request lines, which are written as bytes
+    known |= {"now_ms", "can_erase"}  # of the host's request lines, which are written as bytes
+    known |= {"client_min_messages", "max_standby_streaming_delay", "parti_entity"}  # in PostgreSQL
+    known |= {"autoload_with"}  # of SQLAlchemy
     known |= {"autovacuum_vacuum_scale_factor"}  # of PostgreSQL
     known |= {"java_package", "omit_defaults"}  # options of protobuf and msgspec
     known |= {"hot_standby_feedback", "max_connections", "pg_dump", "statement_timeout"}
