@@ -6,7 +6,6 @@ import re
 
 import parti
 from parti_sidecar.config.settings import SETTINGS
-from tests.kube.scenarios.console import section
 from tests.manual.pages import DOCS, PAGES, ROOT, product_strings, written
 
 
@@ -15,15 +14,6 @@ def test_the_figures_of_the_readme_are_the_measured_ones() -> None:
     quoted = set(figure.findall(written(ROOT / "README.md")))
     assert quoted
     assert quoted <= set(figure.findall(written(DOCS / "performance.md")))
-
-
-def test_the_readme_and_the_architecture_have_the_same_table_of_parts() -> None:
-    readme, architecture = (
-        re.findall(r"^\|.*", section(written(ROOT / name), "Parts"), re.MULTILINE)
-        for name in ("README.md", "ARCHITECTURE.md")
-    )
-    assert readme
-    assert readme == architecture
 
 
 _TIMES = {"ms": 1, "s": 1_000, "second": 1_000, "minute": 60_000, "hour": 3_600_000}

@@ -188,7 +188,8 @@ end: do
 
 /* A deposed leader that does not know it yet. Its entries never commit, and no quorum confirms a
  * round that it begins now. But it may still have an older round that a quorum did confirm. So a
- * renewal that reaches it is lost, unless a guard is removed. */
+ * renewal that reaches it is lost, unless a guard is removed. Both guards are assumed: this
+ * leader's rounds are not modelled, so either removal gives the same counterexample. */
 active proctype StaleLeader() {
 end: do
   :: d_step { faults && renewal.stage == sent && !(KEPT(quorum_check) && KEPT(later_round)) ->
