@@ -315,12 +315,21 @@ def crd_columns() -> str:
 
 
 def crd_fields(name: str) -> str:
-    """Render the table of all fields below `spec` or `status`."""
+    """Render a table of the fields of `spec` or `status`, and one for each object among them."""
+    fields = _crd_schema()["properties"][name]["properties"]
+    parts = [_crd_table(fields.items())]
+    for key, field in fields.items():
+        if inner := list(_crd_below("", field)):
+            parts += [f"### {name}.{key}\n", _crd_table(inner)]
+    return "\n".join(parts)
+
+
+def _crd_table(fields: Iterable[tuple[str, dict[str, Any]]]) -> str:
     rows = (
         (f"`{path}`", _crd_type(field), _crd_default(field), field.get("description", ""))
-        for path, field in _crd_below("", _crd_schema()["properties"][name])
+        for path, field in fields
         # Init containers have the fields of containers.
-        if not path.startswith("template.spec.initContainers[]")
+        if not path.startswith("spec.initContainers[]")
     )
     return table(("Field", "Value", "Default", "Meaning"), rows)
 

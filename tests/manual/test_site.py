@@ -78,3 +78,17 @@ async def test_a_reader_finds_an_answer_without_a_network(page: Page) -> None:
 
     assert [url for url in requests if not url.startswith("http://127.0.0.1:")] == []
     assert errors == []
+
+
+@pytest.mark.external
+async def test_no_table_is_cut_off_on_a_laptop(page: Page, site: Path) -> None:
+    await page.set_viewport_size({"width": 1_360, "height": 768})
+    overflow_px = """tables => tables.map(table => table.rows[0].getBoundingClientRect().right
+        - table.closest("article").getBoundingClientRect().right)"""
+    overflows = {}
+    for path in sorted(site.rglob("*.html")):  # noqa: ASYNC240 - nothing else runs meanwhile
+        if "<table>" in path.read_text(encoding="utf-8"):
+            await page.goto(name := str(path.relative_to(site)))
+            overflows[name] = max(await page.locator("article table").evaluate_all(overflow_px))
+    assert "crd.html" in overflows
+    assert {name: pixels for name, pixels in overflows.items() if pixels > 1} == {}
