@@ -39,26 +39,32 @@ class Handshake(_message.Message):
     def __init__(self, protocol_version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., from_member: _Optional[int] = ..., to_member: _Optional[int] = ..., from_address: _Optional[str] = ..., incarnation: _Optional[int] = ..., level: _Optional[int] = ..., run: _Optional[int] = ...) -> None: ...
 
 class StreamPortRequest(_message.Message):
-    __slots__ = ("handshake", "unreachable")
+    __slots__ = ("handshake", "unreachable", "from_ip", "wanted_member")
     HANDSHAKE_FIELD_NUMBER: _ClassVar[int]
     UNREACHABLE_FIELD_NUMBER: _ClassVar[int]
+    FROM_IP_FIELD_NUMBER: _ClassVar[int]
+    WANTED_MEMBER_FIELD_NUMBER: _ClassVar[int]
     handshake: Handshake
     unreachable: str
-    def __init__(self, handshake: _Optional[_Union[Handshake, _Mapping]] = ..., unreachable: _Optional[str] = ...) -> None: ...
+    from_ip: str
+    wanted_member: int
+    def __init__(self, handshake: _Optional[_Union[Handshake, _Mapping]] = ..., unreachable: _Optional[str] = ..., from_ip: _Optional[str] = ..., wanted_member: _Optional[int] = ...) -> None: ...
 
 class StreamPortReply(_message.Message):
-    __slots__ = ("port", "level", "grpc_streams", "run", "gateway_port")
+    __slots__ = ("port", "level", "grpc_streams", "run", "gateway_port", "wanted_ip")
     PORT_FIELD_NUMBER: _ClassVar[int]
     LEVEL_FIELD_NUMBER: _ClassVar[int]
     GRPC_STREAMS_FIELD_NUMBER: _ClassVar[int]
     RUN_FIELD_NUMBER: _ClassVar[int]
     GATEWAY_PORT_FIELD_NUMBER: _ClassVar[int]
+    WANTED_IP_FIELD_NUMBER: _ClassVar[int]
     port: int
     level: int
     grpc_streams: bool
     run: int
     gateway_port: int
-    def __init__(self, port: _Optional[int] = ..., level: _Optional[int] = ..., grpc_streams: _Optional[bool] = ..., run: _Optional[int] = ..., gateway_port: _Optional[int] = ...) -> None: ...
+    wanted_ip: str
+    def __init__(self, port: _Optional[int] = ..., level: _Optional[int] = ..., grpc_streams: _Optional[bool] = ..., run: _Optional[int] = ..., gateway_port: _Optional[int] = ..., wanted_ip: _Optional[str] = ...) -> None: ...
 
 class StreamHello(_message.Message):
     __slots__ = ("handshake", "kind")
@@ -205,7 +211,7 @@ class ForwardResults(_message.Message):
     def __init__(self, id: _Optional[_Iterable[int]] = ..., epoch: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., errors: _Optional[_Iterable[_Union[_errors_pb2.ItemError, _Mapping]]] = ..., packed: _Optional[bytes] = ..., chunks: _Optional[_Union[_app_pb2.Chunks, _Mapping]] = ...) -> None: ...
 
 class JoinRequest(_message.Message):
-    __slots__ = ("protocol_version", "cluster_id", "member_id", "name", "address", "zone", "returning", "level", "run")
+    __slots__ = ("protocol_version", "cluster_id", "member_id", "name", "address", "zone", "returning", "level", "run", "from_ip")
     PROTOCOL_VERSION_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -215,6 +221,7 @@ class JoinRequest(_message.Message):
     RETURNING_FIELD_NUMBER: _ClassVar[int]
     LEVEL_FIELD_NUMBER: _ClassVar[int]
     RUN_FIELD_NUMBER: _ClassVar[int]
+    FROM_IP_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
     cluster_id: str
     member_id: int
@@ -224,7 +231,8 @@ class JoinRequest(_message.Message):
     returning: bool
     level: int
     run: int
-    def __init__(self, protocol_version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., name: _Optional[str] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., returning: _Optional[bool] = ..., level: _Optional[int] = ..., run: _Optional[int] = ...) -> None: ...
+    from_ip: str
+    def __init__(self, protocol_version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., name: _Optional[str] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., returning: _Optional[bool] = ..., level: _Optional[int] = ..., run: _Optional[int] = ..., from_ip: _Optional[str] = ...) -> None: ...
 
 class JoinReply(_message.Message):
     __slots__ = ("cluster_id", "peers", "incarnation")

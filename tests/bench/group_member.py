@@ -35,6 +35,7 @@ from parti_sidecar.driver.engine import Engine
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.inbound_streams import Members
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
+from parti_sidecar.peer_api.locator import PeerLocator
 from parti_sidecar.peer_api.outbound_links import PeerLinks
 from parti_sidecar.peer_api.service import PeerService
 from parti_sidecar.process.supervisor import settle_memory
@@ -139,6 +140,10 @@ class GroupSidecar:
     def peer_unreachable(self, member: MemberId) -> None:
         if self.adapter is not None:
             self.adapter.replica.report_unreachable(member)
+
+    @property
+    def locator(self):
+        return PeerLocator(self)
 
     def address_of(self, member: MemberId) -> str:
         return self.addresses[member]

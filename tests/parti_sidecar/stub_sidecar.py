@@ -41,6 +41,7 @@ from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Table
 from parti_sidecar.membership.join import refuse_without_cluster
 from parti_sidecar.peer_api.handshake import LocalPeer, cannot_follow
+from parti_sidecar.peer_api.locator import PeerLocator
 from parti_sidecar.peer_api.outbound_links import PeerLinks
 from parti_sidecar.process.grpc_servers import ApiAddresses, ApiServers, ApiSettings
 from parti_sidecar.rpc.meter import RpcMeter
@@ -95,6 +96,7 @@ class StubSidecar:
     def __post_init__(self) -> None:
         self.router: Router | None = None
         self.member: Member | None = None
+        self.locator = PeerLocator(self)
         self._ids = itertools.count(1)
         self._writers: dict[Destination, Callable[[], None]] = {}
         self._watchers: list[Callable[[Sequence[PartitionId]], None]] = []

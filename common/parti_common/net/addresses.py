@@ -64,6 +64,15 @@ def host_of(address: str) -> str:
     return address.rpartition(":")[0].strip("[]")
 
 
+def is_ip(host: str) -> bool:
+    """Return whether a host is an IP address without a zone, rather than a name."""
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return "%" not in host
+
+
 def _unix_address(text: str, path: str) -> str:
     if not path.strip("/") or "\0" in path:
         raise BadAddressError(text, "unix: must be followed by the path of the socket")

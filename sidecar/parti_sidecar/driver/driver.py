@@ -42,6 +42,7 @@ from parti_sidecar.metrics.exposition import MemberReading
 from parti_sidecar.metrics.meters import Meters, TableMeter
 from parti_sidecar.peer_api.address_book import AddressBook
 from parti_sidecar.peer_api.handshake import LocalPeer, cannot_follow, handshake_failure
+from parti_sidecar.peer_api.locator import PeerLocator
 from parti_sidecar.peer_api.move_calls import MoveCalls
 from parti_sidecar.peer_api.outbound_links import MemberLinks, PeerLinks
 from parti_sidecar.process.supervisor import Supervisor
@@ -96,6 +97,7 @@ class Driver:
         self._watchers: list[Callable[[Sequence[PartitionId]], None]] = []
         self._outcomes = Outcomes()
         self._addresses = AddressBook(self._recorded_address)
+        self.locator: PeerLocator = PeerLocator(self, self._redial)
         self._links_wanted_at_ms = 0
         self.membership = LocalMembership(self, storage, stored, self._outcomes)
 
@@ -245,8 +247,11 @@ class Driver:
             )
         if handshake.from_address:
             self.hint(handshake.from_member, handshake.from_address)
+        self._redial(handshake.from_member)
+
+    def _redial(self, member: MemberId) -> None:
         if self.links is not None:
-            self.links.heard(handshake.from_member)
+            self.links.heard(member)
 
     @property
     def _level(self) -> int:
@@ -398,6 +403,7 @@ class Driver:
 
     def _forget_member(self, member: MemberId) -> None:
         """Close a removed member's links, but keep its address to notify it of the removal."""
+        self.locator.forget(member)
         if self.member is not None:
             self.member.leadership.level_upgrade.forget(member)
         if self.links is not None:

@@ -28,7 +28,7 @@ from parti_sidecar.gateway.child import Child, Launch
 from parti_sidecar.gateway.reports import Reports
 from parti_sidecar.gateway.server import LocalServer
 from parti_sidecar.metrics.meters import Meters
-from parti_sidecar.peer_api.dialling import ask_port
+from parti_sidecar.peer_api.dialling import HANDSHAKE_MS
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.running.sidecar import RunningSidecar
 
@@ -184,7 +184,7 @@ class GatewayService:
         request = peer_pb2.StreamPortRequest(handshake=local.handshake(member))
         if address:
             try:
-                reply = await ask_port(address, request, self._sidecar.credentials)
+                address, reply = await self._sidecar.locator.ask_port(request, HANDSHAKE_MS / 1000)
                 host, port = split_address(address)[0], reply.gateway_port
             except PartiError as error:
                 why = f"{address}: {error}"

@@ -23,7 +23,7 @@ import grpc
 import grpc.aio
 
 from parti_common.logs import event
-from parti_common.net.addresses import split_address
+from parti_common.net.addresses import host_of, is_ip, split_address
 from parti_common.net.backoff import Backoff, Schedule
 from parti_common.net.connecting import connect
 from parti_common.net.credentials import Credentials
@@ -154,6 +154,8 @@ class Joiner:
         """Ask each address in order; return the first admission, or else all refusals."""
         refusals: Refusals = {}
         for address in await self._addresses():
+            if not is_ip(host_of(self._request.address)):
+                self._request.from_ip = self._resolver.source_ip(host_of(address))
             try:
                 return await ask(address, self._request, self._credentials())
             except PartiError as error:

@@ -8,13 +8,14 @@ because a closing event loop would wait for the threads of its executor.
 from __future__ import annotations
 
 import asyncio
+import ipaddress
 import socket
 import threading
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any
 
-from parti_common.net.addresses import join_address, split_address
+from parti_common.net.addresses import is_ip, join_address, split_address
 
 LOOKUP_TIMEOUT_S = 2.0
 
@@ -40,6 +41,17 @@ class Resolver:
         for name in done:
             self._lookups.pop(name, None)
         return dict.fromkeys(lookups, ()) | done
+
+    def source_ip(self, target: str) -> str:
+        """Return the IP address from which this host reaches another; "" for loopback or none."""
+        if not is_ip(target):
+            return ""
+        family = socket.AF_INET6 if ":" in target else socket.AF_INET
+        with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+            probe.connect((target, 1))  # chooses a route, and sends nothing
+            source = ipaddress.ip_address(probe.getsockname()[0])
+            return "" if source.is_loopback else str(source)
+        return ""
 
     async def close(self) -> None:
         """Cancel all pending lookups."""

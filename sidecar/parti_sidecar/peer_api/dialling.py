@@ -32,6 +32,7 @@ from parti_shard.levels import FIRST_LEVEL
 from parti_sidecar.rpc.http2_client import CallOwner, run_call
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS
 from parti_sidecar.rpc.status import failure_of
+from parti_sidecar.running.locating import Locator
 
 HANDSHAKE_MS = 2_000
 _CONNECT_SHARE = 0.9  # of the handshake's time, so that a silent address is named in the error
@@ -62,14 +63,14 @@ class Route:
 async def run_stream(
     owner: CallOwner,
     hello: peer_pb2.StreamHello,
-    address: str,
+    locator: Locator,
     route: Route,
     credentials: Credentials | None = None,
     *,
     unreachable: str = "",
     answered: Callable[[int], None] = lambda _level: None,
 ) -> None:
-    """Open a stream to the member whose peer API is at `address`, and wait until it ends.
+    """Open a stream to the member that the handshake names, and wait until it ends.
 
     `unreachable` is a stream address that could not be reached before; the member logs it.
     `answered` receives the member's level before any frame is sent, and may raise to refuse it.
@@ -77,9 +78,10 @@ async def run_stream(
     """
     loop = asyncio.get_running_loop()
     deadline_s = loop.time() + HANDSHAKE_MS / 1000
-    route.tried, route.blocked = address, ""
+    route.blocked = ""
     request = peer_pb2.StreamPortRequest(handshake=hello.handshake, unreachable=unreachable)
-    reply = await ask_port(address, request, credentials, HANDSHAKE_MS / 1000)
+    address, reply = await locator.ask_port(request, HANDSHAKE_MS / 1000)
+    route.tried = address
     answered(reply.level or FIRST_LEVEL)
     left_ms = round((deadline_s - loop.time()) * 1000)
     host, port = split_address(address)

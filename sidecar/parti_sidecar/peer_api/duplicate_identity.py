@@ -1,7 +1,7 @@
 """Detects two processes with one member id, as after copying a disk or cloning a machine.
 
 Both would vote under one id and end each other's sessions. So when a member connects as a new
-process or from a new address, its known address is probed. If a different process answers there,
+process or from a new address, its known addresses are probed. If another process answers there,
 the newcomer is refused while that process lives, and for RESERVED_S more, so that the original can
 restart. A newcomer that advertises the original's own address had its settings copied too. It stays
 refused until it answers at that address itself.
@@ -18,7 +18,6 @@ from parti_common.logs import event
 from parti_proto import peer_pb2
 from parti_shard.errors import Failure, PartiError, Reason, refuse
 from parti_shard.ids import MemberId
-from parti_sidecar.peer_api.dialling import ask_port
 from parti_sidecar.peer_api.handshake import LocalPeer, this_run
 from parti_sidecar.running.peers import PeerSidecar
 
@@ -62,7 +61,7 @@ class DuplicateDetector:
         known = self._sidecar.address_of(member)
         if not known or (known == address and self._accepted.get(member) == run):
             return
-        answering = await self._run_at(known, member)
+        answering = await self._run_of(member)
         if answering not in (0, run):
             self._refuse(member, address, _Duplicate(run, known, time.monotonic()))
         duplicate = self._known.get(member)
@@ -76,16 +75,16 @@ class DuplicateDetector:
         if len(self._accepted) > DUPLICATES_MAX:
             del self._accepted[next(iter(self._accepted))]
 
-    async def _run_at(self, address: str, member: MemberId) -> int:
-        """Return the run id of the member's process at `address`; 0 if there is none or it is old.
+    async def _run_of(self, member: MemberId) -> int:
+        """Return the run id of the process at the member's known addresses; 0 if none or old.
 
         The probe omits this member's address, so that it does not trigger a probe in return.
         """
-        cluster = self._sidecar.membership
+        cluster, locator = self._sidecar.membership, self._sidecar.locator
         me = LocalPeer(cluster.cluster_id, self._sidecar.me, "", cluster.incarnation)
         request = peer_pb2.StreamPortRequest(handshake=me.handshake(member))
         try:
-            reply = await ask_port(address, request, self._sidecar.credentials, ASK_TIMEOUT_S)
+            _, reply = await locator.ask_port(request, ASK_TIMEOUT_S, asks_others=False)
         except PartiError:
             return 0
         run: int = reply.run

@@ -14,6 +14,7 @@ from abc import ABC, abstractmethod
 from dataclasses import dataclass
 
 from parti_common.logs import event
+from parti_common.net.addresses import host_of, is_ip
 from parti_common.net.backoff import Backoff, Schedule
 from parti_common.net.credentials import Credentials, needs_redial
 from parti_common.net.link_health import LinkHealth
@@ -24,7 +25,6 @@ from parti_shard.ids import MemberId
 from parti_sidecar.peer_api.dialling import HANDSHAKE_MS, Route, run_stream
 from parti_sidecar.peer_api.duplicate_identity import is_refusal_of_copy
 from parti_sidecar.peer_api.handshake import LocalPeer
-from parti_sidecar.rpc.grpc_streams import StreamBrokenError
 from parti_sidecar.rpc.message_stream import Duplex
 from parti_sidecar.running.peers import PeerSidecar
 
@@ -41,14 +41,8 @@ HOLD_FIRST_S = 0.1
 HOLD_POLL_S = 0.002
 SLOW_ANSWERS_POLL_S = 0.1
 
-_WRONG_PEER = frozenset(
-    {
-        Reason.WRONG_CLUSTER,
-        Reason.UNKNOWN_MEMBER,
-        Reason.PROTOCOL_VERSION,
-        Reason.LEFT_BEHIND,
-    }
-)
+_OTHER_POD = frozenset({Reason.WRONG_CLUSTER, Reason.UNKNOWN_MEMBER})
+_WRONG_PEER = _OTHER_POD | {Reason.PROTOCOL_VERSION, Reason.LEFT_BEHIND}
 
 
 def _is_permanent(failure: Failure) -> bool:
@@ -200,7 +194,10 @@ class MemberLink(ABC):
                 self.sidecar.membership.refused_as_copy(error.failure.message)
             if (loop.time() - started) * 1000 > STEADY_AFTER_MS + HANDSHAKE_MS:
                 self._backoff.reset()
-            await self._pause(self._backoff.next_s(retry_schedule(refused=refused)))
+            # A name may lead to another pod until DNS has the member's new address.
+            is_stale = error.failure.reason in _OTHER_POD and not is_ip(host_of(self._route.tried))
+            schedule = retry_schedule(refused=refused and not is_stale)
+            await self._pause(self._backoff.next_s(schedule))
 
     async def _renew(self, stream: Duplex, after_s: float) -> None:
         """End the stream at a moment with no outstanding answers, so that it is redialled.
@@ -243,9 +240,7 @@ class MemberLink(ABC):
                 await self._hurried.wait()
 
     async def _open_and_serve(self) -> None:
-        address = self.sidecar.address_of(self.member)
-        if not address:
-            raise StreamBrokenError("the member's address is not known")
+        self._route.tried = self.sidecar.address_of(self.member)
         handshake = self._local.handshake(self.member)
         hello = peer_pb2.StreamHello(handshake=handshake, kind=self.kind)
         blocked = self._route.blocked if self._health.is_unreachable else ""
@@ -253,7 +248,7 @@ class MemberLink(ABC):
         await run_stream(
             self,
             hello,
-            address,
+            self.sidecar.locator,
             self._route,
             self._dialled_with,
             unreachable=blocked,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Final, TypeVar
 
 import grpc.aio
@@ -17,6 +18,7 @@ from parti_sidecar.running.sidecar import RunningSidecar
 # Limits for admin requests that query every member.
 ASK_TIMEOUT_S: Final = 1.0
 CALLS_AT_ONCE: Final = 32
+_LOCATING_SHARE: Final = 0.7  # of a call's timeout
 _STATUS_METHOD: Final = "/parti.v1.Admin/GetStatus"
 
 Reply = TypeVar("Reply", bound=Message)
@@ -32,7 +34,10 @@ async def call_member(
     metadata: tuple[tuple[str, str], ...] = (),
 ) -> Reply:
     """Call a method of a member and return its reply. Raises PartiError if that fails."""
-    address = sidecar.address_of(member)
+    now_s = asyncio.get_running_loop().time
+    began_s = now_s()
+    address = await sidecar.locator.address_for_call(member, timeout_s * _LOCATING_SHARE)
+    timeout_s -= now_s() - began_s
     if not address:
         refuse(Reason.UNKNOWN_MEMBER, "the member's address is not known here")
     async with open_channel(address, Purpose.CALLS, sidecar.credentials) as channel:

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
+from weakref import WeakValueDictionary
 
 import google_crc32c
 import grpc.aio
@@ -28,6 +29,7 @@ from parti_shard.messages.batches import MemoryPiece
 from parti_shard.owner.memory import FORMAT_CHARACTERS_MAX, is_format
 from parti_shard.owner.outgoing_memory import Transfer
 from parti_shard.owner.preparations import PrepareCall
+from parti_sidecar.peer_api.dialling import HANDSHAKE_MS
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.rpc.status import failure_of
 from parti_sidecar.running.peers import PeerSidecar
@@ -65,6 +67,8 @@ class MoveCalls:
         self._local = local
         self._running: dict[Transfer | PrepareCall, asyncio.Task[None]] = {}
         self._tasks: set[asyncio.Task[None]] = set()  # includes those that are being cancelled
+        # Many moves to one member begin at once, and need only one handshake.
+        self._locating: WeakValueDictionary[MemberId, asyncio.Lock] = WeakValueDictionary()
         self._channels: dict[MemberId, _Shared] = {}
 
     def review(self) -> None:
@@ -134,9 +138,12 @@ class MoveCalls:
 
         A call that succeeded keeps the channel open for `LINGER_S`.
         """
+        address = ""
+        async with self._locating.setdefault(member, asyncio.Lock()):
+            if member not in self._channels:
+                address = await self._sidecar.locator.address_for_call(member, HANDSHAKE_MS / 1000)
         shared = self._channels.get(member)
         if shared is None:
-            address = self._sidecar.address_of(member)
             if not address:
                 refuse(Reason.UNKNOWN_MEMBER, "the member's address is not known here")
             channel = open_channel(address, Purpose.SNAPSHOT, self._sidecar.credentials)

@@ -84,12 +84,16 @@ class PeerService:
         """
         handshake = await self._check_peer(request)
         self._note_unreachable(handshake.from_member, request.unreachable)
+        locator = self._sidecar.locator
+        if handshake.from_address:  # otherwise the caller has not been checked for being a copy
+            locator.note_ip(handshake.from_member, request.from_ip)
         return peer_pb2.StreamPortReply(
             port=self._stream_port,
             run=this_run(),
             level=self._sidecar.newest_level,
             gateway_port=self._gateway_port,
             grpc_streams=self._grpc_streams,
+            wanted_ip=locator.ip_of(MemberId(request.wanted_member)),
         )
 
     async def snapshot_offset(
@@ -154,6 +158,7 @@ class PeerService:
                 returning=request.returning,
             )
         )
+        self._sidecar.locator.note_ip(MemberId(request.member_id), request.from_ip)
         peers = [
             peer_pb2.JoinPeer(member_id=member, address=address)
             for member, address in admission.peers.items()

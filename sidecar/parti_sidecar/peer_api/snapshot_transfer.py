@@ -25,6 +25,7 @@ from parti_raft.codec import decode_message
 from parti_shard.errors import MalformedFrameError, PartiError, Reason, refuse
 from parti_shard.ids import MemberId
 from parti_shard.levels import FIRST_LEVEL
+from parti_sidecar.peer_api.dialling import HANDSHAKE_MS
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.rpc.grpc_streams import StreamBrokenError, StreamWriter
 from parti_sidecar.rpc.status import failure_of, failure_of_call
@@ -143,7 +144,7 @@ class SnapshotSender:
         return False
 
     async def _attempt(self, key: SnapshotKey, message: bytes, data: bytes) -> None:
-        address = self._sidecar.address_of(self._to)
+        address = await self._sidecar.locator.address_for_call(self._to, HANDSHAKE_MS / 1000)
         if not address:
             raise StreamBrokenError("the address of the receiver is not known")
         async with open_channel(address, Purpose.SNAPSHOT, self._sidecar.credentials) as channel:

@@ -27,6 +27,7 @@ from parti_sidecar.http_api.ownership import OWNERSHIP_PATH, Ownership
 from parti_sidecar.http_api.pages import SidecarView, sidecar_routes
 from parti_sidecar.kv_api.calls import KvCalls
 from parti_sidecar.kv_api.watches import Watches, history_id_of
+from parti_sidecar.membership.announcing import keep_addresses_known
 from parti_sidecar.membership.local_membership import LocalMembership
 from parti_sidecar.membership.only_voter import end_if_copied
 from parti_sidecar.metrics.exposition import MemberReading, Sources
@@ -182,6 +183,8 @@ class Sidecar:
 
     async def _start_member(self, advertised: str) -> None:
         await self._driver.membership.start(advertised)
+        keeping = keep_addresses_known(self._driver, self._driver.locator, self._config, advertised)
+        self._supervisor.spawn(keeping, "keeping addresses known")
         if self._config.join:
             asking = end_if_copied(self._driver, self._config.join, advertised)
             self._supervisor.spawn(asking, "looking for a copy")

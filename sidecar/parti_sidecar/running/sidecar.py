@@ -20,6 +20,7 @@ from parti_shard.member.member import Member
 from parti_shard.member.router import Destination, Router
 from parti_shard.state_machine.commands import Command
 from parti_shard.state_machine.policy import Policy
+from parti_sidecar.running.locating import Locator
 from parti_sidecar.running.store_watchers import StoreWatchers
 
 NOT_READY = Failure(
@@ -162,8 +163,12 @@ class RunningSidecar(Protocol):
     def leader(self) -> MemberId:
         """Return the leader known to this member, or 0."""
 
+    @property
+    def locator(self) -> Locator:
+        """Finds the address at which a member answers."""
+
     def address_of(self, member: MemberId) -> str:
-        """Return the address of a member's peer API, or "" if unknown."""
+        """Return the advertised address of a member's peer API, or "" if unknown."""
 
     async def propose(self, command: Command, *, expected_config_index: int = 0) -> int:
         """Commit and apply a command (leader only), and return its result value.

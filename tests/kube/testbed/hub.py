@@ -17,13 +17,14 @@ from tests.kube.testbed.machines import DaemonSpec
 from tests.kube.testbed.state import ClusterState
 
 APISERVER = "kube-apiserver"
+DNS = "coredns"
 _ETCD = "http://127.0.0.1"
 # An open port is not enough: until the built-in roles exist, the controller manager's first
 # requests are refused and it exits.
 _READY = f"https://127.0.0.1:{API_PORT}/readyz"
 
-# No forward plugin: names outside the cluster fail at once. ttl 1 and no cache: a test that
-# restarts a pod must not read its old address.
+# No forward plugin: names outside the cluster fail at once. Answers, also negative ones, are
+# cached for 30 s as in most clusters, so a replaced pod's name leads to its old address at first.
 _COREFILE = """.:53 {{
     bind {hub}
     health 127.0.0.1:8081
@@ -32,15 +33,17 @@ _COREFILE = """.:53 {{
     kubernetes {domain} in-addr.arpa {{
         kubeconfig {settings}/coredns.kubeconfig
         pods verified
-        ttl 1
+        ttl 30
     }}
+    {cache}
 }}
 """
 
 
-def corefile(settings: Path) -> str:
+def corefile(settings: Path, *, caches: bool = True) -> str:
     """Return the configuration of CoreDNS."""
-    return _COREFILE.format(hub=HUB_IP, domain=CLUSTER_DOMAIN, settings=settings)
+    cache = "cache 30" if caches else ""
+    return _COREFILE.format(hub=HUB_IP, domain=CLUSTER_DOMAIN, settings=settings, cache=cache)
 
 
 def etcd_arguments() -> list[str]:
@@ -158,9 +161,7 @@ def hub_daemons(state: ClusterState) -> list[DaemonSpec]:
             [f"{programs}/kube-scheduler", *scheduler_arguments(settings)],
             needs=_READY,
         ),
-        DaemonSpec(
-            "coredns", [f"{programs}/coredns", "-conf", f"{settings}/Corefile"], needs=_READY
-        ),
+        DaemonSpec(DNS, [f"{programs}/coredns", "-conf", f"{settings}/Corefile"], needs=_READY),
         DaemonSpec(
             "provisioner",
             ["/usr/bin/env", "-C", str(REPOSITORY), *provisioner],

@@ -101,6 +101,14 @@ class Testbed:
             machines.release(state, state.hub, hub.APISERVER)
             _wait_api(state)
 
+    def restart_dns(self, *, caches: bool) -> None:
+        """Start CoreDNS again, with or without its cache."""
+        with self._changing() as state:
+            settings = state.folders.settings
+            (settings / "Corefile").write_text(hub.corefile(settings, caches=caches))
+            machines.hold(state, state.hub, hub.DNS)
+            machines.release(state, state.hub, hub.DNS)
+
     def status(self) -> ClusterState | None:
         """Return the cluster's state, or None if there is no cluster."""
         return read(self.workdir)

@@ -12,7 +12,7 @@ from parti_common.net.listening_sockets import stop_listening
 from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.ids import MemberId
-from parti_sidecar.peer_api import dialling
+from parti_sidecar.peer_api import dialling, locator
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.link import LinkStats
 from parti_sidecar.peer_api.raft_link import FramesLink
@@ -42,7 +42,7 @@ async def _link(
     async def ask_port(*_: object) -> peer_pb2.StreamPortReply:
         return peer_pb2.StreamPortReply(port=port, level=level)
 
-    monkeypatch.setattr(dialling, "ask_port", ask_port)
+    monkeypatch.setattr(locator, "ask_port", ask_port)
     sidecar = StubSidecar(ONE, None, addresses={TWO: "127.0.0.1:1"}, level=2 if level else 1)
     link = FramesLink(sidecar, TWO, LinkStats(), LocalPeer(CLUSTER, ONE, ""))
     link.send([b"r"], [])
@@ -76,10 +76,10 @@ async def test_the_refusal_of_the_peer_api_is_raised() -> None:
     said = Failure(Reason.UNKNOWN_MEMBER, Executed.NO, "who are you")
     cluster.nodes[0].sidecar.refusal = said
     hello = peer_pb2.StreamHello(handshake=LocalPeer(CLUSTER, ONE, "").handshake(TWO))
-    sidecar = StubSidecar(ONE, None)
+    sidecar = StubSidecar(ONE, None, addresses={TWO: cluster.nodes[0].bound.peer})
     link = FramesLink(sidecar, TWO, LinkStats(), LocalPeer(CLUSTER, ONE, ""))
     with pytest.raises(PartiError) as caught:
-        await dialling.run_stream(link, hello, cluster.nodes[0].bound.peer, dialling.Route())
+        await dialling.run_stream(link, hello, sidecar.locator, dialling.Route())
     assert caught.value.failure == said
     await link.close()
     await cluster.stop()

@@ -43,9 +43,10 @@ class Cluster:
         self.sent: list[Sent] = []
         self.member_ports = self.base_port + 1, self.base_port + 5  # which other members dial
         self._processes = []
+        self._sidecars = {}  # by host: the process and its arguments
 
     def address(self, host, offset):
-        return join_address(ipv6(host), self.base_port + offset)
+        return join_address(ipv6(host, self.network.last[host]), self.base_port + offset)
 
     async def start(self, lease_ms):
         """Start the members, and wait until each owns an equal share."""
@@ -59,9 +60,8 @@ class Cluster:
                 "gateway-link": 5,
                 "gateway": 6,
             }
-            self.spawn(
+            self._start_sidecar(
                 host,
-                "parti_sidecar.main",
                 f"--name={host}",
                 f"--data-dir={self.folder / host}",
                 f"--app-address=127.0.0.1:{self.base_port}",
@@ -71,7 +71,21 @@ class Cluster:
                 *self.flags(host),
             )
             self.start_application(host)
+        await self.until_spread()
 
+    def _start_sidecar(self, host, *arguments):
+        self.spawn(host, "parti_sidecar.main", *arguments)
+        self._sidecars[host] = self._processes[-1], arguments
+
+    async def stop_sidecar(self, host):
+        process, _ = self._sidecars[host]
+        process.terminate()
+        await asyncio.to_thread(process.wait, START_S)
+
+    def restart_sidecar(self, host):
+        self._start_sidecar(host, *self._sidecars[host][1])
+
+    async def until_spread(self):
         async def is_spread():
             with suppress(grpc.aio.AioRpcError):
                 members = await self.members()
@@ -197,6 +211,7 @@ class GatewayCluster(Cluster):
         return Sent(name, host, number, outcome, reason, epoch, in_order=False)
 
     async def _post(self, host, path, body):
-        peer = Peer(*await asyncio.open_connection(ipv6(host), self.base_port + 6))
+        ip = ipv6(host, self.network.last[host])
+        peer = Peer(*await asyncio.open_connection(ip, self.base_port + 6))
         with closing(peer):
             return await peer.ask(path, "POST", body=body)

@@ -8,7 +8,7 @@ that pass through it.
 from __future__ import annotations
 
 import subprocess
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 HOSTS = ("m1", "m2", "m3")
@@ -36,6 +36,7 @@ class Network:
     ip: str
     nft: str
     has_ipv4: bool = True
+    last: dict[str, int] = field(default_factory=lambda: dict.fromkeys(HOSTS, 2))  # of addresses
 
     def build(self, folder: Path):
         """Create the hosts, each with the name HOST.test."""
@@ -63,6 +64,15 @@ class Network:
             there.append(f"address add {of(host)}/{suffix} dev eth0")
             there.append(f"route add default via {of(host, 1)}")
         run(self.ip, "-batch", "-", given="\n".join(here))
+        run(self.ip, "-netns", host, "-batch", "-", given="\n".join(there))
+
+    def renumber(self, host):
+        """Give the host new addresses. Its name keeps the old ones, as in a DNS cache."""
+        self.last[host] += 1
+        there = ["address flush dev eth0 scope global"]
+        for of, suffix in self._families():
+            there.append(f"address add {of(host, self.last[host])}/{suffix} dev eth0")
+            there.append(f"route replace default via {of(host, 1)}")
         run(self.ip, "-netns", host, "-batch", "-", given="\n".join(there))
 
     def on(self, host):

@@ -128,12 +128,26 @@ async def large_packets_dropped(network, clusters):
     await both(clusters, check)
 
 
+async def stale_names(network, clusters):
+    """Each member in turn returns at a new address, and its name never follows. No call fails."""
+    for moved, host in enumerate(HOSTS, 1):
+        await asyncio.gather(*(cluster.stop_sidecar(host) for cluster in clusters))
+        network.renumber(host)
+        old = [(f"ip daddr {ipv4(each)}", f"ip6 daddr {ipv6(each)}") for each in HOSTS[:moved]]
+        network.drop(*(match for pair in old for match in pair))
+        for cluster in clusters:
+            cluster.restart_sidecar(host)
+        await both(clusters, lambda cluster: cluster.until_spread())
+        await no_call_fails(network, clusters)
+
+
 # The fault that is there from the start, the lease, and what happens under load.
 SCENARIOS = {
     "ipv6-only": ((), PATIENT_LEASE_MS, no_call_fails),
     "ipv6-dropped": (["meta nfproto ipv6"], PATIENT_LEASE_MS, no_call_fails),
     "forgotten-connections": ((), PATIENT_LEASE_MS, forgotten_connections),
     "cut-between-followers": ((), PATIENT_LEASE_MS, cut_between_followers),
+    "stale-names": ((), PATIENT_LEASE_MS, stale_names),
     "one-way-cut": ((), SHORT_LEASE_MS, one_way_cut),
     "large-packets-dropped": ((), PATIENT_LEASE_MS, large_packets_dropped),
 }

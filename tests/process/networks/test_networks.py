@@ -30,7 +30,7 @@ UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--
 SCENARIO_S = 280
 LOG_LINES_SHOWN = 25
 IN_CI = ("ipv6-dropped", "forgotten-connections")
-LONG = ("ipv6-only", "cut-between-followers", "one-way-cut", "large-packets-dropped")
+LONG = ("ipv6-only", "cut-between-followers", "one-way-cut", "large-packets-dropped", "stale-names")
 
 
 @pytest.mark.timeout(SCENARIO_S + 20)
