@@ -17,6 +17,7 @@ STREAMS_LEVEL = 3  # the level from which replies may be streamed
 # Flow control of a streamed reply, fixed by the protocol: see `Streams` in app.proto.
 STREAM_WINDOW_BYTES = 64 << 10
 CHUNK_OVERHEAD_BYTES = 64
+RESERVE_SHARE = 16  # the last sixteenth of a shared limit is kept for targets that are not slow
 CLOCK_RATE_ERROR = 0.02  # largest difference of monotonic clock rates that G1 tolerates
 
 
@@ -53,11 +54,17 @@ class RouterLimits(msgspec.Struct, frozen=True):
     parked_messages_max: int = 65_536
     parked_bytes_max: int = 64 << 20
     parked_age_ms_max: int = 30_000
-    # Origin: unanswered messages of one client stream, and of one partition at its owner.
-    client_in_flight_max: int = 4_096
+    # Origin: a stream's messages beyond this many are its backlog. They are parked under the next
+    # two limits instead of those above, because a refusal would reorder a client's burst.
+    backlog_from: int = 4_096
+    backlog_messages_max: int = 262_144
+    backlog_bytes_max: int = 128 << 20
+    slow_target_ms: int = 1_000  # a key or partition is slow if a message has waited this long
+    # Origin: unanswered messages of one client stream. It is all that an SDK's client may hold, so
+    # that no message waits there behind those of another partition.
+    client_in_flight_max: int = 65_536
     client_in_flight_bytes_max: int = 64 << 20
-    # Origin: open streamed replies of all clients. Half of `client_in_flight_max`, so that a client
-    # can still send plain messages.
+    # Origin: open streamed replies of all clients.
     streamed_replies_max: int = 2_048
     # A client with more unread answers than this on a stream is disconnected.
     answers_unread_max: int = 65_536
@@ -69,9 +76,10 @@ class RouterLimits(msgspec.Struct, frozen=True):
     first_answer_ms: int = 500
     # Per stream, at the origin and the owner. Further answers are replaced by an error.
     answers_unread_bytes_max: int = 64 << 20
+    # Origin: messages of one partition at its owner; twice as many while keys pass a busy key.
     partition_window: int = 256
     # Owner: messages waiting at the gate, per partition and in total.
-    intake_messages_per_partition: int = 4_096
+    intake_messages_per_partition: int = 8_192
     intake_messages_max: int = 65_536
     intake_bytes_max: int = 64 << 20
     refusal_retry_ms: int = 100  # delay after an owner's refusal if the table has not changed

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 from parti_shard.member.member import Member
 from parti_shard.member.router import Router
 from parti_shard.messages.context import Core
+from parti_shard.messages.fair_queue import FairQueue
 from parti_shard.origin.lanes import DONE, PARKED, QUEUED, SENT, WAITING, Lane, Outgoing
 from parti_shard.origin.origin import Origin
 from parti_shard.owner.held_partition import WITH_WORKER, Stage
@@ -45,7 +48,20 @@ def _check_origin(origin: Origin, core: Core, now_ms: int) -> None:
         assert size_bytes == client.in_flight_bytes
         assert len(client.in_flight) <= core.limits.client_in_flight_max
         assert size_bytes <= core.limits.client_in_flight_bytes_max
+        if client.held is not None:
+            sent = len(client.in_flight) - client.held.queue.count - client.streaming
+            assert sent == len(client.held.sent) == sum(client.held.queue.running.values())
     _check_lanes(origin, core)
+
+
+def _waiting(queue: FairQueue | None) -> list:
+    """Return the messages of a fair queue, after checking its counters."""
+    if queue is None:
+        return []
+    items = [item for each in queue.queues.values() for item in each]
+    assert len(items) == queue.count
+    assert sorted(queue.queues) == sorted([*queue.ready, *queue._limited])
+    return items
 
 
 def _places(origin: Origin) -> dict[Outgoing, int]:
@@ -57,11 +73,11 @@ def _places(origin: Origin) -> dict[Outgoing, int]:
         places[message] = state
 
     for client in origin.clients.values():
-        for message in client.waiting:
+        assert client.held is origin.pace.held.get(client)
+        for message in _waiting(client.held and client.held.queue):
             put(message, WAITING)
-        assert bool(client.waiting) == (client in origin.pace.held)
     for lane in origin.ingress.lanes.values():
-        for message in lane.parked:
+        for message in (*lane.parked, *_waiting(lane.by_key)):
             put(message, PARKED)
     for link in origin.dispatch.links.values():
         for message in link.queue:
@@ -80,12 +96,17 @@ def _check_lanes(origin: Origin, core: Core) -> None:
             unsettled[lane] = unsettled.get(lane, 0) + 1
             assert message.epoch == lane.epoch, "unsettled under two epochs"
             assert lane.via is link, "unsettled over two links"
-    messages, size_bytes = 0, 0
+    backlog = origin.parking.backlog
+    messages, size_bytes = len(backlog), origin.parking.backlog_bytes
+    assert all(message.state == PARKED for message in backlog)
     for lane in origin.ingress.lanes.values():
-        messages += len(lane.parked)
+        counted = [m for m in (*lane.parked, *_waiting(lane.by_key)) if m not in backlog]
+        assert lane.parked_count == len(counted)
+        assert lane.parked_bytes == sum(message.size_bytes for message in counted)
+        messages += lane.parked_count
         size_bytes += lane.parked_bytes
         _check_lane(lane, unsettled.get(lane, 0), core)
-        assert bool(lane.parked) == (lane in origin.parking.lanes)
+        assert bool(lane.waiting()) == (lane in origin.parking.lanes)
         assert lane.held == (lane in origin.dispatch.held)
         assert lane.probing == (lane in origin.dispatch.probing)
         assert not (lane.held and lane.probing)
@@ -96,13 +117,17 @@ def _check_lanes(origin: Origin, core: Core) -> None:
 def _check_lane(lane: Lane, unsettled: int, core: Core) -> None:
     limits = core.limits
     assert lane.unsettled == unsettled, f"lane {lane.partition} counts {lane.unsettled}"
-    assert unsettled <= limits.partition_window
-    assert lane.parked_bytes == sum(message.size_bytes for message in lane.parked)
+    window = 2 * limits.partition_window  # with key order
+    assert unsettled <= window
+    if lane.by_key is not None:
+        assert not lane.parked
+        assert lane.link is None
+        assert sum(lane.by_key.running.values()) == unsettled
     sequence = [message.seq for message in lane.parked]
     assert sequence == sorted(sequence), f"lane {lane.partition} is parked out of order"
-    most = limits.parked_messages_per_partition + limits.partition_window
+    most = limits.parked_messages_per_partition + window
     # After a split, a queue may also hold a full queue from each partition it was split from.
-    assert len(sequence) <= most * len(core.table.splits.counts)
+    assert lane.parked_count <= most * len(core.table.splits.counts)
     shut = bool(lane.parked) or lane.held or lane.probing
     assert lane.link is None or not shut, f"lane {lane.partition} overtakes"
     if lane.link is not None:
@@ -114,11 +139,12 @@ def _check_intake(intake: Intake, owner: Owner, core: Core) -> None:
     ring, worker = list(intake.ring), owner.current
     assert len(ring) == len(set(ring)), "a partition is in the ring twice"
     for holding in intake.holdings.values():
-        messages += len(holding.queue)
-        size_bytes += sum(item.size_bytes for item in holding.queue)
-        assert len(holding.queue) <= core.limits.intake_messages_per_partition
+        waiting = [*holding.queue, *_waiting(holding.by_key)]
+        messages += len(waiting)
+        size_bytes += sum(item.size_bytes for item in waiting)
+        assert len(waiting) <= core.limits.intake_messages_per_partition
         assert holding.ready == (holding in intake.ring)
-        assert all(item.intake_timer is not None for item in holding.queue)
+        assert all(item.intake_timer is not None for item in waiting)
         held = worker is not None and holding.partition in worker.held
         assert held == (holding.stage in WITH_WORKER), f"{holding.partition} {holding.stage!r}"
         revoking = worker is not None and holding.partition in worker.revoking
@@ -145,4 +171,10 @@ def _check_credits(intake: Intake, owner: Owner) -> None:
             if (item.partition, item.epoch) == (holding.partition, holding.epoch)
         ]
         assert len(mine) == holding.in_worker <= worker.partition_credits
+        if holding.by_key is not None:
+            assert holding.by_key.running == Counter(item.key for item in mine)
+    if not worker.shares_stale:
+        reserved = worker.reserved
+        worker.divide_credits()
+        assert reserved == worker.reserved
     assert intake.partition_credits == worker.partition_credits

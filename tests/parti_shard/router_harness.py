@@ -11,8 +11,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 
+from xxhash import xxh3_64_intdigest
+
 from parti_shard.errors import Executed
-from parti_shard.ids import NO_SESSION, MemberId, PartitionId, SessionId, StreamId, WorkerId
+from parti_shard.ids import BY_KEY, NO_SESSION, MemberId, PartitionId, SessionId, StreamId, WorkerId
 from parti_shard.limits import RouterLimits
 from parti_shard.member.router import Router
 from parti_shard.messages.batches import (
@@ -38,6 +40,9 @@ LIMITS = RouterLimits(
     parked_messages_per_partition=40,
     parked_age_ms_max=1_500,
     client_in_flight_max=100,
+    backlog_from=20,
+    backlog_messages_max=30,
+    slow_target_ms=200,
     partition_window=6,
     intake_messages_per_partition=14,
     refusal_retry_ms=60,
@@ -48,6 +53,10 @@ LIMITS = RouterLimits(
     answers_bytes_per_client=80,
     answers_bytes_max=120,
 )
+KEYS = [b"key %d" % n for n in range(12)]
+KEYS_OF = [
+    [key for key in KEYS if xxh3_64_intdigest(key) % PARTITIONS == p] for p in range(PARTITIONS)
+]
 Change = Callable[[FakeTable], None]
 
 
@@ -60,6 +69,7 @@ class Sent:
     order: int
     idempotent: bool
     deadline_ms: int
+    key: bytes
     admitted: int = 0
     outcome: str = ""
 
@@ -70,7 +80,7 @@ class Oracle:
 
     sent: dict[bytes, Sent] = field(default_factory=dict)
     epochs: dict[int, int] = field(default_factory=dict)
-    last_order: dict[tuple[MemberId, int], int] = field(default_factory=dict)
+    last_order: dict[tuple[MemberId, int, bytes], int] = field(default_factory=dict)
     outcomes: dict[str, int] = field(default_factory=dict)
 
     def admitted(self, partition: int, epoch: int, uid: bytes) -> None:
@@ -84,7 +94,7 @@ class Oracle:
         )
         message.admitted += 1
         if message.admitted == 1:
-            lane = (message.origin, partition)
+            lane = (message.origin, partition, message.key)
             assert message.order > self.last_order.get(lane, -1), f"{uid!r} out of order"
             self.last_order[lane] = message.order
         else:
@@ -142,6 +152,7 @@ class Harness:
 
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
+        self.key_order = seed % 2 == 1  # messages have keys, and only each key keeps its order
         self.now_ms = 10_000
         self.oracle = Oracle()
         self.calm = False
@@ -268,12 +279,14 @@ class Harness:
             node.orders += 1
             uid = f"{node.me}:{node.orders}".encode()
             idempotent = self.rng.random() < 0.3
+            key = self.rng.choice(KEYS_OF[partition]) if self.key_order else b""
             self.oracle.sent[uid] = Sent(
-                node.me, partition, node.orders, idempotent, self.now_ms + timeout_ms
+                node.me, partition, node.orders, idempotent, self.now_ms + timeout_ms, key
             )
             node.uids[node.orders] = uid
             batch.ids.append(node.orders)
-            batch.partitions.append(partition)
+            batch.partitions.append(BY_KEY if key else partition)
+            batch.keys.append(key)
             batch.payloads.append(uid)
             batch.timeouts_ms.append(timeout_ms)
             if idempotent:
@@ -312,7 +325,9 @@ class Harness:
     def _attach(self, node: Node) -> None:
         self._count += 1
         node.worker = Worker(WorkerId(self._count))
-        node.router.attach_worker(node.worker.id, "app", 10, 4, self.now_ms)
+        node.router.attach_worker(
+            node.worker.id, "app", 10, 4, self.now_ms, key_order=self.key_order
+        )
 
     def _write_worker(self, node: Node, worker_id: WorkerId) -> None:
         worker = node.worker

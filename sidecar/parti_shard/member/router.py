@@ -189,6 +189,9 @@ class Router:
         if batch is not None:
             for observer in self.observers:
                 observer.answered(INBOUND, stream, batch.ids, batch.failures)
+        if inbound.key_order != self._intake.key_order:
+            batch = batch or ResultBatch([], [], [])
+            batch.key_order = inbound.key_order = self._intake.key_order
         if inbound.outbox.ids:
             self._core.dirty[inbound.destination] = None
         return batch
@@ -207,8 +210,9 @@ class Router:
         key_order: bool = False,
     ) -> None:
         """Attach a worker, replacing any other. Raises MalformedFrameError if it has no credits."""
+        self._intake.set_key_order(key_order=key_order)
+        self._origin.dispatch.local.key_order = key_order
         self._owner.attach(worker, name, credits, partition_credits, now_ms)
-        self._intake.key_order = key_order
         self.worker_follows_splits = follows_splits
         self.worker_item_sets = None
         self._run_local(now_ms)

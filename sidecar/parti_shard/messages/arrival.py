@@ -36,6 +36,7 @@ class Arrival:
         "deadline_ms",
         "epoch",
         "flow",
+        "half_time_ms",
         "headers",
         "id",
         "intake_timer",
@@ -45,9 +46,10 @@ class Arrival:
         "ping",
         "size_bytes",
         "stream",
+        "waited_long",
     )
 
-    def __init__(
+    def __init__(  # sets every field directly, for speed
         self,
         stream: InboundStream,
         item_id: int,
@@ -55,7 +57,8 @@ class Arrival:
         epoch: Epoch,
         key: bytes,
         payload: bytes,
-        deadline_ms: int,
+        now_ms: int,
+        timeout_ms: int,
     ) -> None:
         self.stream: InboundStream | None = stream
         self.id = item_id
@@ -64,7 +67,9 @@ class Arrival:
         self.key = key
         self.payload = payload
         self.headers = b""
-        self.deadline_ms = deadline_ms
+        self.deadline_ms = now_ms + timeout_ms
+        self.half_time_ms = now_ms + timeout_ms // 2  # midway from its arrival to its deadline
+        self.waited_long = False  # it was delivered after `half_time_ms`
         self.ping = False
         self.flow: Flow | None = None
         self.size_bytes = len(payload) + len(key)

@@ -41,6 +41,8 @@ class SendBatch:
     ping_at: list[int] = field(default_factory=list)
     stream_at: list[int] = field(default_factory=list)  # positions that ask for a streamed reply
     windows: dict[int, int] = field(default_factory=dict)  # id -> bytes returned, or CANCEL
+    # Id -> the used share, up to 1, of a limit that the message occupies outside the router.
+    fullness: dict[int, float] | None = None
 
 
 @dataclass(slots=True)
@@ -68,6 +70,7 @@ class ResultBatch:
     payloads: list[bytes]
     failures: dict[int, Failure] = field(default_factory=dict)  # position -> failure
     chunks: Chunks | None = None
+    key_order: bool | None = None  # from an owner: as its worker announced it; None: unchanged
 
 
 @dataclass(slots=True)

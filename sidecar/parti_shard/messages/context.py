@@ -10,7 +10,9 @@ from typing import Final, Protocol
 from parti_shard.errors import Reason
 from parti_shard.ids import Epoch, LogIndex, MemberId, PartitionId, SessionId
 from parti_shard.limits import RouterLimits
+from parti_shard.messages.arrival import Arrival
 from parti_shard.messages.outboxes import Destination
+from parti_shard.messages.shedding import ShedLog
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.splits import Splits
 
@@ -58,6 +60,9 @@ LIMITS: Final = (
     "parked_messages_max",
     "parked_bytes_max",
     "parked_age_ms_max",
+    "backlog_messages_max",
+    "backlog_bytes_max",
+    "slow_target_ms",
     "answers_unread_bytes_max",
     "answers_unread_max",
     "client_in_flight_max",
@@ -91,6 +96,7 @@ class RouterStats:
     streams_cancelled: int = 0  # streamed replies that were cancelled, abandoned or timed out
     streams_open: int = 0  # gauge
     chunks: int = 0  # chunks passed to clients
+    shed_for: dict[MemberId, int] = field(default_factory=dict)  # as `shed`, for other owners
     # Counted at the owner of the message's partition.
     arrived: int = 0
     admitted: int = 0
@@ -131,15 +137,24 @@ class RouterStats:
 class Core:
     """State shared by the origin and owner sides of one router."""
 
-    __slots__ = ("_event_logs", "dirty", "limits", "me", "stats", "table")
+    __slots__ = ("_event_logs", "dirty", "limits", "me", "shed_log", "stats", "table")
 
     def __init__(self, me: MemberId, table: TableView, limits: RouterLimits) -> None:
         self.me = me
         self.table = table
         self.limits = limits
         self.stats = RouterStats()
+        self.shed_log = ShedLog()
         self.dirty: dict[Destination, None] = {}  # destinations with new output, oldest first
         self._event_logs: dict[PartitionId, deque[str]] = {}
+
+    def count_shed(self, item: Arrival, owner: MemberId, now_ms: int) -> None:
+        """Count a message that is refused because this owner's worker does not keep up."""
+        if owner == self.me:
+            self.stats.shed += 1
+        else:
+            self.stats.shed_for[owner] = self.stats.shed_for.get(owner, 0) + 1
+        self.shed_log.add(item, owner, now_ms)
 
     def note(self, partition: PartitionId, now_ms: int, text: str) -> None:
         """Add a line to the partition's bounded event log. Never call it per message."""

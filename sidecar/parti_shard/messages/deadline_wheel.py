@@ -50,5 +50,14 @@ class DeadlineWheel(Generic[Item]):
         self._swept = max(self._swept, last)
         return due
 
+    def due_within(self, now_ms: int, within_ms: int) -> list[Item]:
+        """Return the messages whose deadline is at most this far away. They stay in the wheel."""
+        last_ms = now_ms + within_ms
+        items: list[Item] = []
+        for index in range(now_ms >> BUCKET_SHIFT, (last_ms >> BUCKET_SHIFT) + 1):
+            if index in self._buckets:
+                items += [item for item in self._buckets[index] if item.deadline_ms <= last_ms]
+        return items
+
     def __len__(self) -> int:
         return sum(map(len, self._buckets.values()))

@@ -4,6 +4,9 @@ A lane sends only while its partition is owned, the link to the owner is open, n
 parked, and all its unsettled messages carry the table's epoch (G4). A refusal pauses the lane until
 all sent messages are settled. The lane resumes when the epoch changes or, failing that, after a
 delay with a single probe message.
+
+If the owner's worker needs order only within each key, a lane with a backlog queues each key
+separately, so that a busy key does not delay the others (G6).
 """
 
 from __future__ import annotations
@@ -15,8 +18,10 @@ from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import NO_MEMBER, NO_SESSION, LogIndex, MemberId, PartitionId, SessionId
 from parti_shard.messages.batches import ForwardBatch
 from parti_shard.messages.context import Core
+from parti_shard.messages.fair_queue import FairQueue
+from parti_shard.messages.shedding import SHED
 from parti_shard.origin.dividing import Dividing
-from parti_shard.origin.lanes import DONE, QUEUED, SENT, Lane, Outgoing, OwnerLink
+from parti_shard.origin.lanes import DONE, PARKED, QUEUED, SENT, Lane, Outgoing, OwnerLink
 from parti_shard.origin.outcomes import Outcomes
 from parti_shard.origin.parking import Parking
 from parti_shard.origin.validation import Ingress
@@ -33,6 +38,15 @@ _CONNECTION_LOST: Final = Failure(
 _OWNER_LOST: Final = Failure(
     Reason.OWNER_LOST, Executed.UNKNOWN, "the owner's session ended before it answered"
 )
+# Clients repeat an idempotent message after WORKER_LOST, but never after this reason.
+_TWO_WORKERS_DIED: Final = Failure(
+    Reason.HANDLER_FAILED,
+    Executed.UNKNOWN,
+    "two workers died while they held this call, so it is not sent again",
+)
+# A backlog's message is not sent in the last tenth of its time, up to this long. It would wait at
+# the owner too, whose refusal would come too late to make its outcome certain.
+_LAST_MS_MAX: Final = 250
 
 
 class Dispatch:
@@ -48,6 +62,7 @@ class Dispatch:
         self.dividing = Dividing(core, ingress, self.parking)
         self.held: dict[Lane, None] = {}
         self.probing: dict[Lane, None] = {}
+        self._by_key: dict[Lane, None] = {}  # the lanes whose keys were separated
 
     # -- lanes
 
@@ -56,21 +71,92 @@ class Dispatch:
         lane.link = None
         parent = self.dividing.awaited_by(lane) if self.dividing.lanes else None
         if parent is not None:
+            self.parking.join_keys(lane)
             if not parent.unsettled:
                 self.refresh_all([*self.dividing.divide(parent, now_ms), lane], now_ms)
             return
         link = self._route(lane, now_ms)
+        if lane.by_key is not None:
+            if link is not None and link.key_order and not lane.probing:
+                self._send_by_key(lane, lane.by_key, link, now_ms)
+                return
+            self.parking.join_keys(lane)
         if link is None:
             return
         while lane.parked and lane.unsettled < lane.window:
-            self.queue(lane, link, self.parking.pop(lane, now_ms))
+            message = self.parking.pop(lane, now_ms)
+            if now_ms < message.half_time_ms or not self._sheds(link, message, now_ms):
+                self.queue(lane, link, message)
         if not lane.parked and not lane.probing:
             lane.link = link
+
+    def _send_by_key(
+        self, lane: Lane, by_key: FairQueue[Outgoing], link: OwnerLink, now_ms: int
+    ) -> None:
+        while (message := by_key.take(lane.key_limit())) is not None:
+            self.parking.unpark(lane, message, now_ms)
+            if now_ms < message.half_time_ms or not self._sheds(link, message, now_ms):
+                self.queue(lane, link, message)
+
+    def _sheds(self, link: OwnerLink, message: Outgoing, now_ms: int) -> bool:
+        """Refuse a message that has waited long, if others fill its place; return whether so."""
+        lane = message.lane
+        if lane.probing or lane.unsettled + lane.waiting() < lane.window:
+            return False
+        last_ms = min((message.deadline_ms - message.entered_ms()) // 10, _LAST_MS_MAX)
+        if not lane.cutoff.refuses(message, now_ms) and message.deadline_ms - now_ms > last_ms:
+            return False
+        self._core.count_shed(message, link.member, now_ms)
+        self._outcomes.fail(message, SHED)
+        return True
+
+    def _review_keys(self, now_ms: int) -> None:
+        """Separate the keys of lanes that have a backlog, and join them when it is gone.
+
+        Only the tick does this, because it reads all messages of a link.
+        """
+        full: dict[OwnerLink, dict[Lane, list[Outgoing]]] = {}
+        for lane in self.parking.lanes:
+            via = lane.via
+            if via is not None and via.key_order and lane.parked and self._is_busy(lane):
+                full.setdefault(via, {})[lane] = []
+        for link, lanes in full.items():
+            for message in [*link.unanswered.values(), *link.queue]:
+                if message.lane in lanes:
+                    lanes[message.lane].append(message)
+            for lane, unsettled in lanes.items():
+                self.parking.separate_keys(lane, unsettled)
+                self._by_key[lane] = None
+        for lane in list(self._by_key):
+            if lane.by_key is None or lane.unsettled + lane.waiting() <= lane.window // 2:
+                self.parking.join_keys(lane)
+                del self._by_key[lane]
+            else:
+                lane.by_key.reconsider()
+            self.refresh(lane, now_ms)
+
+    def _is_busy(self, lane: Lane) -> bool:
+        """Return whether the lane's parked messages wait for its window, and not for an owner."""
+        table, partition = self._core.table, lane.partition
+        served = table.phase[partition] == OWNED and table.epoch[partition] == lane.epoch
+        return served and lane.unsettled >= lane.window and not (lane.held or lane.probing)
+
+    def timed_out(self, message: Outgoing, now_ms: int) -> None:
+        """Note a message's timeout as a sign of overload, if its lane has a backlog."""
+        lane = message.lane
+        if message.state == PARKED and self._is_busy(lane):
+            self._core.count_shed(message, self._core.table.owner[lane.partition], now_ms)
+        elif message.state == SENT and not message.has_relayed():
+            sent_ms = message.entered_ms() - message.parked_ms
+            if sent_ms >= message.half_time_ms:
+                lane.cutoff.missed(message, now_ms)
 
     def queue(self, lane: Lane, link: OwnerLink, message: Outgoing) -> None:
         message.epoch = lane.epoch
         message.state = QUEUED
         lane.unsettled += 1
+        if lane.by_key is not None:
+            lane.by_key.started(message.key)
         if lane.probing:
             link.restarts.add(message)
         if not link.queue:
@@ -162,6 +248,7 @@ class Dispatch:
                 self.end_probe(lane)
                 self.refresh(lane, now_ms)
         self.refresh_all(self.held, now_ms)
+        self._review_keys(now_ms)
 
     # -- messages that come back
 
@@ -171,7 +258,10 @@ class Dispatch:
 
     def settle_unknown(self, message: Outgoing, failure: Failure, now_ms: int) -> None:
         """Retry a message that may have run if it is idempotent; otherwise fail it as unknown."""
-        if message.idempotent:
+        if failure.worker_died and message.worker_died:
+            self._outcomes.fail(message, _TWO_WORKERS_DIED)
+        elif message.idempotent:
+            message.worker_died = message.worker_died or failure.worker_died
             self._core.stats.sent_again += 1
             self.parking.put_back(message.lane, message.for_another_attempt(), now_ms)
         else:
@@ -202,11 +292,11 @@ class Dispatch:
         """Settle messages that this link will never answer; park the unsent ones again."""
         lost = [link.unanswered.pop(item_id) for item_id in ids]
         for message in unsent:
-            message.lane.unsettled -= 1
+            message.lane.settle(message)
             self.put_back(message, now_ms)
         link.forget_unqueued()
         for message in lost:
-            message.lane.unsettled -= 1
+            message.lane.settle(message)
             if message.state != DONE:
                 self.settle_unknown(message, failure, now_ms)
         self.refresh_all({message.lane: None for message in (*lost, *unsent)}, now_ms)
@@ -304,7 +394,7 @@ class Dispatch:
 
     def _drop_late(self, link: OwnerLink, late: list[Outgoing], now_ms: int) -> None:
         for message in late:
-            message.lane.unsettled -= 1
+            message.lane.settle(message)
             self._outcomes.fail(message, NOT_SENT_IN_TIME)
         link.restarts.difference_update(late)
         self.refresh_all({message.lane: None for message in late}, now_ms)

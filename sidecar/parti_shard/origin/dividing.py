@@ -52,6 +52,7 @@ class Dividing:
         parking, before = self._parking, parent.modulus
         del self.lanes[parent.partition]
         parent.modulus = self._core.table.splits.modulus(parent.partition)
+        parking.join_keys(parent)
         messages = [parking.pop(parent, now_ms) for _ in range(len(parent.parked))]
         # In reverse order most messages are inserted at a queue's front, which is cheap.
         for message in reversed(messages):

@@ -2,8 +2,9 @@
 
 Invariants of a lane: all its unsettled messages (queued or sent, including abandoned ones whose
 result is outstanding) use one epoch and one link. Every unsettled message that was not put back is
-older than every parked one. `link` is the route for new messages. It is None whenever they cannot
-be sent at once, so that the hot path tests a single field.
+older than every parked one, or with key order, than those of its key. `link` is the route for new
+messages. It is None whenever they cannot be sent at once, so that the hot path tests a single
+field.
 """
 
 from __future__ import annotations
@@ -22,7 +23,9 @@ from parti_shard.ids import (
     StreamId,
 )
 from parti_shard.messages.arrival import Arrival, Flow
+from parti_shard.messages.fair_queue import FairQueue
 from parti_shard.messages.outboxes import CLIENT, PEER, Destination, ResultOutbox
+from parti_shard.messages.shedding import Cutoff
 
 # The states of a message at its origin.
 PARKED: Final = 0  # The message waits in its partition's queue for an available owner.
@@ -47,6 +50,7 @@ class Outgoing(Arrival):
         "state",
         "timer",
         "uncertain",
+        "worker_died",
     )
 
     def __init__(  # noqa: PLR0913, PLR0917  # sets every field directly, for speed
@@ -58,6 +62,7 @@ class Outgoing(Arrival):
         key: bytes,
         payload: bytes,
         headers: bytes,
+        half_time_ms: int,
         deadline_ms: int,
         timer: dict[Outgoing, None],
     ) -> None:
@@ -70,6 +75,7 @@ class Outgoing(Arrival):
         self.parked_ms = 0
         self.idempotent = False
         self.uncertain = False  # an earlier attempt may have run
+        self.worker_died = False  # a worker died while it held an earlier attempt
         self.state = QUEUED
         self.timer = timer
         self.stream = None
@@ -80,10 +86,16 @@ class Outgoing(Arrival):
         self.payload = payload
         self.headers = headers
         self.deadline_ms = deadline_ms
+        self.half_time_ms = half_time_ms
+        self.waited_long = False
         self.ping = False
         self.flow = None
         self.size_bytes = len(payload) + len(key) + len(headers)
         self.intake_timer = None
+
+    def entered_ms(self) -> int:
+        """Return when the message entered this sidecar."""
+        return 2 * self.half_time_ms - self.deadline_ms
 
     def has_relayed(self) -> bool:
         """Return whether a chunk of this message's streamed reply was passed to the client."""
@@ -92,13 +104,13 @@ class Outgoing(Arrival):
     def for_another_attempt(self) -> Outgoing:
         """Replace this record with a copy for a retry: a local worker may still hold this one."""
         # Copied field by field, because `copy` cannot create an instance of a compiled class.
-        parts = self.key, self.payload, self.headers
+        parts = self.key, self.payload, self.headers, self.half_time_ms
         again = Outgoing(
             self.client, self.client_id, self.lane, self.seq, *parts, self.deadline_ms, self.timer
         )
         again.id, again.epoch, again.state = self.id, self.epoch, self.state
         again.parked_ms, again.idempotent, again.ping = self.parked_ms, self.idempotent, self.ping
-        again.uncertain = True
+        again.uncertain, again.worker_died = True, self.worker_died
         again.flow = None if self.flow is None else Flow()
         del self.timer[self]
         again.timer[again] = None
@@ -107,17 +119,44 @@ class Outgoing(Arrival):
         return again
 
 
+class HeldBack:
+    """The messages of a client that lacks room for answers, by partition; see `pace.py`."""
+
+    __slots__ = ("in_reserve", "modulus", "queue", "sent", "since_ms")
+
+    def __init__(self, modulus: int, now_ms: int) -> None:
+        self.modulus = modulus  # a partition's number modulo this is the same after a split
+        self.since_ms = now_ms
+        self.queue: FairQueue[Outgoing] = FairQueue()
+        # The client ids of the messages that await an answer, and of those that use the reserve.
+        self.sent: set[int] = set()
+        self.in_reserve: set[int] = set()
+
+    def started(self, message: Outgoing) -> None:
+        self.sent.add(message.client_id)
+        self.queue.started(message.partition % self.modulus)
+
+    def ended(self, message: Outgoing) -> None:
+        """Free the room of a message that has its outcome or its first chunk, if it uses any."""
+        if message.client_id in self.sent:
+            self.sent.remove(message.client_id)
+            self.in_reserve.discard(message.client_id)
+            self.queue.ended(message.partition % self.modulus)
+
+
 class ClientStream:
-    """A client's stream. `in_flight` holds its unanswered messages, `waiting` those held back."""
+    """A client's stream. `in_flight` holds its unanswered messages."""
 
     __slots__ = (
         "answer_bytes",
         "destination",
+        "held",
         "in_flight",
         "in_flight_bytes",
         "outbox",
+        "slow_keys",
+        "slow_keys_until_ms",
         "streaming",
-        "waiting",
         "window",
     )
 
@@ -126,7 +165,9 @@ class ClientStream:
         self.in_flight: dict[int, Outgoing] = {}
         self.in_flight_bytes = 0
         self.outbox = ResultOutbox()
-        self.waiting: deque[Outgoing] = deque()
+        self.held: HeldBack | None = None
+        self.slow_keys: dict[int, set[bytes]] = {}  # by partition; see `reserve.py`
+        self.slow_keys_until_ms = 0
         self.window = window  # limit on sent messages until the answer size is known
         self.streaming = 0  # messages in flight that have received a chunk
         self.answer_bytes = 0  # estimated size of an answer; 0 if unknown
@@ -141,6 +182,7 @@ class OwnerLink:
 
     __slots__ = (
         "destination",
+        "key_order",
         "last_id",
         "member",
         "queue",
@@ -158,6 +200,7 @@ class OwnerLink:
         self.queue: deque[Outgoing] = deque()
         self.unanswered: dict[int, Outgoing] = {}
         self.last_id = 0
+        self.key_order = False  # the owner's worker needs order only within each key
         # Queued messages that test whether an owner accepts an epoch that it refused earlier.
         self.restarts: set[Outgoing] = set()
         self.windows: dict[int, int] = {}  # for the next frame; see `ForwardBatch.windows`
@@ -172,6 +215,8 @@ class Lane:
     """The messages of one partition at this origin."""
 
     __slots__ = (
+        "by_key",
+        "cutoff",
         "epoch",
         "held",
         "hold_index",
@@ -180,6 +225,7 @@ class Lane:
         "modulus",
         "parked",
         "parked_bytes",
+        "parked_count",
         "partition",
         "probing",
         "session",
@@ -200,7 +246,12 @@ class Lane:
         self.session: SessionId = NO_SESSION
         self.via: OwnerLink | None = None
         self.parked: deque[Outgoing] = deque()
+        # In place of `parked`, while the window is full and the owner has key order.
+        self.by_key: FairQueue[Outgoing] | None = None
+        # What is parked, without the clients' backlogs.
+        self.parked_count = 0
         self.parked_bytes = 0
+        self.cutoff = Cutoff()
         # After a refusal, nothing is sent until all is settled and this index or time is reached.
         self.held = False
         self.hold_index = LogIndex(0)
@@ -208,3 +259,17 @@ class Lane:
         # One probe message retries the refused epoch. The others wait for its result or until
         # `hold_until_ms`, by which time a refusal would have arrived.
         self.probing = False
+
+    def settle(self, message: Outgoing) -> None:
+        """Free the place of a queued or sent message."""
+        self.unsettled -= 1
+        if self.by_key is not None:
+            self.by_key.ended(message.key)
+
+    def key_limit(self) -> int:
+        """Return how many messages one key may have unsettled: as many as it leaves to others."""
+        return 2 * self.window - self.unsettled
+
+    def waiting(self) -> int:
+        """Return the number of parked messages."""
+        return len(self.parked) if self.by_key is None else self.by_key.count

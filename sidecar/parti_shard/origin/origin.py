@@ -35,6 +35,7 @@ from parti_shard.origin.lanes import (
 )
 from parti_shard.origin.outcomes import Outcomes
 from parti_shard.origin.pace import Pace
+from parti_shard.origin.reserve import Reserve
 from parti_shard.origin.streams import OriginStreams
 from parti_shard.origin.validation import Ingress
 
@@ -74,6 +75,7 @@ class Origin:
         self.dispatch = Dispatch(core, self._outcomes, self.ingress)
         self.parking = self.dispatch.parking
         self.pace = Pace(core)
+        self._reserve = Reserve(core, self._outcomes)
         self._streams = OriginStreams(core, self._outcomes, self._remove)
         # By partition, the last refusal that names a worker's error, and when it came.
         self._worker_refusals: dict[int, tuple[str, int]] = {}
@@ -108,7 +110,13 @@ class Origin:
         messages = self.ingress.messages_of(client, batch, now_ms)
         if batch.stream_at:
             messages = self._streams.begin(client, batch, messages)
-        if client.waiting or self.pace.room(client) < 0:
+        reserve = self._reserve
+        full = (
+            len(client.in_flight) > reserve.messages or client.in_flight_bytes > reserve.size_bytes
+        )
+        if full or batch.fullness or batch.stream_at:
+            messages = reserve.admit(client, messages, batch.fullness or {}, now_ms)
+        if messages and (client.held is not None or not self.pace.has_room(client)):
             self.pace.hold(client, messages, now_ms)
             self._send_held(client, now_ms)
         else:
@@ -149,7 +157,11 @@ class Origin:
             if lane.link is not None and lane.unsettled < lane.window:
                 dispatch.queue(lane, lane.link, message)
                 return
-        limit = self.parking.limit_hit(lane, message.size_bytes)
+            if lane.by_key is not None and lane.by_key.may_pass(message.key, lane.key_limit()):
+                assert lane.via is not None
+                dispatch.queue(lane, lane.via, message)
+                return
+        limit = self.parking.park(lane, message, now_ms)
         if limit:
             self._core.stats.hit(limit)
             value: int = getattr(self._core.limits, limit)
@@ -157,9 +169,7 @@ class Origin:
             retry_after_ms = self._core.limits.refusal_retry_ms
             failure = Failure(Reason.PARKING_FULL, Executed.NO, text, retry_after_ms)
             self._outcomes.fail(message, failure)
-            return
-        self.parking.park(lane, message, now_ms)
-        if lane.probing:
+        elif lane.probing:
             dispatch.refresh(lane, now_ms)
 
     def results(self, member: MemberId, batch: ResultBatch, now_ms: int) -> None:
@@ -169,6 +179,8 @@ class Origin:
         if link is None:
             self._core.stats.results_late += len(batch.ids)
             return
+        if batch.key_order is not None:
+            link.key_order = batch.key_order
         if batch.chunks is not None:
             self._streams.relay(link, batch.chunks, now_ms)
         if batch.failures or not batch.epochs:
@@ -189,9 +201,11 @@ class Origin:
                 late += 1
                 continue
             lane = message.lane
-            lane.unsettled -= 1
             if lane.link is None:
+                lane.settle(message)
                 waiting[lane] = None
+            else:
+                lane.unsettled -= 1
             if message.state == DONE:
                 late += 1
                 continue
@@ -200,6 +214,8 @@ class Origin:
             client.in_flight_bytes -= message.size_bytes
             del client.in_flight[message.client_id]
             del message.timer[message]
+            if client.held is not None:
+                client.held.ended(message)
             if message.flow is not None:
                 self._outcomes.stream_ended(client, message.flow)
             outbox = client.outbox
@@ -231,7 +247,7 @@ class Origin:
                 self._core.stats.results_late += 1
                 continue
             lane = message.lane
-            lane.unsettled -= 1
+            lane.settle(message)
             lanes[lane] = None
             failure = batch.failures.get(position)
             if failure is not None:
@@ -277,6 +293,8 @@ class Origin:
     def tick(self, now_ms: int) -> None:
         due = self.ingress.wheel.due(now_ms)
         if due:
+            for message in due:
+                self.dispatch.timed_out(message, now_ms)
             self._give_up(due, NOT_SENT_IN_TIME, now_ms)
         age_ms_max = self._core.limits.parked_age_ms_max
         old = self.parking.older_than(now_ms - age_ms_max)
@@ -310,24 +328,24 @@ class Origin:
         """Remove completed messages from all queues. Sent ones still count in their lanes,
         and are cancelled at their owners if their replies are streamed.
         """
-        parked: dict[Lane, None] = {}
+        parked: dict[Lane, list[Outgoing]] = {}
         queued: dict[Lane, None] = {}
-        waiting: dict[ClientStream, None] = {}
+        waiting: dict[ClientStream, list[Outgoing]] = {}
         for message, state in zip(messages, states, strict=True):
             if message.flow is not None:
                 self._streams.cancel(message, state)
             if state == PARKED:
-                parked[message.lane] = None
+                parked.setdefault(message.lane, []).append(message)
             elif state == QUEUED:
-                message.lane.unsettled -= 1
+                message.lane.settle(message)
                 queued[message.lane] = None
             elif state == WAITING:
-                waiting[message.client] = None
-        for client in waiting:
-            self.pace.forget_done(client)
-        for lane in parked:
-            self.parking.forget_done(lane)
+                waiting.setdefault(message.client, []).append(message)
+        for client, gone in waiting.items():
+            self.pace.remove(client, gone)
+        for lane, gone in parked.items():
+            self.parking.remove(lane, gone)
         for link in {lane.via: None for lane in queued}:
             assert link is not None
             link.forget_unqueued()
-        self.dispatch.refresh_all({**parked, **queued}, now_ms)
+        self.dispatch.refresh_all([*parked, *queued], now_ms)

@@ -26,6 +26,8 @@ class Outcomes:
         client.in_flight_bytes -= message.size_bytes
         del client.in_flight[message.client_id]
         del message.timer[message]
+        if client.held is not None:
+            client.held.ended(message)
         if message.flow is not None:
             self.stream_ended(client, message.flow)
 

@@ -7,68 +7,100 @@ block neither other clients nor partitions.
 The answer size is estimated from earlier answers. Until the first one arrives, only a small window
 is sent. If it is slow to arrive, the window doubles at each tick, because handlers may legitimately
 be slow. Clients that do not read share the buffer so that some remains for the next client.
+
+The last quarter of a client's room is a reserve for partitions that use little of it, so that slow
+partitions cannot take it all (G6). The reserve remains when a large answer raises the estimate, and
+the messages that are already sent exceed the room.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
 from parti_shard.messages.context import Core
-from parti_shard.origin.lanes import WAITING, ClientStream, Outgoing
+from parti_shard.origin.lanes import WAITING, ClientStream, HeldBack, Outgoing
+
+_CLIENT_SHARE_MIN: Final = 64  # a client may use 1/64 of the buffer, even if others have filled it
+_PARTITION_SHARE: Final = 4  # a partition may use a quarter of what is free in the reserve
 
 
 class Pace:
-    """Flow control for clients. `held` maps each client with held-back messages to since when."""
+    """Flow control for clients. `held` has the clients that are short of room."""
 
-    __slots__ = ("_core", "_unread_bytes", "held")
+    __slots__ = ("_core", "_room_bytes", "held")
 
     def __init__(self, core: Core) -> None:
         self._core = core
-        self._unread_bytes = 0  # The size of all clients' unread answers at the last tick.
-        self.held: dict[ClientStream, int] = {}
+        # The buffer of each client, given what all clients had left unread at the last tick.
+        self._room_bytes = min(core.limits.answers_bytes_per_client, core.limits.answers_bytes_max)
+        self.held: dict[ClientStream, HeldBack] = {}
 
-    def room(self, client: ClientStream) -> int:
-        """Return how many more messages the client may send; negative if it has sent too many."""
-        outbox, limits = client.outbox, self._core.limits
+    def has_room(self, client: ClientStream) -> bool:
+        """Return whether the answers to all of the client's messages fit without its reserve."""
+        room = self._room(client)
+        # Streamed replies that have begun are bounded by their windows instead.
+        return len(client.in_flight) - client.streaming <= room - room // 4
+
+    def _room(self, client: ClientStream) -> int:
+        """Return the number of further answers that the client's buffer can take."""
+        outbox = client.outbox
         if outbox.ids:
             answer_bytes = max(client.answer_bytes, outbox.size_bytes // len(outbox.ids))
         else:
             answer_bytes = client.answer_bytes
-        # Streamed replies that have begun are bounded by their windows instead.
-        on_the_way = len(client.in_flight) - len(client.waiting) - client.streaming
         if not answer_bytes:
-            return client.window - on_the_way
-        free_bytes = limits.answers_bytes_max - self._unread_bytes
-        room_bytes = min(limits.answers_bytes_per_client, free_bytes)
-        return (max(room_bytes, answer_bytes) - outbox.size_bytes) // answer_bytes - on_the_way
+            return client.window
+        return (max(self._room_bytes, answer_bytes) - outbox.size_bytes) // answer_bytes
 
-    def hold(self, client: ClientStream, messages: Iterable[Outgoing], now_ms: int) -> None:
+    def hold(self, client: ClientStream, messages: list[Outgoing], now_ms: int) -> None:
         """Append messages to the client's held-back queue."""
         for message in messages:
             message.state = WAITING
-            client.waiting.append(message)
-        self.held.setdefault(client, now_ms)
+        held = client.held
+        if held is None:
+            # The oldest number of partitions, because parked messages may predate a split.
+            held = HeldBack(self._core.table.splits.counts[0], now_ms)
+            client.held = self.held[client] = held
+            for message in client.in_flight.values():
+                if message.state != WAITING and not message.has_relayed():
+                    held.started(message)
+        for message in messages:
+            held.queue.add(message.partition % held.modulus, message)
 
     def take(self, client: ClientStream) -> list[Outgoing]:
         """Remove and return the held-back messages that may be sent now."""
-        waiting = client.waiting
-        count = min(self.room(client), len(waiting))
-        messages = [waiting.popleft() for _ in range(count)]
-        if not waiting:
-            self.held.pop(client, None)
-        return messages
+        held, room = self.held[client], self._room(client)
+        reserve = room // 4
+        messages: list[Outgoing] = []
+        while True:
+            in_reserve = len(held.sent) - len(held.in_reserve) >= room - reserve
+            free = reserve - len(held.in_reserve)
+            if not in_reserve and not held.queue.ready:
+                held.queue.reconsider()
+            message = held.queue.take(-(-free // _PARTITION_SHARE) if in_reserve else room)
+            if message is None:
+                return messages
+            held.started(message)
+            if in_reserve:
+                held.in_reserve.add(message.client_id)
+            messages.append(message)
 
-    def forget_done(self, client: ClientStream) -> None:
+    def remove(self, client: ClientStream, messages: list[Outgoing]) -> None:
         """Remove completed messages from the client's held-back queue."""
-        kept = [message for message in client.waiting if message.state == WAITING]
-        client.waiting.clear()
-        client.waiting.extend(kept)
-        if not kept:
-            self.held.pop(client, None)
+        held = self.held[client]
+        held.queue.remove([(each.partition % held.modulus, each) for each in messages])
 
     def tick(self, clients: Iterable[ClientStream], now_ms: int) -> None:
         """Recount the unread bytes, and double the window of clients that have waited long."""
-        self._unread_bytes = sum(client.outbox.size_bytes for client in clients)
-        for client, since_ms in self.held.items():
-            if now_ms - since_ms >= self._core.limits.first_answer_ms:
+        limits = self._core.limits
+        free_bytes = limits.answers_bytes_max - sum(client.outbox.size_bytes for client in clients)
+        free_bytes = max(free_bytes, limits.answers_bytes_max // _CLIENT_SHARE_MIN)
+        self._room_bytes = min(limits.answers_bytes_per_client, free_bytes)
+        for client, held in list(self.held.items()):
+            held.queue.reconsider()
+            if not held.queue.count and (not held.sent or self.has_room(client)):
+                client.held = None
+                del self.held[client]
+            elif not client.answer_bytes and now_ms - held.since_ms >= limits.first_answer_ms:
                 client.window *= 2

@@ -2,7 +2,9 @@
 
 They are bounded in messages and bytes, per partition and in total. A refused or unsent message
 returns to its position by sequence number. It is accepted even beyond the limits, because the
-window has already counted it; that adds at most `partition_window` messages per partition.
+window has already counted it; that adds at most one window per partition.
+
+The backlog of a client with very many messages has separate limits; see `backlog_from`.
 """
 
 from __future__ import annotations
@@ -11,7 +13,9 @@ from bisect import bisect_left
 from collections import deque
 from operator import attrgetter
 
+from parti_shard.limits import RESERVE_SHARE
 from parti_shard.messages.context import Core
+from parti_shard.messages.fair_queue import FairQueue, remove_from
 from parti_shard.origin.lanes import PARKED, QUEUED, Lane, Outgoing
 
 _seq = attrgetter("seq")
@@ -20,35 +24,70 @@ _seq = attrgetter("seq")
 class Parking:
     """The parked messages of all lanes. `lanes` holds the lanes that have any, oldest first."""
 
-    __slots__ = ("_core", "lanes")
+    __slots__ = ("_core", "backlog", "backlog_bytes", "lanes")
 
     def __init__(self, core: Core) -> None:
         self._core = core
         self.lanes: dict[Lane, None] = {}
+        self.backlog: set[Outgoing] = set()
+        self.backlog_bytes = 0
 
-    def limit_hit(self, lane: Lane, size_bytes: int) -> str:
+    def park(self, lane: Lane, message: Outgoing, now_ms: int) -> str:
+        """Append a message to the lane's queue, or return the name of the limit that forbids it."""
+        if self._fits_backlog(message):
+            self._add_to_backlog(message)
+        elif limit := self.limit_hit(lane, message.size_bytes, now_ms):
+            return limit
+        message.parked_ms += now_ms
+        if lane.by_key is None:
+            lane.parked.append(message)
+        else:
+            lane.by_key.add(message.key, message)
+        self._core.stats.parked += 1
+        self._count(lane, message)
+        return ""
+
+    def _fits_backlog(self, message: Outgoing) -> bool:
+        limits = self._core.limits
+        if len(message.client.in_flight) <= limits.backlog_from:
+            return False
+        if len(self.backlog) >= limits.backlog_messages_max:
+            self._core.stats.hit("backlog_messages_max")
+            return False
+        if self.backlog_bytes + message.size_bytes > limits.backlog_bytes_max:
+            self._core.stats.hit("backlog_bytes_max")
+            return False
+        return True
+
+    def _add_to_backlog(self, message: Outgoing) -> None:
+        self.backlog.add(message)
+        self.backlog_bytes += message.size_bytes
+
+    def limit_hit(self, lane: Lane, size_bytes: int, now_ms: int) -> str:
         """Return the name of the limit that a message of this size would exceed, or nothing."""
         limits, stats = self._core.limits, self._core.stats
-        if len(lane.parked) >= limits.parked_messages_per_partition:
+        if lane.parked_count >= limits.parked_messages_per_partition:
             return "parked_messages_per_partition"
         if lane.parked_bytes + size_bytes > limits.parked_bytes_per_partition:
             return "parked_bytes_per_partition"
-        if stats.parked_messages >= limits.parked_messages_max:
+        messages_max, bytes_max = limits.parked_messages_max, limits.parked_bytes_max
+        waited_ms = now_ms - lane.parked[0].parked_ms if lane.parked else 0
+        if lane.by_key is not None or waited_ms >= limits.slow_target_ms:
+            # Slow partitions leave room for those that only move.
+            messages_max -= messages_max // RESERVE_SHARE
+            bytes_max -= bytes_max // RESERVE_SHARE
+        if stats.parked_messages - len(self.backlog) >= messages_max:
             return "parked_messages_max"
-        if stats.parked_bytes + size_bytes > limits.parked_bytes_max:
+        if stats.parked_bytes - self.backlog_bytes + size_bytes > bytes_max:
             return "parked_bytes_max"
         return ""
-
-    def park(self, lane: Lane, message: Outgoing, now_ms: int) -> None:
-        """Append a message to the lane's parked queue. The caller has checked the limits."""
-        message.parked_ms += now_ms
-        lane.parked.append(message)
-        self._core.stats.parked += 1
-        self._count(lane, message)
 
     def put_back(self, lane: Lane, message: Outgoing, now_ms: int) -> None:
         """Park a returned message at its position in sequence order."""
         message.parked_ms += now_ms
+        self.join_keys(lane)
+        if self._fits_backlog(message):
+            self._add_to_backlog(message)
         parked = lane.parked
         if parked and parked[0].seq < message.seq:
             parked.insert(bisect_left(parked, message.seq, key=_seq), message)
@@ -59,7 +98,9 @@ class Parking:
     def _count(self, lane: Lane, message: Outgoing) -> None:
         message.state = PARKED
         lane.link = None
-        lane.parked_bytes += message.size_bytes
+        if message not in self.backlog:
+            lane.parked_count += 1
+            lane.parked_bytes += message.size_bytes
         stats = self._core.stats
         stats.parked_messages += 1
         stats.parked_bytes += message.size_bytes
@@ -68,32 +109,59 @@ class Parking:
     def pop(self, lane: Lane, now_ms: int) -> Outgoing:
         """Remove and return the lane's oldest parked message, marked as QUEUED."""
         message = lane.parked.popleft()
-        message.state = QUEUED
-        message.parked_ms -= now_ms
-        self._uncount(lane, 1, message.size_bytes)
+        self.unpark(lane, message, now_ms)
         return message
 
-    def forget_done(self, lane: Lane) -> None:
-        """Remove completed messages from the lane's parked queue."""
-        count, size_bytes = len(lane.parked), lane.parked_bytes
-        lane.parked = deque(message for message in lane.parked if message.state == PARKED)
-        left_bytes = sum(message.size_bytes for message in lane.parked)
-        self._uncount(lane, count - len(lane.parked), size_bytes - left_bytes)
+    def unpark(self, lane: Lane, message: Outgoing, now_ms: int) -> None:
+        """Mark a message that was taken from the lane's queue as QUEUED."""
+        message.state = QUEUED
+        message.parked_ms -= now_ms
+        self._uncount(lane, message)
 
-    def _uncount(self, lane: Lane, count: int, size_bytes: int) -> None:
-        lane.parked_bytes -= size_bytes
+    def remove(self, lane: Lane, messages: list[Outgoing]) -> None:
+        """Remove completed messages from the lane's queue."""
+        if lane.by_key is None:
+            remove_from(lane.parked, messages)
+        else:
+            lane.by_key.remove([(each.key, each) for each in messages])
+        for message in messages:
+            self._uncount(lane, message)
+
+    def _uncount(self, lane: Lane, message: Outgoing) -> None:
+        if message in self.backlog:
+            self.backlog.remove(message)
+            self.backlog_bytes -= message.size_bytes
+        else:
+            lane.parked_count -= 1
+            lane.parked_bytes -= message.size_bytes
         stats = self._core.stats
-        stats.parked_messages -= count
-        stats.parked_bytes -= size_bytes
-        if not lane.parked:
+        stats.parked_messages -= 1
+        stats.parked_bytes -= message.size_bytes
+        if not lane.parked and not lane.waiting():
             self.lanes.pop(lane, None)
+
+    def separate_keys(self, lane: Lane, unsettled: list[Outgoing]) -> None:
+        """Give each key of the lane its own queue, so that keys can pass each other."""
+        by_key: FairQueue[Outgoing] = FairQueue()
+        for message in unsettled:
+            by_key.started(message.key)
+        for message in lane.parked:
+            by_key.add(message.key, message)
+        lane.parked.clear()
+        lane.by_key = by_key
+
+    def join_keys(self, lane: Lane) -> None:
+        """Return to one queue in sequence order, which moves, refusals and splits rely on."""
+        if lane.by_key is not None:
+            lane.parked = deque(sorted(lane.by_key.take_all(), key=_seq))
+            lane.by_key = None
 
     def older_than(self, parked_ms: int) -> list[Outgoing]:
         """Return the messages at the front of each lane that were parked by `parked_ms`."""
         old: list[Outgoing] = []
         for lane in self.lanes:
             for message in lane.parked:
-                if message.parked_ms > parked_ms:
+                if message.parked_ms > parked_ms or message in self.backlog:
                     break
                 old.append(message)
         return old

@@ -105,6 +105,8 @@ class OriginStreams:
             if not message.flow.relayed:
                 message.flow.relayed, message.uncertain, message.idempotent = True, True, False
                 client.streaming += 1
+                if client.held is not None:
+                    client.held.ended(message)
             outbox = client.outbox
             if outbox.chunk_bytes > unread_max:
                 core.stats.hit("answers_unread_bytes_max")

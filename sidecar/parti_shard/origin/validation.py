@@ -59,7 +59,7 @@ class Ingress:
         # Answers that the client has not read count against its byte limit.
         all_bytes = limits.client_in_flight_bytes_max - client.outbox.size_bytes
         room_bytes = all_bytes - client.in_flight_bytes
-        seq, deadline_ms, timed_ms = self._seq, 0, 0
+        seq, half_ms, deadline_ms, timed_ms = self._seq, 0, 0, 0
         timer: dict[Outgoing, None] | None = None
         messages: list[Outgoing] = []
         keys, timeouts_ms = batch.keys or repeat(b""), batch.timeouts_ms or repeat(0)
@@ -91,13 +91,13 @@ class Ingress:
             if timer is None or timeout_ms != timed_ms:
                 timed_ms = timeout_ms
                 allowed_ms = min(timeout_ms or limits.default_timeout_ms, limits.timeout_ms_max)
-                deadline_ms = now_ms + allowed_ms
+                half_ms, deadline_ms = now_ms + allowed_ms // 2, now_ms + allowed_ms
                 timer = self.wheel.bucket(deadline_ms)
             room -= 1
             room_bytes -= size_bytes
             seq += 1
             message = Outgoing(
-                client, client_id, lane, seq, key, payload, headers, deadline_ms, timer
+                client, client_id, lane, seq, key, payload, headers, half_ms, deadline_ms, timer
             )
             in_flight[client_id] = message
             timer[message] = None

@@ -16,10 +16,15 @@ class Worker:
     Each delivered message uses one credit. One whose `stream` is None has already been failed
     because its epoch was cancelled. It keeps its credit until the worker answers, because it may
     still be running.
+
+    A quarter of the credits is divided among the held partitions, `own_credits` for each, so that
+    stuck partitions cannot take them all (G6). `reserved` is the unused part of that quarter. The
+    other credits are shared, and `borrowers` wait for them in turn.
     """
 
     __slots__ = (
         "assign",
+        "borrowers",
         "cancel",
         "closed",
         "closed_reason",
@@ -34,9 +39,12 @@ class Worker:
         "last_delivery",
         "lease_sent_ms",
         "name",
+        "own_credits",
         "partition_credits",
+        "reserved",
         "revoke",
         "revoking",
+        "shares_stale",
         "windows",
     )
 
@@ -45,6 +53,10 @@ class Worker:
         self.name = name
         self.credits = credits_
         self.partition_credits = partition_credits
+        self.own_credits = 0
+        self.reserved = 0
+        self.shares_stale = False  # `divide_credits` must run before the next delivery
+        self.borrowers: dict[HeldPartition, None] = {}
         self.destination = Destination(WORKER, worker)
         self.held: dict[PartitionId, HeldPartition] = {}
         self.delivered: dict[int, Arrival] = {}
@@ -69,7 +81,16 @@ class Worker:
         """Set the reason and text with which the next frame closes the worker's stream."""
         self.closed_reason, self.closed = reason, text
 
+    def divide_credits(self) -> None:
+        """Compute `own_credits` and `reserved` for the partitions that are held now."""
+        quarter, count = (self.credits + len(self.delivered)) // 4, len(self.held)
+        own = min(max(1, quarter // max(1, count)), self.partition_credits)
+        used = sum(min(holding.in_worker, own) for holding in self.held.values())
+        self.own_credits, self.reserved = own, min(own * count, quarter) - used
+        self.shares_stale = False
+
     def assign_epoch(self, holding: HeldPartition) -> None:
+        self.shares_stale = True
         self.assign[holding.partition] = holding.epoch
         self.held[holding.partition] = holding
         holding.move_to(Stage.ASSIGNED)
@@ -87,12 +108,14 @@ class Worker:
         if self.assign.pop(holding.partition, None) is None:
             return False
         del self.held[holding.partition]
+        self.shares_stale = True
         holding.move_to(Stage.GRANTED)
         return True
 
     def forget(self, holding: HeldPartition) -> None:
         """Remove the partition from the worker's held and revoking sets."""
         del self.held[holding.partition]
+        self.shares_stale = True
         self.revoke.pop(holding.partition, None)
         self.revoking.pop(holding.partition, None)
 

@@ -3,20 +3,26 @@
 A message is admitted when the worker's writer takes it, and the gate is checked at that moment. So
 nothing is delivered after the lease ends or the partition is revoked, however long the writer was
 blocked. Partitions are served round-robin, QUANTUM messages at a time, and each has at most
-`partition_credits` messages in the worker, so a slow partition never delays another.
+`partition_credits` messages in the worker. Each also has some credits of its own (see `Worker`), so
+a slow partition never stops another. With key order, a key leaves twice as many of its partition's
+credits free as it takes.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import Epoch, PartitionId
 from parti_shard.messages.arrival import Arrival
 from parti_shard.messages.batches import ForwardBatch, WorkerResults
 from parti_shard.messages.context import Core
+from parti_shard.messages.fair_queue import FairQueue
 from parti_shard.messages.frame_checks import check_results
 from parti_shard.messages.outboxes import answer_dropped
+from parti_shard.messages.shedding import SHED
 from parti_shard.owner.attached_worker import Worker
 from parti_shard.owner.gate import Gate
 from parti_shard.owner.held_partition import HeldPartition, Stage
@@ -39,6 +45,7 @@ _NOT_STARTED: Final = frozenset(
 _WORKER_LOST: Final = Failure(
     Reason.WORKER_LOST, Executed.UNKNOWN, "the application went away before it answered"
 )
+_WORKER_DIED: Final = replace(_WORKER_LOST, worker_died=True)
 
 
 class Delivery:
@@ -55,6 +62,8 @@ class Delivery:
         gate, ring = self._gate, self._intake.ring
         if not gate.live(now_ms):
             return None
+        if worker.shares_stale:
+            worker.divide_credits()
         limits = self._core.limits
         items: list[Arrival] = []
         room_bytes = limits.frame_bytes_target
@@ -70,10 +79,38 @@ class Delivery:
             visit_ends = len(items) + QUANTUM
             room = min(QUANTUM, limits.frame_items_max - len(items))
             room_bytes -= self._admit_from(holding, worker, room, room_bytes, items, now_ms)
-            if holding.queue:
+            if holding.queue or (holding.by_key is not None and holding.by_key.ready):
                 cut_short = worker.credits == 0 or len(items) == limits.frame_items_max
-                self._intake.make_ready(holding, first=cut_short and len(items) < visit_ends)
+                self._await_turn(holding, worker, first=cut_short and len(items) < visit_ends)
+            if worker.borrowers:
+                self._lend(worker)
         return self._frame(worker, items, now_ms) if items else None
+
+    def _await_turn(self, holding: HeldPartition, worker: Worker, *, first: bool) -> None:
+        if 0 < worker.credits <= worker.reserved and holding.in_worker >= worker.own_credits:
+            worker.borrowers[holding] = None
+        else:
+            self._intake.make_ready(holding, first=first)
+
+    def _lend(self, worker: Worker) -> None:
+        """Offer the free shared credits to the partition that has waited longest for them."""
+        while worker.borrowers and worker.credits > worker.reserved:
+            holding = next(iter(worker.borrowers))
+            del worker.borrowers[holding]
+            self._intake.make_ready(holding, first=True)
+            if holding.ready:
+                return
+
+    def tick(self, worker: Worker) -> None:
+        """Wake the partitions and keys whose share has grown without a result of their own."""
+        if not self._core.stats.intake_messages:
+            return
+        if worker.shares_stale:
+            worker.divide_credits()
+        for holding in worker.held.values():
+            if holding.by_key is not None and holding.by_key.count:
+                holding.by_key.reconsider()
+            self._intake.make_ready(holding)
 
     def _admit_from(
         self,
@@ -86,22 +123,47 @@ class Delivery:
     ) -> int:
         """Move admitted messages of one partition into `items`; return their size in bytes."""
         intake, queue, epoch = self._intake, holding.queue, holding.epoch
-        room = min(room, worker.credits, worker.partition_credits - holding.in_worker)
-        count, size_bytes = 0, 0
-        while queue and count < room and size_bytes < room_bytes and queue[0].epoch == epoch:
-            item = intake.pop(holding)
-            if item.deadline_ms <= now_ms:
-                intake.refuse(item, LATE)
-            elif item.ping:
-                intake.answer_ping(item)
+        own = worker.own_credits - holding.in_worker
+        free = min(worker.credits, worker.partition_credits - holding.in_worker)
+        shared = worker.credits - worker.reserved
+        if shared < free:
+            free = min(free, max(own, 0) + max(shared, 0))
+        by_key, count, size_bytes = holding.by_key, 0, 0
+        while count < room and count < free and size_bytes < room_bytes:
+            if by_key is not None:
+                item = _next_by_key(holding, by_key, (free - count + 1) // 2)
             else:
-                items.append(item)
-                count += 1
-                size_bytes += item.size_bytes
+                item = queue.popleft() if queue and queue[0].epoch == epoch else None
+            if item is None:
+                break
+            intake.forget(item)
+            if item.half_time_ms <= now_ms and self._sheds(holding, item, now_ms):
+                continue
+            if item.ping:
+                intake.answer_ping(item)
+                continue
+            items.append(item)
+            count += 1
+            size_bytes += item.size_bytes
+            if by_key is not None:
+                by_key.started(item.key)
+        if own > 0:
+            worker.reserved -= min(count, own)
         holding.in_worker += count
         holding.load += count
         worker.credits -= count
         return size_bytes
+
+    def _sheds(self, holding: HeldPartition, item: Arrival, now_ms: int) -> bool:
+        """Refuse a message that has waited long, if it is too late for it; return whether so."""
+        if item.deadline_ms <= now_ms:
+            self._intake.shed(item, LATE, now_ms)
+            return True
+        if holding.waiting() and holding.cutoff.refuses(item, now_ms):
+            self._intake.shed(item, SHED, now_ms)
+            return True
+        item.waited_long = True
+        return False
 
     def _frame(self, worker: Worker, items: list[Arrival], now_ms: int) -> ForwardBatch:
         stats, gate = self._core.stats, self._gate
@@ -130,7 +192,7 @@ class Delivery:
                 item.payload = b""
         return batch
 
-    def results(self, worker: Worker, results: WorkerResults) -> None:  # noqa: C901 - hot path
+    def results(self, worker: Worker, results: WorkerResults, now_ms: int) -> None:  # noqa: C901, PLR0912 - hot path
         """Return each result's credit and pass the result on, even if its epoch has ended."""
         check_results(results)
         if results.chunks is not None:
@@ -149,8 +211,15 @@ class Delivery:
             holding = holdings[item.partition]
             if holding.epoch == item.epoch:
                 holding.in_worker -= 1
-                if holding.queue and not holding.ready:
+                if holding.in_worker < worker.own_credits:
+                    worker.reserved += 1
+                by_key = holding.by_key
+                if by_key is not None:
+                    by_key.ended(item.key)
+                if not holding.ready and (holding.queue or (by_key is not None and by_key.ready)):
                     intake.make_ready(holding)
+            if item.waited_long or failures:
+                self._note_overload(holding, item, failures.get(position), now_ms)
             stream = item.stream
             if item.flow is not None:
                 self._streams.answered(item, item_id)
@@ -170,8 +239,22 @@ class Delivery:
                 outbox.epochs.append(item.epoch)
                 outbox.payloads.append(payload)
                 outbox.size_bytes += len(payload)
+        if worker.cut:  # results of a cancelled epoch return no credits of their own
+            worker.shares_stale = True
+        if worker.borrowers:
+            self._lend(worker)
         if intake.ring and worker.credits > 0:
             dirty[worker.destination] = None
+
+    def _note_overload(
+        self, holding: HeldPartition, item: Arrival, failure: Failure | None, now_ms: int
+    ) -> None:
+        """Note a message that the worker shed, or that ran too late because it had waited here."""
+        if failure is not None and failure.executed is Executed.NO:
+            if failure.reason is Reason.DEADLINE_EXCEEDED:
+                self._core.count_shed(item, self._core.me, now_ms)
+        elif item.waited_long and item.deadline_ms <= now_ms:
+            holding.cutoff.missed(item, now_ms)
 
     def _count_unwanted(self, item: Arrival) -> None:
         if item.stream is None:
@@ -201,11 +284,11 @@ class Delivery:
         if holding.epoch == item.epoch:
             self._intake.refuse_all(holding, Reason.LEASE_EXPIRED)
 
-    def lose(self, worker: Worker) -> None:
+    def lose(self, worker: Worker, *, died: bool) -> None:
         """Fail every message in a lost worker with an unknown outcome."""
         for item in worker.delivered.values():
             if item.stream is not None:
-                self._intake.answer_failure(item, _WORKER_LOST)
+                self._intake.answer_failure(item, _WORKER_DIED if died else _WORKER_LOST)
         worker.delivered.clear()
 
     def free_epoch(self, worker: Worker, partition: PartitionId, epoch: Epoch) -> None:
@@ -236,6 +319,19 @@ class Delivery:
         for item in lost:
             self._intake.answer_failure(item, _WORKER_LOST)
         return len(lost)
+
+
+def _next_by_key(holding: HeldPartition, by_key: FairQueue[Arrival], limit: int) -> Arrival | None:
+    """Dequeue the next message whose key has fewer than `limit` in the worker."""
+    if by_key.ready and (older := by_key.take(limit)) is not None:
+        return older
+    queue = holding.queue
+    while queue and queue[0].epoch == holding.epoch:
+        item = queue.popleft()
+        if by_key.may_pass(item.key, limit):
+            return item
+        by_key.add(item.key, item)
+    return None
 
 
 def _of_application(reported: Failure, *, epoch_is_over: bool) -> Failure:

@@ -22,6 +22,8 @@ from typing import Final
 
 from parti_shard.ids import NO_EPOCH, Epoch, PartitionId
 from parti_shard.messages.arrival import Arrival
+from parti_shard.messages.fair_queue import FairQueue
+from parti_shard.messages.shedding import Cutoff
 
 
 class Stage(IntEnum):
@@ -57,6 +59,8 @@ class HeldPartition:
         "accepts",
         "backoff_ms",
         "backoff_until_ms",
+        "by_key",
+        "cutoff",
         "epoch",
         "in_worker",
         "interruptible",
@@ -75,6 +79,9 @@ class HeldPartition:
         self.epoch = NO_EPOCH
         self.accepts = NO_EPOCH
         self.queue: deque[Arrival] = deque()
+        # With key order: the messages of busy keys, which have left `queue` to let others pass.
+        self.by_key: FairQueue[Arrival] | None = None
+        self.cutoff = Cutoff()
         # True while the partition is queued among those with messages to deliver.
         self.ready = False
         self.paused = False  # True while an announced move waits for the running calls to end.
@@ -91,6 +98,15 @@ class HeldPartition:
         self.in_worker = 0
         self.interruptible.clear()
         self.move_to(Stage.GRANTED)
+
+    def waiting(self) -> int:
+        """Return the number of messages that wait at the gate."""
+        return len(self.queue) + (0 if self.by_key is None else self.by_key.count)
+
+    def join_keys(self) -> None:
+        """Return the messages of busy keys to the front of `queue`, so that it holds all."""
+        if self.by_key is not None and self.by_key.count:
+            self.queue.extendleft(reversed(self.by_key.take_all()))
 
     def running_calls(self) -> int:
         """Return the number of delivered messages that an announced move waits for."""

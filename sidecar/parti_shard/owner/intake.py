@@ -17,19 +17,23 @@ from typing import Final, cast
 
 from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason
 from parti_shard.ids import NO_EPOCH, Epoch, MemberId, PartitionId, StreamId
-from parti_shard.limits import PARTITIONS_MAX
+from parti_shard.limits import PARTITIONS_MAX, RESERVE_SHARE
 from parti_shard.messages.arrival import Arrival, Flow
 from parti_shard.messages.batches import ForwardBatch
 from parti_shard.messages.context import Core
 from parti_shard.messages.deadline_wheel import DeadlineWheel
 from parti_shard.messages.frame_checks import check_forward
 from parti_shard.messages.outboxes import LOCAL_STREAM, InboundStream
+from parti_shard.messages.shedding import SHED
 from parti_shard.owner.gate import TRANSIENT, Gate
 from parti_shard.owner.held_partition import HeldPartition, Stage
 
 LATE: Final = Failure(
     Reason.DEADLINE_EXCEEDED, Executed.NO, "waited at the gate until its deadline"
 )
+# A message that waits for credits is refused this long before its deadline. At the deadline, its
+# origin reports it as unknown, so the refusal must have arrived there.
+_REFUSE_BEFORE_MS: Final = 100
 
 
 class Intake:
@@ -48,6 +52,13 @@ class Intake:
         self.wheel: DeadlineWheel[Arrival] = DeadlineWheel()
         # The unanswered messages that asked for a streamed reply, by inbound stream and id.
         self.streamed: dict[tuple[StreamId, int], Arrival] = {}
+        self._nearly_due: set[Arrival] = set()  # at the last tick
+        # Beyond these totals, only messages that can be delivered soon may wait (G6).
+        messages_max, bytes_max = core.limits.intake_messages_max, core.limits.intake_bytes_max
+        self._reserve_from = messages_max - messages_max // RESERVE_SHARE
+        self._reserve_from_bytes = bytes_max - bytes_max // RESERVE_SHARE
+        # With fewer waiting messages, none of the limits on their number is near.
+        self._check_from = min(self._reserve_from, core.limits.intake_messages_per_partition // 2)
 
     # -- streams
 
@@ -68,14 +79,22 @@ class Intake:
     def _drop_stream(self, stream: InboundStream) -> None:
         stream.open = False
         for holding in self.holdings.values():
+            holding.join_keys()
             if any(item.stream is stream for item in holding.queue):
                 dropped = [item for item in holding.queue if item.stream is stream]
                 for item in dropped:
-                    self._forget(item)
+                    self.forget(item)
                     item.stream = None
                 holding.queue = deque(item for item in holding.queue if item.stream is not None)
-                self.make_ready(holding)
                 self._core.stats.answers_dropped += len(dropped)
+            self.make_ready(holding)
+
+    def set_key_order(self, *, key_order: bool) -> None:
+        """Record what a new worker has announced, and wake the streams that must pass it on."""
+        self.key_order = key_order
+        for stream in self.streams.values():
+            if stream.key_order != key_order:
+                self._core.dirty[stream.destination] = None
 
     # -- arrivals
 
@@ -90,6 +109,8 @@ class Intake:
         if not stream.open:
             self._core.stats.frames_superseded += 1
             return
+        if stream.key_order != self.key_order:
+            self._core.dirty[stream.destination] = None
         items = _arrivals(stream, batch, self._core.limits.default_timeout_ms, now_ms)
         for position in batch.stream_at:
             items[position].flow = Flow()
@@ -190,21 +211,36 @@ class Intake:
         return holding
 
     def _enqueue(self, holding: HeldPartition, item: Arrival) -> None:
-        limits, stats, queue = self._core.limits, self._core.stats, holding.queue
-        if len(queue) >= limits.intake_messages_per_partition:
-            self._overloaded(item, "intake_messages_per_partition")
-        elif stats.intake_messages >= limits.intake_messages_max:
-            self._overloaded(item, "intake_messages_max")
-        elif stats.intake_bytes + item.size_bytes > limits.intake_bytes_max:
-            self._overloaded(item, "intake_bytes_max")
-        else:
-            queue.append(item)
-            stats.intake_messages += 1
-            stats.intake_bytes += item.size_bytes
-            item.intake_timer = timer = self.wheel.bucket(item.deadline_ms)
-            timer[item] = None
-            if not holding.ready:
-                self.make_ready(holding)
+        stats = self._core.stats
+        if (
+            stats.intake_messages >= self._check_from
+            or stats.intake_bytes + item.size_bytes > self._reserve_from_bytes
+        ) and (limit := self._limit_hit(holding, item)):
+            self._overloaded(item, limit)
+            return
+        holding.queue.append(item)
+        stats.intake_messages += 1
+        stats.intake_bytes += item.size_bytes
+        item.intake_timer = timer = self.wheel.bucket(item.deadline_ms)
+        timer[item] = None
+        if not holding.ready:
+            self.make_ready(holding)
+
+    def _limit_hit(self, holding: HeldPartition, item: Arrival) -> str:
+        """Return the name of the limit that this message would exceed, or nothing."""
+        limits, stats = self._core.limits, self._core.stats
+        own_max = limits.intake_messages_per_partition
+        messages_max, bytes_max = limits.intake_messages_max, limits.intake_bytes_max
+        key_waits = holding.by_key is not None and item.key in holding.by_key.queues
+        if key_waits:
+            own_max -= own_max // RESERVE_SHARE
+        if key_waits or (holding.queue and holding.in_worker):
+            messages_max, bytes_max = self._reserve_from, self._reserve_from_bytes
+        if holding.waiting() >= own_max:
+            return "intake_messages_per_partition"
+        if stats.intake_messages >= messages_max:
+            return "intake_messages_max"
+        return "intake_bytes_max" if stats.intake_bytes + item.size_bytes > bytes_max else ""
 
     def _overloaded(self, item: Arrival, limit: str) -> None:
         self._core.stats.hit(limit)
@@ -215,12 +251,14 @@ class Intake:
     def make_ready(self, holding: HeldPartition, *, first: bool = False) -> None:
         """Add the partition to the ring if it can deliver; with `first`, at the front."""
         if (
-            holding.queue
-            and not holding.ready
+            not holding.ready
             and not holding.paused
             and holding.stage is Stage.STARTED
             and holding.in_worker < self.partition_credits
-            and holding.queue[0].epoch == holding.epoch
+            and (
+                (holding.queue and holding.queue[0].epoch == holding.epoch)
+                or (holding.by_key is not None and holding.by_key.ready)
+            )
         ):
             holding.ready = True
             if first:
@@ -230,7 +268,7 @@ class Intake:
 
     # -- out of the queue
 
-    def _forget(self, item: Arrival) -> None:
+    def forget(self, item: Arrival) -> None:
         """Remove a dequeued message from the deadline wheel and the counters."""
         timer, stats = item.intake_timer, self._core.stats
         if timer is not None:
@@ -239,13 +277,14 @@ class Intake:
             stats.intake_messages -= 1
             stats.intake_bytes -= item.size_bytes
 
-    def pop(self, holding: HeldPartition) -> Arrival:
-        item = holding.queue.popleft()
-        self._forget(item)
-        return item
+    def shed(self, item: Arrival, failure: Failure, now_ms: int) -> None:
+        """Refuse a dequeued message that has waited too long."""
+        if self.holdings[item.partition].stage is Stage.STARTED:
+            self._core.count_shed(item, self._core.me, now_ms)
+        self.refuse(item, failure)
 
     def refuse(self, item: Arrival, failure: Failure) -> None:
-        self._forget(item)
+        self.forget(item)
         self._core.stats.refuse(failure.reason)
         stream = item.stream
         if stream is not None and stream is not self.local and failure.reason in TRANSIENT:
@@ -253,7 +292,7 @@ class Intake:
         self.answer_failure(item, failure)
 
     def answer_ping(self, item: Arrival) -> None:
-        self._forget(item)
+        self.forget(item)
         self._core.stats.pings += 1
         stream = self.waiting_stream(item)
         if stream is not None:
@@ -277,6 +316,7 @@ class Intake:
 
     def recheck(self, holding: HeldPartition, now_ms: int) -> None:
         """Recheck the partition's queued messages and refuse those that can no longer pass."""
+        holding.join_keys()
         if not holding.queue:
             return
         items, holding.queue = holding.queue, deque()
@@ -286,6 +326,7 @@ class Intake:
         self.make_ready(holding)
 
     def refuse_all(self, holding: HeldPartition, reason: Reason) -> None:
+        holding.join_keys()
         items, holding.queue = holding.queue, deque()
         failure = self._gate.refusal(reason, holding.partition)
         for item in items:
@@ -296,13 +337,28 @@ class Intake:
             self.recheck(holding, now_ms)
 
     def expire(self, now_ms: int) -> None:
-        due = self.wheel.due(now_ms)
-        for partition in {item.partition: None for item in due}:
+        """Refuse the messages whose deadline has passed, or will pass while they wait."""
+        self._shed_waiting(self.wheel.due(now_ms), LATE, now_ms)
+        nearly_due = self.wheel.due_within(now_ms, 2 * _REFUSE_BEFORE_MS)
+        # Only those that were here at the last tick too: others may just have a short timeout.
+        waiting = [
+            item
+            for item in nearly_due
+            if item in self._nearly_due
+            and now_ms >= max(item.half_time_ms, item.deadline_ms - _REFUSE_BEFORE_MS)
+            and self.holdings[item.partition].in_worker
+        ]
+        self._nearly_due = set(nearly_due)
+        self._shed_waiting(waiting, SHED, now_ms)
+
+    def _shed_waiting(self, items: list[Arrival], failure: Failure, now_ms: int) -> None:
+        for item in items:
+            self.shed(item, failure, now_ms)
+        for partition in {item.partition: None for item in items}:
             holding = self.holdings[partition]
-            holding.queue = deque(item for item in holding.queue if item.deadline_ms > now_ms)
+            holding.join_keys()
+            holding.queue = deque(item for item in holding.queue if item.intake_timer is not None)
             self.make_ready(holding)
-        for item in due:
-            self.refuse(item, LATE)
 
 
 def _arrivals(
@@ -313,7 +369,7 @@ def _arrivals(
     keys, timeouts_ms = batch.keys or repeat(b""), batch.timeouts_ms or repeat(0)
     rows = zip(batch.ids, partitions, epochs, keys, batch.payloads, timeouts_ms, strict=False)
     items = [
-        Arrival(stream, item_id, partition, epoch, key, payload, now_ms + (left_ms or default_ms))
+        Arrival(stream, item_id, partition, epoch, key, payload, now_ms, left_ms or default_ms)
         for item_id, partition, epoch, key, payload, left_ms in rows
     ]
     for position, headers in batch.headers.items():

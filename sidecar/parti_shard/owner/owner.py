@@ -15,6 +15,7 @@ from parti_shard.errors import MalformedFrameError, Reason
 from parti_shard.ids import Epoch, PartitionId, SessionId, WorkerId
 from parti_shard.messages.batches import WorkerInput, WorkerOutput
 from parti_shard.messages.context import Core
+from parti_shard.messages.fair_queue import FairQueue
 from parti_shard.owner.attached_worker import Worker
 from parti_shard.owner.delivery import Delivery
 from parti_shard.owner.gate import Gate
@@ -104,6 +105,8 @@ class Owner:
 
     def _assign(self, holding: HeldPartition, worker: Worker) -> None:
         if not worker.closing and not self._gate.stopped:
+            holding.join_keys()
+            holding.by_key = FairQueue() if self._intake.key_order else None
             worker.assign_epoch(holding)
 
     def _revoke(self, holding: HeldPartition, now_ms: int) -> None:
@@ -180,7 +183,7 @@ class Owner:
         old = self.current
         if old is not None:
             self._core.stats.workers_lost += not old.closing
-            self._lose(old, now_ms)
+            self._lose(old, now_ms, died=False)
             old.close_with(Reason.CONFLICT, f"replaced by {name}")
             self._core.dirty[old.destination] = None
         self._release_all(now_ms, Stage.LOST)
@@ -210,19 +213,19 @@ class Owner:
         if worker is None or worker is not self.current:
             return
         self.assignment_failures.worker_lost(worker.loading())
-        self._lose(worker, now_ms)
+        self._lose(worker, now_ms, died=not worker.closing)
         if worker.closing or self._gate.stopped:
             self._release_all(now_ms, Stage.LOST)
         else:
             self._core.stats.workers_lost += 1
             self.grace_until_ms = now_ms + self._core.limits.worker_grace_ms
 
-    def _lose(self, worker: Worker, now_ms: int) -> None:
+    def _lose(self, worker: Worker, now_ms: int, *, died: bool) -> None:
         """Detach the current worker: fail its messages and stop admitting to its epochs."""
         self.current = None
         self._intake.partition_credits = 0
         self.warm.worker_changed(None)
-        self._delivery.lose(worker)
+        self._delivery.lose(worker, died=died)
         for holding in list(worker.held.values()):
             if worker.take_back(holding):
                 # This worker never received the assignment, so the next worker may use the epoch.
@@ -252,7 +255,7 @@ class Owner:
         self._take_reports(frame, now_ms)
         if frame.results is not None:
             answered = self.moves.partitions_of(frame.results.ids)
-            self._delivery.results(worker, frame.results)
+            self._delivery.results(worker, frame.results, now_ms)
             self.moves.hand_over_idle(answered, now_ms)
         if frame.memory or frame.prepared:
             self.warm.worker_input(worker, frame, now_ms)
@@ -386,6 +389,7 @@ class Owner:
         if worker is not None:
             self._end_handovers(worker, now_ms)
             self._end_backoffs(worker, now_ms)
+            self._delivery.tick(worker)
         self.warm.review(now_ms)
         self.moves.tick(now_ms)
         self.load.tick(now_ms)

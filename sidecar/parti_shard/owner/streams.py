@@ -128,6 +128,7 @@ class OwnerStreams:
 
     def _cancel_waiting(self, item: Arrival) -> None:
         holding = self._intake.holdings[item.partition]
+        holding.join_keys()
         holding.queue.remove(item)
         self._intake.refuse(item, _CANCELLED)
         self._intake.make_ready(holding)

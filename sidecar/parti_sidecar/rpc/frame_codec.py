@@ -106,6 +106,7 @@ def result_batch(frame: peer_pb2.ForwardResults) -> ResultBatch:
         payloads=_full(frame.payload[:], count, b"", "payload"),
         failures=_failures(frame.errors, count),
         chunks=_chunks(frame.chunks) if frame.HasField("chunks") else None,
+        key_order=frame.key_order if frame.HasField("key_order") else None,
     )
 
 
@@ -181,6 +182,8 @@ def result_frame(batch: ResultBatch) -> app_pb2.ResultFrame:
 def forward_results(batch: ResultBatch) -> peer_pb2.ForwardResults:
     """Write outcomes for an origin."""
     frame = peer_pb2.ForwardResults(id=batch.ids, epoch=batch.epochs, payload=batch.payloads)
+    if batch.key_order is not None:
+        frame.key_order = batch.key_order
     if batch.chunks is not None:
         _fill_chunks(frame.chunks, batch.chunks)
     if batch.failures:
@@ -316,7 +319,7 @@ def unpack_worker(body: bytes) -> WorkerInput:
 
 def pack_results(batch: ResultBatch) -> bytes | None:
     """Write outcomes for a client or an origin."""
-    if batch.failures or batch.chunks is not None:
+    if batch.failures or batch.chunks is not None or batch.key_order is not None:
         return None
     return pack((batch.ids, batch.epochs, batch.payloads))
 

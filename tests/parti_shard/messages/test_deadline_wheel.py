@@ -11,7 +11,7 @@ STREAM = InboundStream(StreamId(1), MemberId(2))
 
 
 def item(deadline_ms: int) -> Arrival:
-    return Arrival(STREAM, 1, PartitionId(0), Epoch(1), b"", b"", deadline_ms)
+    return Arrival(STREAM, 1, PartitionId(0), Epoch(1), b"", b"", 0, deadline_ms)
 
 
 def test_nothing_is_due_before_its_millisecond_and_all_of_it_then() -> None:

@@ -60,9 +60,9 @@ def test_the_window_grows_while_handlers_are_slow() -> None:
     bench.tick()
     assert not bench.forwarded()
     bench.tick()
-    assert len(bench.forwarded()) == 2
+    assert len(bench.forwarded()) == 1, "the fourth place is kept for other partitions"
     bench.tick()
-    assert len(bench.forwarded()) == 1
+    assert len(bench.forwarded()) == 2
 
 
 def test_a_message_held_back_until_its_deadline_did_not_run() -> None:
