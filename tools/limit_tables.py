@@ -154,6 +154,19 @@ MESSAGES = (
         f"{_ORIGIN}a_message_does_not_park_beyond_the_age_limit",
     ),
     row(
+        f"Parked messages of clients that have over {ROUTER.backlog_from:,} unanswered ones",
+        f"{ROUTER.backlog_messages_max:,} or {size(ROUTER.backlog_bytes_max)} in one sidecar",
+        "The three limits above apply to further ones.",
+        "parti_shard/member/test_overload.py::test_a_clients_backlog_is_parked_under_its_own_limits",
+    ),
+    row(
+        f"A client's messages, if they have waited {span(ROUTER.slow_target_ms)} for a partition",
+        "15/16 of its limit on messages, bytes or requests",
+        f"{_OVERLOADED} for the slow key or partition; the rest is kept for others.",
+        "parti_shard/member/test_overload.py::"
+        "test_the_reserve_refuses_slow_keys_first_and_then_their_partitions",
+    ),
+    row(
         "Messages that wait for the worker at their owner",
         f"{ROUTER.intake_messages_per_partition:,} for a partition; "
         f"{ROUTER.intake_messages_max:,} or {size(ROUTER.intake_bytes_max)} in all",

@@ -394,7 +394,7 @@ class GatewayTraffic(_message.Message):
     def __init__(self, requests_per_s: _Optional[float] = ..., failed_per_s: _Optional[float] = ..., http_connections: _Optional[int] = ..., websockets: _Optional[int] = ..., waiting: _Optional[int] = ..., server_connections: _Optional[int] = ...) -> None: ...
 
 class Traffic(_message.Message):
-    __slots__ = ("measured_ms", "sent_per_s", "delivered_per_s", "failed_per_s", "parked", "latency_us", "p50_us", "p99_us", "top_partitions", "top_keys")
+    __slots__ = ("measured_ms", "sent_per_s", "delivered_per_s", "failed_per_s", "parked", "latency_us", "p50_us", "p99_us", "top_partitions", "top_keys", "slow")
     class FailedPerSEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -419,6 +419,7 @@ class Traffic(_message.Message):
     P99_US_FIELD_NUMBER: _ClassVar[int]
     TOP_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     TOP_KEYS_FIELD_NUMBER: _ClassVar[int]
+    SLOW_FIELD_NUMBER: _ClassVar[int]
     measured_ms: int
     sent_per_s: float
     delivered_per_s: float
@@ -429,7 +430,22 @@ class Traffic(_message.Message):
     p99_us: int
     top_partitions: _containers.RepeatedCompositeFieldContainer[TopEntry]
     top_keys: _containers.RepeatedCompositeFieldContainer[TopEntry]
-    def __init__(self, measured_ms: _Optional[int] = ..., sent_per_s: _Optional[float] = ..., delivered_per_s: _Optional[float] = ..., failed_per_s: _Optional[_Mapping[str, float]] = ..., parked: _Optional[int] = ..., latency_us: _Optional[_Mapping[int, float]] = ..., p50_us: _Optional[int] = ..., p99_us: _Optional[int] = ..., top_partitions: _Optional[_Iterable[_Union[TopEntry, _Mapping]]] = ..., top_keys: _Optional[_Iterable[_Union[TopEntry, _Mapping]]] = ...) -> None: ...
+    slow: _containers.RepeatedCompositeFieldContainer[SlowTarget]
+    def __init__(self, measured_ms: _Optional[int] = ..., sent_per_s: _Optional[float] = ..., delivered_per_s: _Optional[float] = ..., failed_per_s: _Optional[_Mapping[str, float]] = ..., parked: _Optional[int] = ..., latency_us: _Optional[_Mapping[int, float]] = ..., p50_us: _Optional[int] = ..., p99_us: _Optional[int] = ..., top_partitions: _Optional[_Iterable[_Union[TopEntry, _Mapping]]] = ..., top_keys: _Optional[_Iterable[_Union[TopEntry, _Mapping]]] = ..., slow: _Optional[_Iterable[_Union[SlowTarget, _Mapping]]] = ...) -> None: ...
+
+class SlowTarget(_message.Message):
+    __slots__ = ("partition", "key", "owner", "shed", "overdue_ms")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    OWNER_FIELD_NUMBER: _ClassVar[int]
+    SHED_FIELD_NUMBER: _ClassVar[int]
+    OVERDUE_MS_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    key: bytes
+    owner: str
+    shed: int
+    overdue_ms: int
+    def __init__(self, partition: _Optional[int] = ..., key: _Optional[bytes] = ..., owner: _Optional[str] = ..., shed: _Optional[int] = ..., overdue_ms: _Optional[int] = ...) -> None: ...
 
 class TopEntry(_message.Message):
     __slots__ = ("partition", "key", "sent_per_s", "owner", "top_sender")

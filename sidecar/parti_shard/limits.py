@@ -58,7 +58,7 @@ class RouterLimits(msgspec.Struct, frozen=True):
     # two limits instead of those above, because a refusal would reorder a client's burst.
     backlog_from: int = 4_096
     backlog_messages_max: int = 262_144
-    backlog_bytes_max: int = 128 << 20
+    backlog_bytes_max: int = 64 << 20
     slow_target_ms: int = 1_000  # a key or partition is slow if a message has waited this long
     # Origin: unanswered messages of one client stream. It is all that an SDK's client may hold, so
     # that no message waits there behind those of another partition.

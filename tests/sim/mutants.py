@@ -194,7 +194,7 @@ def _newest_first(original: Callable[..., Outgoing]) -> Callable[..., Outgoing]:
         message = lane.parked.pop()
         message.state = QUEUED
         message.parked_ms -= now_ms
-        self._uncount(lane, 1, message.size_bytes)
+        self._uncount(lane, message)
         return message
 
     return pop

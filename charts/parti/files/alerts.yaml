@@ -195,6 +195,20 @@ parti-clusters:
     annotations:
       summary: "The application of {{ $labels.namespace }}/{{ $labels.pod }} goes away again and again"
       description: It crashes, or it is killed without being asked to end first.
+  - alert: PartiMemberOverloaded
+    expr: sum by (namespace, parti_dev_cluster, owner) (rate(parti_messages_shed_total[2m])) > 0.1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "The application of {{ $labels.namespace }}/{{ $labels.owner }} does not keep up"
+      description: Messages for it are refused, because they would not end before their deadline.
+  - alert: PartiHandlerStuck
+    expr: parti_handlers_overdue > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "A handler of {{ $labels.namespace }}/{{ $labels.pod }} runs long after its deadline"
+      description: The messages that must wait for it fail.
   - alert: PartiLoadUneven
     expr: max by (namespace, parti_dev_cluster) (parti_load_imbalance_ratio) > 1.5
     for: 30m

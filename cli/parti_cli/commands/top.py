@@ -33,16 +33,18 @@ def top(settings: Settings, *, count: int, watch: bool, no_keys: bool) -> None:
     """Show the busiest members, partitions and keys over the last few seconds.
 
     Members measure only on demand, so the first answer takes a second. Above 1,000 messages a
-    second at one member, latency and the two lists come from samples.
+    second at one member, latency and the two lists come from samples. A last list names the
+    keys whose messages are shed under overload, or whose handler is stuck.
 
-    JSON: {total, members: [{member_id, name, traffic}], partitions, keys}; `traffic` is null for a
-    member that gave no figures.
+    JSON: {total, members: [{member_id, name, traffic}], partitions, keys, slow}; `traffic` is null
+    for a member that gave no figures.
     """
     request = admin_pb2.GetTrafficRequest(keys=not no_keys)
     with settings.admin() as admin:
         while True:
             reply = _measured(admin, request)
             del reply.total.top_partitions[count:], reply.total.top_keys[count:]
+            del reply.total.slow[count:]
             if settings.as_json:
                 (output.line if watch else output.document)(_document(reply))
             else:
@@ -79,6 +81,9 @@ def _show(reply: admin_pb2.GetTrafficReply, *, clear: bool) -> None:
         output.echo()
         keys = [(key_text(each.key), *_entry(each)) for each in total.top_keys]
         output.table(("key", *columns), keys)
+    if total.slow:
+        output.echo()
+        output.table(("slow key", "partition", "owner", "problem"), [*map(_slow, total.slow)])
     silent = ", ".join(each.name for each in reply.members if not each.traffic.measured_ms)
     if silent:
         output.note(f"The totals omit {silent} (unreachable, or an older version).")
@@ -96,6 +101,13 @@ def _entry(entry: admin_pb2.TopEntry) -> tuple[object, ...]:
     return entry.partition, rate_text(entry.sent_per_s), entry.owner or UNKNOWN, entry.top_sender
 
 
+def _slow(target: admin_pb2.SlowTarget) -> tuple[object, ...]:
+    problem = f"overloaded: at least {target.shed} shed lately"
+    if target.overdue_ms:
+        problem = f"handler stuck: {target.overdue_ms // 1000} s past its deadline"
+    return key_text(target.key) or UNKNOWN, target.partition, target.owner or UNKNOWN, problem
+
+
 def _document(reply: admin_pb2.GetTrafficReply) -> dict[str, object]:
     return {
         "total": _figures(reply.total),
@@ -111,6 +123,16 @@ def _document(reply: admin_pb2.GetTrafficReply) -> dict[str, object]:
         "keys": [
             {"key": each.key.decode(errors="backslashreplace"), **_entry_json(each)}
             for each in reply.total.top_keys
+        ],
+        "slow": [
+            {
+                "key": each.key.decode(errors="backslashreplace") or None,
+                "partition": each.partition,
+                "owner": each.owner or None,
+                "shed": each.shed,
+                "overdue_ms": each.overdue_ms,
+            }
+            for each in reply.total.slow
         ],
     }
 

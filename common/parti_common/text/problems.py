@@ -22,6 +22,7 @@ class ProblemKind(StrEnum):
     LINK = "link fails"
     FEED = "feed stalled"
     REMINDERS = "reminders fail"
+    STUCK = "handler stuck"
 
 
 def unanswered(asker: str) -> admin_pb2.Health:

@@ -39,6 +39,7 @@ class HttpRequest(msgspec.Struct, frozen=True):
     body: bytes = b""
     peer: str = ""  # the client's IP address
     relayed: bool = False  # a proxy on this machine forwarded it: see `is_relayed`
+    fullness: float = 0.0  # the used share of the limit on pending requests, once that is near
 
 
 class HttpResponse(msgspec.Struct, frozen=True):

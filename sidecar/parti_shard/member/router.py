@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from parti_shard.ids import Epoch, MemberId, PartitionId, SessionId, StreamId, WorkerId
 from parti_shard.limits import RouterLimits
 from parti_shard.member.observer import Observer
+from parti_shard.messages.arrival import Arrival
 from parti_shard.messages.batches import (
     ForwardBatch,
     ResultBatch,
@@ -29,6 +30,7 @@ from parti_shard.messages.outboxes import (
     Destination,
     ResultOutbox,
 )
+from parti_shard.messages.shedding import ShedMessage
 from parti_shard.origin.origin import Origin
 from parti_shard.owner.assignment_failures import AssignmentFailure
 from parti_shard.owner.gate import Gate
@@ -53,6 +55,7 @@ class Router:
         self._owner = Owner(self._core, self._gate, self._intake)
         self._origin = Origin(self._core)
         self.warm = self._owner.warm
+        self.incidents = self._core.incidents
         self._streams = OwnerStreams(self._core, self._intake)
         self.worker_follows_splits = False  # as announced by the last worker that attached
         # The item sets that the newest worker serves; None if unknown.
@@ -329,6 +332,14 @@ class Router:
     @property
     def stats(self) -> RouterStats:
         return self._core.stats
+
+    def recently_shed(self, now_ms: int) -> list[ShedMessage]:
+        """Return the newest messages that this member shed in the last seconds, for any owner."""
+        return self._core.shed_log.recent(now_ms)
+
+    def overdue(self) -> list[Arrival]:
+        """Return the messages that the worker still holds long after their deadline."""
+        return self._owner.overdue.items
 
     def event_log(self, partition: PartitionId) -> list[str]:
         return self._core.event_log(partition)

@@ -17,6 +17,7 @@ from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.splits import Splits
 
 EVENT_LOG_LINES_MAX: Final = 32
+INCIDENT_KEYS_MAX: Final = 1_024
 
 
 class MemberView(Protocol):
@@ -96,6 +97,7 @@ class RouterStats:
     streams_cancelled: int = 0  # streamed replies that were cancelled, abandoned or timed out
     streams_open: int = 0  # gauge
     chunks: int = 0  # chunks passed to clients
+    calls_crashing: int = 0  # calls that two workers held when they died
     shed_for: dict[MemberId, int] = field(default_factory=dict)  # as `shed`, for other owners
     # Counted at the owner of the message's partition.
     arrived: int = 0
@@ -110,6 +112,7 @@ class RouterStats:
     worker_frames_stale: int = 0  # start or release reports for an epoch that has ended
     workers_attached: int = 0
     workers_lost: int = 0
+    handlers_overdue: int = 0  # gauge
     handovers_cut_off: int = 0
     moves_quiet: int = 0  # announced moves that began in a quiet moment
     moves_impatient: int = 0  # announced moves that began because the patience was over
@@ -137,7 +140,7 @@ class RouterStats:
 class Core:
     """State shared by the origin and owner sides of one router."""
 
-    __slots__ = ("_event_logs", "dirty", "limits", "me", "shed_log", "stats", "table")
+    __slots__ = ("_event_logs", "dirty", "incidents", "limits", "me", "shed_log", "stats", "table")
 
     def __init__(self, me: MemberId, table: TableView, limits: RouterLimits) -> None:
         self.me = me
@@ -145,6 +148,8 @@ class Core:
         self.limits = limits
         self.stats = RouterStats()
         self.shed_log = ShedLog()
+        # For the driver to log: by what happened, the partitions and keys that it concerns.
+        self.incidents: dict[str, dict[tuple[int, bytes], None]] = {}
         self.dirty: dict[Destination, None] = {}  # destinations with new output, oldest first
         self._event_logs: dict[PartitionId, deque[str]] = {}
 
@@ -155,6 +160,13 @@ class Core:
         else:
             self.stats.shed_for[owner] = self.stats.shed_for.get(owner, 0) + 1
         self.shed_log.add(item, owner, now_ms)
+
+    def report(self, text: str, items: Sequence[Arrival]) -> None:
+        """Have the driver log this constant text with the messages' keys."""
+        for item in items:
+            targets = self.incidents.setdefault(text, {})
+            if len(targets) < INCIDENT_KEYS_MAX:
+                targets[item.partition, item.key] = None
 
     def note(self, partition: PartitionId, now_ms: int, text: str) -> None:
         """Add a line to the partition's bounded event log. Never call it per message."""

@@ -21,6 +21,7 @@ from parti_shard.messages.batches import ResultBatch, SendBatch
 from parti_shard.messages.context import Core
 from parti_shard.messages.frame_checks import check_results
 from parti_shard.messages.outboxes import answer_dropped
+from parti_shard.origin.crashes import Crashes
 from parti_shard.origin.dispatch import NOT_SENT_IN_TIME, Dispatch
 from parti_shard.origin.lanes import (
     DONE,
@@ -75,6 +76,7 @@ class Origin:
         self.dispatch = Dispatch(core, self._outcomes, self.ingress)
         self.parking = self.dispatch.parking
         self.pace = Pace(core)
+        self._crashes = Crashes(core)
         self._reserve = Reserve(core, self._outcomes)
         self._streams = OriginStreams(core, self._outcomes, self._remove)
         # By partition, the last refusal that names a worker's error, and when it came.
@@ -279,6 +281,8 @@ class Origin:
         lost = failure.executed is Executed.UNKNOWN and failure.reason in LOST
         if refused and WORKER_REFUSES in failure.message:
             self._worker_refusals[message.lane.partition] = failure.message, now_ms
+        if failure.worker_died:
+            self._crashes.worker_died(message, now_ms)
         if refused or lost:
             self.dispatch.hold(message.lane, failure, now_ms)
         if message.state == DONE:

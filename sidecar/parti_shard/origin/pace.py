@@ -73,18 +73,25 @@ class Pace:
         held, room = self.held[client], self._room(client)
         reserve = room // 4
         messages: list[Outgoing] = []
-        while True:
+        if not held.queue.count and not held.sent:
+            self._release(client)
+        while held.queue.count:
             in_reserve = len(held.sent) - len(held.in_reserve) >= room - reserve
             free = reserve - len(held.in_reserve)
             if not in_reserve and not held.queue.ready:
                 held.queue.reconsider()
             message = held.queue.take(-(-free // _PARTITION_SHARE) if in_reserve else room)
             if message is None:
-                return messages
+                break
             held.started(message)
             if in_reserve:
                 held.in_reserve.add(message.client_id)
             messages.append(message)
+        return messages
+
+    def _release(self, client: ClientStream) -> None:
+        client.held = None
+        del self.held[client]
 
     def remove(self, client: ClientStream, messages: list[Outgoing]) -> None:
         """Remove completed messages from the client's held-back queue."""
@@ -99,8 +106,7 @@ class Pace:
         self._room_bytes = min(limits.answers_bytes_per_client, free_bytes)
         for client, held in list(self.held.items()):
             held.queue.reconsider()
-            if not held.queue.count and (not held.sent or self.has_room(client)):
-                client.held = None
-                del self.held[client]
+            if not held.queue.count and self.has_room(client):
+                self._release(client)
             elif not client.answer_bytes and now_ms - held.since_ms >= limits.first_answer_ms:
                 client.window *= 2

@@ -286,6 +286,10 @@ class Delivery:
 
     def lose(self, worker: Worker, *, died: bool) -> None:
         """Fail every message in a lost worker with an unknown outcome."""
+        if died:
+            # The newest first: one that ends the process does so soon after its delivery.
+            newest_first = list(worker.delivered.values())[::-1]
+            self._core.report("the worker died with unanswered messages", newest_first)
         for item in worker.delivered.values():
             if item.stream is not None:
                 self._intake.answer_failure(item, _WORKER_DIED if died else _WORKER_LOST)

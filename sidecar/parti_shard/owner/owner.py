@@ -21,6 +21,7 @@ from parti_shard.owner.delivery import Delivery
 from parti_shard.owner.gate import Gate
 from parti_shard.owner.held_partition import WITH_WORKER, HeldPartition, Stage
 from parti_shard.owner.intake import Intake
+from parti_shard.owner.overdue import Overdue
 from parti_shard.owner.quiet_moves import QuietMoves
 from parti_shard.owner.reported_load import ReportedLoad
 from parti_shard.owner.warm_moves import WarmMoves
@@ -37,6 +38,7 @@ class Owner:
         self._delivery = Delivery(core, gate, intake)
         self.moves = QuietMoves(core, intake, self._revoke)
         self.load = ReportedLoad(core, intake)
+        self.overdue = Overdue(core)
         # The current worker, and former workers whose streams have not closed yet.
         self.workers: dict[WorkerId, Worker] = {}
         self.current: Worker | None = None
@@ -393,6 +395,7 @@ class Owner:
         self.warm.review(now_ms)
         self.moves.tick(now_ms)
         self.load.tick(now_ms)
+        self.overdue.tick(worker, now_ms, key_order=self._intake.key_order)
         self._wake_worker()
 
     def _end_backoffs(self, worker: Worker, now_ms: int) -> None:

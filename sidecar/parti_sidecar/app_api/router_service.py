@@ -188,6 +188,7 @@ class RouterService:
             timeout_ms=timeout_ms_of(context.time_remaining()),
             headers=headers_of(request.headers, context, self._limits.headers_bytes_max),
             idempotent=request.idempotent,
+            fullness=context.fullness() if isinstance(context, Call) else 0.0,
         )
         self._require_staying()
 

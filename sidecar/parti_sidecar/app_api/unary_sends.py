@@ -17,6 +17,7 @@ from parti_shard.ids import StreamId
 from parti_shard.member.router import Router
 from parti_shard.messages.batches import Chunks, SendBatch
 from parti_shard.messages.outboxes import CLIENT, Destination
+from parti_shard.origin.reserve import SLOW_KEYS_FROM
 from parti_sidecar.rpc.frame_codec import waiting_for
 from parti_sidecar.running.sidecar import NOT_READY, RunningSidecar
 
@@ -31,6 +32,7 @@ class SendRequest(msgspec.Struct, frozen=True):
     headers: bytes = b""  # the message's headers as a serialized protobuf
     idempotent: bool = False
     ping: bool = False
+    fullness: float = 0.0  # the used share of the limit on its caller's calls or connections
 
 
 class Outcome(msgspec.Struct, frozen=True):
@@ -158,6 +160,10 @@ class UnarySends:
             batch.idempotent_at.append(position)
         if message.ping:
             batch.ping_at.append(position)
+        if message.fullness > SLOW_KEYS_FROM:
+            if batch.fullness is None:
+                batch.fullness = {}
+            batch.fullness[message_id] = message.fullness
 
     def _flush(self) -> None:
         """Pass the batch collected in this loop iteration to the router."""

@@ -53,6 +53,7 @@ from parti_sidecar.running.peers import PeerHandshake
 from parti_sidecar.running.store_watchers import StoreWatchers
 from parti_sidecar.storage.base import Storage, StoredState
 from parti_sidecar.tls.reloading import Tls
+from parti_sidecar.traffic.slow_targets import log_incidents
 
 _log = logging.getLogger(__name__)
 
@@ -355,6 +356,7 @@ class Driver:
         for gone in effects.members_gone:
             self._forget_member(gone)
         assert self.member is not None
+        log_incidents(self.member.router)
         if effects.changed:
             self._notify_changed(self.member, effects.changed)
         if effects.removed:

@@ -95,6 +95,7 @@ def reading(
         member_loads=_loads(member),
         feeds=feeds_of(member),
         failing_links=failing_links,
+        shed=_shed(member),
         worker_missing=has_lost_worker(member),
         items=items,
         items_unserved=_unserved_items(member, items),
@@ -102,6 +103,12 @@ def reading(
             reason.name.lower(): count for reason, count in table.rejections.items() if count
         },
     )
+
+
+def _shed(member: Member) -> dict[str, int]:
+    stats, members = member.router.stats, member.table.members
+    counts = {**stats.shed_for, member.me: stats.shed}
+    return {members[owner].name: count for owner, count in counts.items() if owner in members}
 
 
 def _unserved_items(member: Member, items: dict[str, int]) -> dict[str, int]:

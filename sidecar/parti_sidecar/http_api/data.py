@@ -12,6 +12,8 @@ from contextlib import aclosing
 from functools import partial
 from http import HTTPStatus
 
+from msgspec.structs import replace
+
 from parti_server.http.exchange import (
     Direct,
     HttpRequest,
@@ -28,6 +30,7 @@ from parti_server.http.exchange import (
 from parti_server.http.local_callers import why_not_local
 from parti_server.http.queries import Query, parse_query
 from parti_shard.errors import Executed, Failure, PartiError, Reason
+from parti_shard.origin.reserve import SLOW_KEYS_FROM
 from parti_sidecar.app_api.send_stream import LEAVING
 from parti_sidecar.app_api.unary_sends import UnarySends
 from parti_sidecar.http_api.batches import Batches
@@ -131,6 +134,16 @@ class DataPaths:
         self._unanswered += 1
         return None
 
+    def _with_fullness(self, request: HttpRequest) -> HttpRequest:
+        """Mark a request that takes one of the last places, which slow targets must not get (G6).
+
+        With the header `Parti-Crowded`, a client says that its own pool is nearly used up.
+        """
+        fullness = (self._unanswered + self._watches) / self._unanswered_max
+        if "parti-crowded" in request.headers:
+            fullness = 1.0
+        return replace(request, fullness=fullness) if fullness > SLOW_KEYS_FROM else request
+
     def _direct(
         self,
         send: Callable[[HttpRequest, Respond], None],
@@ -147,7 +160,7 @@ class DataPaths:
                 respond(refusal)
                 return
             try:
-                send(request, answered)
+                send(self._with_fullness(request), answered)
             except PartiError as error:
                 answered(failure_response(error.failure))
             except Exception:
@@ -173,7 +186,7 @@ class DataPaths:
                 yield refusal
                 return
             try:
-                async with aclosing(serve(request)) as pieces:
+                async with aclosing(serve(self._with_fullness(request))) as pieces:
                     async for piece in pieces:
                         yield piece
             except PartiError as error:

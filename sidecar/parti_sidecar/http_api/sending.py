@@ -45,7 +45,9 @@ class Sending:
             respond(HttpResponse(200, outcome.payload, BINARY, routing))
 
         headers = from_http(request.headers)
-        message = SendRequest(partition, key, request.body, timeout_ms, headers, idempotent)
+        message = SendRequest(
+            partition, key, request.body, timeout_ms, headers, idempotent, fullness=request.fullness
+        )
         self._sends.submit(message, answer)
 
     def get(self, request: HttpRequest, respond: Respond) -> None:
@@ -62,7 +64,9 @@ class Sending:
             respond(json_response(HTTPStatus.OK, body))
 
         payload = queries.as_bytes(query.get("message", ""))
-        message = SendRequest(partition, key, payload, timeout_ms, idempotent=idempotent)
+        message = SendRequest(
+            partition, key, payload, timeout_ms, idempotent=idempotent, fullness=request.fullness
+        )
         self._sends.submit(message, answer)
 
 

@@ -30,7 +30,9 @@ async def stream_reply(sends: UnarySends, request: HttpRequest) -> Pieces:
     partition, key, _, idempotent = send_options(request.query)
     timeout_ms = stream_timeout_ms(queries.parse_query(request.query))
     headers = from_http(request.headers)
-    message = SendRequest(partition, key, request.body, timeout_ms, headers, idempotent)
+    message = SendRequest(
+        partition, key, request.body, timeout_ms, headers, idempotent, fullness=request.fullness
+    )
     with ReplyStream(sends, message) as reply:
         chunks = await reply.read()
         yield events.opening(timeout_ms / 1000)

@@ -374,6 +374,22 @@ GATE = (
         of_member(lambda member: member.router.workers_attached),
     ),
     counter(
+        "parti_messages_shed_total",
+        "Messages refused here because the worker of the member `owner` did not keep up.",
+        of_member_by(lambda member: by_name(member.shed)),
+        "owner",
+    ),
+    gauge(
+        "parti_handlers_overdue",
+        "Partitions or keys whose handler still runs 5 s after its message's deadline.",
+        of_member(lambda member: member.router.handlers_overdue),
+    ),
+    counter(
+        "parti_calls_crashing_total",
+        "Calls sent from here that two workers held when they died; the log names their keys.",
+        of_member(lambda member: member.router.calls_crashing),
+    ),
+    counter(
         "parti_workers_lost_total",
         "Application processes that disconnected without notice.",
         of_member(lambda member: member.router.workers_lost),
@@ -506,6 +522,13 @@ def _reported(name: str) -> Read:
     return of_process_by(lambda x: [((), x.rpc.entities[name])] if x.rpc.entities else [])
 
 
+def _entity_crashes(readings: Readings) -> list[Sample]:
+    """Add the crashes that this sidecar's calls met, because a dead worker reports nothing."""
+    seen = 0 if readings.member is None else readings.member.router.calls_crashing
+    reported = readings.sources.rpc.entities
+    return [((), reported["crashes"] + seen)] if reported else []
+
+
 def _database_failing(sources: Sources) -> list[Sample]:
     failing = bool(sources.rpc.database_problem)
     return [((), int(failing))] if failing or sources.rpc.entities else []
@@ -522,12 +545,16 @@ _COUNTERS = {
     "reused_ids": "Calls of entities that reused an id with other arguments.",
     "call_failures": "Calls of entities whose method failed or timed out; not `EntityError`s.",
     "lost_commits": "Confirmed commits that the database has lost, counted for each partition.",
-    "crashes": "Times that the application died again during the same call, reminder or tell.",
     "dropped_fields": "Turns that replaced an object which had saved fields unknown to the code.",
 }
 
 ENTITIES = (
     *(counter(f"parti_entity_{name}_total", x, _reported(name)) for name, x in _COUNTERS.items()),
+    counter(
+        "parti_entity_crashes_total",
+        "Times that the application died again during the same call, reminder or tell.",
+        _entity_crashes,
+    ),
     gauge(
         "parti_entity_database_failing",
         "1 while the worker cannot use the database of entities, also before it has attached.",

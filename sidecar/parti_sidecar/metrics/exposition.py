@@ -93,6 +93,7 @@ class MemberReading(msgspec.Struct, frozen=True):
     level: int  # the cluster's format level
     newest_level: int  # the newest format level that this version supports
     failing_links: Sequence[str] = ()  # the names of the members that they lead to
+    shed: Mapping[str, int] = {}  # by the name of the owner
     worker_missing: bool = False
     partitions_unsplit: int = 0
     partitions_announced: int = 0

@@ -66,6 +66,9 @@ class OwnProblems:
             if count:
                 text = f"reminders or tells of {kind} keep failing"
                 yield ProblemKind.REMINDERS, f"{text}: see `parti entities reminders {kind}`"
+        if overdue := member.router.overdue():
+            text = f"a handler of partition {overdue[0].partition} runs long after its deadline"
+            yield ProblemKind.STUCK, f"{text}: see `parti top`"
 
     def _stalled_feeds(self, member: Member) -> list[str]:
         now_ms = self._sidecar.now_ms()

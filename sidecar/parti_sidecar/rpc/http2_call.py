@@ -165,6 +165,10 @@ class Call:
         """Return a name that identifies the call's connection."""
         return self._carrier.name
 
+    def fullness(self) -> float:
+        """Return the used share of the limit on this connection's calls."""
+        return len(self._connection.streams) / self._connection.limits.streams_max
+
     def time_remaining(self) -> float | None:
         """Return the seconds until the deadline, or None without a deadline."""
         if self._deadline_s is None:

@@ -8,6 +8,7 @@ from typing import Final
 
 from parti_proto import admin_pb2
 from parti_sidecar.traffic.sampler import Period, Sample
+from parti_sidecar.traffic.slow_targets import worst
 
 TOP_MAX: Final = 50
 HITS_MIN: Final = 3  # a key with fewer weighted samples was probably hit by chance
@@ -43,6 +44,7 @@ def of_members(members: Sequence[admin_pb2.MemberTraffic]) -> admin_pb2.Traffic:
         measured_ms=max((each.traffic.measured_ms for each in members), default=0),
         top_partitions=_joined((each.name, each.traffic.top_partitions) for each in members),
         top_keys=_joined((each.name, each.traffic.top_keys) for each in members),
+        slow=worst(target for each in members for target in each.traffic.slow),
     )
     for member in members:
         traffic = member.traffic

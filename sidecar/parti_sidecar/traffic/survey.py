@@ -20,6 +20,7 @@ from parti_sidecar.peer_api.member_calls import ASK_TIMEOUT_S, CALLS_AT_ONCE, ca
 from parti_sidecar.running.sidecar import RunningSidecar
 from parti_sidecar.traffic.figures import of_members
 from parti_sidecar.traffic.meter import TrafficMeter
+from parti_sidecar.traffic.slow_targets import slow_targets
 
 CALLS_PER_S: Final = 16
 # Limits the members polled, so that the next round starts before they stop sampling.
@@ -59,6 +60,8 @@ class Survey:
             for traffic in (reply.total, *(member.traffic for member in reply.members)):
                 if traffic.top_keys:
                     traffic.ClearField("top_keys")
+                for target in traffic.slow:
+                    target.ClearField("key")
         return reply
 
     async def cluster(self) -> admin_pb2.GetTrafficReply:
@@ -81,7 +84,9 @@ class Survey:
         members = await asyncio.gather(*map(self._poll, member_ids[:MEMBERS_MAX]))
         members += map(self._unknown, member_ids[MEMBERS_MAX:])
         total = of_members(members)
-        for entry in (*total.top_partitions, *total.top_keys):
+        entries: list[admin_pb2.TopEntry | admin_pb2.SlowTarget]
+        entries = [*total.top_partitions, *total.top_keys, *total.slow]
+        for entry in entries:
             if entry.partition < table.partitions:  # another member's table may be ahead
                 entry.owner = member_name(table, table.owner[entry.partition])
         for member in members:
@@ -89,6 +94,7 @@ class Survey:
             if member.HasField("traffic"):
                 member.traffic.ClearField("top_partitions")
                 member.traffic.ClearField("top_keys")
+                member.traffic.ClearField("slow")
         return admin_pb2.GetTrafficReply(members=members, total=total)
 
     async def _poll(self, member: MemberId) -> admin_pb2.MemberTraffic:
@@ -125,7 +131,7 @@ class Survey:
         table, router = table_of(self._sidecar), self._sidecar.router
         assert router is not None, "there is a table"
         loads = self._meter.partition_rates.per_second()
-        return admin_pb2.MemberTraffic(
+        own = admin_pb2.MemberTraffic(
             member_id=self._sidecar.me,
             name=member_name(table, self._sidecar.me),
             http_port=self.http_port,
@@ -136,3 +142,5 @@ class Survey:
             gateway=self.gateway,
             health=self.own_health(),
         )
+        own.traffic.slow.extend(slow_targets(router, self._sidecar.now_ms()))
+        return own

@@ -35,7 +35,7 @@ from tests.process.limits.bad_input import (
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 PAYLOAD_BYTES_MAX = 1 << 20
-IN_FLIGHT_MAX = 4_096
+IN_FLIGHT_MAX = 65_536
 
 
 @pytest.fixture(scope="module")
@@ -154,17 +154,14 @@ async def test_more_in_flight_than_allowed_is_refused(app: Client) -> None:
     call = app.open("Router.SendStream", timeout=30)
     assert (await call.read()).welcome.in_flight_max == IN_FLIGHT_MAX
     count = IN_FLIGHT_MAX + 100
-    frame = app_pb2.SendFrame(
-        id=range(count), partition=[n % PARTITIONS for n in range(count)], payload=[TWICE] * count
+    # The accepted ones expire at once, so that the worker need not run them all.
+    ones = [1] * count
+    await call.write(
+        app_pb2.SendFrame(id=range(count), partition=ones, payload=[TWICE] * count, timeout_ms=ones)
     )
-    await call.write(frame)
-    answered, overloaded = 0, 0
-    while answered < count:
-        answer = await call.read()
-        answered += len(answer.id)
-        assert {each.detail.reason for each in answer.errors} <= {Reason.OVERLOADED}
-        overloaded += len(answer.errors)
-    assert overloaded == 100
+    answer = await call.read()
+    refused = [each.position for each in answer.errors if each.detail.reason == Reason.OVERLOADED]
+    assert [answer.id[position] for position in refused] == list(range(IN_FLIGHT_MAX, count))
     call.cancel()
 
 

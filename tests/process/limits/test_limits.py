@@ -21,7 +21,7 @@ pytestmark = [
 
 PARKED_MAX = 8
 CREDITS, PARTITION_CREDITS = 4, 2
-IN_FLIGHT_MAX = 4_096  # of one client stream, at the sidecar
+BACKLOG = 4_400  # more than the window and the parking of a partition hold
 WINDOW = 256  # in flight to one partition; the others are parked
 SHORT_S = 0.4
 
@@ -90,7 +90,7 @@ async def test_a_deadline_passes_at_the_gate_and_in_the_worker(tmp_path: Path) -
         running = asyncio.create_task(near.send(partition=slow, order="sleep 2500"))
         name = f"{near.name}:1"
         await eventually(lambda: has_begun(harness, name), "the slow message runs")
-        ran_out = asyncio.create_task(near.send(partition=slow, timeout_s=SHORT_S))
+        ran_out = asyncio.create_task(near.send(partition=slow, timeout_s=3 * SHORT_S))
         await wait_admitted(harness, "m2", 2)
         at_gate = [
             asyncio.create_task(near.send(partition=slow, timeout_s=SHORT_S)) for _ in range(5)
@@ -98,9 +98,9 @@ async def test_a_deadline_passes_at_the_gate_and_in_the_worker(tmp_path: Path) -
         from_afar = [
             asyncio.create_task(far.send(partition=slow, timeout_s=SHORT_S)) for _ in range(5)
         ]
-        # The outcome of a message given to the worker is unknown. A message at the gate was
-        # certainly not executed, but a remote origin may not learn that before its deadline.
-        assert outcomes([await ran_out]) == {(Outcome.UNKNOWN, "DEADLINE_EXCEEDED")}
+        # The worker and the gate refuse waiting messages just before their deadline. On a busy
+        # machine, an origin in another process may learn that too late.
+        assert (await ran_out).reason == "DEADLINE_EXCEEDED"
         assert outcomes(await asyncio.gather(*at_gate)) == {(Outcome.REFUSED, "DEADLINE_EXCEEDED")}
         assert outcomes(await asyncio.gather(*from_afar)) <= {
             (Outcome.REFUSED, "DEADLINE_EXCEEDED"),
@@ -112,22 +112,19 @@ async def test_a_deadline_passes_at_the_gate_and_in_the_worker(tmp_path: Path) -
         harness.judge()
 
 
-async def test_a_deadline_passes_in_the_client(tmp_path: Path) -> None:
-    """Messages to one hanging partition fill the stream's whole window."""
+async def test_a_backlog_for_a_hanging_partition_delays_no_other(tmp_path: Path) -> None:
     async with running_cluster(tmp_path, 1) as harness:
         sender = await harness.sender("m1")
         filling = [
             asyncio.create_task(sender.send(partition=0, order="hang", timeout_s=3))
-            for _ in range(IN_FLIGHT_MAX)
+            for _ in range(BACKLOG)
         ]
-        await wait_parked(harness, "m1", IN_FLIGHT_MAX - WINDOW)
-        waited = await asyncio.gather(
-            *(sender.send(partition=1, timeout_s=SHORT_S) for _ in range(5))
-        )
-        assert outcomes(waited) == {(Outcome.REFUSED, "DEADLINE_EXCEEDED")}
+        await wait_parked(harness, "m1", BACKLOG - WINDOW)
+        assert (await sender.send(partition=1)).outcome is Outcome.ACKNOWLEDGED
+        assert not filling[-1].done()
         filled = await asyncio.gather(*filling)
         assert {each.reason for each in filled} == {"DEADLINE_EXCEEDED"}
-        ran = {each.message for each in read_executions(harness.notes)}
+        ran = {each.message for each in read_executions(harness.notes) if each.partition == 0}
         unknown = {each.message for each in filled if each.outcome is Outcome.UNKNOWN}
         assert ran <= unknown
         assert (await sender.send(partition=1)).outcome is Outcome.ACKNOWLEDGED

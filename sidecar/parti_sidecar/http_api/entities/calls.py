@@ -43,7 +43,7 @@ class EntityCalls:
             respond(_WRONG_PATH)
         else:
             sends = self._sends[call.envelope.depth]
-            PlainCall(SentCall(call), sends, self._has_given_up, respond).send()
+            PlainCall(SentCall(call, request.fullness), sends, self._has_given_up, respond).send()
 
     def _stream(self, request: HttpRequest) -> Pieces:
         call = read_call(request, stream=True)

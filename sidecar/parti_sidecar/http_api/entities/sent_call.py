@@ -9,7 +9,7 @@ import msgspec
 
 from parti_common.entities.attempts import Attempts
 from parti_server.http.exchange import HttpResponse
-from parti_shard.errors import Failure
+from parti_shard.errors import Failure, Reason
 from parti_shard.ids import BY_KEY
 from parti_sidecar.app_api.unary_sends import SendRequest
 from parti_sidecar.http_api.entities import outcomes
@@ -19,7 +19,8 @@ from parti_sidecar.http_api.entities.requests import ID_HEADER, EntityCall
 class SentCall:
     """A call that is sent until it is answered."""
 
-    def __init__(self, call: EntityCall) -> None:
+    def __init__(self, call: EntityCall, fullness: float = 0.0) -> None:
+        self._fullness = fullness
         self._call = call
         self._payload = msgspec.json.encode(call.envelope)
         self._now = asyncio.get_running_loop().time
@@ -29,11 +30,20 @@ class SentCall:
     def message(self) -> SendRequest:
         """Return the message of the next attempt."""
         left_ms = round(self.attempts.left_s(self._now()) * 1000)
-        return SendRequest(BY_KEY, self._call.key, self._payload, left_ms, self._call.headers)
+        return SendRequest(
+            BY_KEY,
+            self._call.key,
+            self._payload,
+            left_ms,
+            self._call.headers,
+            fullness=self._fullness,
+        )
 
     def pause_after(self, result: outcomes.Answer | Failure) -> float | None:
         """Return the seconds until the next attempt, or None if this result is final."""
         if isinstance(result, Failure):
+            if self._fullness and result.reason is Reason.OVERLOADED:
+                return None  # repeats would keep one of the last places for requests
             return self.attempts.pause_after(result, self._now())
         return None
 

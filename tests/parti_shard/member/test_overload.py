@@ -1,0 +1,161 @@
+"""Single rules of the router under overload. `tests/overload` judges their effect together."""
+
+from __future__ import annotations
+
+import pytest
+
+from parti_shard.errors import Executed, Failure, Reason
+from parti_shard.ids import BY_KEY
+from parti_shard.limits import RouterLimits
+from parti_shard.messages.batches import ResultBatch
+from tests.parti_shard.router_fakes import (
+    INBOUND,
+    OTHER,
+    WORKER,
+    failed,
+    forward,
+    linked,
+    make_bench,
+    payloads,
+    send,
+    serving,
+    worker_failed,
+    worker_ok,
+)
+
+
+def by_key(*keys, first=1):
+    batch = send(*keys, partition=BY_KEY, first=first)
+    batch.keys = list(keys)
+    return batch
+
+
+def one_remote_partition(**limits):
+    bench = make_bench(RouterLimits(**limits), partitions=1)
+    bench.grant(0, OTHER)
+    bench.router.peer_up(OTHER, bench.now_ms)
+    return bench
+
+
+def test_an_idempotent_message_is_not_repeated_after_two_workers_died_with_it():
+    bench = serving()
+    bench.send(send(b"fatal", idempotent=True))
+    for _ in range(2):
+        assert payloads(bench.delivered()) == [b"fatal"]
+        bench.router.detach_worker(WORKER, bench.now_ms)
+        bench.attach()
+        bench.serve(0)
+    assert not bench.delivered()
+    assert bench.outcomes() == {1: "HANDLER_FAILED/UNKNOWN"}
+    assert bench.router.stats.calls_crashing == 1
+    assert [list(targets) for targets in bench.router.incidents.values()] == [[(0, b"")]] * 2
+
+
+def test_other_lost_attempts_do_not_count_as_deaths():
+    bench = linked()
+    bench.send(send(b"a", idempotent=True))
+    for died in (False, True, False, False):
+        [(item_id, _)] = bench.forwarded()
+        lost = Failure(Reason.WORKER_LOST, Executed.UNKNOWN, worker_died=died)
+        bench.results(failed(item_id, failure=lost))
+        bench.grant(0, OTHER)
+    assert payloads(bench.forwarded()) == [b"a"]
+
+
+def test_equal_messages_in_one_death_are_not_a_second_death():
+    bench = serving()
+    bench.send(send(b"same", b"same"))
+    bench.delivered()
+    bench.router.detach_worker(WORKER, bench.now_ms)
+    assert set(bench.outcomes().values()) == {"WORKER_LOST/UNKNOWN"}
+    assert bench.router.stats.calls_crashing == 0
+
+
+@pytest.mark.parametrize(("key_order", "passing"), [(True, [b"other"]), (False, [])])
+def test_a_key_passes_a_busy_one_only_if_the_worker_has_key_order(key_order, passing):
+    bench = one_remote_partition(partition_window=2)
+    bench.results(ResultBatch([], [], [], key_order=key_order))
+    bench.send(by_key(b"hot", b"hot", b"hot", b"other"))
+    bench.tick()
+    assert payloads(bench.forwarded()) == [b"hot", b"hot", *passing]
+
+
+def test_an_owner_tells_origins_each_change_of_the_key_order_once():
+    bench = make_bench()
+    for worker, key_order in enumerate((True, False)):
+        bench.router.attach_worker(worker, "app", 8, 8, bench.now_ms, key_order=key_order)
+        assert ("inbound", INBOUND) in bench.router.take_dirty()
+        assert bench.router.take_inbound(INBOUND).key_order is key_order
+        assert bench.router.take_inbound(INBOUND) is None
+
+
+def test_the_reserve_refuses_slow_keys_first_and_then_their_partitions():
+    bench = one_remote_partition(client_in_flight_max=64)
+    bench.send(by_key(*[b"hot"] * 60))
+    bench.tick(1_000)
+    for number, key in enumerate((b"hot", b"a", b"b", b"c"), 61):
+        bench.send(by_key(key, first=number))
+    assert bench.outcomes() == {61: "OVERLOADED/NO", 64: "OVERLOADED/NO"}
+    assert bench.router.stats.shed_for == {OTHER: 2}
+
+
+def test_streams_that_never_begin_leave_the_last_places_to_other_partitions():
+    bench = linked(RouterLimits(streamed_replies_max=16))
+    for batch in (send(*[b""] * 15), send(b"", first=16), send(b"", first=17, partition=1)):
+        batch.stream_at = list(range(len(batch.ids)))
+        bench.send(batch)
+        bench.tick(1_000)
+    assert bench.outcomes() == {16: "OVERLOADED/NO"}
+
+
+@pytest.mark.parametrize("limit", ["backlog_messages_max", "backlog_bytes_max"])
+def test_a_clients_backlog_is_parked_under_its_own_limits(limit):
+    bench = make_bench(RouterLimits(backlog_from=2, parked_messages_per_partition=2, **{limit: 3}))
+    for number in range(1, 7):
+        bench.send(send(b"x", first=number))
+    assert bench.outcomes() == {6: "PARKING_FULL/NO"}
+    assert bench.router.stats.limits_hit[limit] == 1
+
+
+def test_busy_partitions_together_use_all_credits_and_idle_ones_keep_their_own():
+    bench = serving(credits_=16, each=16)
+    bench.serve(1)
+    bench.send(send(*[b"a"] * 20))
+    assert len(bench.delivered()) == 14
+    bench.send(send(*[b"b"] * 20, partition=1, first=21))
+    assert payloads(bench.delivered()) == [b"b", b"b"]
+
+
+def test_a_message_that_waits_for_credits_is_refused_before_its_deadline():
+    bench = serving(each=1)
+    bench.arrive(forward(b"runs", b"waits", epoch=1, first=1, timeout_ms=1_000))
+    bench.delivered()
+    bench.tick(850)
+    assert not bench.answers()
+    bench.tick(50)
+    assert bench.answers() == {2: "DEADLINE_EXCEEDED/NO"}
+
+
+def test_a_message_that_the_worker_sheds_is_counted_and_listed_for_a_while():
+    bench = serving()
+    bench.send(send(b"a"))
+    bench.delivered()
+    bench.worker_sends(worker_failed(1, failure=Failure(Reason.DEADLINE_EXCEEDED, Executed.NO)))
+    assert bench.router.stats.shed == len(bench.router.recently_shed(bench.now_ms)) == 1
+    assert not bench.router.recently_shed(bench.now_ms + 11_000)
+
+
+def test_an_overdue_handler_is_reported_once_and_listed_until_it_ends():
+    bench = serving()
+    bench.send(send(b"stuck", b"behind", timeout_ms=1_000))
+    bench.delivered()
+    bench.tick(5_000)
+    assert not bench.router.overdue()
+    bench.tick(1_000)
+    assert bench.router.incidents.popitem()
+    bench.tick(1_000)
+    assert [item.payload for item in bench.router.overdue()] == [b"stuck"]
+    assert not bench.router.incidents
+    bench.worker_sends(worker_ok(1, 2))
+    bench.tick(1_000)
+    assert bench.router.stats.handlers_overdue == 0
