@@ -27,6 +27,8 @@ type attachment struct {
 	streamed     map[uint64]*Message // the unanswered messages that asked for a streamed reply
 	preparations map[int]*preparation
 	closing      bool
+	expiry       *time.Timer // one for all waiting messages
+	nextExpiry   time.Time   // zero while it is not set
 }
 
 func newAttachment(life context.Context, s *server) *attachment {

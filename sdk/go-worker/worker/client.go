@@ -163,7 +163,11 @@ func retrying(ctx context.Context, repeatable *bool, attempt func() *failure) er
 		}
 		mayHaveRun = mayHaveRun || !failed.refused()
 		if !failed.final && (failed.transient() || *repeatable && failed.lost()) {
-			if pause := max(failed.retryAfter, pauses.next()); pause < time.Until(deadline) {
+			left := time.Until(deadline)
+			if failed.full() {
+				left -= repeatLeftMin
+			}
+			if pause := max(failed.retryAfter, pauses.next()); pause < left {
 				sleep(ctx, pause)
 				continue
 			}

@@ -78,6 +78,11 @@ func (f *failure) transient() bool {
 	return f.refused() && f.reason() >= pb.Reason_REASON_NOT_OWNER && f.reason() <= pb.Reason_REASON_PROPOSAL_DROPPED
 }
 
+// full reports whether the request was refused because a limit is reached.
+func (f *failure) full() bool {
+	return f.refused() && (f.reason() == pb.Reason_REASON_OVERLOADED || f.reason() == pb.Reason_REASON_PARKING_FULL)
+}
+
 // permanent reports whether the request was refused for a reason that no retry can change.
 func (f *failure) permanent() bool {
 	return f.refused() && !f.transient() && f.reason() != pb.Reason_REASON_DEADLINE_EXCEEDED

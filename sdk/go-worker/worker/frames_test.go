@@ -223,10 +223,10 @@ func TestALostSidecarCutsOffAllEpochsBeforeTheNextAttachment(t *testing.T) {
 func TestAMessageDoesNotStartAfterItsDeadlineOrWithBadHeaders(t *testing.T) {
 	_, a := attach(t, worker.Worker{Handle: gated(newEvents(), nil)}, 0, 60_000)
 	frame := deliver(1, "bad", "slow", "late")
-	frame.Deliver.TimeoutMs, frame.Deliver.HeadersAt, frame.Deliver.Headers = []uint32{0, 500, 500}, []uint32{0}, [][]byte{{0xff}}
+	frame.Deliver.TimeoutMs, frame.Deliver.HeadersAt, frame.Deliver.Headers = []uint32{0, 1000, 500}, []uint32{0}, [][]byte{{0xff}}
 	check(t, a.Send(frame))
-	expectFrames(t, a, "result 1 REASON_INVALID_ARGUMENT EXECUTED_NO", "result 2 REASON_CANCELLED EXECUTED_UNKNOWN",
-		"result 3 REASON_DEADLINE_EXCEEDED EXECUTED_NO")
+	expectFrames(t, a, "result 1 REASON_INVALID_ARGUMENT EXECUTED_NO", "result 3 REASON_DEADLINE_EXCEEDED EXECUTED_NO",
+		"result 2 REASON_CANCELLED EXECUTED_UNKNOWN")
 }
 
 func TestAStreamKeepsToItsWindow(t *testing.T) {
@@ -320,6 +320,8 @@ func TestAMessageIsSentAgainOnlyIfThatIsSafe(t *testing.T) {
 		{false, []*pb.ErrorDetail{{}}, worker.ErrUnknownOutcome, "INTERNAL"},
 		{false, []*pb.ErrorDetail{refusal(999)}, worker.ErrUnknownOutcome, "INTERNAL"},
 		{false, []*pb.ErrorDetail{lost}, worker.ErrUnknownOutcome, "OWNER_LOST"},
+		{true, []*pb.ErrorDetail{refusal(pb.Reason_REASON_DEADLINE_EXCEEDED)}, worker.ErrNotExecuted, "DEADLINE_EXCEEDED"},
+		{true, []*pb.ErrorDetail{{Reason: pb.Reason_REASON_HANDLER_FAILED, Executed: lost.Executed}}, worker.ErrUnknownOutcome, "HANDLER_FAILED"},
 		{true, []*pb.ErrorDetail{lost, nil}, nil, ""},
 		{true, []*pb.ErrorDetail{lost, refusal(pb.Reason_REASON_BAD_PARTITION)}, worker.ErrUnknownOutcome, "BAD_PARTITION"},
 	} {

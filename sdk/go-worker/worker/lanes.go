@@ -17,6 +17,19 @@ type lane struct {
 	name    laneName
 	queue   []*Message
 	running *Message
+	backlog *backlog // nil until a message has had to wait
+}
+
+// refuses reports whether the message that has just left the queue has too little time to start.
+func (l *lane) refuses(m *Message, now time.Time) bool {
+	if l.backlog == nil {
+		return m.left(now) <= 0
+	}
+	last := m
+	if len(l.queue) > 0 {
+		last = l.queue[len(l.queue)-1]
+	}
+	return l.backlog.refuses(m.left(now), len(l.queue), last.left(now))
 }
 
 type laneName struct {
@@ -48,8 +61,8 @@ func (a *attachment) deliver(frame *pb.Deliver) error {
 			id: id, Partition: int(element(frame.Partition, at)), Epoch: int64(element(frame.Epoch, at)),
 			Key: string(element(frame.Key, at)), Data: element(frame.Payload, at),
 		}
-		if timeout := element(frame.TimeoutMs, at); timeout > 0 {
-			messages[at].deadline = now.Add(time.Duration(timeout) * time.Millisecond)
+		if timeout := time.Duration(element(frame.TimeoutMs, at)) * time.Millisecond; timeout > 0 {
+			messages[at].deadline, messages[at].expires = now.Add(timeout), now.Add(timeout-min(timeout/5, expiryLeadMax))
 		}
 	}
 	for number, at := range frame.HeadersAt {
@@ -102,8 +115,11 @@ func (a *attachment) admit(m *Message, serialized []byte) {
 		l = &lane{name: name}
 		e.lanes[name] = l
 		e.work.Go(func() { e.drain(l) })
+	} else if l.backlog == nil {
+		l.backlog = &backlog{}
 	}
 	l.queue = append(l.queue, m)
+	a.expireAt(m.expires)
 }
 
 // refuse answers a message that has not started. It needs a.mu.
@@ -152,11 +168,11 @@ func (e *epoch) next(l *lane) *Message {
 		switch {
 		case ending:
 			e.refuse(m, pb.Reason_REASON_STALE_EPOCH, "its epoch ended before it could start")
-		case !m.deadline.IsZero() && !now.Before(m.deadline):
-			e.refuse(m, pb.Reason_REASON_DEADLINE_EXCEEDED, "its deadline passed before it could start")
+		case l.refuses(m, now):
+			e.shed(m, "overloaded: it would probably end after its deadline")
 		default:
 			m.begin(e.alive)
-			l.running = m
+			l.running, m.began = m, now
 			e.Monitor.running.Add(1)
 			e.meter.advance(now, +1)
 			return m
@@ -216,7 +232,11 @@ func (e *epoch) answer(l *lane, m *Message, reply []byte, err error) {
 	if m.overdue >= overdueAfter {
 		e.Monitor.stuck.Add(-1)
 	}
-	e.meter.advance(time.Now(), -1)
+	now := time.Now()
+	if l.backlog != nil {
+		l.backlog.ended(now.Sub(m.began), m.left(now))
+	}
+	e.meter.advance(now, -1)
 	delete(e.streamed, m.id)
 	e.out.result(m.id, payload, detail)
 }

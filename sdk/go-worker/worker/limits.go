@@ -33,6 +33,7 @@ const (
 	answerGrace       = 50 * time.Millisecond // after a deadline: the answer tells whether it ran
 	retryPause        = 20 * time.Millisecond
 	retryPauseMax     = time.Second
+	repeatLeftMin     = 100 * time.Millisecond // with less, a repeat after a full limit would end unknown
 	unsettledMax      = 65536
 	unsettledBytesMax = 64 << 20
 
@@ -45,6 +46,8 @@ const (
 	callbacksMax            = 64                     // concurrent calls of Open and Close
 	preparesMax             = 4                      // concurrent calls of Prepare ahead of a move
 	deadlineGrace           = 250 * time.Millisecond // for handlers, so that the sidecar reports a deadline first
+	expiryLeadMax           = 30 * time.Millisecond  // how long before its deadline a waiting message is refused
+	expiryStep              = 5 * time.Millisecond   // messages that are due within this time are refused together
 	chainLinksMax           = 64
 	loadInterval            = time.Second
 	chargeMax               = 1e15

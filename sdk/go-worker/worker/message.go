@@ -23,7 +23,9 @@ type Message struct {
 	Grant *Grant
 
 	id        uint64
-	deadline  time.Time     // zero: none
+	deadline  time.Time // zero: none
+	expires   time.Time // it waits no longer than this
+	began     time.Time
 	overdue   time.Duration // since its context has ended; server.watch writes it under server.mu
 	caller    caller
 	ctx       context.Context // set under server.mu when the handler starts
@@ -78,6 +80,14 @@ func (m *Message) Write(p []byte) (int, error) {
 		notify(m.widened) // for another goroutine that waits in Write
 	}
 	return len(p), nil
+}
+
+// left returns the time until the deadline.
+func (m *Message) left(now time.Time) time.Duration {
+	if m.deadline.IsZero() {
+		return forever
+	}
+	return m.deadline.Sub(now)
 }
 
 func (m *Message) widen(bytes int) {

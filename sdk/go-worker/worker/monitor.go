@@ -8,7 +8,7 @@ type Monitor struct {
 	attached                          atomic.Pointer[attachment]
 	partitions, items, running, stuck atomic.Int64
 	attachments, workFailures, panics atomic.Int64
-	succeeded, failed, refused        atomic.Int64
+	succeeded, failed, refused, shed  atomic.Int64
 }
 
 // Stats are the figures of a worker.
@@ -29,6 +29,7 @@ type Stats struct {
 	Succeeded    int64 // messages whose handler returned a reply
 	Failed       int64 // messages whose handler returned an error or panicked
 	Refused      int64 // messages that were given back without running
+	Shed         int64 // those of them that had too little time left
 	WorkFailures int64 // errors and panics of items, background work, Open, Prepare, Memory and Close
 	Panics       int64 // of all application code
 }
@@ -40,6 +41,6 @@ func (m *Monitor) Stats() Stats {
 		Attached: a != nil, LeaseHeld: a != nil && a.lease.held(),
 		Partitions: m.partitions.Load(), Items: m.items.Load(), Running: m.running.Load(), Stuck: m.stuck.Load(),
 		Attachments: m.attachments.Load(), WorkFailures: m.workFailures.Load(), Panics: m.panics.Load(),
-		Succeeded: m.succeeded.Load(), Failed: m.failed.Load(), Refused: m.refused.Load(),
+		Succeeded: m.succeeded.Load(), Failed: m.failed.Load(), Refused: m.refused.Load(), Shed: m.shed.Load(),
 	}
 }

@@ -102,7 +102,10 @@ func (s *sender) offer(c *call) *failure {
 func (s *sender) withdraw(ctx context.Context, c *call) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if at := slices.Index(s.queued, c); !c.isSent && at >= 0 {
+	if c.isSent {
+		return true
+	}
+	if at := slices.Index(s.queued, c); at >= 0 {
 		s.queued = slices.Delete(s.queued, at, at+1)
 		why := "no sidecar has accepted it"
 		if s.lastError != nil {
@@ -110,7 +113,7 @@ func (s *sender) withdraw(ctx context.Context, c *call) bool {
 		}
 		s.settle(c, Reply{}, notExecuted(reasonOfEnd(ctx), "not sent (%s): %w", why, ctx.Err()))
 	}
-	return c.isSent
+	return false
 }
 
 // settle gives a call its outcome. It needs s.mu.
@@ -240,6 +243,11 @@ func (s *sender) answer(frame *pb.ResultFrame) *failure {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.count > unsettledMax/8*7 || s.bytes > unsettledBytesMax/8*7 {
+		for _, failed := range failures {
+			failed.final = failed.full() // repeats would take the room that is left for other targets
+		}
+	}
 	for at, id := range frame.Id {
 		if c := s.sent[id]; c != nil {
 			delete(s.sent, id)

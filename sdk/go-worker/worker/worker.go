@@ -170,5 +170,6 @@ func (w *Worker) hello() *pb.Hello {
 		ItemSets:         &pb.ItemSets{Names: slices.Sorted(maps.Keys(w.sets))},
 		MemoryFormat:     w.MemoryFormat,
 		Prepares:         w.Prepare != nil,
+		KeyOrder:         w.Concurrency == ByKey,
 	}
 }
