@@ -195,4 +195,4 @@ def test_the_page_names_the_limits_that_only_typescript_and_go_have() -> None:
     assert f"DEPTH_MAX = {depth};" in (ROOT / "sdk" / TYPESCRIPT / "values.ts").read_text()
     assert constant(TYPESCRIPT, "CONNECTIONS_MAX") == requests_max
     assert f"nested {depth} levels" in page
-    assert f"runs {requests_max} requests" in page
+    assert f"runs {requests_max:,} requests" in page

@@ -91,7 +91,10 @@ func (m Message) request(path string) request {
 	if m.Key != "" || m.Partition == nil {
 		query.Set("key", m.Key)
 	}
-	return request{method: "POST", path: path, query: query, header: header, body: m.Data, repeatable: m.Idempotent}
+	return request{
+		method: "POST", path: path, query: query, header: header, body: m.Data, repeatable: m.Idempotent,
+		target: query.Get("partition") + ":" + m.Key,
+	}
 }
 
 func escape(text string) string { return strings.ReplaceAll(url.QueryEscape(text), "+", "%20") }
@@ -106,7 +109,7 @@ func (c call) request(method string) request {
 	return request{
 		method: method, path: "/v1/entities/" + escape(c.kind) + "/" + escape(c.method), body: c.args,
 		query: query, header: httpHeader(c.headers), timeout: callTimeout, accept: []int{http.StatusUnprocessableEntity},
-		repeatable: true, unqueued: c.depth > 0, place: c.place,
+		repeatable: true, unqueued: c.depth > 0, place: c.place, target: c.kind + "/" + c.key,
 	}
 }
 

@@ -22,14 +22,15 @@ import (
 
 const (
 	requestTimeout = 10 * time.Second
-	grace          = 2 * time.Second // how long after its timeout the sidecar's answer is awaited
-	connectionsMax = 512
+	grace          = 2 * time.Second        // how long after its timeout the sidecar's answer is awaited
+	repeatLeftMin  = 100 * time.Millisecond // with less, a repeat after a full limit would end unknown
 	pauseMin       = 20 * time.Millisecond
 	pauseMax       = time.Second
 )
 
 type request struct {
 	method, path string
+	target       string // the key, partition or entity for which it may wait; empty for the store
 	query        url.Values
 	header       http.Header
 	body         []byte
@@ -39,6 +40,7 @@ type request struct {
 	unqueued     bool          // it bypasses the limit on connections: others may wait for it
 	place        *place        // learns if the response belongs to a call with other arguments
 	streamed     bool          // the caller reads and closes the body
+	crowded      bool          // it has one of the pool's reserved connections
 }
 
 type response struct {
@@ -50,14 +52,15 @@ type response struct {
 type transport struct {
 	url              string
 	queued, unqueued http.RoundTripper
+	pool             pool // of queued
 }
 
 func newTransport(address string) *transport {
-	pool := func(limit int) *http.Transport {
-		return &http.Transport{MaxConnsPerHost: limit, MaxIdleConnsPerHost: connectionsMax,
+	connections := func(limit int) *http.Transport {
+		return &http.Transport{MaxConnsPerHost: limit, MaxIdleConnsPerHost: connectionsMax / 2,
 			IdleConnTimeout: time.Minute, DisableCompression: true}
 	}
-	return &transport{address, pool(connectionsMax), pool(0)}
+	return &transport{address, connections(connectionsMax), connections(0), pool{targets: map[string]*poolTarget{}}}
 }
 
 func checkURL(address string) error {
@@ -87,12 +90,20 @@ func (t *transport) do(ctx context.Context, r request) (response, error) {
 	deadline := time.Now().Add(timeLeft(ctx, cmp.Or(r.timeout, requestTimeout)))
 	var doubt *Error
 	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
-		got, failure := t.attempt(ctx, r, time.Until(deadline))
+		got, failure := t.attemptInTurn(ctx, r, deadline)
 		if failure == nil {
 			return got, nil
 		}
 		retry := (failure.Executed == ExecutedNo || r.repeatable) && isTransient(failure)
-		if !retry || time.Until(deadline) < pause || sleep(ctx, pause/2+rand.N(pause/2)) != nil {
+		left := time.Until(deadline)
+		switch {
+		case r.target == "":
+		case hasReason(failure, "OVERLOADED", "PARKING_FULL"):
+			r.target, left = refusedTarget, left-repeatLeftMin
+		case failure.Reason == "DEADLINE_EXCEEDED" && failure.Executed == ExecutedNo:
+			retry = false // it was shed, and a repeat would have even less time
+		}
+		if !retry || left < pause || sleep(ctx, pause/2+rand.N(pause/2)) != nil {
 			if doubt != nil && failure.Executed == ExecutedNo {
 				failure.Executed, failure.Message = ExecutedUnknown, doubt.Message+"; then: "+failure.Message
 			}
@@ -119,6 +130,28 @@ func readJSON(data []byte, result any) error {
 		return newError("INTERNAL", ExecutedUnknown, "the sidecar's answer cannot be read: %w", err)
 	}
 	return nil
+}
+
+// attemptInTurn makes an attempt once the pool has a connection for it.
+func (t *transport) attemptInTurn(ctx context.Context, r request, deadline time.Time) (response, *Error) {
+	timeout := time.Until(deadline)
+	if r.unqueued || r.streamed {
+		return t.attempt(ctx, r, timeout)
+	}
+	var ok bool
+	if r.crowded, ok = t.pool.take(ctx, r.target, deadline); !ok && ctx.Err() != nil {
+		return response{}, interrupted(ctx, nil, ExecutedNo)
+	} else if !ok {
+		const format = "overloaded: it waited too long for one of this client's %d connections: %w"
+		return response{}, newError("DEADLINE_EXCEEDED", ExecutedNo, format, connectionsMax, context.DeadlineExceeded)
+	}
+	left, missed := time.Until(deadline), time.Duration(0)
+	got, failure := t.attempt(ctx, r, left)
+	if failure != nil && failure.Reason == "DEADLINE_EXCEEDED" && left < timeout/2 {
+		missed = timeout
+	}
+	t.pool.release(r.target, missed)
+	return got, failure
 }
 
 func (t *transport) attempt(ctx context.Context, r request, left time.Duration) (response, *Error) {
@@ -164,6 +197,9 @@ func (t *transport) roundTrip(ctx context.Context, r request, left time.Duration
 		return got, err
 	}
 	maps.Copy(outgoing.Header, r.header)
+	if r.crowded {
+		outgoing.Header.Set("Parti-Crowded", "1")
+	}
 	got.sentAt = time.Now()
 	if r.unqueued || r.streamed {
 		got.Response, err = t.unqueued.RoundTrip(outgoing)

@@ -219,15 +219,18 @@ function callRequest(call: Call): Request {
   const onHeaders: Request["onHeaders"] = (received) => {
     if (received["parti-other-arguments"]) call.place?.differs();
   };
-  return { method: "POST", path, query, headers, body: args, onHeaders, ...retries };
+  const target = `${kind}/${key}`;
+  return { method: "POST", path, target, query, headers, body: args, onHeaders, ...retries };
 }
 
 function message(path: string, to: Target, body: Bytes, options: SendOptions): Request {
   const { timeoutMs, signal, idempotent } = options;
-  const target = typeof to === "object" && "partition" in to ? to : { key: to };
+  const byPartition = typeof to === "object" && "partition" in to;
+  const target = byPartition ? `${to.partition}:` : `:${String(to)}`;
   const headers = httpHeaders(options.headers);
-  const query = { ...target, idempotent };
-  return { method: "POST", path, query, headers, body, timeoutMs, signal, repeatable: idempotent };
+  const query = { ...(byPartition ? to : { key: to }), idempotent };
+  const retries = { timeoutMs, signal, repeatable: idempotent };
+  return { method: "POST", path, target, query, headers, body, ...retries };
 }
 
 function holderOf(state: object): Holder | undefined {

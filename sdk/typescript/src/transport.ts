@@ -3,13 +3,15 @@
 import { Agent, type IncomingMessage, request as httpRequest } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import { EntityError, type Executed, PartiError } from "./errors.js";
+import { CONNECTIONS_MAX, Pool, REFUSED } from "./pool.js";
 import { type Bytes, checkParsed, parseExactly, toBytes } from "./values.js";
 
 const TIMEOUT_MS = 10_000;
 const TIMEOUT_MS_MAX = 3_600_000;
 /** How long after a deadline the sidecar's answer is still awaited; it tells what has run. */
 const GRACE_MS = 2000;
-const CONNECTIONS_MAX = 512;
+/** With less time left, a repeat after a full limit would end unknown. */
+const REPEAT_LEFT_MS_MIN = 100;
 const IDLE_MS = 60_000;
 const PAUSE_MS = 20;
 const PAUSE_MS_MAX = 1000;
@@ -35,6 +37,8 @@ export type Query = Record<string, Bytes | number | boolean | undefined>;
 export interface Request extends RequestOptions {
   method: "GET" | "POST" | "PUT" | "DELETE";
   path: string;
+  /** The key, partition or entity for which it may wait. The store has none. */
+  target?: string;
   query?: Query;
   headers?: Record<string, string>;
   body?: Bytes;
@@ -56,10 +60,12 @@ export interface Response {
   body: Buffer;
 }
 
+type Read<T> = (message: IncomingMessage) => Promise<T>;
+
 export class Transport {
   readonly #url: URL;
-  readonly #queued = new Agent({ keepAlive: true, timeout: IDLE_MS, maxSockets: CONNECTIONS_MAX });
-  readonly #unqueued = new Agent({ keepAlive: true, timeout: IDLE_MS });
+  readonly #pool = new Pool();
+  readonly #agent = new Agent({ keepAlive: true, timeout: IDLE_MS });
 
   constructor(url: string | undefined) {
     if (!url?.startsWith("http://")) {
@@ -84,18 +90,23 @@ export class Transport {
     return this.#retry({ ...request, unqueued: true }, (message) => Promise.resolve(message));
   }
 
-  async #retry<T>(request: Request, read: (message: IncomingMessage) => Promise<T>): Promise<T> {
+  async #retry<T>(request: Request, read: Read<T>): Promise<T> {
     const { timeoutMs = TIMEOUT_MS } = request;
     if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs must be positive, not ${timeoutMs}`);
     const deadline = performance.now() + Math.min(timeoutMs, TIMEOUT_MS_MAX);
     let doubt: PartiError | undefined;
     for (let pauseMs = PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX)) {
       try {
-        return await this.#attempt(request, deadline - performance.now(), read);
+        return await this.#attemptInTurn(request, deadline, read);
       } catch (error) {
         if (!(error instanceof PartiError)) throw error;
         const safe = error.executed === "no" || request.repeatable;
-        if (!(safe && TRANSIENT.has(error.reason) && performance.now() + pauseMs < deadline)) {
+        let leftMs = deadline - performance.now();
+        if (request.target && ["OVERLOADED", "PARKING_FULL"].includes(error.reason)) {
+          request = { ...request, target: REFUSED };
+          leftMs -= REPEAT_LEFT_MS_MIN;
+        }
+        if (!(safe && TRANSIENT.has(error.reason) && pauseMs < leftMs)) {
           if (!doubt || error.executed !== "no") throw error;
           throw new PartiError(`${doubt.message}; then: ${error.message}`, error.reason, "unknown");
         }
@@ -105,15 +116,38 @@ export class Transport {
     }
   }
 
-  async #attempt<T>(request: Request, leftMs: number, read: (m: IncomingMessage) => Promise<T>) {
+  /** Makes an attempt once the pool has a connection for it. */
+  async #attemptInTurn<T>(request: Request, deadline: number, read: Read<T>): Promise<T> {
+    const { target = "", signal, headers } = request;
+    const timeoutMs = deadline - performance.now();
+    if (request.unqueued) return this.#attempt(request, timeoutMs, read);
+    signal?.throwIfAborted();
+    if (!this.#pool.take(target) && !(await this.#pool.wait(target, deadline, signal))) {
+      signal?.throwIfAborted();
+      const text = `it waited too long for one of this client's ${CONNECTIONS_MAX} connections`;
+      throw new PartiError(`overloaded: ${text}`, "DEADLINE_EXCEEDED", "no");
+    }
+    if (this.#pool.crowded) request = { ...request, headers: { ...headers, "parti-crowded": "1" } };
+    const leftMs = deadline - performance.now();
+    try {
+      return await this.#attempt(request, leftMs, read);
+    } catch (error) {
+      const late = error instanceof PartiError && error.reason === "DEADLINE_EXCEEDED";
+      if (late && leftMs < timeoutMs / 2) this.#pool.missed(target, timeoutMs);
+      throw error;
+    } finally {
+      this.#pool.release(target);
+    }
+  }
+
+  async #attempt<T>(request: Request, leftMs: number, read: Read<T>): Promise<T> {
     const { method, headers, signal } = request;
     signal?.throwIfAborted();
     request.onAttempt?.();
     const query = encodeQuery({ ...request.query, timeout_ms: Math.max(1, Math.ceil(leftMs)) });
     const body = toBytes(request.body ?? "", "the data");
-    const agent = request.unqueued ? this.#unqueued : this.#queued;
     const path = `${request.path}?${query}`;
-    const outgoing = httpRequest(this.#url, { method, path, headers, agent });
+    const outgoing = httpRequest(this.#url, { method, path, headers, agent: this.#agent });
     let executed: Executed = "no";
     outgoing.on("socket", (socket) => {
       if (socket.connecting) socket.once("connect", () => (executed = "unknown"));

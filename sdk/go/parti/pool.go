@@ -1,0 +1,156 @@
+package parti
+
+import (
+	"container/list"
+	"context"
+	"sync"
+	"time"
+)
+
+const (
+	connectionsMax      = 1024
+	connectionsReserved = 256 // the last ones, which are for targets that answer
+	expiryLeadMax       = 250 * time.Millisecond
+
+	// refusedTarget is the one target of all requests that the sidecar has refused as overloaded.
+	refusedTarget = "refused"
+)
+
+// pool shares a client's connections among the targets of its requests, such as keys and entities.
+//
+// A target gets a connection only while it has fewer than are free, so slow targets leave some for
+// the others. Very many slow targets could still take one each. Therefore a request that takes a
+// reserved connection is marked as crowded, and the sidecar refuses it if its partition is slow.
+// Its repeats never take a reserved one.
+type pool struct {
+	mu      sync.Mutex
+	taken   int
+	targets map[string]*poolTarget
+	turns   list.List     // the targets with waiters, in the order in which they are served
+	missed  time.Duration // like that of a target, for those without a connection
+}
+
+type poolTarget struct {
+	name    string
+	taken   int
+	waiters list.List
+	turn    *list.Element
+	missed  time.Duration // the timeout of the last request that waited in vain; 0 once nothing waits
+}
+
+type poolWaiter struct {
+	deadline time.Time
+	timeout  time.Duration
+	done     chan struct{}
+	granted  bool
+}
+
+// take waits for a connection, at most until shortly before the deadline. After ok, call release.
+func (p *pool) take(ctx context.Context, name string, deadline time.Time) (crowded, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	t := p.targets[name]
+	if t == nil {
+		t = &poolTarget{name: name}
+		p.targets[name] = t
+	}
+	if ok = p.grant(t); !ok {
+		ok = p.wait(ctx, t, deadline)
+	}
+	return p.taken > connectionsMax-connectionsReserved, ok
+}
+
+// release returns a connection, and serves the waiting targets in turn. If the request has waited
+// long and then missed its deadline, missed is its timeout.
+func (p *pool) release(name string, missed time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if missed > 0 {
+		p.missed, p.targets[name].missed = missed, missed
+	}
+	p.taken--
+	p.targets[name].taken--
+	p.tidy(p.targets[name])
+	for t := p.next(); t != nil; t = p.next() {
+		w := t.waiters.Remove(t.waiters.Front()).(*poolWaiter)
+		if t.taken == 0 {
+			t.missed = p.missed
+		}
+		// Once requests wait in vain, the oldest would always be sent too late for an answer.
+		w.granted = time.Until(w.deadline) > min(w.timeout, t.missed)/2 && p.grant(t)
+		close(w.done)
+		p.turns.MoveToBack(t.turn)
+		p.tidy(t)
+	}
+}
+
+// The methods below need p.mu.
+
+func (p *pool) hasRoom(t *poolTarget) bool {
+	free := connectionsMax - p.taken
+	if t.name == refusedTarget {
+		free -= connectionsReserved
+	}
+	return t.taken < free
+}
+
+func (p *pool) grant(t *poolTarget) bool {
+	if !p.hasRoom(t) {
+		return false
+	}
+	p.taken, t.taken = p.taken+1, t.taken+1
+	return true
+}
+
+// next returns the first waiting target that has room, or nil.
+func (p *pool) next() *poolTarget {
+	for turn := p.turns.Front(); turn != nil && p.taken < connectionsMax; turn = turn.Next() {
+		if t := turn.Value.(*poolTarget); p.hasRoom(t) {
+			return t
+		}
+	}
+	return nil
+}
+
+// wait queues a request, and reports whether it has got a connection. It unlocks p.mu meanwhile.
+func (p *pool) wait(ctx context.Context, t *poolTarget, deadline time.Time) bool {
+	w := &poolWaiter{deadline: deadline, timeout: time.Until(deadline), done: make(chan struct{})}
+	queued := t.waiters.PushBack(w)
+	if t.turn == nil {
+		t.turn = p.turns.PushBack(t)
+	}
+	p.mu.Unlock()
+	select {
+	case <-w.done:
+	case <-ctx.Done():
+	case <-time.After(w.timeout - min(w.timeout/10, expiryLeadMax)):
+	}
+	p.mu.Lock()
+	select {
+	case <-w.done:
+	default:
+		if ctx.Err() == nil {
+			p.missed, t.missed = w.timeout, w.timeout
+		}
+		t.waiters.Remove(queued)
+		p.tidy(t)
+	}
+	return w.granted
+}
+
+// tidy forgets what a target no longer needs.
+func (p *pool) tidy(t *poolTarget) {
+	if t.turn != nil && t.waiters.Len() == 0 {
+		p.turns.Remove(t.turn)
+		t.turn = nil
+	}
+	if t.turn == nil {
+		t.missed = 0
+	}
+	if t.turn == nil && t.taken == 0 {
+		delete(p.targets, t.name)
+	}
+	if p.turns.Len() == 0 {
+		p.missed = 0
+	}
+}
