@@ -15,7 +15,7 @@ type attachment struct {
 	*server
 	ctx     context.Context // of the stream, and the parent of all epochs
 	cancel  context.CancelFunc
-	stream  pb.Worker_AttachClient
+	stream  workerStream
 	welcome *pb.Welcome
 	clock   sidecarClock
 	lease   *lease
@@ -76,12 +76,14 @@ func (a *attachment) serve(stop context.Context) error {
 func (a *attachment) open(stop context.Context) (first *pb.SidecarFrame, _ error) {
 	defer context.AfterFunc(stop, a.cancel)()
 	var asked int64
+	hello := func() *pb.WorkerFrame {
+		asked = clock.Now()
+		return &pb.WorkerFrame{Hello: a.hello()}
+	}
 	welcome, failed := awaitWelcome(a.conn, a.cancel, func() (_ *pb.Welcome, err error) {
-		if a.stream, err = pb.NewWorkerClient(a.conn).Attach(a.ctx); err != nil {
+		if a.stream, err = openWorkerStream(a.ctx, a.conn, hello); err != nil {
 			return nil, err
 		}
-		asked = clock.Now()
-		_ = a.stream.Send(&pb.WorkerFrame{Hello: a.hello()}) // Recv returns the cause of a failure
 		first, err = a.stream.Recv()
 		return first.GetWelcome(), err
 	})

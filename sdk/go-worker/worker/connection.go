@@ -26,15 +26,20 @@ func dial(address string) (*grpc.ClientConn, error) {
 	if err != nil {
 		return nil, invalid(err)
 	}
+	if _, err := grpcOnly(); err != nil {
+		return nil, invalid(fmt.Errorf("PARTI_GRPC_ONLY must be 1 or 0: %w", err))
+	}
 	soon := grpcbackoff.Config{BaseDelay: reconnectPause, Multiplier: 2, Jitter: 0.2, MaxDelay: reconnectPauseMax}
 	conn, err := grpc.NewClient(target,
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithNoProxy(),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: soon, MinConnectTimeout: 500 * time.Millisecond}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingAfter, Timeout: pingTimeout}),
 		// With fixed windows, gRPC does not follow each frame with a ping to measure the link.
 		grpc.WithStaticStreamWindowSize(grpcWindowBytes),
 		grpc.WithStaticConnWindowSize(grpcBytesMax),
+		grpc.WithReadBufferSize(grpcBufferBytes),
+		grpc.WithWriteBufferSize(grpcBufferBytes),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(grpcBytesMax), grpc.WaitForReady(true)))
 	if err != nil {
 		return nil, invalid(err)

@@ -58,7 +58,7 @@ func (a *attachment) deliver(frame *pb.Deliver) error {
 	messages, headers, now := make([]*Message, count), make([][]byte, count), time.Now()
 	for at, id := range frame.Id {
 		messages[at] = &Message{
-			id: id, Partition: int(element(frame.Partition, at)), Epoch: int64(element(frame.Epoch, at)),
+			id: id, lone: count == 1, Partition: int(element(frame.Partition, at)), Epoch: int64(element(frame.Epoch, at)),
 			Key: string(element(frame.Key, at)), Data: element(frame.Payload, at),
 		}
 		if timeout := time.Duration(element(frame.TimeoutMs, at)) * time.Millisecond; timeout > 0 {
@@ -131,8 +131,8 @@ func (a *attachment) refuse(m *Message, reason pb.Reason, text string) {
 
 // withdraw cancels a streamed message whose reader has left. It needs e.mu.
 func (e *epoch) withdraw(m *Message) {
-	if m.cancel != nil {
-		m.cancel(errReaderLeft)
+	if m.ctx != nil {
+		m.ctx.cancel(errReaderLeft)
 		return
 	}
 	l := e.lanes[e.laneNameOf(m)]
@@ -184,9 +184,9 @@ func (e *epoch) next(l *lane) *Message {
 
 // begin creates the context of the message's handler.
 func (m *Message) begin(parent context.Context) {
-	m.ctx, m.cancel = context.WithCancelCause(withCaller(parent, &m.caller))
+	m.ctx = &lazyContext{parent: parent, caller: &m.caller}
 	if !m.deadline.IsZero() {
-		m.ctx, m.stopTimer = context.WithDeadline(m.ctx, m.deadline.Add(deadlineGrace))
+		m.ctx.deadline = m.deadline.Add(deadlineGrace)
 	}
 }
 
@@ -222,11 +222,8 @@ func (e *epoch) answer(l *lane, m *Message, reply []byte, err error) {
 	} else {
 		e.Monitor.succeeded.Add(1)
 	}
-	if m.cancel(nil); m.stopTimer != nil {
-		m.stopTimer()
-	}
+	m.ctx.cancel(context.Canceled)
 	e.mu.Lock()
-	defer e.mu.Unlock()
 	l.running = nil
 	e.Monitor.running.Add(-1)
 	if m.overdue >= overdueAfter {
@@ -238,7 +235,12 @@ func (e *epoch) answer(l *lane, m *Message, reply []byte, err error) {
 	}
 	e.meter.advance(now, -1)
 	delete(e.streamed, m.id)
-	e.out.result(m.id, payload, detail)
+	e.out.putResult(m.id, payload, detail)
+	lone := m.lone && len(l.queue) == 0 && len(payload) <= loneBytesMax
+	e.mu.Unlock()
+	if !lone || !e.out.writeNow() {
+		notify(e.out.wake)
+	}
 }
 
 // detailOf describes the error of a handler. One that was interrupted has an unknown outcome.

@@ -11,7 +11,10 @@ const (
 	frameBytesTarget  = 64 << 10 // a frame takes no more items above this size
 	frameItemsMax     = 1024
 	grpcBytesMax      = 16 << 20
-	grpcWindowBytes   = 1 << 20 // what gRPC buffers for a stream whose reader is slow
+	grpcWindowBytes   = 4 << 20 // what gRPC buffers for a stream whose reader is slow
+	grpcBufferBytes   = 256 << 10
+	socketBufferBytes = 2 << 20
+	loneBytesMax      = 8 << 10 // an idle stream takes this much without waiting
 	keyBytesMax       = 1 << 10
 	headersBytesMax   = 4 << 10
 	errorTextBytesMax = 1000
@@ -21,7 +24,9 @@ const (
 
 	// Streams to the sidecar.
 	welcomeTimeout    = 5 * time.Second
-	streamEndTimeout  = time.Second // for the sidecar to end a stream that this side has closed
+	streamEndTimeout  = time.Second      // for the sidecar to end a stream that this side has closed
+	pingAfter         = 10 * time.Second // of silence
+	pingTimeout       = 3 * time.Second
 	reconnectPause    = 50 * time.Millisecond
 	reconnectPauseMax = 2 * time.Second
 	stableAfter       = time.Second // a stream that lasts this long resets the backoff

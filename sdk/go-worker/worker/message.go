@@ -22,15 +22,14 @@ type Message struct {
 	// Grant is the ownership under which the message runs.
 	Grant *Grant
 
-	id        uint64
-	deadline  time.Time // zero: none
-	expires   time.Time // it waits no longer than this
-	began     time.Time
-	overdue   time.Duration // since its context has ended; server.watch writes it under server.mu
-	caller    caller
-	ctx       context.Context // set under server.mu when the handler starts
-	cancel    context.CancelCauseFunc
-	stopTimer context.CancelFunc
+	id       uint64
+	deadline time.Time // zero: none
+	expires  time.Time // it waits no longer than this
+	began    time.Time
+	overdue  time.Duration // since its context has ended; server.watch writes it under server.mu
+	caller   caller
+	ctx      *lazyContext // set under server.mu when the handler starts
+	lone     bool         // it came in a frame of its own
 
 	mu      sync.Mutex
 	joined  []byte        // the chunks for a sender that reads no stream

@@ -2,18 +2,21 @@ package worker
 
 import (
 	"context"
-	"runtime"
+	"slices"
 	"sync"
 	"time"
 
 	pb "github.com/parti-dev/parti/sdk/go-worker/partiv1"
 )
 
-// outbox gathers a worker's frames for the one goroutine that may write to the stream. The credits
+// outbox gathers a worker's frames until a goroutine writes them to the stream. The credits
 // and the windows of streamed replies bound its size. The sidecar reads the parts of a frame in
 // field order, so an epoch's results always precede its release.
 type outbox struct {
 	wake chan struct{}
+
+	writing sync.Mutex   // held from taking frames until they are written
+	stream  workerStream // nil unless write is running
 
 	mu       sync.Mutex
 	frames   []*pb.WorkerFrame
@@ -24,8 +27,14 @@ type outbox struct {
 
 func newOutbox() *outbox { return &outbox{wake: make(chan struct{}, 1)} }
 
-// add lets fill put a part of this size into the newest frame.
+// add is put, and wakes the writer.
 func (o *outbox) add(size int, fill func(*pb.WorkerFrame)) {
+	o.put(size, fill)
+	notify(o.wake)
+}
+
+// put lets fill put a part of this size into the newest frame.
+func (o *outbox) put(size int, fill func(*pb.WorkerFrame)) {
 	o.mu.Lock()
 	if len(o.frames) == 0 || o.bytes >= frameBytesTarget {
 		o.frames, o.bytes = append(o.frames, &pb.WorkerFrame{}), 0
@@ -33,7 +42,6 @@ func (o *outbox) add(size int, fill func(*pb.WorkerFrame)) {
 	o.bytes += size
 	fill(o.frames[len(o.frames)-1])
 	o.mu.Unlock()
-	notify(o.wake)
 }
 
 func resultsOf(frame *pb.WorkerFrame) *pb.Results {
@@ -45,7 +53,13 @@ func resultsOf(frame *pb.WorkerFrame) *pb.Results {
 
 // result answers a message with a payload or, if detail is not nil, with an error.
 func (o *outbox) result(id uint64, payload []byte, detail *pb.ErrorDetail) {
-	o.add(len(payload)+len(detail.GetMessage()), func(frame *pb.WorkerFrame) {
+	o.putResult(id, payload, detail)
+	notify(o.wake)
+}
+
+// putResult is result without waking the writer.
+func (o *outbox) putResult(id uint64, payload []byte, detail *pb.ErrorDetail) {
+	o.put(len(payload)+len(detail.GetMessage()), func(frame *pb.WorkerFrame) {
 		results := resultsOf(frame)
 		if detail != nil {
 			results.Errors = append(results.Errors, &pb.ItemError{Position: uint32(len(results.Id)), Detail: detail})
@@ -113,28 +127,43 @@ func (o *outbox) take() (frames []*pb.WorkerFrame, finished bool) {
 }
 
 // write writes frames until the outbox is finished or the stream ends.
-func (o *outbox) write(ctx context.Context, stream pb.Worker_AttachClient) {
-	for {
-		frames, finished := o.take()
-		for _, frame := range frames {
-			if stream.Send(frame) != nil {
-				return // Recv returns the cause
+func (o *outbox) write(ctx context.Context, stream workerStream) {
+	o.writing.Lock()
+	defer o.writing.Unlock()
+	o.stream = stream
+	defer func() { o.stream = nil }()
+	for ctx.Err() == nil {
+		switch frames, finished := o.take(); {
+		case len(frames) > 0:
+			if !o.send(frames) {
+				return
 			}
-		}
-		if len(frames) > 0 {
-			continue
-		}
-		if finished {
-			_ = stream.CloseSend() // it never fails
+		case finished:
+			_ = stream.CloseSend() // Recv returns the cause of a failure
 			return
-		}
-		select {
-		case <-o.wake:
-			runtime.Gosched() // the handlers that are ready add their results to the same frame
-		case <-ctx.Done():
-			return
+		default:
+			awaitWork(ctx, o.wake, &o.writing)
 		}
 	}
+}
+
+// writeNow writes the waiting frames if the writer is idle, and reports whether it has. For a lone
+// result, that is faster than waking the writer.
+func (o *outbox) writeNow() bool {
+	if !o.writing.TryLock() {
+		return false
+	}
+	defer o.writing.Unlock()
+	if o.stream == nil {
+		return false
+	}
+	frames, _ := o.take()
+	return o.send(frames)
+}
+
+// send reports whether the frames were written. If not, Recv returns the cause. It needs o.writing.
+func (o *outbox) send(frames []*pb.WorkerFrame) bool {
+	return !slices.ContainsFunc(frames, func(frame *pb.WorkerFrame) bool { return o.stream.Send(frame) != nil })
 }
 
 // milliseconds converts a timeout for a frame, in which 0 would mean the default.

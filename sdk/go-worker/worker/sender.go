@@ -3,7 +3,6 @@ package worker
 import (
 	"context"
 	"log/slog"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -20,6 +19,10 @@ type sender struct {
 	close context.CancelFunc
 	wake  chan struct{}
 
+	writing sync.Mutex // held from taking a frame until it is written
+	stream  sendStream // nil unless write is running
+	welcome *pb.Welcome
+
 	mu        sync.Mutex
 	queued    []*call
 	sent      map[uint64]*call // each takes a slot of the stream until it is answered
@@ -29,6 +32,7 @@ type sender struct {
 	draining  bool     // the open stream takes no more messages
 	lastError *failure // why no stream is open, or nil
 	closed    bool
+	batching  bool // the last frame had several results, so several calls are about to come
 }
 
 // call is one attempt to send a message.
@@ -54,9 +58,13 @@ func startSender(conn *grpc.ClientConn) *sender {
 func (s *sender) send(ctx context.Context, request *pb.SendRequest) (Reply, *failure) {
 	c := &call{request: request, done: make(chan struct{})}
 	c.deadline, _ = ctx.Deadline()
-	if failed := s.offer(c); failed != nil {
+	lone, failed := s.offer(c)
+	if failed != nil {
 		failed.final = true
 		return Reply{}, failed
+	}
+	if !lone || !s.writeNow(c) {
+		notify(s.wake)
 	}
 	select {
 	case <-c.done:
@@ -83,19 +91,19 @@ func errClosed() *failure {
 	return failed
 }
 
-func (s *sender) offer(c *call) *failure {
+// offer queues a call, and reports whether it is small and the only one.
+func (s *sender) offer(c *call) (lone bool, _ *failure) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		return errClosed()
+		return false, errClosed()
 	}
 	if s.count >= unsettledMax || s.bytes+c.size() > unsettledBytesMax {
-		return notExecuted(pb.Reason_REASON_OVERLOADED,
+		return false, notExecuted(pb.Reason_REASON_OVERLOADED,
 			"this client holds %d messages (%d bytes) without an outcome, and cannot take %d more bytes", s.count, s.bytes, c.size())
 	}
 	s.count, s.bytes, s.queued = s.count+1, s.bytes+c.size(), append(s.queued, c)
-	notify(s.wake)
-	return nil
+	return s.count == 1 && !s.batching && c.size() <= loneBytesMax, nil
 }
 
 // withdraw fails a call whose context has ended unless it was sent, and reports whether it was.
@@ -140,9 +148,9 @@ func (s *sender) runStream(ctx context.Context, pauses *backoff) *failure {
 	defer writer.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var stream pb.Router_SendStreamClient
+	var stream sendStream
 	welcome, failed := awaitWelcome(s.conn, cancel, func() (_ *pb.Welcome, err error) {
-		if stream, err = pb.NewRouterClient(s.conn).SendStream(ctx); err != nil {
+		if stream, err = openSendStream(ctx, s.conn); err != nil {
 			return nil, err
 		}
 		first, err := stream.Recv()
@@ -167,31 +175,45 @@ func (s *sender) runStream(ctx context.Context, pauses *backoff) *failure {
 	}
 }
 
-func (s *sender) write(ctx context.Context, stream pb.Router_SendStreamClient, welcome *pb.Welcome) {
+func (s *sender) write(ctx context.Context, stream sendStream, welcome *pb.Welcome) {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	s.stream, s.welcome = stream, welcome
+	defer func() { s.stream = nil }()
 	for ctx.Err() == nil {
-		frame, draining := s.take(welcome)
-		switch {
+		switch frame, draining := s.take(nil); {
 		case draining:
-			_ = stream.CloseSend() // it never fails
+			_ = stream.CloseSend() // Recv returns the cause of a failure
 			return
 		case frame == nil:
-			select {
-			case <-s.wake:
-				runtime.Gosched() // the callers that are ready add their messages to the same frame
-			case <-ctx.Done():
-			}
+			awaitWork(ctx, s.wake, &s.writing)
 		case stream.Send(frame) != nil:
 			return // Recv returns the cause
 		}
 	}
 }
 
-// take moves queued calls to sent and returns their frame, or nil if none can be sent.
-func (s *sender) take(welcome *pb.Welcome) (frame *pb.SendFrame, draining bool) {
+// writeNow writes a call if it is the only one, and reports whether it has. That is faster than
+// waking the writer. It does not block, because the sidecar has read all earlier frames.
+func (s *sender) writeNow(c *call) bool {
+	if !s.writing.TryLock() {
+		return false
+	}
+	defer s.writing.Unlock()
+	if s.stream == nil {
+		return false
+	}
+	frame, _ := s.take(c)
+	return frame != nil && s.stream.Send(frame) == nil
+}
+
+// take moves queued calls to sent and returns their frame, or nil if none can be sent. With
+// only, it takes nothing unless that is the client's one call. It needs s.writing.
+func (s *sender) take(only *call) (frame *pb.SendFrame, draining bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	room := min(len(s.queued), frameItemsMax, int(welcome.InFlightMax)-len(s.sent))
-	if s.draining || room <= 0 {
+	room := min(len(s.queued), frameItemsMax, int(s.welcome.InFlightMax)-len(s.sent))
+	if s.draining || room <= 0 || only != nil && (s.count > 1 || s.queued[0] != only) {
 		return nil, s.draining
 	}
 	frame = &pb.SendFrame{
@@ -201,7 +223,7 @@ func (s *sender) take(welcome *pb.Welcome) (frame *pb.SendFrame, draining bool) 
 	for bytes, now := 0, time.Now(); len(s.queued) > 0 && len(frame.Id) < room && bytes < frameBytesTarget; {
 		c := s.queued[0]
 		s.queued[0], s.queued = nil, s.queued[1:]
-		if size, limit := len(c.request.Payload), int(welcome.PayloadBytesMax); size > limit {
+		if size, limit := len(c.request.Payload), int(s.welcome.PayloadBytesMax); size > limit {
 			s.settle(c, Reply{}, tooLarge("payload", size, limit))
 			continue
 		}
@@ -248,6 +270,7 @@ func (s *sender) answer(frame *pb.ResultFrame) *failure {
 			failed.final = failed.full() // repeats would take the room that is left for other targets
 		}
 	}
+	s.batching = len(frame.Id) > 1
 	for at, id := range frame.Id {
 		if c := s.sent[id]; c != nil {
 			delete(s.sent, id)

@@ -270,3 +270,12 @@ func TestLeavingAStreamCancelsItsHandler(t *testing.T) {
 	}
 	equal(t, receive(t, ended), context.Canceled)
 }
+
+func TestAContextThatIsFirstUsedAfterItsHandlerHasEnded(t *testing.T) {
+	kept := make(chan context.Context, 1)
+	ask(t, serve(t, 1, worker.Worker{Handle: func(ctx context.Context, _ *worker.Message) ([]byte, error) {
+		kept <- ctx
+		return nil, nil
+	}}), "a", "")
+	equal(t, receive(t, kept).Err(), context.Canceled)
+}
