@@ -13,6 +13,7 @@ from typing import Final
 
 from tests.kube.testbed.commands import run
 from tests.programs import BUILD_S, Built, program
+from tests.released.programs import released_tree
 from tests.support.layout import ROOT
 from tests.support.optional import require_external
 from tools.sdk_packages import GO_MODULE, GO_WORKER_MODULE
@@ -126,3 +127,19 @@ def go_worker_app(source: Path, *flags: str) -> list[str]:
     version = _digest(*module, (source, "*.go"), (source, "go.mod"))
     version += hashlib.sha256(repr(flags).encode()).hexdigest()[:6]
     return [str(Built(version, build).get("go-worker-app"))]
+
+
+def released_go_worker_app(source: Path, commit: str) -> list[str]:
+    """Return the command that runs a folder's `main.go` with the Go modules of a release."""
+    require_external("go")
+
+    def build(home: Path) -> None:
+        options = ["-trimpath", "-ldflags=-s -w", "-o", home / "released-go-app"]
+        command = ["go", "build", *options, shutil.copy(source / "main.go", home)]
+        environment = {**os.environ, "CGO_ENABLED": "0"}
+        with released_tree(commit) as tree:
+            module = tree / GO_WORKER.relative_to(ROOT)
+            run(command, environment=environment, folder=module, deadline_s=BUILD_S)
+
+    version = f"{commit[:8]}-{_digest((source, 'main.go'))}"
+    return [str(Built(version, build).get("released-go-app"))]

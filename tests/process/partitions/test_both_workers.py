@@ -7,6 +7,7 @@ import json
 import os
 import subprocess
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 import pytest
 
@@ -20,9 +21,10 @@ from tests.process.membership.test_crash import LOST_REASONS, send_to_all, wait_
 from tests.process.partitions.test_workers import begun
 from tests.process.recorder import boottime_ns, read_executions
 from tests.process.splitting import cli
+from tests.released.programs import RELEASE_0_5, TODAY, released
 from tests.sdks.suites import output
 from tests.support.layout import ROOT
-from tests.support.sdks import GO_WORKER, go_worker_app
+from tests.support.sdks import GO_WORKER, go_worker_app, released_go_worker_app
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(900)]
 
@@ -32,15 +34,28 @@ PATIENT = ("--lease-ttl-ms=20000", "--move-patience-ms=100")
 PER_S = 100
 
 
-@pytest.fixture(params=["python", "go"])
+@pytest.fixture(params=["python", "go", "go-grpc"])
 def worker(request):
     """The command of the Go worker, or none for the harness's own."""
-    return go_worker_app(TWIN, "-race") if request.param == "go" else []
+    return [] if request.param == "python" else go_twin(grpc_only=request.param == "go-grpc")
+
+
+def go_twin(*, grpc_only):
+    return ["/usr/bin/env", f"PARTI_GRPC_ONLY={grpc_only}", *go_worker_app(TWIN, "-race")]
+
+
+def has_unix_socket(pid):
+    """Return whether a process has opened a Unix socket, as the frame stream needs."""
+    lines = Path(f"/proc/{pid}/net/unix").read_text().splitlines()[1:]
+    opened = {fd.resolve().name for fd in Path(f"/proc/{pid}/fd").iterdir() if int(fd.name) > 2}
+    return any(f"socket:[{line.split()[6]}]" in opened for line in lines)
 
 
 @asynccontextmanager
-async def cluster_of(worker, folder, members, *arguments):
-    async with running_cluster(folder, members, arguments=arguments, worker=worker) as harness:
+async def cluster_of(worker, folder, members, *arguments, programs=TODAY):
+    async with running_cluster(
+        folder, members, arguments=arguments, worker=worker, programs=programs
+    ) as harness:
         yield harness
         assert not [log for log in folder.glob("**/*worker.log") if "DATA RACE" in log.read_text()]
 
@@ -177,9 +192,11 @@ async def test_a_frozen_worker_goes_on_and_a_hanging_one_is_cut_off(worker, tmp_
         harness.judge()
 
 
-async def test_go_streams_replies_and_passes_memory_through_real_sidecars(tmp_path):
-    worker = go_worker_app(TWIN, "-race")
+@pytest.mark.parametrize("grpc_only", [False, True])
+async def test_go_streams_replies_and_passes_memory_through_real_sidecars(grpc_only, tmp_path):
+    worker = go_twin(grpc_only=grpc_only)
     async with cluster_of(worker, tmp_path, 2, *PATIENT) as harness:
+        assert has_unix_socket(harness.cluster.member("m1").worker.pid) != grpc_only
         address, [partition, *_] = (
             harness.cluster.addresses("m1").app,
             await harness.owned("m2", "m1"),
@@ -190,6 +207,19 @@ async def test_go_streams_replies_and_passes_memory_through_real_sidecars(tmp_pa
             await harness.wait_owner(partition, "m1", "m1")
             assert (await client.send(partition=partition, payload="b count")).payload == b"2"
         assert output([*worker, "stream"], ROOT, PARTI_ADDRESS=address) == "300000\n"
+
+
+@pytest.mark.parametrize("old", ["sidecar", "module"])
+async def test_go_sends_and_serves_beside_release_0_5(old, tmp_path):
+    programs, worker = released(RELEASE_0_5), go_twin(grpc_only=False)
+    if old == "module":
+        programs, worker = TODAY, released_go_worker_app(TWIN, RELEASE_0_5)
+    async with cluster_of(worker, tmp_path, 2, *PATIENT, programs=programs) as harness:
+        async with load_of(worker, harness, "m1") as sent:
+            await asyncio.to_thread(harness.cluster.reload_workers)
+            await send_to_all(harness, "m2")
+        verdict = harness.judge(sent)
+        assert set(verdict.outcomes) == {Outcome.ACKNOWLEDGED}, f"\n{verdict}"
 
 
 MUTANTS = {
