@@ -34,7 +34,7 @@ PATIENT = ("--lease-ttl-ms=20000", "--move-patience-ms=100")
 PER_S = 100
 
 
-@pytest.fixture(params=["python", "go", "go-grpc"])
+@pytest.fixture(params=["python", "go", pytest.param("go-grpc", marks=pytest.mark.long)])
 def worker(request):
     """The command of the Go worker, or none for the harness's own."""
     return [] if request.param == "python" else go_twin(grpc_only=request.param == "go-grpc")
