@@ -56,7 +56,7 @@ func (s *modelSidecar) RoundTrip(r *http.Request) (*http.Response, error) {
 func offer(t *testing.T, work time.Duration, count int, interval time.Duration, keyOf func(int) string) *modelSidecar {
 	s := &modelSidecar{work: work, outcomes: map[string]int{}}
 	synctest.Test(t, func(t *testing.T) {
-		client := newClient("http://model")
+		client := newClient("http://127.0.0.1:0")
 		client.transport.queued = s
 		var calls sync.WaitGroup
 		for number := range count {
@@ -79,7 +79,7 @@ func offer(t *testing.T, work time.Duration, count int, interval time.Duration, 
 			time.Sleep(interval)
 		}
 		calls.Wait()
-		if p := &client.transport.pool; s.most > connectionsMax || p.taken+len(p.targets)+p.turns.Len() > 0 || p.missed != 0 {
+		if p := client.transport.pool; s.most > connectionsMax || p.taken+len(p.targets)+p.turns.Len() > 0 || p.missed != 0 {
 			t.Errorf("%d requests ran at once, and %d of %d targets are left", s.most, p.taken, len(p.targets))
 		}
 	})
@@ -125,7 +125,7 @@ func TestAShedMessageIsNotRepeated(t *testing.T) {
 }
 
 func TestACancelledWaiterIsNotExecutedAndLeavesThePool(t *testing.T) {
-	client := newClient("http://model")
+	client := newClient("http://127.0.0.1:0")
 	client.transport.queued, client.transport.pool.taken = &modelSidecar{}, connectionsMax
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

@@ -52,7 +52,7 @@ type response struct {
 type transport struct {
 	url              string
 	queued, unqueued http.RoundTripper
-	pool             pool // of queued
+	pool             *pool // of queued
 }
 
 func newTransport(address string) *transport {
@@ -60,7 +60,7 @@ func newTransport(address string) *transport {
 		return &http.Transport{MaxConnsPerHost: limit, MaxIdleConnsPerHost: connectionsMax / 2,
 			IdleConnTimeout: time.Minute, DisableCompression: true}
 	}
-	return &transport{address, connections(connectionsMax), connections(0), pool{targets: map[string]*poolTarget{}}}
+	return &transport{address, connections(connectionsMax), connections(0), &pool{targets: map[string]*poolTarget{}}}
 }
 
 func checkURL(address string) error {
