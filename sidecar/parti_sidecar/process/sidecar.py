@@ -33,6 +33,7 @@ from parti_sidecar.membership.only_voter import end_if_copied
 from parti_sidecar.metrics.exposition import MemberReading, Sources
 from parti_sidecar.metrics.meters import Meters
 from parti_sidecar.metrics.scrapes import Scrapes
+from parti_sidecar.peer_api.locator import PeerLocator
 from parti_sidecar.process.address_file import BoundAddresses
 from parti_sidecar.process.grpc_servers import ApiAddresses, ApiServers, ApiSettings
 from parti_sidecar.process.open_files import (
@@ -62,6 +63,11 @@ class SidecarDriver(PeerSidecar, SidecarView, Protocol):
     @property
     def membership(self) -> LocalMembership:
         """The operations for entering and leaving the cluster."""
+        ...
+
+    @property
+    def locator(self) -> PeerLocator:
+        """Finds the address at which a member answers."""
         ...
 
     async def stop(self) -> None:
