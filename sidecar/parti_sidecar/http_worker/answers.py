@@ -52,7 +52,9 @@ class Answer(msgspec.Struct, frozen=True):
     @property
     def failure(self) -> Failure:
         """The failure to report to the sender if this unsuccessful response is final."""
-        return Failure(*_FAILURES[self.verdict], self.text, self.retry_after_ms or 0)
+        died = self.verdict is Verdict.LOST and not self.status  # the connection has broken
+        after_ms = self.retry_after_ms or 0
+        return Failure(*_FAILURES[self.verdict], self.text, after_ms, worker_died=died)
 
 
 _VERDICTS = {

@@ -15,12 +15,14 @@ from parti_shard.member.member import Member
 from parti_shard.messages.batches import WorkerInput
 from parti_shard.messages.outboxes import WORKER, Destination
 from parti_shard.owner.memory import ANY_FORMAT
-from parti_sidecar.config.settings import SidecarConfig
+from parti_sidecar.config.settings import SidecarConfig, WorkerOrder
 from parti_sidecar.http_api.ownership import Ownership
+from parti_sidecar.http_worker.calls import Call
 from parti_sidecar.http_worker.load import RequestLoad
 from parti_sidecar.http_worker.pool import Pool
-from parti_sidecar.http_worker.schedule import Call, Schedule, credits_for
+from parti_sidecar.http_worker.schedule import Schedule
 from parti_sidecar.http_worker.streamed_calls import StreamedCalls
+from parti_sidecar.http_worker.waiting import credits_for
 from parti_sidecar.running.sidecar import RunningSidecar
 
 TICK_S = 0.05
@@ -66,8 +68,10 @@ class Attachment:
         sidecar, router, url = self._sidecar, self._member.router, self._config.worker_url
         # A worker that loads partitions might ignore Parti-Ancestors, so a split needs --force.
         follows = not self._config.worker_partitions_path
-        credits_ = credits_for(self._config)
-        router.attach_worker(self._worker, url, *credits_, sidecar.now_ms(), follows_splits=follows)
+        credits_, by_key = credits_for(self._config), self._config.worker_order is WorkerOrder.KEY
+        router.attach_worker(
+            self._worker, url, *credits_, sidecar.now_ms(), follows_splits=follows, key_order=by_key
+        )
         if self._config.worker_partitions_path:
             router.warm.describe_worker(ANY_FORMAT, prepares=self._config.worker_prepares)
         sidecar.add_writer(Destination(WORKER, self._worker), self._wake)
@@ -167,6 +171,7 @@ class Attachment:
 
     def _send(self, now_ms: int) -> None:
         pool, schedule = self.pool, self._schedule
+        schedule.advance(now_ms)
         for _ in range(pool.room(now_ms)):
             now_ms = self._sidecar.now_ms()  # check the lease again for each request
             request = schedule.next_request(now_ms)

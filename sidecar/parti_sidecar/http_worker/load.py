@@ -9,7 +9,7 @@ from collections import defaultdict
 from parti_common.logs import event
 from parti_shard.messages.batches import WorkerLoad
 from parti_shard.owner.reported_load import AMOUNT_MAX
-from parti_sidecar.http_worker.schedule import POST, Call
+from parti_sidecar.http_worker.calls import POST, Call
 
 REPORT_EVERY_MS = 1_000
 

@@ -14,12 +14,12 @@ would cost the partition its epoch and its in-memory state.
 
 from __future__ import annotations
 
-from collections import OrderedDict, deque
-from dataclasses import dataclass, field
+from collections import OrderedDict
 from itertools import islice
 
 from google.protobuf.message import DecodeError
 
+from parti_common import overload
 from parti_common.net import backoff
 from parti_server.settings.worker_url import worker_endpoint
 from parti_shard.errors import Executed, Failure, Reason
@@ -33,16 +33,17 @@ from parti_shard.messages.batches import (
 )
 from parti_shard.owner.memory import is_format
 from parti_shard.state_machine.splits import Splits
-from parti_sidecar.config.settings import SidecarConfig, WorkerOrder
+from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.http_api.message_headers import to_http
 from parti_sidecar.http_worker.answers import Answer, Verdict, checked_refusal
+from parti_sidecar.http_worker.calls import DELETE, POST, PREPARE, PUT, Call, OwnedPartition
 from parti_sidecar.http_worker.requests import EpochRequests
+from parti_sidecar.http_worker.waiting import WaitingMessages
 
 PAUSE_MS_FIRST = 50
 PAUSE_MS_LAST = 1_000
 # Margin for "not executed" to reach the origin before its deadline makes the outcome unknown.
 REPLY_MARGIN_MS = 150
-POST, PUT, DELETE, PREPARE = "POST", "PUT", "DELETE", "PREPARE"
 PREPARES_MAX = 4  # requests to prepare that run at once
 
 _GIVEN_BACK = Failure(
@@ -52,58 +53,15 @@ _CUT_OFF = Failure(
     Reason.OWNER_LOST, Executed.UNKNOWN, "the epoch ended while the message was running"
 )
 _LATE = Failure(Reason.DEADLINE_EXCEEDED, Executed.NO, "the deadline passed before delivery")
+_SHED = Failure(Reason.DEADLINE_EXCEEDED, Executed.NO, overload.REFUSAL)
+_OVERDUE = Failure(
+    Reason.DEADLINE_EXCEEDED, Executed.NO, "overloaded: it waited behind others until its deadline"
+)
 _WITHDRAWN = Failure(Reason.CANCELLED, Executed.NO, "cancelled before delivery")
 _ACCEPT_EVENTS = b"Accept: text/event-stream, */*;q=0.5\r\n"
 _BAD_HEADERS = Failure(
     Reason.INVALID_ARGUMENT, Executed.NO, "the message's headers cannot be decoded"
 )
-
-
-@dataclass(slots=True, eq=False)
-class OwnedPartition:
-    """The state of one partition during one epoch."""
-
-    partition: int
-    epoch: int
-    requests: EpochRequests
-    calls: dict[Call, None] = field(default_factory=dict)  # calls without an outcome yet
-    lanes: dict[bytes, deque[Call]] = field(default_factory=dict)  # calls queued, by key
-    ending: bool = False
-    owes_delete: bool = False
-    error: str = ""  # the failure that ended the epoch, if it was not revoked
-    arriving: list[bytes] = field(default_factory=list)  # the pieces of memory for its PUT
-    # Until this time, a request whose outcome is unknown may still change the worker's memory.
-    doubtful_until_ms: int = 0
-
-
-@dataclass(slots=True, eq=False)
-class Call:
-    """One request to the worker, including its retries."""
-
-    method: str
-    owned: OwnedPartition
-    deadline_ms: int
-    message_id: int = 0
-    key: bytes = b""
-    payload: bytes = b""
-    header_lines: bytes = b""
-    streamed: bool = False
-    running: bool = False
-    pauses: int = 0
-    sent_ms: int = 0  # when the latest attempt was sent
-
-
-def credits_for(config: SidecarConfig) -> tuple[int, int]:
-    """Return how many messages the router may deliver at once: in total, and per partition.
-
-    With partition order, a partition gets one, and the rest wait at the gate. Otherwise it gets
-    half of the connections, so a hanging partition does not block the others. The total exceeds the
-    connections, because messages that back off or queue behind their key hold a credit but no
-    connection.
-    """
-    half = max(1, config.worker_concurrency // 2)
-    one_by_one = config.worker_order is WorkerOrder.PARTITION
-    return 2 * config.worker_concurrency, 1 if one_by_one else half
 
 
 class Schedule:
@@ -112,7 +70,7 @@ class Schedule:
     def __init__(self, config: SidecarConfig) -> None:
         self._config = config
         self._endpoint = worker_endpoint(config.worker_url)
-        self._by_key = config.worker_order is WorkerOrder.KEY
+        self._messages = WaitingMessages(config)
         self.lease_until_ms = 0
         self._owned: dict[tuple[int, int], OwnedPartition] = {}
         self._epochs: dict[int, int] | None = None  # cached until `_owned` changes
@@ -207,12 +165,8 @@ class Schedule:
             if at in batch.stream_at:
                 call.streamed, call.header_lines = True, lines + _ACCEPT_EVENTS
                 self.streamed[message_id] = call
-            if key in owned.lanes:
-                owned.lanes[key].append(call)
-                continue
-            if self._by_key:
-                owned.lanes[key] = deque()
-            self._ready[call] = None
+            if self._messages.add(call, now_ms, len(self._paused)):
+                self._ready[call] = None
 
     def _cancel(self, owned: OwnedPartition, now_ms: int) -> list[Call]:
         """End the epoch at once and return its running calls.
@@ -228,6 +182,14 @@ class Schedule:
         return running
 
     # -- requests to the worker, and its responses
+
+    def advance(self, now_ms: int) -> None:
+        """Make the messages ready whose turn has come, or refuse them under overload."""
+        for call, starts in self._messages.decide(now_ms, len(self._paused)):
+            if starts:
+                self._ready[call] = None
+            else:
+                self._drop(call, _SHED)
 
     def waiting(self, now_ms: int) -> int:
         """Return how many requests are ready to be sent; 0 without a valid lease."""
@@ -265,6 +227,8 @@ class Schedule:
             answer = checked_refusal(answer, config.worker_busy_rule, elapsed_ms, timeout_ms)
         owned, verdict = call.owned, answer.verdict
         call.running = False
+        if call.method == POST and verdict is not Verdict.BUSY:
+            self._messages.answered(call, now_ms)
         self._note_memory(call, answer, now_ms)
         if verdict is Verdict.BUSY and owned.ending and call.method != DELETE:
             self._drop(call, _GIVEN_BACK)
@@ -290,16 +254,12 @@ class Schedule:
 
     def withdraw(self, call: Call) -> None:
         """Drop a streamed call that was cancelled while it waited to be sent."""
-        behind = call.owned.lanes.get(call.key)
-        if behind and call in behind:
-            behind.remove(call)
-            del call.owned.calls[call], self.streamed[call.message_id]
-            self._fail(call.message_id, _WITHDRAWN)
-        else:
-            self._drop(call, _WITHDRAWN)
+        self._drop(call, _WITHDRAWN)
 
     def tick(self, now_ms: int) -> None:
-        """Make the calls whose backoff has elapsed ready again."""
+        """Refuse overdue messages, and make the calls whose backoff has elapsed ready again."""
+        for call in self._messages.overdue(now_ms):
+            self._drop(call, _OVERDUE)
         for call in [call for call, until_ms in self._paused.items() if until_ms <= now_ms]:
             del self._paused[call]
             self._ready[call] = None
@@ -333,16 +293,13 @@ class Schedule:
             self._fail(call.message_id, failure)
 
     def _forget(self, call: Call) -> None:
-        """Remove a finished call, and make the next call with the same key ready."""
+        """Remove a finished call, which frees its place and its lane."""
         owned = call.owned
         del owned.calls[call]
         if call.streamed:
             del self.streamed[call.message_id]
-        behind = owned.lanes.get(call.key)
-        if behind:
-            self._ready[behind.popleft()] = None
-        elif behind is not None:
-            del owned.lanes[call.key]
+        if call.method == POST:
+            self._messages.remove(call)
 
     def _fail(self, message_id: int, failure: Failure) -> None:
         results = self._results
@@ -409,7 +366,6 @@ class Schedule:
         if owned.ending:
             return
         owned.ending = True
-        owned.lanes.clear()
         for call in [call for call in owned.calls if not call.running]:
             self._drop(call, _GIVEN_BACK)
 

@@ -13,10 +13,11 @@ from dataclasses import dataclass
 
 from parti_shard.messages.batches import CANCEL
 from parti_sidecar.http_worker.answers import Answer, Verdict, no_answer
+from parti_sidecar.http_worker.calls import Call
 from parti_sidecar.http_worker.event_stream import EventStream
 from parti_sidecar.http_worker.exchange import Exchange
 from parti_sidecar.http_worker.pool import Pool
-from parti_sidecar.http_worker.schedule import Call, Schedule
+from parti_sidecar.http_worker.schedule import Schedule
 
 _CANCELLED = no_answer(Verdict.CANCELLED, "the reader cancelled the stream")
 

@@ -154,3 +154,13 @@ async def test_only_consecutive_probe_failures_count(monkeypatch: pytest.MonkeyP
     await bridge.Bridge(config, Mock(now_ms=lambda: 0), Counter(), Mock())._watch(attachment)
     assert script == []
     attachment.leave.assert_called_once()
+
+
+async def test_only_a_broken_connection_counts_as_a_death_of_the_worker() -> None:
+    async with running() as rig:
+        sent = rig.send(0)
+        (await rig.app.next()).answer(502)
+        assert not (await sent).worker_died
+        sent = rig.send(0)
+        (await rig.app.next()).writer.close()
+        assert (await sent).worker_died
