@@ -671,6 +671,20 @@ GATEWAY = (
         "parti_gateway/test_key_limit.py::test_the_requests_that_wait_for_their_key_are_limited",
     ),
     row(
+        "Further requests that wait for an owner",
+        f"{gateway.WAITING_RESERVE}, for owners or unowned partitions for which fewer than "
+        f"{gateway.WAITING_FEW} wait",
+        "503",
+        "parti_gateway/test_limits.py::"
+        "test_requests_for_one_partition_leave_room_for_those_of_others",
+    ),
+    row(
+        "Requests that wait for the server because of `maxRequests`",
+        f"{gateway.WAITING_MAX:,}; the last eighth is kept for keys with few of them",
+        "503",
+        "parti_gateway/test_server_limit.py::test_the_end_of_the_queue_is_kept_for_other_keys",
+    ),
+    row(
         "All buffers",
         size(gateway.BUFFERED_BYTES_MAX),
         "The slowest reader is reset.",

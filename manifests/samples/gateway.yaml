@@ -15,6 +15,7 @@ spec:
       - {path: /session, cookie: session, mint: true}
       - {path: /static, local: true}
     accessLog: true
+    maxRequests: 32
     maxRequestsPerKey: 100
     finishTime: 3s
     saveTime: 1s

@@ -30,6 +30,8 @@ class Counts:
     spans: list[FinishedSpan] = field(default_factory=list)
     spans_dropped: int = 0
     log_lines_dropped: int = 0
+    shed: int = 0
+    server_has_answered: bool = False
 
     def began(self, route: str, waited_ms: int) -> None:
         """Record the time from a request's head to the beginning of its response."""

@@ -22,6 +22,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     wait_ms: int = 10_000
     evict_path: str = ""
     partitions_path: str = ""
+    requests_max: int = 0  # 0 for no limit
     requests_per_key_max: int = 0  # 0 for no limit
     traces: bool = False
     speaks_grpc: bool = False  # clients and the server use gRPC, and `evict_path` names a method
@@ -162,6 +163,8 @@ class Report(_Message, frozen=True):
     waits: dict[str, list[int]] = {}
     log_lines_dropped: int = 0
     failing_links: dict[int, str] = {}  # by member, how the link to it fails
+    shed: int = 0  # requests refused at the server's limit
+    server_has_answered: bool = False
 
 
 Order = Identity | TableRows | Lease | Start | Revoke | Located | Draining | Leave

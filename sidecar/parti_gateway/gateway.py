@@ -134,6 +134,8 @@ class Gateway:
             responses=dict(counts.responses),
             waits=counts.waits,
             log_lines_dropped=counts.log_lines_dropped,
+            shed=counts.shed,
+            server_has_answered=counts.server_has_answered,
             failing_links=self.dispatcher.links.failing(self._reported_ms),
         )
 

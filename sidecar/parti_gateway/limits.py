@@ -6,7 +6,10 @@ from typing import Final
 
 CLIENTS_MAX: Final = 10_000  # connections and gRPC calls
 CALLS_PER_CONNECTION_MAX: Final = 1_024
-WAITING_MAX: Final = 4_096  # requests that wait for an owner, and those that wait for their key
+WAITING_MAX: Final = 4_096  # requests that wait for an owner, for their key, or for the server
+# Further requests that may wait for owners or partitions for which fewer than `WAITING_FEW` wait.
+WAITING_RESERVE: Final = 512
+WAITING_FEW: Final = 64
 BUFFERED_BYTES_MAX: Final = 128 << 20  # over all connections; beyond it, the slowest is reset
 UNCHECKED_BYTES_MAX: Final = 8 << 20  # received over links; beyond it, the buffers are checked
 BURST_BYTES_MAX: Final = 8 << 20  # queued on a congested link; beyond it, all its streams pause

@@ -247,7 +247,7 @@ RESPONSES = {
     "101 without an offer": fails(reply("101 Go", "Connection: upgrade", "Upgrade: a"), UPGRADE),
     "no status line": fails(b"hello\r\n\r\n", BAD_RESPONSE),
     "a status of two digits": fails(reply("20 OK", "Content-Length: 0"), BAD_RESPONSE),
-    "no answer": Exchange(GET, b"", {"statuses": [502], "runs": 3}, LOST, closes=True),
+    "no answer": Exchange(GET, b"", {"statuses": [502], "runs": 2}, LOST, closes=True),
     "no answer to a POST": Exchange(
         ask("POST /docs/a"), b"", {"statuses": [502], "runs": 1}, closes=True
     ),

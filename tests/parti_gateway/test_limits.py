@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from parti_gateway import limits
+from parti_gateway import control, limits
 from tests.parti_gateway import fuzz_grpc, fuzz_http
 from tests.parti_gateway.rig import running_rig
 from tests.parti_gateway.wire import frame, request, response
@@ -183,10 +183,25 @@ async def test_at_the_limit_a_body_that_pauses_makes_room():
         assert await slow.ending() == (b"", "reset")
 
 
+class Waiting:
+    key = b"a"
+
+
+async def test_requests_for_one_partition_leave_room_for_those_of_others(rig):
+    rig.origin.apply(control.TableRows(64, [(each, each, 0, 1) for each in range(64)], {}))
+    waiting = rig.origin.gateway.dispatcher.waiting
+    waiting.update({Waiting(): None for _ in range(limits.WAITING_MAX)})
+    assert (await (await rig.origin.connect()).ask("/docs/a")).status == 503
+    await rig.origin.send("/docs/b")
+    await rig.until_waiting(limits.WAITING_MAX + 1)
+    waiting.update({Waiting(): None for _ in range(limits.WAITING_RESERVE - 1)})
+    assert (await (await rig.origin.connect()).ask("/docs/b")).status == 503
+
+
 async def test_requests_beyond_the_waiting_limit_are_refused_at_once(rig):
     rig.publish(None)
     others = limits.WAITING_MAX - 1
-    rig.origin.gateway.dispatcher.waiting.update(dict.fromkeys(range(others)))
+    rig.origin.gateway.dispatcher.waiting.update({Waiting(): None for _ in range(others)})
     first = await rig.origin.send("/docs/a")
     await rig.until_waiting(others + 1)
     second = await rig.origin.send("/docs/a")

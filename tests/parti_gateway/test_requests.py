@@ -9,7 +9,6 @@ import re
 import pytest
 
 from parti_gateway import control
-from parti_gateway.origin.exchange import REPEATS_MAX
 from tests.parti_gateway.rig import running_rig
 from tests.parti_gateway.wire import SWITCHING, UPGRADE, frame, request, response
 
@@ -253,8 +252,10 @@ async def test_a_sender_has_no_local_routes_and_cannot_reach_the_hooks():
             assert (await client.read_response()).failure == (404, "INVALID_ARGUMENT", "no"), path
 
 
-@pytest.mark.parametrize(("method", "attempts"), [("POST", 1), ("GET", 1 + REPEATS_MAX)])
-async def test_only_a_safe_request_is_repeated_after_an_unknown_outcome(rig, method, attempts):
+@pytest.mark.parametrize(("method", "attempts"), [("POST", 1), ("GET", 2)])
+async def test_only_a_safe_request_is_repeated_after_an_unknown_outcome(
+    rig, caplog, method, attempts
+):
     client = await rig.origin.send("/docs/a", method)
     for attempt in range(attempts):
         if attempt:
@@ -262,6 +263,7 @@ async def test_only_a_safe_request_is_repeated_after_an_unknown_outcome(rig, met
             await rig.advance(500)
         (await rig.owner.receive())[0].close()
     assert (await client.read_response()).failure == (502, "WORKER_LOST", "unknown")
+    assert ("may be killing servers" in caplog.text) == (attempts == 2)
 
 
 @pytest.mark.parametrize(

@@ -758,6 +758,14 @@ spec:
                       description: >-
                         Log one line for each request, in the sidecar of the pod that receives it; not set
                         means false.
+                    maxRequests:
+                      type: integer
+                      format: int32
+                      minimum: 1
+                      maximum: 1000000
+                      description: >-
+                        How many requests and calls each pod's server works on at once; further ones wait
+                        in a fair queue, and get 503 under overload. Not set: no limit.
                     maxRequestsPerKey:
                       type: integer
                       format: int32

@@ -36,8 +36,11 @@ _PATHS: Final = {
     "partitionsPath": "PARTI_GATEWAY_PARTITIONS_PATH",
     "healthPath": "PARTI_GATEWAY_HEALTH_PATH",
 }
-_REQUESTS_PER_KEY_MAX: Final = 1_000_000
-_PER_KEY: Final = "PARTI_GATEWAY_REQUESTS_PER_KEY_MAX"
+_REQUESTS_MAX: Final = 1_000_000
+_LIMITS: Final = {
+    "maxRequests": "PARTI_GATEWAY_REQUESTS_MAX",
+    "maxRequestsPerKey": "PARTI_GATEWAY_REQUESTS_PER_KEY_MAX",
+}
 _PROTOCOL: Final = "PARTI_GATEWAY_PROTOCOL"
 _SERVER_URL: Final = "PARTI_GATEWAY_SERVER_URL"
 _LINK_ADDRESS: Final = "PARTI_GATEWAY_LINK_ADDRESS"
@@ -77,7 +80,7 @@ def read_gateway(spec: Section) -> Gateway | None:
 
 def sender_settings(gateway: Gateway) -> dict[str, str]:
     """Return the gateway's variables for a sender, which has no server and listens on loopback."""
-    of_owners = {_SERVER_URL, _LINK_ADDRESS, _PER_KEY, *_PATHS.values()}
+    of_owners = {_SERVER_URL, _LINK_ADDRESS, *_LIMITS.values(), *_PATHS.values()}
     kept = {name: value for name, value in gateway.settings if name not in of_owners}
     return {**kept, _ADDRESS: f"127.0.0.1:{names.GATEWAY_PORT}"}
 
@@ -85,8 +88,8 @@ def sender_settings(gateway: Gateway) -> dict[str, str]:
 def _operation_variables(given: Section) -> Iterator[tuple[str, str]]:
     if given.has("accessLog") and given.flag("accessLog"):
         yield "PARTI_GATEWAY_ACCESS_LOG", "true"
-    if given.has("maxRequestsPerKey"):
-        yield _PER_KEY, str(given.number("maxRequestsPerKey", 1, _REQUESTS_PER_KEY_MAX))
+    for field in filter(given.has, _LIMITS):
+        yield _LIMITS[field], str(given.number(field, 1, _REQUESTS_MAX))
 
 
 def _times(given: Section) -> dict[str, int]:

@@ -73,6 +73,7 @@ class Open(msgspec.Struct, array_like=True, gc=False):
     traceparent: str = ""  # set if the request is sampled
     call: CallHead | None = None  # set for a gRPC call, whose `data` is the start of its messages
     wait_ms: int = 0  # how much longer the request may wait, if its origin has held it back
+    timeout_ms: int = 0  # what remains of the timeout of an HTTP request's route, if it has one
 
 
 class Batch(msgspec.Struct, array_like=True, gc=False):

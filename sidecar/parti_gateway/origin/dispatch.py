@@ -7,7 +7,7 @@ from typing import Final, Protocol
 from parti_common.net.backoff import Schedule
 from parti_gateway.context import Context
 from parti_gateway.http.refusals import RefusalError, unavailable
-from parti_gateway.limits import WAITING_MAX
+from parti_gateway.limits import WAITING_FEW, WAITING_MAX, WAITING_RESERVE
 from parti_gateway.links.frames import LOCAL
 from parti_gateway.links.link import Link
 from parti_gateway.links.network import Network
@@ -51,20 +51,37 @@ class Dispatcher:
         self.copies = Copies()
         self._context = context
         self._local = local
+        self._counts: dict[tuple[int, int], int] = {}  # by `_awaited`; reset at each retry
 
     def route(self, request: Routable, now_ms: int) -> None:
         """Send the request, hold it, or fail it if too many are waiting."""
         if self._send(request, now_ms):
             return
-        if len(self.waiting) < WAITING_MAX:
+        if len(self.waiting) < WAITING_MAX or self._fits_reserve(request):
             self.waiting[request] = None
         else:
             text = f"{WAITING_MAX} requests are already waiting for an owner"
             request.fail(unavailable("OVERLOADED", text))
 
+    def _fits_reserve(self, request: Routable) -> bool:
+        """Return whether a request may wait although others have filled the queue (G6)."""
+        counts = self._counts
+        if len(self.waiting) >= WAITING_MAX + WAITING_RESERVE:
+            return False
+        for each in [request] if counts else [*self.waiting, request]:
+            awaited = self._awaited(each)
+            counts[awaited] = counts.get(awaited, 0) + 1
+        return counts[self._awaited(request)] <= WAITING_FEW
+
+    def _awaited(self, request: Routable) -> tuple[int, int]:
+        """Return the owner that a request waits for, or 0 and its partition if there is none."""
+        partition, owner, _ = self.table.find(request.key)
+        return owner, 0 if owner else partition
+
     def retry_waiting(self) -> None:
         """Send the waiting requests that have an owner now, and fail the overdue ones."""
         now_ms = self._context.now_ms()
+        self._counts.clear()
         for request in list(self.waiting):
             if now_ms >= request.deadline_ms:
                 text = f"no owner accepted the request in {self._context.settings.wait_ms} ms"

@@ -2,12 +2,15 @@
 
 The request is kept until the owner has admitted it, so that a refused request can be sent again.
 After an unknown outcome, only a safe method without a body is repeated, and only before any answer.
+The request itself may be what kills servers, so the second server that is lost with it is the last.
 """
 
 from __future__ import annotations
 
+import logging
 from typing import Final, Protocol
 
+from parti_common.logs import event
 from parti_gateway import spans
 from parti_gateway.access_log import Entry
 from parti_gateway.context import Context
@@ -22,8 +25,11 @@ from parti_gateway.links import frames
 from parti_gateway.links.link import Link
 from parti_gateway.origin.dispatch import Dispatcher, backoff_ms
 
-REPEATS_MAX: Final = 2  # after unknown outcomes; the request itself may be what kills servers
+REPEATS_MAX: Final = 2  # after unknown outcomes
 _SAFE_METHODS: Final = frozenset((b"GET", b"HEAD", b"OPTIONS"))
+_LOGGED_PATH_BYTES: Final = 200
+
+_log = logging.getLogger(__name__)
 
 
 class ClientSide(Protocol):
@@ -53,6 +59,7 @@ class Exchange:
         "_dispatcher",
         "_entry",
         "_extra_headers",
+        "_has_lost_server",
         "_head",
         "_link",
         "_owed",
@@ -95,6 +102,7 @@ class Exchange:
         self.tunnel: ServerFrames | None = None
         self.is_keyless = False  # the key only chooses an owner, and the server does not get it
         self.only_uploads = False  # the response is complete, but the request's body is not
+        self._has_lost_server = False
         self.features = 0
         self._stream = self._owed = self._attempts = self._repeats = self.epoch = self.retry_ms = 0
 
@@ -157,6 +165,9 @@ class Exchange:
         flags |= FOR_HTTP10 if request.is_http10 else 0
         opening = frames.Open(0, partition, epoch, key, flags, data, self.is_uploaded)
         opening.wait_ms = wait_ms
+        if self._timeout is not None:
+            expires_ms = self.began_ms + self._timeout.duration_ms
+            opening.timeout_ms = max(expires_ms - self._context.now_ms(), 1)
         if self._span is not None:
             opening.traceparent = self._span.traceparent
             self._span.attributes["parti.partition"] = partition
@@ -353,7 +364,16 @@ class Exchange:
         if reason == BAD_RESPONSE:
             text = "the server's response is invalid HTTP/1.1; the log of its sidecar says why"
             self.fail(lost(reason, text))
+        elif request is not None and reason == "WORKER_LOST" and self._has_lost_server:
+            # Without the query and the headers, as in the access log: a key there may be a secret.
+            path = request.target.partition(b"?")[0][:_LOGGED_PATH_BYTES].decode("latin-1")
+            text = "a request may be killing servers"
+            partition = self._dispatcher.table.find(self.key)[0]
+            event(_log, text, level=logging.WARNING, path=path, partition=partition)
+            text = "a server was lost twice while it held this request, so it is not sent again"
+            self.fail(lost(reason, text))
         elif is_safe and self._repeats < REPEATS_MAX:
+            self._has_lost_server = self._has_lost_server or reason == "WORKER_LOST"
             self._detach()
             self._repeats += 1
             self.deadline_ms = self._context.now_ms() + self._context.settings.wait_ms

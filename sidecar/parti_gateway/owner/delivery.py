@@ -73,6 +73,11 @@ class Delivery(OwnerEnd):
         self._span: spans.OpenSpan | None = None
         self._credit, self._owed = WINDOW_BYTES, 0
         self._is_writable, self._is_read_paused = True, False
+        if request.timeout_ms:
+            self.expires_ms = owner.context.now_ms() + request.timeout_ms
+        is_large = not request.is_complete or len(request.data) > SMALL_BYTES
+        if is_large and owner.context.settings.requests_max:
+            owner.context.buffers.watch(self, owner.context.now_ms())  # it may have to wait
         if request.traceparent and owner.context.settings.traces:
             span = self._span = spans.OpenSpan(spans.DELIVER, request.traceparent)
             span.attributes |= {"parti.partition": request.partition, "parti.epoch": request.epoch}
@@ -116,6 +121,7 @@ class Delivery(OwnerEnd):
             self._credit += number
             self._update_reading()
         elif kind == frames.RESET:
+            self.is_abandoned = True
             self._cancel()
 
     def _cancel(self) -> None:
@@ -185,6 +191,9 @@ class Delivery(OwnerEnd):
         if reader.interim:
             self._send(frames.DATA, 0, reader.interim)
         head, reader.head, reader.interim = reader.head, b"", b""
+        self._owner.context.counts.server_has_answered = True
+        if head:
+            self._owner.answered(self)
         if head and self._span is not None:
             self._span.end(self._owner.context.counts, reader.status)
             self._span = None
@@ -290,7 +299,7 @@ class Delivery(OwnerEnd):
         if not self.is_open:
             return
         owner, server, now_ms = self._owner, self._server, self._owner.context.now_ms()
-        self.is_open, self._server = False, None
+        self.is_open, self._server, self._queued = False, None, b""
         self._link.ends.pop(self._stream, None)
         if self._span is not None:
             self._span.end(owner.context.counts, error=error)

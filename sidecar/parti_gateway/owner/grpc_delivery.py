@@ -71,7 +71,7 @@ class GrpcDelivery(OwnerEnd):
         self._link_stream = request.stream
         self._block = head.block
         self._queued = request.data  # what has arrived before admission
-        self._expires_ms = context.now_ms() + head.timeout_ms if head.timeout_ms else 0
+        self.expires_ms = context.now_ms() + head.timeout_ms if head.timeout_ms else 0
         self._connection: GrpcConnection | None = None
         self._stream: Stream | None = None
         self._span: spans.OpenSpan | None = None
@@ -97,11 +97,11 @@ class GrpcDelivery(OwnerEnd):
     def on_connection(self, connection: GrpcConnection) -> None:
         """Admit the call and open its stream, unless its deadline has passed."""
         block, now_ms = self._block, self._context.now_ms()
-        if self._expires_ms:
-            if now_ms >= self._expires_ms:
+        if self.expires_ms:
+            if now_ms >= self.expires_ms:
                 self.refuse()
                 return
-            block += calls.timeout_field(self._expires_ms - now_ms)
+            block += calls.timeout_field(self.expires_ms - now_ms)
         stream = self._stream = connection.http2.open_stream(block)
         assert stream is not None, "the connection has room"
         self._connection, self.started_ms = connection, now_ms
@@ -123,6 +123,7 @@ class GrpcDelivery(OwnerEnd):
             self._allowed_bytes += number
             self._open_window()
         elif kind == frames.RESET:
+            self.is_abandoned = True
             self._close("CANCELLED")
 
     def _write(self, connection: GrpcConnection, stream: Stream, data: bytes) -> None:
@@ -161,6 +162,9 @@ class GrpcDelivery(OwnerEnd):
         link = self._link
         if isinstance(event, DataReceived):
             if event.data:
+                self._context.counts.server_has_answered = True
+                # Not at the headers, which some servers send before they begin to work.
+                self._owner.answered(self)
                 link.send(self._link_stream, frames.DATA, 0, event.data)
             self._open_window()
         elif isinstance(event, ResponseReceived):

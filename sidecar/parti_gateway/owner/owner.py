@@ -23,6 +23,7 @@ from parti_gateway.owner.grpc_delivery import GrpcDelivery
 from parti_gateway.owner.grpc_pool import GrpcPool
 from parti_gateway.owner.key_limit import KeyLimit
 from parti_gateway.owner.pool import Pool
+from parti_gateway.owner.server_limit import ServerLimit
 
 WARN_AGAIN_MS: Final = 10_000  # the least time between two warnings of invalid responses
 
@@ -47,6 +48,8 @@ class Owner:
         self._hooks = Hooks(context.settings.evict_path, context.settings.partitions_path)
         self._limits_keys = bool(context.settings.requests_per_key_max)
         self.key_limit = KeyLimit(context.settings.requests_per_key_max, self._start)
+        self._limits_server = bool(context.settings.requests_max)
+        self.server_limit = ServerLimit(context, self._deliver)
         self._load_taken_ms = self._warns_at_ms = 0
         self._busy: frozenset[int] = frozenset()
 
@@ -81,6 +84,12 @@ class Owner:
             self._start(delivery)
 
     def _start(self, delivery: OwnerEnd) -> None:
+        if self._limits_server and delivery.key:
+            self.server_limit.admit(delivery)
+        else:
+            self._deliver(delivery)
+
+    def _deliver(self, delivery: OwnerEnd) -> None:
         if self._evicts and delivery.key:
             self.evictions.admit(delivery)
         else:
@@ -92,9 +101,16 @@ class Owner:
         else:
             self._hooks.check_target(request.call.path)
 
+    def answered(self, delivery: OwnerEnd) -> None:
+        """Record that the response of a stream has begun."""
+        if self._limits_server:
+            self.server_limit.release(delivery)
+
     def finished(self, delivery: OwnerEnd, now_ms: int) -> None:
         """Forget a stream that has closed, and report its epoch if that has closed with it."""
         self.streams -= 1
+        if self._limits_server:
+            self.server_limit.release(delivery)
         if self._limits_keys and delivery.key:
             self.key_limit.finished(delivery)
         if delivery.is_tunnel:
@@ -162,6 +178,7 @@ class Owner:
         for part in (self.lingering, self.pool, self._calls, self._local_calls, self.evictions):
             part.tick(now_ms)
         self.key_limit.tick(now_ms)
+        self.server_limit.tick(now_ms)
         busy = set()
         for delivery in self.responding:
             if now_ms - delivery.started_ms < LONG_RESPONSE_MS:

@@ -238,6 +238,12 @@ class GatewaySettings:
         "gateway_save_ms",
         default=_WAIT_MS,
     )
+    gateway_requests_max: int = _setting(
+        Number(0, 1_000_000),
+        "requests and calls that the server works on at once; further ones wait in a fair queue, "
+        "and get 503 under overload. 0 means no limit",
+        default=0,
+    )
     gateway_requests_per_key_max: int = _setting(
         Number(0, 1_000_000),
         "open requests, calls and WebSockets of one key at its owner; further ones get 503. 0 "

@@ -92,13 +92,19 @@ class Attachment:
             self._detach_reason = self._detach_reason or "it refuses connections"
         elif isinstance(notice, control.Busy):
             self._to_router(WorkerInput(busy=notice.partitions))
-        elif isinstance(notice, control.Report) and notice.load:
+        elif isinstance(notice, control.Report):
+            self._on_report(notice)
+        self._woken.set()
+
+    def _on_report(self, notice: control.Report) -> None:
+        self._member.router.stats.shed += notice.shed
+        self._server.has_answered |= notice.server_has_answered
+        if notice.load:
             # As messages or charges, a request counts once, and an open connection once a second.
             counts = [count for count, _ in notice.load.values()]
             seconds = [open_ms / 1000 for _, open_ms in notice.load.values()]
             load = WorkerLoad(list(notice.load), seconds, list(map(float, counts)), counts)
             self._to_router(WorkerInput(load=load))
-        self._woken.set()
 
     def _to_router(self, frame: WorkerInput) -> None:
         self._member.router.worker_input(self._worker, frame, self._sidecar.now_ms())

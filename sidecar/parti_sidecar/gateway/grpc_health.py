@@ -46,7 +46,10 @@ class GrpcHealthCheck(HealthCheck):
                 reply = await check(HealthCheckRequest(), timeout=self._timeout_s)
             except grpc.aio.AioRpcError as error:
                 why = f"{self.path}: {error.code().name}: {error.details()}"
-                return _Outcome(HTTPStatus.BAD_GATEWAY, why)
+                failed = _Outcome(HTTPStatus.BAD_GATEWAY, why)
+                if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
+                    failed.error = TimeoutError()
+                return failed
         if reply is not None and reply.status == HealthCheckResponse.SERVING:
             return _Outcome(HTTPStatus.OK, "")
         return _Outcome(HTTPStatus.SERVICE_UNAVAILABLE, f"{self.path} does not answer SERVING")

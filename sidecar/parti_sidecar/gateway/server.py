@@ -27,6 +27,7 @@ class LocalServer:
 
     def __init__(self, config: SidecarConfig) -> None:
         self.endpoint = worker_endpoint(config.gateway_server_url)
+        self.has_answered = False  # a client, since the latest health check began
         self._config = config
         self._hooks = asyncio.Semaphore(HOOKS_MAX)
         url, path = config.gateway_server_url, config.gateway_health_path
@@ -37,12 +38,19 @@ class LocalServer:
         self.health = check(self.endpoint, path, PROBE_TIMEOUT_S, url, config.readiness_path)
 
     async def wait_until_unhealthy(self) -> str:
-        """Return the reason when the server stops listening, or fails several health checks."""
+        """Return the reason when the server stops listening, or fails several health checks.
+
+        A check that times out passes if the server has answered a client meanwhile. That server is
+        only busy, and moving its keys would overload the next one.
+        """
         failures = 0
         while True:
             await asyncio.sleep(WATCH_S)
+            self.has_answered = False
             answer = await self.health.probe()
-            failures = failures + 1 if self.health.path and not self.health.passes(answer) else 0
+            is_busy = self.has_answered and isinstance(answer.error, TimeoutError)
+            passes = is_busy or not self.health.path or self.health.passes(answer)
+            failures = 0 if passes else failures + 1
             if isinstance(answer.error, NOT_LISTENING):
                 return "it refuses connections"
             if failures >= FAILURES_MAX:

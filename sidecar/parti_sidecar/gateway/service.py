@@ -147,6 +147,7 @@ class GatewayService:
             wait_ms=config.gateway_longest_wait_ms,
             evict_path=config.gateway_evict_path,
             partitions_path=config.gateway_partitions_path,
+            requests_max=config.gateway_requests_max,
             requests_per_key_max=config.gateway_requests_per_key_max,
             traces=self.reports.export_span is not None,
             speaks_grpc=config.gateway_protocol is GatewayProtocol.GRPC,

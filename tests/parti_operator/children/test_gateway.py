@@ -64,11 +64,13 @@ def test_the_sidecar_understands_every_field() -> None:
 
 def test_the_fields_for_operation_reach_members_and_senders_only_if_they_are_set() -> None:
     fields = {"accessLog": True, "maxRequestsPerKey": 7, "routes": [DOCS | {"timeout": "1m30s"}]}
+    fields["maxRequests"] = 9
     cluster = cluster_spec(gateway=GATEWAY | fields)
     given = variables(pod_template(cluster)["spec"]["initContainers"][0])
     del given["PARTI_CONFIG"]
     config = load_config(parse_arguments(["--data-dir=d"], ""), given)
     assert (config.gateway_access_log, config.gateway_requests_per_key_max) == (True, 7)
+    assert config.gateway_requests_max == 9
     assert routes_from_json(config.gateway_routes)[0].timeout_ms == 90_000
     assert sender_settings(cluster.gateway)["PARTI_GATEWAY_ACCESS_LOG"] == "true"
     unset = {"accessLog": False, "routes": [DOCS | {"timeout": "0s"}]}

@@ -7,6 +7,8 @@ import socket
 from pathlib import Path
 from unittest.mock import AsyncMock
 
+import pytest
+
 from parti_http1.connection import Response
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.gateway import server
@@ -31,3 +33,19 @@ def test_a_hook_of_a_busy_server_backs_off_until_its_timeout(monkeypatch) -> Non
     config = SidecarConfig(data_dir=Path(), gateway_server_url=url, worker_timeout_ms=30_000)
     assert run_virtual(server.LocalServer(config).call_hook(b"PUT", lambda: True)) == "HTTP 503"
     assert 30 <= fetch.call_count <= 65
+
+
+@pytest.mark.parametrize(("status", "checks"), [(0, 13), (500, 3)], ids=["timeout", "error"])
+def test_a_timeout_does_not_count_while_the_server_answers_clients(status, checks) -> None:
+    url, failed = "http://127.0.0.1:1", Response()
+    failed.status, failed.error = status, None if status else TimeoutError()
+    config = SidecarConfig(data_dir=Path(), gateway_server_url=url, gateway_health_path="/up")
+    local = server.LocalServer(config)
+
+    def probe():
+        local.has_answered |= local.health.probe.call_count <= 10
+        return failed
+
+    local.health.probe = AsyncMock(side_effect=probe)
+    run_virtual(local.wait_until_unhealthy())
+    assert local.health.probe.call_count == checks

@@ -1,0 +1,118 @@
+"""Requests beyond the server's limit wait at the owner. `tests/overload` judges the queue."""
+
+from __future__ import annotations
+
+import pytest
+
+from parti_common.formats.gateway_routes import routes_from_flags, routes_to_json
+from parti_gateway import control
+from parti_gateway.owner import server_limit
+from tests.parti_gateway.grpc_rig import ADD, TENANT, ending, grpc_rig
+from tests.parti_gateway.rig import running_rig
+from tests.parti_gateway.test_key_limit import LAST, OVERLOADED, until_open
+
+pytestmark = pytest.mark.usefixtures("connections_end")
+
+
+async def queued(rig, keys):
+    """Return the clients of a request for each key, which have reached the owner in this order."""
+    clients, before = [], rig.owner.gateway.owner.streams
+    for key in keys:
+        clients.append(await rig.origin.send(f"/docs/{key}", "POST"))
+        await until_open(rig, before + len(clients))
+    return clients
+
+
+@pytest.mark.parametrize("remote", [False, True])
+async def test_keys_take_turns(remote):
+    async with running_rig(remote=remote, requests_max=1) as rig:
+        clients = await queued(rig, "aaabbc")
+        for key in "abcaba":
+            server, seen = await rig.owner.receive()
+            assert seen.line == f"POST /docs/{key}"
+            assert len(rig.owner.gateway.owner.responding) == 1
+            server.send(LAST)
+        assert [(await each.read_response()).status for each in clients] == [200] * 6
+        assert rig.owner.gateway.take_report().server_has_answered
+        assert not rig.owner.gateway.take_report().server_has_answered
+
+
+async def test_websockets_begun_responses_and_local_routes_hold_no_place():
+    async with running_rig(requests_max=1) as rig:
+        await rig.websocket()
+        await rig.owner.send("/static")
+        await rig.owner.receive()
+        await queued(rig, "ab")
+        server, _ = await rig.owner.receive()
+        server.send(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
+        assert (await rig.owner.receive())[1].line == "POST /docs/b"
+
+
+@pytest.mark.parametrize(("option", "waits_ms"), [("", 10_000), (",timeout=2s", 1_920)])
+async def test_a_waiting_request_is_refused_before_its_timeout(option, waits_ms):
+    routes = routes_to_json(routes_from_flags(["/docs/{key}" + option]))
+    async with running_rig(requests_max=1, routes=routes) as rig:
+        _, waiting = await queued(rig, "ab")
+        await rig.advance(waits_ms - 1)
+        assert rig.owner.gateway.owner.streams == 2
+        await rig.advance(1)
+        assert (await waiting.read_response()).failure == OVERLOADED
+        reports = [*rig.owner.noticed(control.Report), rig.owner.gateway.take_report()]
+        assert sum(each.shed for each in reports) == 1
+
+
+async def test_the_timeout_of_clients_is_learned_from_their_hangups():
+    async with running_rig(requests_max=1) as rig:
+        _, *leaving = await queued(rig, "a" * (1 + server_limit.HANGUPS))
+        await rig.advance(1_000)
+        (waiting,) = await queued(rig, "b")
+        for each in leaving:
+            each.close()
+        await until_open(rig, 2)
+        await rig.advance(950)
+        assert (await waiting.read_response()).failure == OVERLOADED
+
+
+async def test_the_end_of_the_queue_is_kept_for_other_keys(monkeypatch):
+    monkeypatch.setattr(server_limit, "CROWDED", 4)
+    monkeypatch.setattr(server_limit, "WAITING_MAX", 5)
+    async with running_rig(requests_max=1) as rig:
+        await queued(rig, "aaaaa")
+        assert (await (await rig.origin.connect()).ask("/docs/a", "POST")).failure == OVERLOADED
+        await queued(rig, "b")
+        assert (await (await rig.origin.connect()).ask("/docs/c", "POST")).failure == OVERLOADED
+
+
+async def test_a_waiting_request_follows_its_key_to_the_next_owner():
+    async with running_rig(requests_max=1) as rig:
+        await queued(rig, "ab")
+        old = rig.owner
+        await old.receive()
+        rig.revoke(within_ms=0)
+        rig.grant(rig.origin)
+        assert (await rig.origin.receive())[1].line == "POST /docs/b"
+        assert old.accepted.empty()
+        assert not old.gateway.owner.server_limit.queue.started
+
+
+async def test_an_eviction_needs_no_place_of_its_own():
+    async with running_rig(requests_max=1, evict_path="/cache/{key}") as rig:
+        await rig.origin.send("/docs/a", "POST")
+        for line in ("DELETE /cache/a", "POST /docs/a"):
+            server, seen = await rig.owner.receive()
+            assert seen.line == line
+            server.send(LAST)
+
+
+async def test_calls_wait_until_shortly_before_their_deadline():
+    async with grpc_rig(requests_max=1) as rig:
+        _, running = await rig.begun()
+        hasty = rig.client.call(ADD, TENANT, ("grpc-timeout", "1S"))
+        patient = rig.client.call(ADD, TENANT)
+        await until_open(rig, 3)
+        await rig.advance(950)
+        assert (await ending(hasty))[1] == "no"
+        assert hasty.fields["parti-reason"] == "OVERLOADED"
+        running.answer()
+        (await rig.arrival(rig.server)).answer()
+        assert (await patient.over()).status == 0
