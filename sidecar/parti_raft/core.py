@@ -55,6 +55,7 @@ class Core:
 
     __slots__ = (
         "config",
+        "election_delay",
         "election_elapsed",
         "election_timeout",
         "heartbeat_elapsed",
@@ -96,6 +97,7 @@ class Core:
         self.election_elapsed = 0
         self.heartbeat_elapsed = 0
         self.election_timeout = 0
+        self.election_delay = 0  # see `RawNode.delay_elections`
         self.quiet_learners = False  # see `RawNode.use_quiet_learners`
         self.messages: list[Message] = []
         self.messages_after_append: list[Message] = []

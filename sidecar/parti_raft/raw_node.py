@@ -108,6 +108,10 @@ class RawNode:
         """Advance the logical clock by one tick."""
         tick(self._core)
 
+    def delay_elections(self, ticks: int) -> None:
+        """Add this many ticks to every election timeout, until the next call."""
+        self._core.election_delay = ticks
+
     def step(self, message: Message) -> None:
         """Process a message from a member or from this member's storage.
 

@@ -30,6 +30,7 @@ from parti_raft.errors import (
     SnapshotUnavailableError,
 )
 from parti_raft.raw_node import RawNode
+from parti_raft.replica.election_backoff import ElectionBackoff
 from parti_raft.replica.entry_batch import pack_commands, unpack_commands
 from parti_raft.replica.leader_watch import LeaderWatch
 from parti_raft.replica.log import ReplicaLog
@@ -98,6 +99,7 @@ class Replica:
         self._unwritten: HardState | None = None  # the commit index has moved since the last job
         self.raw = RawNode(self._config(random_timeout), self._log)
         self._leader_watch = LeaderWatch(self.raw, limits.heartbeat_ticks)
+        self._backoff = ElectionBackoff(limits.election_ticks, self.raw.term)
 
     def _config(self, random_timeout: Callable[[int, int], int]) -> Config:
         limits = self.limits
@@ -138,6 +140,9 @@ class Replica:
     def tick(self) -> None:
         """Let one tick of time pass."""
         self._ticks += 1
+        writing = bool(self._jobs) and not self.leader
+        delay = self._backoff.tick(self.raw.term, self.applied_term, is_writing_vote=writing)
+        self.raw.delay_elections(delay)
         self.raw.tick()
         self._leader_watch.tick()
         self._take_slice()

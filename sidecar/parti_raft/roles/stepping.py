@@ -134,7 +134,7 @@ def tick(core: Core) -> None:
     core.election_elapsed += 1
     if core.role is Role.LEADER:
         _tick_leader(core)
-    elif core.promotable and core.election_elapsed >= core.election_timeout:
+    elif core.promotable and core.election_elapsed >= core.election_timeout + core.election_delay:
         core.election_elapsed = 0
         elections.start_election(core)
 

@@ -397,8 +397,8 @@ class SidecarConfig(GatewaySettings):
     heartbeat_ms: int = _ms(100, "interval between the leader's heartbeats")
     election_ms: int = _ms(
         500,
-        "election timeout; each wait is random, up to twice this, and shorter if the leader has "
-        "exited",
+        "election timeout; each wait is random, up to twice this, shorter if the leader has "
+        "exited, and longer on slow disks",
     )
     drain_ms: int = _ms(_ROUTER.drain_ms, "longest time to hand everything over at shutdown")
     drain_token: str = _setting(
