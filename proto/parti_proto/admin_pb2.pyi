@@ -180,7 +180,7 @@ class Trouble(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., failures: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
 
 class Member(_message.Message):
-    __slots__ = ("member_id", "name", "address", "zone", "role", "leader", "session", "intent", "draining", "ready", "capacity", "partitions_owned", "match_index", "last_heard_ms", "version", "caught_up", "set_zone", "set_capacity", "not_taken", "trouble", "owned_not_taken", "sender", "health")
+    __slots__ = ("member_id", "name", "address", "zone", "role", "leader", "session", "intent", "draining", "ready", "capacity", "partitions_owned", "match_index", "last_heard_ms", "version", "caught_up", "set_zone", "set_capacity", "node", "not_taken", "trouble", "owned_not_taken", "sender", "health")
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
@@ -199,6 +199,7 @@ class Member(_message.Message):
     CAUGHT_UP_FIELD_NUMBER: _ClassVar[int]
     SET_ZONE_FIELD_NUMBER: _ClassVar[int]
     SET_CAPACITY_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
     NOT_TAKEN_FIELD_NUMBER: _ClassVar[int]
     TROUBLE_FIELD_NUMBER: _ClassVar[int]
     OWNED_NOT_TAKEN_FIELD_NUMBER: _ClassVar[int]
@@ -222,12 +223,13 @@ class Member(_message.Message):
     caught_up: bool
     set_zone: str
     set_capacity: int
+    node: str
     not_taken: int
     trouble: str
     owned_not_taken: int
     sender: bool
     health: Health
-    def __init__(self, member_id: _Optional[int] = ..., name: _Optional[str] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., role: _Optional[str] = ..., leader: _Optional[bool] = ..., session: _Optional[int] = ..., intent: _Optional[_Union[Intent, str]] = ..., draining: _Optional[bool] = ..., ready: _Optional[bool] = ..., capacity: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., match_index: _Optional[int] = ..., last_heard_ms: _Optional[int] = ..., version: _Optional[str] = ..., caught_up: _Optional[bool] = ..., set_zone: _Optional[str] = ..., set_capacity: _Optional[int] = ..., not_taken: _Optional[int] = ..., trouble: _Optional[str] = ..., owned_not_taken: _Optional[int] = ..., sender: _Optional[bool] = ..., health: _Optional[_Union[Health, _Mapping]] = ...) -> None: ...
+    def __init__(self, member_id: _Optional[int] = ..., name: _Optional[str] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., role: _Optional[str] = ..., leader: _Optional[bool] = ..., session: _Optional[int] = ..., intent: _Optional[_Union[Intent, str]] = ..., draining: _Optional[bool] = ..., ready: _Optional[bool] = ..., capacity: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., match_index: _Optional[int] = ..., last_heard_ms: _Optional[int] = ..., version: _Optional[str] = ..., caught_up: _Optional[bool] = ..., set_zone: _Optional[str] = ..., set_capacity: _Optional[int] = ..., node: _Optional[str] = ..., not_taken: _Optional[int] = ..., trouble: _Optional[str] = ..., owned_not_taken: _Optional[int] = ..., sender: _Optional[bool] = ..., health: _Optional[_Union[Health, _Mapping]] = ...) -> None: ...
 
 class ListMembersRequest(_message.Message):
     __slots__ = ("ask_members",)
@@ -534,16 +536,18 @@ class SetPolicyReply(_message.Message):
     def __init__(self) -> None: ...
 
 class SetMemberRequest(_message.Message):
-    __slots__ = ("member_id", "zone", "capacity", "expected_config_index")
+    __slots__ = ("member_id", "zone", "capacity", "expected_config_index", "node")
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     ZONE_FIELD_NUMBER: _ClassVar[int]
     CAPACITY_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_CONFIG_INDEX_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
     member_id: int
     zone: str
     capacity: int
     expected_config_index: int
-    def __init__(self, member_id: _Optional[int] = ..., zone: _Optional[str] = ..., capacity: _Optional[int] = ..., expected_config_index: _Optional[int] = ...) -> None: ...
+    node: str
+    def __init__(self, member_id: _Optional[int] = ..., zone: _Optional[str] = ..., capacity: _Optional[int] = ..., expected_config_index: _Optional[int] = ..., node: _Optional[str] = ...) -> None: ...
 
 class SetMemberReply(_message.Message):
     __slots__ = ()

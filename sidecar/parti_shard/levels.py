@@ -66,6 +66,8 @@ LEVELS: Final = {
 NEWEST_LEVEL: Final = max(LEVELS)
 ANNOUNCED_MOVES_LEVEL: Final = 3  # also of the policy's `move_patience_ms` and `load_by`
 QUIET_LEARNERS_LEVEL: Final = 4
+NODES_LEVEL: Final = 5
+FORMER_OWNERS_LEVEL: Final = 5
 
 
 def program_for(level: int) -> str:

@@ -32,6 +32,7 @@ def test_member_set_keeps_the_values_that_are_not_given(
         "capacity": 300,
         "set_zone": "b",
         "set_capacity": 300,
+        "node": "",
     }
     run("member", "set", "m2", "--zone", "")
     asked = settings_asked(cluster)
@@ -74,3 +75,11 @@ def test_prepare_to_stop_fails_with_what_the_member_still_owns(
     result = run("prepare-to-stop")
     assert result.exit_code == 1
     assert "it owns 3 partitions" in result.stderr
+
+
+def test_member_set_names_a_node_only_where_the_cluster_knows_nodes(run, cluster):
+    assert "level 5" in run("member", "set", "m2", "--node", "host-a").stderr
+    for each in cluster.members:
+        each.node = ""
+    run("member", "set", "m2", "--node", "host-a")
+    assert [each.node for each in settings_asked(cluster)] == ["host-a"]

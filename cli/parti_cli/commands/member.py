@@ -30,23 +30,29 @@ def member() -> None:
     type=Whole(0, 1000),
     help="Its share of partitions; 0 restores the member's own.",
 )
+@click.option("--node", callback=as_label, help="The machine that it runs on; empty for unknown.")
 @admin_options
-def set_member(settings: Settings, name: str, *, zone: str | None, capacity: int | None) -> None:
-    """Override the zone or capacity of MEMBER; an omitted option is left unchanged.
+def set_member(
+    settings: Settings, name: str, *, zone: str | None, capacity: int | None, node: str | None
+) -> None:
+    """Override the zone, capacity or node of MEMBER; an omitted option is left unchanged.
 
     Overrides take precedence over the member's own settings and survive its restarts.
 
-    JSON: {member_id, name, zone, capacity, set_zone, set_capacity}.
+    JSON: {member_id, name, zone, capacity, set_zone, set_capacity, node}.
     """
-    if zone is None and capacity is None:
-        raise click.UsageError("give --zone, --capacity or both")
+    if zone is None and capacity is None and node is None:
+        raise click.UsageError("give --zone, --capacity or --node")
     with settings.admin() as admin:
         reply = admin.call(admin.stub.ListMembers, admin_pb2.ListMembersRequest())
         found = resolve(reply.members, name)
+        if node and not found.HasField("node"):  # an older leader would ignore it
+            raise click.UsageError("--node needs a cluster of level 5; see `parti level`")
         request = admin_pb2.SetMemberRequest(
             member_id=found.member_id,
             zone=found.set_zone if zone is None else zone,
             capacity=found.set_capacity if capacity is None else capacity,
+            node=node,
             expected_config_index=reply.config_index,
         )
         admin.call(admin.stub.SetMember, request)
@@ -55,12 +61,13 @@ def set_member(settings: Settings, name: str, *, zone: str | None, capacity: int
 
 
 def _show(settings: Settings, found: admin_pb2.Member) -> None:
-    facts = ("zone", "capacity", "set_zone", "set_capacity")
+    facts = ("zone", "capacity", "set_zone", "set_capacity", "node")
     if settings.as_json:
         document: dict[str, object] = {"member_id": format_id(found.member_id), "name": found.name}
         output.document(document | {fact: getattr(found, fact) for fact in facts})
         return
-    output.echo(f"{found.name} has zone {found.zone or '-'} and capacity {found.capacity}")
+    where = f" on node {found.node}" if found.node else ""
+    output.echo(f"{found.name}{where} has zone {found.zone or '-'} and capacity {found.capacity}")
 
 
 @click.command("prepare-to-stop")

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from parti_shard.errors import MalformedFrameError, refuse_above
 from parti_shard.ids import Epoch, LogIndex, MemberId, PartitionId, SessionId
-from parti_shard.levels import ANNOUNCED_MOVES_LEVEL, FIRST_LEVEL
+from parti_shard.levels import ANNOUNCED_MOVES_LEVEL, FIRST_LEVEL, NODES_LEVEL
 from parti_shard.limits import PARTITIONS_MAX, CoordinatorTimes
 from parti_shard.packing import Reader, known_at, pack_text, read_enum, read_flag
 from parti_shard.state_machine.commands import (
@@ -261,14 +261,20 @@ def _decode_intent(reader: Reader) -> SetIntent:
     return SetIntent(MemberId(member), read_enum(Intent, intent))
 
 
-def _encode_describe(command: DescribeMember, _level: int) -> bytes:
+def _encode_describe(command: DescribeMember, level: int) -> bytes:
     fields = _DESCRIBE_FIELDS.pack(_DESCRIBE, command.member, command.capacity)
+    if level >= NODES_LEVEL:
+        return fields + pack_text(command.zone) + pack_text(command.node)
+    if command.node:
+        refuse_above(level, NODES_LEVEL, "setting a member's node")
     return fields + pack_text(command.zone)
 
 
 def _decode_describe(reader: Reader) -> DescribeMember:
     _, member, capacity = reader.fields(_DESCRIBE_FIELDS)
-    return DescribeMember(MemberId(member), reader.text(), capacity)
+    zone = reader.text()
+    node = reader.text() if reader.level >= NODES_LEVEL else ""
+    return DescribeMember(MemberId(member), zone, capacity, node)
 
 
 def _decode_require(reader: Reader) -> Require:

@@ -140,6 +140,7 @@ class DescribeMember(msgspec.Struct, frozen=True):
     member: MemberId
     zone: str
     capacity: int
+    node: str = ""  # the machine that the member runs on; empty if unknown (level 5)
 
 
 class Pin(msgspec.Struct, frozen=True):
@@ -262,6 +263,7 @@ class MemberRecord(msgspec.Struct, frozen=True):
     nonce: int = 0  # the nonce of the request that opened the latest session
     intent: Intent = Intent.NONE
     joined_index: int = 0
+    node: str = ""  # set by `DescribeMember`; empty if unknown
 
     @property
     def zone(self) -> str:

@@ -35,6 +35,7 @@ from parti_shard.ids import (
     PartitionId,
     SessionId,
 )
+from parti_shard.levels import FORMER_OWNERS_LEVEL
 from parti_shard.limits import LeaseTimes
 from parti_shard.state_machine.commands import (
     Announce,
@@ -156,6 +157,7 @@ class Table(TableState):
         self.roster_revision += 1
         self._config_changed()
         self.pins = {p: pinned for p, pinned in self.pins.items() if pinned != member}
+        self.former = {p: former for p, former in self.former.items() if former != member}
         for partition in range(self.partitions):
             if self.target[partition] == member:
                 self._set_target(PartitionId(partition), NO_MEMBER)
@@ -184,7 +186,7 @@ class Table(TableState):
         other = decode_state(data)
         refuse_rollback(self, other)
         self.cluster_id, self.partitions = other.cluster_id, other.partitions
-        self.splits, self.announced = other.splits, other.announced
+        self.splits, self.announced, self.former = other.splits, other.announced, other.former
         self.lease_ttl_ms, self.level = other.lease_ttl_ms, other.level
         self.owner[:], self.session[:] = other.owner, other.session
         self.epoch[:], self.phase[:] = other.epoch, other.phase
@@ -308,10 +310,23 @@ class Table(TableState):
         if partition in self.announced:
             # The owner revoked the epoch itself; record that like any other revoke.
             self._note(partition, Change.REVOKED, self.announced[partition], command.paused_ms)
+        if self.level >= FORMER_OWNERS_LEVEL:
+            self._remember_owner(command)
         self._give(partition, command, command.cause)
         if partition in self.splits.pending:
             self._divide(partition, command)
         return _OK
+
+    def _remember_owner(self, grant: Grant) -> None:
+        """Record the first member that a partition is taken from, until it returns there.
+
+        Rebalancing records none, so that no return undoes it.
+        """
+        partition, last = grant.partition, self.last_owner(grant.partition)
+        if grant.cause is not Cause.REBALANCE and last in self.members:
+            self.former.setdefault(partition, last)
+        if grant.cause is Cause.MANUAL or self.former.get(partition) == grant.member:
+            self.former.pop(partition, None)
 
     def _give(self, partition: PartitionId, command: Grant, cause: Cause) -> None:
         self.epoch[partition] = Epoch(command.expect_epoch + 1)
@@ -327,6 +342,8 @@ class Table(TableState):
             self._give(child, command, Cause.SPLIT)
             if parent in self.pins:
                 self.pins.setdefault(child, self.pins[parent])
+            if parent in self.former:
+                self.former[child] = self.former[parent]
 
     def _split(self, command: Split) -> Outcome:
         before, more = self.partitions, command.partitions - self.partitions
@@ -403,7 +420,9 @@ class Table(TableState):
         record = self.members.get(command.member)
         if record is None:
             return Outcome(Rejection.UNKNOWN_MEMBER)
-        described = replace(record, set_zone=command.zone, set_capacity=command.capacity)
+        described = replace(
+            record, set_zone=command.zone, set_capacity=command.capacity, node=command.node
+        )
         self._configure(command.member, described)
         return _OK
 

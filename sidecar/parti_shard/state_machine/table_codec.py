@@ -12,7 +12,7 @@ from struct import Struct
 
 from parti_shard.errors import Failure, MalformedFrameError, PartiError, Reason
 from parti_shard.ids import Epoch, LogIndex, MemberId, PartitionId, SessionId
-from parti_shard.levels import ANNOUNCED_MOVES_LEVEL, FIRST_LEVEL
+from parti_shard.levels import ANNOUNCED_MOVES_LEVEL, FIRST_LEVEL, FORMER_OWNERS_LEVEL, NODES_LEVEL
 from parti_shard.limits import LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN, PARTITIONS_MAX
 from parti_shard.packing import Reader, pack_text, read_enum, read_flag
 from parti_shard.state_machine.command_codec import encode_policy, read_policy
@@ -27,7 +27,7 @@ _FORMAT_OF_LEVEL_1 = 2  # The format byte of a table at level 1; each later leve
 _HEADER = Struct("<BQQQIII")
 # id, session, last, nonce, joined, announced and overridden capacity, router only, intent
 _MEMBER = Struct("<QQQQQIIBB")
-_PIN = Struct("<IQ")
+_PAIR = Struct("<IQ")  # partition, member
 _COLUMNS = "QQQBQ"  # owner, session, epoch, phase, target
 _CHANGE_COLUMNS = "QQBQQB"  # index, at_unix_ms, change, member, epoch, cause
 
@@ -54,9 +54,8 @@ def encode_state(state: TableState) -> bytes:
         pack_text(state.cluster_id),
         encode_policy(state.policy, state.level),
     ]
-    parts.extend(_encode_member(m, record) for m, record in sorted(state.members.items()))
-    parts.append(Struct("<I").pack(len(state.pins)))
-    parts.extend(_PIN.pack(p, member) for p, member in sorted(state.pins.items()))
+    parts.extend(_encode_member(m, each, state.level) for m, each in sorted(state.members.items()))
+    parts.append(_encode_by_partition(state.pins))
     columns: tuple[Iterable[int], ...] = (
         state.owner,
         state.session,
@@ -75,6 +74,8 @@ def encode_state(state: TableState) -> bytes:
         parts.append(_encode_splits(state.splits))
     if state.level >= ANNOUNCED_MOVES_LEVEL:
         parts.append(_pack("B", (cause for _, cause in sorted(state.announced.items()))))
+    if state.level >= FORMER_OWNERS_LEVEL:
+        parts.append(_encode_by_partition(state.former))
     return b"".join(parts)
 
 
@@ -98,12 +99,14 @@ def decode_state(data: bytes) -> TableState:
         state.members[member] = record
         if record.session:
             state.sessions[record.session] = member
-    _read_pins(reader, state)
+    state.pins = _read_by_partition(reader, partitions, "pin")
     _read_columns(reader, state)
     if reader.level >= 2:
         state.splits = _read_splits(reader, partitions)
     if reader.level >= ANNOUNCED_MOVES_LEVEL:
         _read_announced(reader, state)
+    if reader.level >= FORMER_OWNERS_LEVEL:
+        state.former = _read_by_partition(reader, partitions, "former owner")
     reader.end()
     _check_decoded(state, members)
     return state
@@ -142,7 +145,7 @@ def _pack(code: str, values: Iterable[int]) -> bytes:
     return Struct(f"<{len(column)}{code}").pack(*column)
 
 
-def _encode_member(member: MemberId, record: MemberRecord) -> bytes:
+def _encode_member(member: MemberId, record: MemberRecord, level: int) -> bytes:
     fields = _MEMBER.pack(
         member,
         record.session,
@@ -155,7 +158,8 @@ def _encode_member(member: MemberId, record: MemberRecord) -> bytes:
         record.intent,
     )
     texts = (record.name, record.address, record.said_zone, record.set_zone, record.version)
-    return fields + b"".join(map(pack_text, texts))
+    node = pack_text(record.node) if level >= NODES_LEVEL else b""
+    return fields + b"".join(map(pack_text, texts)) + node
 
 
 def _read_member(reader: Reader) -> tuple[MemberId, MemberRecord]:
@@ -176,6 +180,7 @@ def _read_member(reader: Reader) -> tuple[MemberId, MemberRecord]:
         nonce=nonce,
         intent=read_enum(Intent, intent),
         joined_index=joined,
+        node=reader.text() if reader.level >= NODES_LEVEL else "",
     )
     return MemberId(member), record
 
@@ -210,12 +215,19 @@ def _read_announced(reader: Reader, state: TableState) -> None:
             state.announced[PartitionId(partition)] = read_enum(Cause, reader.byte())
 
 
-def _read_pins(reader: Reader, state: TableState) -> None:
+def _encode_by_partition(members: dict[PartitionId, MemberId]) -> bytes:
+    pairs = (_PAIR.pack(partition, member) for partition, member in sorted(members.items()))
+    return Struct("<I").pack(len(members)) + b"".join(pairs)
+
+
+def _read_by_partition(reader: Reader, partitions: int, what: str) -> dict[PartitionId, MemberId]:
+    members = {}
     for _ in range(reader.int32()):
-        partition, member = reader.fields(_PIN)
-        if partition >= state.partitions:
-            raise MalformedFrameError(f"pin of unknown partition {partition}")
-        state.pins[PartitionId(partition)] = MemberId(member)
+        partition, member = reader.fields(_PAIR)
+        if partition >= partitions:
+            raise MalformedFrameError(f"{what} of unknown partition {partition}")
+        members[PartitionId(partition)] = MemberId(member)
+    return members
 
 
 def _read_columns(reader: Reader, state: TableState) -> None:

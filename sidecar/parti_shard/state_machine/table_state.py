@@ -46,6 +46,7 @@ class TableState:
         "cluster_id",
         "config_index",
         "epoch",
+        "former",
         "history",
         "lease_ttl_ms",
         "level",
@@ -83,6 +84,8 @@ class TableState:
         self.announced: dict[PartitionId, Cause] = {}
         self.history: list[tuple[PartitionChange, ...]] = [()] * partitions
         self.pins: dict[PartitionId, MemberId] = {}
+        # The member that each partition is to return to, after a stop or a failure took it away.
+        self.former: dict[PartitionId, MemberId] = {}
         self.members: dict[MemberId, MemberRecord] = {}
         self.sessions: dict[SessionId, MemberId] = {}  # the member of each open session
         self.next_session = SessionId(1)
@@ -117,6 +120,9 @@ class TableState:
         for partition in map(PartitionId, range(self.partitions)):
             self._check_partition(partition)
         assert all(member in self.members for member in self.pins.values()), self.pins
+        for partition, former in self.former.items():
+            assert former in self.members, (partition, former)
+            assert former != self.owner[partition], (partition, former)
         splits = self.splits
         assert splits.counts[-1] == self.partitions, splits.counts
         assert all(self.phase[child] == Phase.FREE for child in splits.unborn), "owned, yet unborn"

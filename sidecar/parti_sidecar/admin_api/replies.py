@@ -12,6 +12,7 @@ from parti_proto import admin_pb2, app_pb2
 from parti_raft.status import ProgressStatus
 from parti_shard.ids import NO_MEMBER, LogIndex, MemberId, PartitionId
 from parti_shard.leader.voter_rules import is_caught_up
+from parti_shard.levels import NODES_LEVEL
 from parti_shard.limits import PROTOCOL_VERSION
 from parti_shard.member.member import Member
 from parti_shard.senders import is_sender
@@ -144,6 +145,7 @@ def _member_row(
         version=record.version,
         set_zone=record.set_zone,
         set_capacity=record.set_capacity,
+        node=record.node if table.level >= NODES_LEVEL else None,
     )
 
 

@@ -33,9 +33,10 @@ def intent_from(value: int) -> Intent:
 
 
 def facts_from(given: admin_pb2.SetMemberRequest) -> tuple[str, int]:
-    """Return zone and capacity, validated like the settings; "" and 0 mean not set."""
+    """Validate all facts like settings, and return zone and capacity; "" and 0 mean not set."""
     facts: tuple[tuple[str, Kind, object], ...] = (
         ("zone", LABEL, given.zone),
+        ("node", LABEL, given.node),
         ("capacity", CAPACITY, given.capacity or CAPACITY.minimum),
     )
     for name, kind, value in facts:

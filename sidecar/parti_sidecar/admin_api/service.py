@@ -253,7 +253,9 @@ class AdminService:
         if not self._calls.leads_here(context):
             reply = admin_pb2.SetMemberReply
             return await self._calls.carry(PREFIX + "SetMember", request, reply, context)
-        command = DescribeMember(known_member(request.member_id, table), zone, capacity)
+        member = known_member(request.member_id, table)
+        node = request.node if request.HasField("node") else table.members[member].node
+        command = DescribeMember(member, zone, capacity, node)
         await self._sidecar.propose(command, expected_config_index=request.expected_config_index)
         return admin_pb2.SetMemberReply()
 

@@ -83,7 +83,7 @@ COMMAND = st.one_of(
     st.builds(SetIntent, U64, st.sampled_from(Intent)),
     st.builds(Pin, PARTITION, U64),
     st.builds(SetPolicy, POLICY),
-    st.builds(DescribeMember, U64, TEXT, U32),
+    st.builds(DescribeMember, U64, TEXT, U32, TEXT),
     st.builds(Require, U64),
     st.builds(Split, U32),
     st.just(Raise(NEWEST_LEVEL + 1)),
@@ -226,3 +226,8 @@ def test_a_frame_names_a_bounded_number_of_sessions() -> None:
     count = (KEEP_SESSIONS_MAX + 1).to_bytes(4, "little")
     with pytest.raises(MalformedFrameError, match="sessions in a frame"):
         decode_frame(data[:-4] + count + bytes(8 * (KEEP_SESSIONS_MAX + 1)))
+
+
+def test_a_node_is_refused_below_level_5() -> None:
+    with pytest.raises(PartiError, match="node needs level 5"):
+        encode_batch(0, [DescribeMember(1, "", 0, "n1")], 4)

@@ -220,6 +220,23 @@ async def test_zone_and_capacity_reach_the_leaders_log(client: Client, leader: S
     assert leader.proposed == [DescribeMember(TWO, "b", 300), DescribeMember(TWO, "", 0)]
 
 
+async def test_a_node_is_listed_from_level_5_on_and_kept_by_a_request_without_one(client, leader):
+    async def listed():
+        reply = await client.open("Admin.ListMembers", admin_pb2.ListMembersRequest())
+        return next(each for each in reply.members if each.member_id == 2)
+
+    table = leader.member.table
+    table.level = 4
+    assert not (await listed()).HasField("node")
+    table.level = 5
+    await client.open("Admin.SetMember", admin_pb2.SetMemberRequest(member_id=2, node="n1"))
+    table.apply(table.applied_index, 0, leader.proposed[0])
+    table.restore(table.snapshot())
+    assert (await listed()).node == "n1"
+    await client.open("Admin.SetMember", admin_pb2.SetMemberRequest(member_id=2, zone="b"))
+    assert leader.proposed[1] == DescribeMember(TWO, "b", 0, "n1")
+
+
 async def test_the_status_reports_the_certificate_in_use(
     leader: StubSidecar, tmp_path: Path
 ) -> None:
