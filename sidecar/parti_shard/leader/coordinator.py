@@ -179,6 +179,8 @@ class Coordinator:
         self._judge_reports()
         self._proposals.expire(now_ms)
         self._cool_down(now_ms)
+        if self._members.flapping.end_waits(now_ms):
+            self._standings_changed(now_ms)
         if self._load.close_window(now_ms) and self._table.policy.load_aware:
             self._window.note(now_ms)
         if self._items.step(self._table.partitions):
@@ -215,6 +217,11 @@ class Coordinator:
         if member not in self._members.of:
             return None
         return self._members.of[member], self._members.reasons[member]
+
+    def flapping(self) -> dict[MemberId, str]:
+        """Return the members that wait because they lost their leases, with the reasons."""
+        self._judge_reports()
+        return self._members.waiting
 
     def report(self, member: MemberId) -> Report | None:
         return self._members.reports.get(member)
@@ -328,6 +335,7 @@ class Coordinator:
             announced=self._table.announced.keys() - self.announcements.obsolete,
             load=self._load.loads if self._table.policy.load_aware else None,
             weights=self._items.sums,
+            failed=self._members.failed,
         )
         return make_plan(self._table, given)
 
@@ -359,6 +367,8 @@ class Coordinator:
         over = [s for s in self._keeper.expirable(now_ms) if not self._proposals.has_session(s)]
         if not over:
             return []
+        for session in over:
+            self._members.flapping.expired(self._table.sessions[session], session, now_ms)
         self._standings_changed(now_ms)
         ended = frozenset(over)
         plan = self._make_plan(ended)

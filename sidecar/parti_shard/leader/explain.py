@@ -45,11 +45,14 @@ def explain(
         judged = coordinator.standing(pinned)
         if table.owner[partition] != pinned and judged is not None:
             sentences.append(f"{_name(table, pinned)} {judged[1]}.")
+    if partition in table.former:
+        sentences.append(f"Its former owner is {_name(table, table.former[partition])}.")
+    sentences.extend(f"{_name(table, m)} {why}." for m, why in coordinator.flapping().items())
     sentences.extend(_worker_failures(table, coordinator, partition, errors))
     command = coordinator.under_way(partition)
     if command is not None:
         sentences.append(f"{_COMMANDS[type(command)]} is on its way through the log.")
-    return " ".join(sentences)
+    return " ".join(dict.fromkeys(sentences))
 
 
 def explain_wait(coordinator: Coordinator, partition: PartitionId, reason: str, now_ms: int) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from parti_shard.ids import MemberId
+from parti_shard.ids import MemberId, PartitionId
 from parti_shard.leases.lease import LeaseKeeper
 from parti_shard.placement.eligibility import Report, Standing, judge, receivers
 from parti_shard.placement.failing_workers import (
@@ -11,6 +11,7 @@ from parti_shard.placement.failing_workers import (
     cordon_failing,
     failed_everywhere,
 )
+from parti_shard.placement.flapping import Flapping
 from parti_shard.protocol.member_frames import Renew
 from parti_shard.state_machine.table import Table
 
@@ -26,9 +27,14 @@ class Standings:
         self.reasons: dict[MemberId, str] = {}
         self.receivers: frozenset[MemberId] = frozenset()
         self.failing_everywhere = FailingEverywhere()
+        self.flapping = Flapping()  # not cleared: losses still count when this member leads again
+        self.waiting: dict[MemberId, str] = {}  # the flapping members, with the reasons
+        # The partitions that each member's worker has failed to start in its current session.
+        self.failed: dict[MemberId, frozenset[PartitionId]] = {}
 
     def clear(self) -> None:
         self.reports, self.of, self.reasons, self.receivers = {}, {}, {}, frozenset()
+        self.waiting, self.failed = {}, {}
         self.failing_everywhere.clear()
 
     def record(self, renew: Renew, now_ms: int) -> bool:
@@ -44,16 +50,24 @@ class Standings:
         )
         before = self.reports.get(renew.member)
         self.reports[renew.member] = report
+        self.flapping.renewed(renew.member, now_ms)
+        if before is None or before.session != report.session:
+            self.failed[renew.member] = report.not_taken
+        elif report.not_taken:
+            self.failed[renew.member] |= report.not_taken
         return before is None or _standing_fields(before) != _standing_fields(report)
 
     def reevaluate(self, now_ms: int) -> dict[MemberId, str]:
         """Judge every member again, and return the reasons that have changed."""
         members = self._table.members
         self.reports = {m: report for m, report in self.reports.items() if m in members}
+        self.failed = {member: self.failed[member] for member in self.reports}
         judged = self._judge_all()
         failed_by_member = {member: report.not_taken for member, report in self.reports.items()}
         self.failing_everywhere.follow(failed_everywhere(judged, failed_by_member), now_ms)
         judged = cordon_failing(judged, failed_by_member, self.failing_everywhere.partitions)
+        self.waiting = self.flapping.reasons(judged)
+        judged |= {member: (Standing.CORDONED, why) for member, why in self.waiting.items()}
         self.of = {member: standing for member, (standing, _) in judged.items()}
         self.receivers = receivers(self.of)
         before, self.reasons = self.reasons, {m: reason for m, (_, reason) in judged.items()}
@@ -67,7 +81,8 @@ class Standings:
         for member, (standing, _) in judged.items():
             # A deaf session is stopped without a new judgement; its expiry brings one.
             stopped = self._keeper.is_stopped(self._table.members[member].session)
-            assert stopped or self.of[member] is standing, (member, self.of[member], standing)
+            due = Standing.CORDONED if member in self.waiting else standing
+            assert stopped or self.of[member] is due, (member, self.of[member], due)
 
     def _judge_all(self) -> Judged:
         return {

@@ -4,6 +4,9 @@ Each member's quota is its share by capacity, rounded by largest remainder, so e
 differ by at most one partition. Ties in rounding favour the members that already hold the most. A
 member then gives up exactly the partitions beyond its quota, which is the fewest moves possible;
 tests compare this with brute force.
+
+The exception is a displaced partition (see `returns`). It goes back to its former owner if that
+member's quota has room, and is otherwise the first that its current owner gives up.
 """
 
 from __future__ import annotations
@@ -24,13 +27,17 @@ class Slots(msgspec.Struct, frozen=True):
     current: list[MemberId]
     last: list[MemberId]
     capacity: dict[MemberId, int]
+    former: dict[int, MemberId]  # the former owner of each displaced partition, by slot
 
 
 def balance(slots: Slots, reluctant: list[bool]) -> list[MemberId]:
     """Return an owner for each partition; `reluctant` ones are the last to be moved."""
     room = _room(slots)
     placed = list(slots.chosen)
-    _keep_current(slots, placed, room, reluctant)
+    settled = [slot for slot in range(len(placed)) if slot not in slots.former]
+    _keep_current(slots, settled, placed, room, reluctant)
+    _return_to_former(slots, placed, room)
+    _keep_current(slots, list(slots.former), placed, room, reluctant)
     _return_to_last(slots, placed, room)
     free = _interleaved(room)
     return [member or next(free) for member in placed]
@@ -72,10 +79,12 @@ def _room(slots: Slots) -> dict[MemberId, int]:
     """Return how many unpinned partitions each member should own."""
     held: Counter[MemberId] = Counter()
     pinned: Counter[MemberId] = Counter()
-    for chosen, current in zip(slots.chosen, slots.current, strict=True):
+    for slot, (chosen, current) in enumerate(zip(slots.chosen, slots.current, strict=True)):
         if chosen:
             pinned[chosen] += 1
             held[chosen] += 1
+        elif slots.former.get(slot) in slots.capacity:
+            held[slots.former[slot]] += 1
         elif current in slots.capacity:
             held[current] += 1
     quota = quotas(len(slots.chosen), slots.capacity, pinned, held)
@@ -83,13 +92,25 @@ def _room(slots: Slots) -> dict[MemberId, int]:
 
 
 def _keep_current(
-    slots: Slots, placed: list[MemberId], room: dict[MemberId, int], reluctant: list[bool]
+    slots: Slots,
+    among: list[int],
+    placed: list[MemberId],
+    room: dict[MemberId, int],
+    reluctant: list[bool],
 ) -> None:
     for wanted in (True, False):
-        for slot, current in enumerate(slots.current):
+        for slot in among:
+            current = slots.current[slot]
             if reluctant[slot] is wanted and not placed[slot] and room.get(current, 0):
                 placed[slot] = current
                 room[current] -= 1
+
+
+def _return_to_former(slots: Slots, placed: list[MemberId], room: dict[MemberId, int]) -> None:
+    for slot, former in slots.former.items():
+        if not placed[slot] and room.get(former, 0):
+            placed[slot] = former
+            room[former] -= 1
 
 
 def _return_to_last(slots: Slots, placed: list[MemberId], room: dict[MemberId, int]) -> None:

@@ -20,6 +20,7 @@ from heapq import heapify, heapreplace, nlargest
 
 from parti_shard.ids import MemberId
 from parti_shard.placement.balanced import Slots
+from parti_shard.placement.returns import with_returns
 
 HOT_PERCENT = 115
 COLD_PERCENT = 75
@@ -34,6 +35,10 @@ def balance_load(slots: Slots, load: list[int], reluctant: list[bool]) -> list[M
     """Return an owner for each partition. Pinned and `reluctant` ones keep their owners."""
     floor = max(_SCALE * sum(load) // (len(load) * IDLE_SHARE), _SCALE * IDLE_MESSAGES)
     weights = [_SCALE * value + floor for value in load]
+    return with_returns(_balance, slots, weights, reluctant)
+
+
+def _balance(slots: Slots, weights: list[int], reluctant: list[bool]) -> list[MemberId]:
     placed = [
         chosen or (current if current in slots.capacity else MemberId(0))
         for chosen, current in zip(slots.chosen, slots.current, strict=True)

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from parti_shard.ids import NO_MEMBER, MemberId
 from parti_shard.placement.balanced import Slots, balance
+from parti_shard.placement.returns import with_returns
 
 UNEVEN_PERCENT = 105  # nothing moves from members within this percentage of the lightest
 MOVES_MAX = 2_048  # The most moves in one plan, because planning blocks the leader's event loop.
@@ -23,6 +24,12 @@ _Pieces = dict[MemberId, list[tuple[int, int]]]  # the weight and the slot of ea
 
 def balance_weights(slots: Slots, weights: list[int], reluctant: list[bool]) -> list[MemberId]:
     """Return an owner for each partition; `reluctant` ones with items stay where they are."""
+    placed = with_returns(_place_weighted, slots, weights, reluctant)
+    return balance(replace(slots, chosen=placed), reluctant)
+
+
+def _place_weighted(slots: Slots, weights: list[int], reluctant: list[bool]) -> list[MemberId]:
+    """Return an owner for each partition with items or a pin, and 0 for the others."""
     carried = dict.fromkeys(slots.capacity, 0)
     movable: _Pieces = {member: [] for member in slots.capacity}
     placed = list(slots.chosen)
@@ -46,7 +53,7 @@ def balance_weights(slots: Slots, weights: list[int], reluctant: list[bool]) -> 
     for member, pieces in loads.movable.items():
         for _, slot in pieces:
             placed[slot] = member
-    return balance(replace(slots, chosen=placed), reluctant)
+    return placed
 
 
 class _MemberLoads:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
 
 import msgspec
 
 from parti_shard.ids import NO_MEMBER, MemberId, PartitionId, SessionId
+from parti_shard.levels import FORMER_OWNERS_LEVEL
 from parti_shard.placement.eligibility import Standing, receivers
 from parti_shard.placement.strategies import Problem, place
 from parti_shard.state_machine.commands import Cause
+from parti_shard.state_machine.policy import Strategy
 from parti_shard.state_machine.table import Phase, Table
 from parti_shard.state_machine.table_state import REVOKING
 
@@ -45,13 +48,17 @@ class PlanInputs(msgspec.Struct, frozen=True):
     announced: AbstractSet[PartitionId] = frozenset()
     load: list[int] | None = None
     weights: list[int] | None = None  # The total weight of the named items in each partition.
+    # Partitions that do not return to a member, because its worker could not start them.
+    failed: Mapping[MemberId, AbstractSet[PartitionId]] = msgspec.field(default_factory=dict)
 
 
 def make_plan(table: Table, given: PlanInputs) -> Plan:
     """Return the moves that lead from the current owners to the desired ones."""
-    problem = _problem(table, given)
+    problem, reserved = _problem(table, given)
     placed = place(table.policy.strategy, problem)
     targets = dict(zip(problem.partitions, placed, strict=True))
+    for partition in reserved:
+        del targets[partition]
     plan = Plan(targets, [], [], [])
     owners, sessions, ended = table.owner, table.session, given.ended
     for partition, target in targets.items():
@@ -75,17 +82,21 @@ def _splits(table: Table, given: PlanInputs, moving: set[PartitionId]) -> list[P
     ]
 
 
-def _problem(table: Table, given: PlanInputs) -> Problem:
+def _problem(table: Table, given: PlanInputs) -> tuple[Problem, list[PartitionId]]:
     """Build the placement input, without the partitions that stay with a non-receiving owner.
 
     Partitions of a cordoned member that does receive are included as pins, so that new partitions
     are spread evenly.
+
+    Also return the reserved partitions, which stay with a non-receiving owner but count for their
+    former one. A rolling update would otherwise fill that member with other members' partitions.
     """
     standings = given.standings
     receives = receivers(standings)
     keep = {member for member, standing in standings.items() if standing.keeps}
     pins = {p: member for p, member in table.pins.items() if member in receives}
-    partitions, current, last = [], [], []
+    former = _former_owners(table, given, receives | keep)
+    partitions, current, last, reserved = [], [], [], []
     unborn, ended, released = table.splits.unborn, given.ended, given.released
     for partition in map(PartitionId, range(table.partitions)):
         if partition in unborn:
@@ -98,11 +109,14 @@ def _problem(table: Table, given: PlanInputs) -> Problem:
         elif owner in keep and owner in receives:
             pins[partition] = owner
         elif owner in keep and partition not in pins:
-            continue
+            if standings.get(former.get(partition, NO_MEMBER)) is not Standing.RECEIVES:
+                continue
+            pins[partition] = former[partition]
+            reserved.append(partition)
         partitions.append(partition)
         current.append(owner if owner in receives else NO_MEMBER)
         last.append(table.owner[partition] or table.last_owner(partition))
-    return Problem(
+    problem = Problem(
         partitions=partitions,
         current=current,
         last=last,
@@ -111,7 +125,23 @@ def _problem(table: Table, given: PlanInputs) -> Problem:
         load=[given.load[p] for p in partitions] if given.load else None,
         reluctant=given.cooling,
         weights=_weights(table, given.weights, partitions),
+        former=former,
     )
+    return problem, reserved
+
+
+def _former_owners(
+    table: Table, given: PlanInputs, keeping: AbstractSet[MemberId]
+) -> dict[PartitionId, MemberId]:
+    """Return the former owners of the partitions that are displaced, or are about to be."""
+    if table.level < FORMER_OWNERS_LEVEL or table.policy.strategy is not Strategy.BALANCED:
+        return {}
+    former = dict(table.former)
+    for partition in map(PartitionId, range(table.partitions)):
+        is_lost = table.owner[partition] not in keeping or table.session[partition] in given.ended
+        if is_lost and table.last_owner(partition):
+            former.setdefault(partition, table.last_owner(partition))
+    return {p: member for p, member in former.items() if p not in given.failed.get(member, ())}
 
 
 def _weights(

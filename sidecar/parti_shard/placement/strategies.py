@@ -36,6 +36,8 @@ class Problem(msgspec.Struct, frozen=True):
     reluctant: frozenset[PartitionId] = frozenset()
     # The total weight of each partition's named items; None without items.
     weights: list[int] | None = None
+    # The members that displaced partitions are to return to, including absent ones.
+    former: dict[PartitionId, MemberId] = msgspec.field(default_factory=dict)
 
 
 def place(strategy: Strategy, problem: Problem) -> list[MemberId]:
@@ -48,7 +50,8 @@ def place(strategy: Strategy, problem: Problem) -> list[MemberId]:
 
 
 def _balanced(problem: Problem, chosen: list[MemberId]) -> list[MemberId]:
-    slots = Slots(chosen, problem.current, problem.last, problem.capacity)
+    former = {s: problem.former[p] for s, p in enumerate(problem.partitions) if p in problem.former}
+    slots = Slots(chosen, problem.current, problem.last, problem.capacity, former)
     load, weights = problem.load, problem.weights
     if load is not None and weights is not None:
         load = [own + LOAD_OF_WEIGHT * weight for own, weight in zip(load, weights, strict=True)]

@@ -1,4 +1,4 @@
-"""Kubernetes' autoscaler adds a pod on `parti_load`, and a roll moves each partition about once."""
+"""Kubernetes' autoscaler adds a pod on `parti_load`, and a roll returns each partition."""
 
 from __future__ import annotations
 
@@ -130,11 +130,19 @@ def test_an_autoscaler_adds_a_ninth_pod_that_gets_its_share(harness, record_prop
     assert loads[table(harness)[HOT_PARTITION]["owner_name"]] > sum(loads.values()) / 9
 
 
-def test_a_roll_of_ten_pods_moves_each_partition_little_more_than_once(harness, record_property):
+def test_a_roll_of_ten_pods_moves_each_partition_away_and_back(harness, record_property):
     apply(harness, 10, {})
     harness.wait_whole(DEADLINE_S)
     before = sum(int(row["epoch"]) for row in table(harness))
+    owners = [row["owner_name"] for row in table(harness)]
     roll(harness, 2 * DEADLINE_S)
+
+    def kept():
+        return sum(
+            row["owner_name"] == old for row, old in zip(table(harness), owners, strict=True)
+        )
+
+    harness.wait("partitions to return", lambda: kept() >= 0.9 * PARTITIONS)
     moves = (sum(int(row["epoch"]) for row in table(harness)) - before) / PARTITIONS
     record_property("moves per partition", round(moves, 2))
-    assert 1 <= moves <= 1.35
+    assert 1 <= moves <= 2.5

@@ -397,7 +397,8 @@ def test_a_member_that_no_answer_reaches_is_given_nothing_until_one_does() -> No
         assert harness.all_served(), harness.served_by()
         harness.run(100)
     harness.lose = lambda _from, _to, _frame: False
-    harness.wait(lambda: C in harness.served_by(), within_ms=20_000)
+    # It has lost several sessions meanwhile, so it also waits as a flapping member.
+    harness.wait(lambda: C in harness.served_by(), within_ms=40_000)
 
 
 def test_a_member_whose_table_lags_too_far_for_a_lease_loses_its_partitions() -> None:
