@@ -166,11 +166,12 @@ class SetIntent(_Action):
 
 @dataclass(frozen=True, slots=True)
 class DescribeMember(_Action):
-    """Set a member's zone and capacity, which its sidecar cannot find out itself."""
+    """Set a member's zone, capacity and node, which its sidecar cannot find out itself."""
 
     member_id: int
     zone: str
     capacity: int
+    node: str | None = None  # None leaves it unchanged
 
 
 @dataclass(frozen=True, slots=True)

@@ -322,6 +322,7 @@ def _member_seen(row: admin_pb2.Member, commit_index: int) -> MemberSeen:
         partitions_owned=row.partitions_owned,
         capacity=row.capacity,
         zone=row.zone,
+        node=row.node if row.HasField("node") else None,
         last_heard_ms=row.last_heard_ms,
         version=row.version,
         address=row.address,
@@ -350,7 +351,7 @@ def _set_intent(action: SetIntent) -> Message:
 
 def _describe(action: DescribeMember) -> Message:
     return admin_pb2.SetMemberRequest(
-        member_id=action.member_id, zone=action.zone, capacity=action.capacity
+        member_id=action.member_id, zone=action.zone, capacity=action.capacity, node=action.node
     )
 
 

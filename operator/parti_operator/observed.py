@@ -246,6 +246,7 @@ class MemberSeen:
     lag: int  # entries behind the leader's commit index
     partitions_refused: int = 0  # owned partitions that its worker repeatedly failed to accept
     refusal: str = ""  # the worker's error for one of them
+    node: str | None = None  # None below level 5, where the leader knows no nodes
 
 
 @dataclass(frozen=True, slots=True)

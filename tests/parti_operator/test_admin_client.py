@@ -255,8 +255,8 @@ def _policy() -> Policy:
             ),
         ),
         (
-            DescribeMember(9, "west", 200),
-            admin_pb2.SetMemberRequest(member_id=9, zone="west", capacity=200),
+            DescribeMember(9, "west", 200, "n1"),
+            admin_pb2.SetMemberRequest(member_id=9, zone="west", capacity=200, node="n1"),
         ),
         (TransferLeader(8), admin_pb2.TransferLeaderRequest(to_member=8)),
         (

@@ -3,6 +3,9 @@
 A pod whose application is unready still votes. So it may be evicted only while enough other pods
 are ready; otherwise a node upgrade during an outage of the application would remove the quorum.
 A single voter may be evicted while it is ready, so its unready pod must not block a node's drain.
+
+An evicted voter gives its vote to a learner if it can. That may fail, so the budget does not rely
+on it. Any member may come to vote, so the budget selects all pods.
 """
 
 from __future__ import annotations

@@ -82,7 +82,7 @@ class Leadership:
         self.level_upgrade = level_upgrade
         self.keeper = LeaseKeeper(LeaseTimes())
         self.coordinator = Coordinator(table, self.keeper, store)
-        self.voters = Voters(table, replica)
+        self.voters = Voters(table, replica, self.coordinator.report)
         self._table = table
         self._replica = replica
         self._send = send

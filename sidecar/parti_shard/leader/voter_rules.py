@@ -5,11 +5,13 @@ The first matching rule wins:
    what the others commit.
 2. Nothing else happens while a change is in progress.
 3. Members marked for removal are removed; a leader transfers leadership first.
-4. Voters that have been dead for a while are replaced or demoted.
-5. The number of voters grows or shrinks to its target.
-6. Voters are spread over zones.
+4. Voters that are shutting down give their votes to learners; a leader transfers leadership first.
+5. Voters that have been dead for a while are replaced or demoted.
+6. The number of voters grows or shrinks to its target.
+7. Voters are spread over zones, and then over nodes.
 
-No action may leave the voters without a live majority.
+No action may leave the voters without a live majority. A vote goes only to a member that has told
+this leader that it is not shutting down.
 
 The target is the largest odd number of members that could vote, at most `voters_max`. Absent
 members never reduce it below three: two live voters of three lose no acknowledged entry at the next
@@ -23,7 +25,7 @@ Senders are ignored by these rules. They never vote, and are removed when they a
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import TypeAlias
 
@@ -48,6 +50,9 @@ class Candidate(msgspec.Struct, frozen=True):
     session_open: bool
     owns_partitions: bool
     sender: bool = False
+    node: str = ""  # empty if unknown
+    stopping: bool = False  # its last report to this leader says that it is shutting down
+    reported: bool = True  # it has reported to this leader in its open session
 
     @property
     def eligible(self) -> bool:
@@ -115,7 +120,7 @@ def next_action(membership: Membership) -> Action | None:
         return TransferLeader(successor)
     if membership.changing or membership.conf.voters_outgoing:
         return None
-    for rule in (_leaving, _dead_voter, _grow, _shrink, _spread):
+    for rule in (_leaving, _stopping_voter, _dead_voter, _grow, _shrink, _spread):
         action = rule(membership)
         if action is not None:
             return action
@@ -137,7 +142,7 @@ def _leaving(given: Membership) -> Action | None:
         if member == given.leader:
             action = _hand_over(given)
         elif is_voter:
-            action = _retire(given, member)
+            action = _replace(given, member) or _demote(given, member)
         else:
             goes = candidate.intent is Intent.REMOVE or _is_dead(given, member)
             action = Remove(member) if goes and done else None
@@ -146,12 +151,34 @@ def _leaving(given: Membership) -> Action | None:
     return None
 
 
+def _stopping_voter(given: Membership) -> Action | None:
+    """Take the vote from a member that is shutting down, while it still helps to commit that."""
+    voters = given.conf.voters
+    stopping = [m for m in sorted(voters) if m in given.members and given.members[m].stopping]
+    for member in stopping:
+        if member != given.leader and (replacement := _replace(given, member)):
+            return replacement
+    # There are two voters once a single one has promoted its successor.
+    if given.leader in stopping and (_best_learner(given) or len(voters) == 2):
+        return _hand_over(given)
+    return _demote_stopping(given) if stopping else None
+
+
+def _demote_stopping(given: Membership) -> Action | None:
+    """Demote two of five or seven voters, if only that makes those that stay a majority."""
+    voters = given.conf.voters
+    staying = sum(_stays(given, voter) for voter in voters)
+    if not VOTERS_DESPITE_DEATHS <= len(voters) - 2 < staying * 2 <= len(voters):
+        return None
+    going = [m for m in sorted(voters) if m != given.leader and not _stays(given, m)]
+    return Demote(tuple(going[:2])) if _majority_lives(given, voters) else None
+
+
 def _dead_voter(given: Membership) -> Action | None:
     dead = [member for member in sorted(given.conf.voters) if _is_dead(given, member)]
     for member in dead:
-        learner = _best_learner(given, leaving=member)
-        if learner and _majority_lives(given, _swapped(given, member, learner)):
-            return Replace(member, learner)
+        if replacement := _replace(given, member):
+            return replacement
     if dead and len(given.conf.voters) > max(_target(given), VOTERS_DESPITE_DEATHS):
         return _demote(given, dead[0])
     return None
@@ -179,19 +206,14 @@ def _shrink(given: Membership) -> Action | None:
 
 
 def _spread(given: Membership) -> Action | None:
-    """Swap a voter of a crowded zone for a learner of one with two voters fewer."""
-    learner = _best_learner(given)
-    if not learner:
-        return None
-    zones = _zones(given, given.conf.voters)
-    here = zones[given.members[learner].zone]
+    """Swap a voter for a learner that shares its zone, or else its node, with fewer voters."""
     for member in sorted(given.conf.voters):
-        if member not in given.members:
+        if member == given.leader or member not in given.members:
             continue
-        crowded = zones[given.members[member].zone] >= here + 2
-        swapped = _swapped(given, member, learner)
-        if crowded and member != given.leader and _majority_lives(given, swapped):
-            return Replace(member, learner)
+        crowding = _crowding(given, (voter for voter in given.conf.voters if voter != member))
+        replacement = _replace(given, member) if any(crowding(member)) else None
+        if replacement and crowding(replacement.learner) < crowding(member):
+            return replacement
     return None
 
 
@@ -207,20 +229,21 @@ def _hand_over(given: Membership) -> Action | None:
 
 
 def _successor(given: Membership) -> MemberId | None:
-    """Return the live, caught-up voter with the longest log, other than the leader."""
+    """Return the live, caught-up follower with the longest log that is not shutting down."""
     fit = [
         member
         for member in given.conf.voters
         if member != given.leader and _may_vote(given, member) and _is_caught_up(given, member)
     ]
+    fit = [member for member in fit if not given.members[member].stopping]
     return max(fit, key=lambda m: (given.members[m].match, -m), default=None)
 
 
-def _retire(given: Membership, member: MemberId) -> Action | None:
+def _replace(given: Membership, member: MemberId) -> Replace | None:
     learner = _best_learner(given, leaving=member)
     if learner and _majority_lives(given, _swapped(given, member, learner)):
         return Replace(member, learner)
-    return _demote(given, member)
+    return None
 
 
 def _demote(given: Membership, *leaving: MemberId) -> Demote | None:
@@ -240,13 +263,13 @@ def _demote(given: Membership, *leaving: MemberId) -> Demote | None:
 
 
 def _most_dispensable(given: Membership, leaving: tuple[MemberId, ...]) -> MemberId | None:
-    """Return the non-leader to demote: departing, then absent, then of the most crowded zone."""
+    """Return the non-leader to demote: departing, then absent or stopping, then most crowded."""
     rest = [voter for voter in given.conf.voters if voter not in leaving]
-    zones = _zones(given, rest)
+    crowding = _crowding(given, rest)
 
-    def order(member: MemberId) -> tuple[bool, bool, int, int]:
-        candidate = given.members[member]
-        return (candidate.eligible, candidate.live, -zones[candidate.zone], -member)
+    def order(member: MemberId) -> tuple[int, ...]:
+        candidate, (zone, node) = given.members[member], crowding(member)
+        return (candidate.eligible, candidate.live, not candidate.stopping, -zone, -node, -member)
 
     others = (member for member in rest if member != given.leader and member in given.members)
     return min(others, key=order, default=None)
@@ -278,15 +301,25 @@ def _target(given: Membership) -> int:
 def _best_learner(
     given: Membership, leaving: MemberId | None = None, joining: tuple[MemberId, ...] = ()
 ) -> MemberId | None:
-    """Return the learner whose zone has the fewest voters; the lowest id among equals."""
+    """Return the learner whose zone, and then whose node, has the fewest voters.
+
+    Among equals, cordoned and drained ones come last, because a rolling update stops them next.
+    """
     fit = [
         member
         for member in given.conf.learners
-        if member not in joining and _may_vote(given, member) and _is_caught_up(given, member)
+        if member not in joining and _stays(given, member) and _is_caught_up(given, member)
     ]
     voters = (voter for voter in given.conf.voters if voter != leaving)
-    zones = _zones(given, (*voters, *joining))
-    return min(fit, key=lambda m: (zones[given.members[m].zone], m), default=None)
+    crowding = _crowding(given, (*voters, *joining))
+    return min(fit, key=lambda m: (crowding(m), given.members[m].intent, m), default=None)
+
+
+def _stays(given: Membership, member: MemberId) -> bool:
+    """Return whether the member may vote and is known not to be shutting down."""
+    if not _may_vote(given, member):
+        return False
+    return given.members[member].reported and not given.members[member].stopping
 
 
 def _may_vote(given: Membership, member: MemberId) -> bool:
@@ -319,5 +352,11 @@ def _swapped(given: Membership, voter: MemberId, learner: MemberId) -> tuple[Mem
     return (*(member for member in given.conf.voters if member != voter), learner)
 
 
-def _zones(given: Membership, members: Iterable[MemberId]) -> Counter[str]:
-    return Counter(given.members[member].zone for member in members if member in given.members)
+def _crowding(
+    given: Membership, voters: Iterable[MemberId]
+) -> Callable[[MemberId], tuple[int, int]]:
+    """Return a function that counts those of `voters` in a member's zone, and on its node."""
+    known = [given.members[voter] for voter in voters if voter in given.members]
+    zones = Counter(each.zone for each in known)
+    nodes = Counter(each.node for each in known if each.node)
+    return lambda member: (zones[given.members[member].zone], nodes[given.members[member].node])

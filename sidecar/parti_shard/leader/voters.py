@@ -11,6 +11,8 @@ while its log is stalled behind the commit index.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import msgspec
 
 from parti_raft.confchange import ChangeType, ConfChangeV2, SingleChange
@@ -28,6 +30,7 @@ from parti_shard.leader.voter_rules import (
     TransferLeader,
     next_action,
 )
+from parti_shard.placement.eligibility import Report
 from parti_shard.senders import is_sender
 from parti_shard.state_machine.commands import MemberRecord
 from parti_shard.state_machine.table import Table
@@ -46,7 +49,10 @@ class VotersTag(msgspec.Struct, frozen=True):
 class Voters:
     """Tracks which members are live and proposes voter changes. Idle on followers."""
 
-    def __init__(self, table: Table, replica: Replica) -> None:
+    def __init__(
+        self, table: Table, replica: Replica, report_of: Callable[[MemberId], Report | None]
+    ) -> None:
+        self._report_of = report_of
         self._table = table
         self._replica = replica
         self._active_at_ms: dict[MemberId, int] = {}
@@ -85,7 +91,7 @@ class Voters:
 
     def transfer(self, to: MemberId) -> None:
         """Transfer leadership to `to`, or for NO_MEMBER to the active voter with the longest
-        log.
+        log, preferably one that is not shutting down.
         """
         target = to if to != NO_MEMBER else self._best_successor()
         if target != NO_MEMBER:
@@ -138,6 +144,7 @@ class Voters:
         owns: bool,
     ) -> Candidate:
         active_at_ms = self._active_at_ms.setdefault(member, now_ms)
+        report = self._report_of(member)
         return Candidate(
             zone=record.zone,
             intent=record.intent,
@@ -147,7 +154,14 @@ class Voters:
             session_open=record.session != 0,
             owns_partitions=owns,
             sender=is_sender(record.name),
+            node=record.node,
+            stopping=self._is_stopping(member),
+            reported=report is not None and report.session == record.session,
         )
+
+    def _is_stopping(self, member: MemberId) -> bool:
+        report = self._report_of(member)
+        return report is not None and report.draining
 
     def _carry_out(self, action: Action, now_ms: int) -> None:
         if isinstance(action, TransferLeader):
@@ -159,11 +173,16 @@ class Voters:
 
     def _best_successor(self) -> MemberId:
         successors = [
-            (progress.recent_active, progress.match_index, member)
+            (self._stays(member), progress.recent_active, progress.match_index, member)
             for member, progress in self._replica.raw.status().progress.items()
             if not progress.is_learner and member != self._replica.member
         ]
-        return max(successors)[2] if successors else NO_MEMBER
+        return max(successors)[-1] if successors else NO_MEMBER
+
+    def _stays(self, member: MemberId) -> bool:
+        """Return whether the member was live at the last check, and is not shutting down."""
+        silent_ms = self._checked_at_ms - self._active_at_ms.get(member, 0)
+        return silent_ms < LIVE_FOR_MS and not self._is_stopping(member)
 
 
 def _proven(progress: ProgressStatus | None) -> bool:

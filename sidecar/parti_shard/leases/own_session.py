@@ -137,7 +137,9 @@ class OwnSession:
         if record is None:
             return None
         if self.session != NO_SESSION:
-            if self._close_is_due(table, now_ms):
+            # Only a renewal tells the leader of a shutdown, so that it moves this member's vote.
+            must_report = self.draining and self.renewal_due(now_ms, worker_ready=worker_ready)
+            if self._close_is_due(table, now_ms) and not must_report:
                 request = self._ask(CloseSession(self.session), now_ms, wall_unix_ms, table)
                 if request is not None:
                     return request

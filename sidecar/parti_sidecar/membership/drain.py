@@ -1,8 +1,11 @@
-"""Hands over a member's partitions and leadership before its process exits.
+"""Hands over a member's partitions, vote and leadership before its process exits.
 
 `prepare` keeps the session, so the member still routes its application's messages. It repeats until
 nothing is left, because an election may make the member the leader again. `leave` tries once and
 then closes the session; if the transfer fails, the others elect a leader later.
+
+The leader moves the vote as soon as it hears of the drain. The member only waits for that, at most
+until VOTE_WAIT_MS after the drain began. It then stops as a voter, which is safe.
 
 When a whole cluster is stopped, the last members lose the quorum and cannot hand anything over. A
 member with no leader and no lease is "stranded": it waits STRANDED_MS and then gives up.
@@ -19,6 +22,7 @@ from parti_common.logs import event
 from parti_shard.errors import PartiError
 from parti_shard.ids import NO_MEMBER
 from parti_shard.member.member import Member
+from parti_shard.member.own_vote import may_hand_over_vote
 from parti_sidecar.membership.leader_transfer import TransferSidecar, transfer_leader
 from parti_sidecar.running.outcomes import Outcomes
 
@@ -26,6 +30,7 @@ HAND_OVER_AGAIN_S = 0.5
 # A draining member gives up after it has had no leader and no lease for this long, which is longer
 # than an election takes.
 STRANDED_MS = 3_000
+VOTE_WAIT_MS = 5_000  # or half of `drain_ms`, if that is less
 
 _log = logging.getLogger(__name__)
 
@@ -40,18 +45,23 @@ class LeavingSidecar(TransferSidecar, Protocol):
 class Leaving:
     """Drains one member. The methods have no timeout; callers must set one."""
 
-    def __init__(self, sidecar: LeavingSidecar, member: Member, outcomes: Outcomes) -> None:
+    def __init__(
+        self, sidecar: LeavingSidecar, member: Member, outcomes: Outcomes, drain_ms: int
+    ) -> None:
         self._sidecar = sidecar
         self._member = member
         self._outcomes = outcomes
         self._alone_since_ms: int | None = None
         self._is_stopping = False
+        self._vote_wait_ms = min(VOTE_WAIT_MS, drain_ms // 2)
+        self._vote_until_ms = 0
 
     async def prepare(self) -> str:
         """Hand over partitions and leadership until done or until the quorum is lost; describe what
         remains.
         """
         await self.hand_over_partitions()
+        await self._wait_for_vote()
         while not self._member.drained and not self._is_stranded():
             if not await self._hand_over_leadership():
                 await asyncio.sleep(HAND_OVER_AGAIN_S)
@@ -66,11 +76,15 @@ class Leaving:
         """
         member = self._member
         await self.hand_over_partitions()
+        await self._wait_for_vote()
         if member.leads_others:
             await self._hand_over_leadership()
         member.close_session(self._sidecar.now_ms())
         self._sidecar.touch()
         await self._until(lambda: member.session.is_closed)
+        # The leader may have promoted this member just before it heard of the drain.
+        if not await self._wait_for_vote():
+            event(_log, "the vote was not handed over", level=logging.WARNING)
         return remaining(member)
 
     async def stranded(self) -> None:
@@ -88,6 +102,7 @@ class Leaving:
         member = self._member
         if not member.session.draining:
             member.session.draining = True
+            self._vote_until_ms = self._sidecar.now_ms() + self._vote_wait_ms
             event(_log, "handing over partitions", owned=member.table.owner.count(member.me))
         self._sidecar.touch()
 
@@ -102,6 +117,16 @@ class Leaving:
     async def partitions_handed_over(self) -> None:
         """Wait until the member owns nothing or is stranded."""
         await self._until(lambda: not self._member.owns_anything)
+
+    async def _wait_for_vote(self) -> bool:
+        """Wait while this member's vote may be handed over; return False if it gives up."""
+        member = self._member
+
+        def is_settled() -> bool:
+            return not may_hand_over_vote(member.me, member.replica.conf_state, member.table)
+
+        await self._until(lambda: is_settled() or self._sidecar.now_ms() >= self._vote_until_ms)
+        return is_settled()
 
     async def _until(self, condition: Callable[[], bool]) -> None:
         await self._outcomes.until(lambda: condition() or self._is_stranded())

@@ -245,7 +245,7 @@ class LocalMembership:
         )
         member = sidecar.begin(restored, local)
         self._admissions = Admissions(sidecar, local)
-        self._leaving = Leaving(sidecar, member, self._outcomes)
+        self._leaving = Leaving(sidecar, member, self._outcomes, self._config.drain_ms)
         if self._config.join:
             finding = rediscover_leader(self, member, self._new_joiner())
             self._sidecar.spawn(finding, "finding the leader")

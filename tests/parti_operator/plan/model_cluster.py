@@ -66,6 +66,7 @@ class Member:
     silent_ms: int = 0
     intent: Intent = Intent.NONE
     zone: str = ""
+    node: str | None = None  # None: below level 5
     capacity: int = 100
     worker: bool = False
     draining: bool = False
@@ -136,6 +137,7 @@ class ClusterModel:
             partitions_owned=self.owned(member.member_id),
             capacity=member.capacity,
             zone=member.zone,
+            node=member.node,
             last_heard_ms=member.silent_ms if member.session else -1,
             version="1.0.0",
             address="",
@@ -287,6 +289,8 @@ class ClusterModel:
     def _candidate(self, member: Member) -> voter_rules.Candidate:
         return voter_rules.Candidate(
             zone=member.zone,
+            node=member.node or "",
+            stopping=member.draining,
             intent=_TABLE_INTENTS[member.intent],
             match=LogIndex(1 if member.fresh_ticks else 1_000),
             heard_ms_ago=member.silent_ms,

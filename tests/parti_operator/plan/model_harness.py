@@ -215,10 +215,11 @@ class Harness(Kubernetes):
                 if intent is Intent.REMOVE:
                     self._check_removal(cluster, member_id, expected)
                 cluster.set_intent(member_id, intent, expected)
-            case DescribeMember(member_id, zone, capacity):
+            case DescribeMember(member_id, zone, capacity, node):
                 if member_id not in cluster.members:
                     raise RefusedError("UNKNOWN_MEMBER")
                 cluster.members[member_id].zone = zone
+                cluster.members[member_id].node = node
                 cluster.members[member_id].capacity = capacity
                 cluster.changed()
             case SetPolicy(policy):

@@ -26,11 +26,13 @@ class Zoned(Harness):
         return replace(seen, nodes=nodes)
 
 
-def crowded(replicas, zones):
+def crowded(replicas, zones, level=5):
     """Return a settled cluster after a node's drain has moved a voter to another voter's node."""
     harness = Zoned(replicas=replicas)
     harness.zones = zones
     settle(harness)
+    for member in harness.cluster.members.values() if level >= 5 else ():
+        member.node = ""
     first, second, _ = (int(voter.name[-1]) for voter in harness.cluster.voters())
     harness.pods[second].node = harness.claims[second].node = harness.pods[first].node
     settle(harness)
@@ -38,12 +40,14 @@ def crowded(replicas, zones):
 
 
 @pytest.mark.parametrize("zones", [None, "    ", "aaaa", "aabb", "aaab", "abcd"], ids=repr)
-def test_a_vote_moves_to_a_learner_on_another_node(zones):
-    harness = crowded(4, zones)
+@pytest.mark.parametrize("level", [4, 5])
+def test_a_vote_moves_to_a_learner_on_another_node(zones, level):
+    harness = crowded(4, zones, level)
     nodes = {harness.pods[int(voter.name[-1])].node for voter in harness.cluster.voters()}
     assert (len(nodes), harness.status.get("warnings")) == (3, None)
     for member in harness.cluster.members.values():
         node = harness.pods[int(member.name[-1])].node
+        assert member.node == (node if level >= 5 else None)
         assert member.zone == (zones or "    ")[int(node[-1])].strip()
 
 

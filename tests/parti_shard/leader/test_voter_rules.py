@@ -31,21 +31,25 @@ def given(
     """Build a membership from words such as `1 2a 3!`: id, zone, marks.
 
     `!` dead for long, `?` silent since a moment, `-` shall be removed, `*` owns partitions,
-    `<` lags behind, `>` is a sender.
+    `<` lags behind, `>` is a sender, `~` is shutting down, `_` has not reported to this leader,
+    `#` is cordoned. A capital letter is its node.
     """
     more.setdefault("voters_max", 5)
     members: dict[Any, Candidate] = {}
     for word in f"{voters} {learners} {more.pop('unconfigured', '')}".split():
         marks = word[1:]
         members[int(word[0])] = Candidate(
-            zone=next((mark for mark in marks if mark.isalpha()), ""),
-            intent=Intent.REMOVE if "-" in marks else Intent.NONE,
+            zone=next((mark for mark in marks if mark.islower()), ""),
+            intent=Intent.REMOVE if "-" in marks else Intent("#" in marks),
             match=N(10 if "<" in marks else 1_000),
             heard_ms_ago=LONG_AGO_MS if "!" in marks else 0,
             live=not ("!" in marks or "?" in marks),
             session_open="*" in marks,
             owns_partitions="*" in marks,
             sender=">" in marks,
+            node=next((mark for mark in marks if mark.isupper()), ""),
+            stopping="~" in marks,
+            reported="_" not in marks,
         )
     transferring = more.pop("transferring", False)
     conf = ConfState(
@@ -145,3 +149,31 @@ def test_senders_have_no_vote_and_are_removed_when_dead(
     voters: str, learners: str, action: Action | None
 ) -> None:
     assert next_action(given(voters, learners)) == action
+
+
+@pytest.mark.parametrize(
+    ("voters", "learners", "action"),
+    [
+        ("1 2~ 3", "4", Replace(2, 4)),
+        ("1 2~ 3", "4~ 5_ 6< 7? 8>", None),
+        ("1 2~ 3", "4# 5", Replace(2, 5)),
+        ("1a 2b~ 3c", "4a 5b", Replace(2, 5)),
+        ("1A 2B~ 3C", "4A 5D", Replace(2, 5)),
+        ("1~ 2~ 3", "4 5", Replace(2, 4)),
+        ("1~ 2 3", "4", TransferLeader(2)),
+        ("1~ 2~ 3~", "4~ 5~", None),
+        ("1 2~ 3~", "", None),
+        ("1~", "2", Promote((2,))),
+        ("1~ 2", "", TransferLeader(2)),
+        ("1 2 3 4~ 5~", "", None),
+        ("1 2 3~ 4~ 5~", "", Demote((3, 4))),
+        ("1 2~ 3~ 4~ 5~", "", None),
+        ("1a 2a 3c", "4b~", None),
+        ("1A 2A 3B", "4C", Replace(2, 4)),
+        ("1A 2A 3B", "4B", None),
+        ("1aA 2aA 3bB 4bC 5cD", "6bE", None),
+        ("1aA 2aA 3bB 4bC 5cD", "6bE 7aF", Replace(2, 7)),
+    ],
+)
+def test_votes_go_to_members_that_stay_and_are_spread_over_nodes(voters, learners, action):
+    assert next_action(given(voters, learners, voters_max=len(voters.split()))) == action

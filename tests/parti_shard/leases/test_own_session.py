@@ -321,3 +321,12 @@ def test_a_member_being_removed_keeps_its_session_while_it_owns_something(bench:
     assert bench.renewal().session == session
     bench.apply(Revoke(P0, Epoch(1), NO_MEMBER, Cause.DRAIN), Release(P0, Epoch(1), session))
     assert bench.next_output() == CloseSession(session)
+
+
+def test_a_stop_is_reported_before_closing() -> None:
+    bench = Bench()
+    session = bench.open()
+    bench.own.draining = True
+    bench.own.close()
+    assert bench.renewal().draining
+    assert bench.next_output() == CloseSession(session)

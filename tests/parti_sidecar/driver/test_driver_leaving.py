@@ -53,12 +53,13 @@ async def test_a_drained_member_hands_over_leadership_and_closes_its_session(
     assert Cause.CLOSED not in causes  # nothing was left when the session was closed
 
 
-async def test_a_drain_finishes_without_another_voter(harness: DriverHarness) -> None:
+async def test_the_only_voter_gives_its_vote_to_a_learner(harness: DriverHarness) -> None:
     run = await harness.found(2)
     assert run.member.replica.conf_state.voters == (ME,)
     async with asyncio.timeout(5):
         await run.driver.membership.leave()
-    assert run.member.is_leader
+    assert not run.member.is_leader
+    assert ME not in run.member.voters
     assert run.member.table.members[ME].session == NO_SESSION
 
 

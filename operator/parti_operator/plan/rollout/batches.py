@@ -5,13 +5,12 @@ capacity of the updated pods, which receive its partitions. So no partition move
 replaced next, and the first pods are replaced one by one, which tests the new revision.
 
 A learner must not be promoted while it is down. The leader promotes when the policy asks for more
-voters (`plan_policy` delays that), when a zone has too few, and to replace a dead voter. The last
-case is harmless, since the majority already did without that vote.
+voters (`plan_policy` delays that), when a zone or node has too few, and to replace a dead or
+stopping voter. The last case is harmless, since the majority must do without that vote anyway.
 """
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
@@ -59,9 +58,18 @@ def may_join_batch(state: ClusterState, ordinal: int) -> bool:
     if member is None or not has_no_vote(state, ordinal) or not state.has_arrived(ordinal):
         return False
     voters = [m for m in state.members.values() if m.role is Role.VOTER]
-    votes = Counter(voter.zone for voter in voters)
-    is_spread = votes[member.zone] + 2 > max(votes.values(), default=0)
+    is_spread = all(
+        _crowding(member, voters, without=voter) >= _crowding(voter, voters, without=voter)
+        for voter in voters
+    )
     return is_spread and len(voters) == state.spec.voters_for(state.want)
+
+
+def _crowding(member: MemberSeen, voters: list[MemberSeen], without: MemberSeen) -> tuple[int, int]:
+    """Count the voters in the member's zone and on its node, as the leader does to spread them."""
+    rest = [voter for voter in voters if voter is not without]
+    on_node = sum(voter.node == member.node for voter in rest) if member.node else 0
+    return sum(voter.zone == member.zone for voter in rest), on_node
 
 
 def has_no_vote(state: ClusterState, ordinal: int) -> bool:

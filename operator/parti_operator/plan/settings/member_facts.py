@@ -1,6 +1,6 @@
-"""Plan updates to the replicated policy and to each member's zone and weight. Pure.
+"""Plan updates to the replicated policy and to each member's zone, node and weight. Pure.
 
-A sidecar cannot see its node, so the operator supplies its zone and weight. A value that cannot be
+A sidecar cannot see its node, so the operator supplies these facts. A value that cannot be
 determined (no access to nodes, an unscheduled pod) is left unchanged.
 """
 
@@ -12,7 +12,7 @@ from parti_operator.actions import DescribeMember, SetPolicy
 from parti_operator.observed import MemberSeen
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.rollout.batches import recorded_ordinals
-from parti_operator.plan.settings.voter_nodes import zones_to_describe
+from parti_operator.plan.settings.voter_nodes import node_to_describe, zones_to_describe
 from parti_operator.spec import CAPACITY_DEFAULT, LoadBy
 
 _CAPACITY_MAX = 1_000
@@ -40,7 +40,7 @@ def plan_policy(state: ClusterState) -> SetPolicy | None:
 
 
 def plan_descriptions(state: ClusterState) -> tuple[DescribeMember, ...]:
-    """Return an action for each member whose zone or capacity needs an update."""
+    """Return an action for each member whose zone, node or capacity needs an update."""
     zones = zones_to_describe(state)
     described = (_describe(state, ordinal, zones) for ordinal in range(state.want))
     return tuple(action for action in described if action is not None)
@@ -51,9 +51,10 @@ def _describe(state: ClusterState, ordinal: int, zones: dict[int, str]) -> Descr
     if member is None:
         return None
     zone, capacity = zones[member.member_id], _capacity(state, member, ordinal)
-    if (zone, capacity) == (member.zone, member.capacity):
+    node = node_to_describe(state, member)
+    if (zone, capacity, node) == (member.zone, member.capacity, member.node):
         return None
-    return DescribeMember(member.member_id, zone, capacity)
+    return DescribeMember(member.member_id, zone, capacity, node)
 
 
 def _capacity(state: ClusterState, member: MemberSeen, ordinal: int) -> int:

@@ -1,8 +1,10 @@
 """Keep voters on different nodes where the pods allow it, and warn where they do not. Pure.
 
-The leader spreads votes over zones and knows no nodes. So while voters share a node although a
-learner runs on another, each member's node is described as its zone. The leader then moves a vote,
-and the members get their zones back.
+The operator tells the leader each member's node, and the leader spreads the votes.
+
+Below level 5 the leader knows only zones. There, while voters share a node although a learner runs
+on another, each member's node is described as its zone. The leader then moves a vote, and the
+members get their zones back.
 """
 
 from __future__ import annotations
@@ -19,10 +21,16 @@ _ZONE_CHARS_MAX = 253
 _VOTERS_MAX_ACROSS_ZONES = 3
 
 
+def node_to_describe(state: ClusterState, member: MemberSeen) -> str | None:
+    """Return the pod's node, or its last one while it is unscheduled; None below level 5."""
+    return None if member.node is None else _node_of(state, member) or member.node
+
+
 def zones_to_describe(state: ClusterState) -> dict[int, str]:
     """Return the zone that each staying member should have now, by member ID."""
     zones = {member.member_id: zone_of(state, member) for member in state.staying}
-    if not _can_spread(state, set(zones.values())):
+    knows_nodes = any(member.node is not None for member in state.staying)
+    if knows_nodes or not _can_spread(state, set(zones.values())):
         return zones
     nodes = {member.member_id: _node_of(state, member) for member in state.staying}
     return {each: f"{NODE_PREFIX}{node}"[:_ZONE_CHARS_MAX] for each, node in nodes.items()}

@@ -1,0 +1,35 @@
+"""Tell a member that is shutting down whether its vote is worth waiting for.
+
+The leader decides (`leader/voter_rules.py`). The member sees only its table, where a learner that
+lags or is shutting down looks like any other, so its wait needs a deadline.
+"""
+
+from __future__ import annotations
+
+from parti_raft.types import ConfState
+from parti_shard.ids import MemberId
+from parti_shard.leader.voter_rules import VOTERS_DESPITE_DEATHS
+from parti_shard.senders import is_sender
+from parti_shard.state_machine.commands import Intent
+from parti_shard.state_machine.table import Table
+
+
+def may_hand_over_vote(me: MemberId, conf: ConfState, table: Table) -> bool:
+    """Return whether this member votes, and the leader may yet make that unnecessary."""
+    if me in conf.voters_outgoing:
+        return True  # a joint change needs a majority of the old voters until it ends
+    if me not in conf.voters:
+        return False
+    others = {
+        member
+        for member, record in table.members.items()
+        if member != me
+        and record.session
+        and record.intent is not Intent.REMOVE
+        and not is_sender(record.name)
+    }
+    if not others.isdisjoint(conf.learners):
+        return True
+    # Without a learner, the voters can only become fewer. That helps if one vote is missing.
+    voters, staying = len(conf.voters), len(others.intersection(conf.voters))
+    return voters != VOTERS_DESPITE_DEATHS and 0 < staying == voters // 2
