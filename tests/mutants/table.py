@@ -13,6 +13,7 @@ from tests.mutants.memory import MEMORY
 from tests.mutants.messages import MESSAGES
 from tests.mutants.moves import MOVES
 from tests.mutants.operating import OPERATING
+from tests.mutants.outages import OUTAGES
 from tests.mutants.ownership import OWNERSHIP
 from tests.mutants.raft_elections import RAFT_ELECTIONS
 from tests.mutants.raft_groups import RAFT_GROUPS
@@ -30,6 +31,7 @@ MUTANTS: Final = (
     *LEVELS,
     *MESSAGES,
     *MOVES,
+    *OUTAGES,
     *SPLITS,
     *MEMORY,
     *STORES,

@@ -42,6 +42,7 @@ class Machine:
         self.client: Client | None = None
         self.store_user: StoreUser | None = None
         self.slow_disk = False
+        self.slow_sync_us = 0  # if set, every sync takes about this long
         self.gone = False  # permanently removed
         self.newest_level = NEWEST_LEVEL  # the newest that its current version supports
         self._programs = sim.fork_rng(f"programs of {name}")
@@ -58,6 +59,8 @@ class Machine:
         return writer.durable_end if writer is not None else (Term(0), LogIndex(0))
 
     def sync_us(self) -> int:
+        if self.slow_sync_us:
+            return self.rng.randint(self.slow_sync_us * 9 // 10, self.slow_sync_us * 11 // 10)
         if self.slow_disk:
             return self.rng.randint(5 * MS, 300 * MS)
         return self.rng.randint(200, 3 * MS)

@@ -43,6 +43,7 @@ class Nemesis:
         self.rng = sim.fork_rng("troubles")  # part of the seed: renaming it changes every run
         self._lost: set[MemberId] = set()  # members whose disk is gone
         self._mover: Machine | None = None
+        self._flapping = False
         self._plan_next()
 
     def _plan_next(self) -> None:
@@ -93,6 +94,25 @@ class Nemesis:
 
     def long_pause(self) -> bool:
         return self._pause(LONG_US)
+
+    def pause_leader(self) -> bool:
+        leader = self.sim.leader()
+        return leader is not None and self._freeze([leader], LONG_US)
+
+    def flap(self) -> bool:
+        """Freeze one sidecar again and again, each time for longer than its lease."""
+        machine, ttl_us = self._machine(), self.sim.plan.lease_ttl_ms * MS
+        if machine is None or self._flapping:
+            return False
+        self._flapping = True
+
+        def freeze() -> None:
+            if not self.sim.healthy and machine.process is not None:
+                self._freeze([machine.process], (ttl_us * 5 // 4, ttl_us * 3 // 2))
+                self._later((ttl_us * 7 // 4, ttl_us * 5 // 2), freeze)
+
+        freeze()
+        return True
 
     def _pause(self, bounds_us: tuple[int, int]) -> bool:
         machine = self._machine()
@@ -169,6 +189,15 @@ class Nemesis:
         self._later(LONG_US, self._heal)
         return True
 
+    def isolate_member(self) -> bool:
+        machine = self.rng.choice(self.sim.machines)
+        for other in self.sim.machines:
+            if other is not machine:
+                self._block(machine, other)
+                self._block(other, machine)
+        self._later(LONG_US, self._heal)
+        return True
+
     def _block(self, source: Machine, target: Machine) -> None:
         ends = [end for actor in self.sim.actors() for end in actor.ends]
         self.sim.network.block(source.name, target.name, ends)
@@ -204,6 +233,14 @@ class Nemesis:
             return False
         machine.slow_disk = not machine.slow_disk
         return machine.slow_disk
+
+    def slow_syncs(self) -> bool:
+        """Make every sync slow until the cluster is healed, on all machines or on some."""
+        sync_us, share = self.rng.choice((200 * MS, 600 * MS)), self.rng.choice((0.5, 1))
+        for machine in self.sim.machines:
+            if self.rng.random() < share:
+                machine.slow_sync_us = max(machine.slow_sync_us, sync_us)
+        return True
 
     def failed_sync(self) -> bool:
         machine = self._machine()
@@ -409,6 +446,31 @@ class Nemesis:
             return False
         machine.process.stop_gracefully(lambda: self.sim.revive(machine))
         return True
+
+    def graceful_stops(self) -> bool:
+        """Stop members at about the same time, leaving three that are ready. Some stay away."""
+        running = [p for p in self.sim.processes() if not p.stopping_soon and not p.paused]
+        ready = [process for process in running if not process.driver.ready_missing()]
+        if len(ready) <= MEMBERS_MIN:
+            return False
+        for process in self.rng.sample(ready, self.rng.randint(1, len(ready) - MEMBERS_MIN)):
+            self._stop_soon(process, returns=self.rng.random() < 0.3)
+        return True
+
+    def full_stop(self) -> bool:
+        for process in self.sim.processes():
+            if not process.stopping_soon:
+                self._stop_soon(process, returns=True)
+        return True
+
+    def _stop_soon(self, process: Process, *, returns: bool) -> None:
+        def stopped() -> None:
+            if returns or self.sim.healthy:
+                self.sim.revive(process.machine)
+
+        process.stopping_soon = True
+        delay_us = self.rng.choice((0, self.rng.randrange(500 * MS)))
+        process.after(delay_us, partial(process.stop_gracefully, stopped))
 
     def full_restart(self) -> bool:
         power = self.rng.random() < 0.5

@@ -57,13 +57,16 @@ OPERATIONS: Final = (
     "prepared restart",
     "full restart",
 )
-DISTURBING: Final = (*FAULTS, "full restart")
+# Faults that a majority can serve through. Only seeds from OUTAGE_SEEDS_FROM on draw them.
+OUTAGES: Final = ("slow syncs", "flap", "pause leader", "isolate member")
+DISTURBING: Final = (*FAULTS, *OUTAGES, "full restart", "full stop")
 AVAILABLE_SHARE: Final = 0.1  # of the seeds run in mode available, which gives up G1 for a time
 UPGRADED_SHARE: Final = 0.25  # of the seeds mix old and new programs
 QUIET_SHARE: Final = 0.08  # of the seeds: operations only, and then nothing may fail
 MOVE_SEEDS_FROM: Final = 5_000_000  # from here on: the newest level, slow handlers, many moves
 WARM_SEEDS_FROM: Final = 50_000_000  # from here on workers pass memory on and prepare
 SPLIT_SEEDS_FROM: Final = 10_000_000  # from here on each cluster multiplies its partitions twice
+OUTAGE_SEEDS_FROM: Final = 100_000_000  # from here on availability is judged during the faults
 # Most runs are short, because many short runs find more than a few long ones.
 DISRUPTION_FOR_US: Final = (1 * S, 2 * S, 2 * S, 3 * S, 3 * S, 5 * S, 8 * S, 15 * S)
 PACES_US: Final = ((50 * MS, 500 * MS), (200 * MS, 2 * S), (1 * S, 4 * S))  # between disruptions
@@ -98,6 +101,7 @@ class Plan(msgspec.Struct, frozen=True):
     initial_level: int = FIRST_LEVEL
     # If set, handlers take up to this long, and partitions are moved all the time.
     slow_handlers_us: int = 0
+    judges_availability: bool = False
 
     @property
     def slots(self) -> int:
@@ -111,7 +115,55 @@ class Plan(msgspec.Struct, frozen=True):
 
 
 def make_plan(seed: int) -> Plan:
+    if seed >= OUTAGE_SEEDS_FROM:
+        return _outage_plan(seed)
     return _warm_plan(seed) if seed >= WARM_SEEDS_FROM else _cold_plan(seed)
+
+
+def usual_plan(seed: int, members: int, voters: int) -> Plan:
+    """Return a plan with the product's default settings, a light load and no disruptions."""
+    return Plan(
+        seed=seed,
+        members=members,
+        voters=voters,
+        machines_max=members,
+        partitions=6,
+        lease_ttl_ms=2_000,
+        router=RouterLimits(),
+        replica=ReplicaLimits(),
+        policy=Policy(voters_max=voters),
+        disruptions=(),
+        disruption_every_us=(200 * MS, 3 * S),
+        disruption_for_us=0,
+        send_every_us=(200 * MS, 2 * S),
+        timeouts_ms=(5_000,),
+        initial_level=NEWEST_LEVEL,
+    )
+
+
+def _outage_plan(seed: int) -> Plan:
+    """Return a plan with graceful stops. Three of four add faults, and one mixes levels too."""
+    rng = Random(f"outages {seed}")
+    shapes = ((4, 1), (4, 3), (5, 3), (5, 3), (6, 3), (6, 5), (7, 7))
+    plan = replace(
+        usual_plan(seed, *rng.choice(shapes if seed % 4 == 0 else ((3, 3), *shapes[:4], (5, 5)))),
+        initial_level=rng.choice((NEWEST_LEVEL - 1, NEWEST_LEVEL, NEWEST_LEVEL)),
+        disruptions=("graceful stops",),
+        disruption_for_us=12 * S,
+        judges_availability=True,
+    )
+    if seed % 4 == 0:
+        return plan
+    faults = (*rng.sample(OUTAGES, 2), rng.choice((*OUTAGES, "kill", "power cut", "full stop")))
+    plan = replace(
+        plan,
+        disruptions=(*plan.disruptions, *faults),
+        disruption_for_us=15 * S,
+        replica=_replica_limits(rng),
+        store_users=rng.choice((0, 0, 2)),
+        store_every_us=(200 * MS, 1 * S),
+    )
+    return replace(plan, initial_level=FIRST_LEVEL, level_after_ms=300) if seed % 4 == 1 else plan
 
 
 def _warm_plan(seed: int) -> Plan:

@@ -136,7 +136,7 @@ class Process(Actor):
     def accept_stream(self, kind: int, handshake: PeerHandshake, end: End) -> bool:
         """Validate a peer's handshake. An accepted stream replaces that peer's older one."""
         driver = self.driver
-        if self.stopping or driver.check_handshake(handshake) is not None:
+        if driver.check_handshake(handshake) is not None:
             return False
         driver.peer_heard(handshake)
         sender = handshake.from_member

@@ -23,6 +23,7 @@ from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Phase
 from parti_sidecar.membership import join
 from parti_sidecar.peer_api import member_calls, move_calls, snapshot_transfer
+from tests.sim.availability_checks import AvailabilityChecks
 from tests.sim.coverage import gather
 from tests.sim.moving import Moving
 from tests.sim.nemesis import Nemesis
@@ -78,6 +79,18 @@ def run_plan(plan: Plan) -> Result:
     finally:
         gc.enable()
         gc.collect()
+
+
+@contextmanager
+def simulated(plan: Plan) -> Iterator[Simulation]:
+    """Yield a cluster with all its safety checks, for a test that injects the faults itself."""
+    with _dialling_simulated(), _seeded(plan.seed), _silent():
+        sim = Simulation(plan)
+        try:
+            yield sim
+        finally:
+            for loop in sim.loops:
+                loop.close()
 
 
 @contextmanager
@@ -180,10 +193,14 @@ class _Run:
             Splitting(sim, nemesis)
         if sim.plan.slow_handlers_us:
             Moving(sim, nemesis)
+        if sim.plan.judges_availability:
+            AvailabilityChecks(sim)
         timeline = sim.timeline
         timeline.run_until(sim.plan.disruption_for_us)
         self._heal()
         healing_from_us = timeline.now_us
+        if sim.plan.judges_availability:
+            self._wait("stops", lambda: [p.name for p in sim.processes() if p.stopping_soon])
         self._wait("recovery", self._recovery_problem)
         sim.load_on = False
         self._probe()
@@ -218,6 +235,7 @@ class _Run:
                 actor.resume()
         for machine in sim.machines:
             machine.slow_disk = False
+            machine.slow_sync_us = 0
             machine.disk.fail_sync = machine.disk.fail_write = None
             if machine.newest_level < NEWEST_LEVEL:
                 machine.crash(power=False)  # and comes back as the new program
@@ -328,6 +346,7 @@ class _Run:
             text: count
             for text, count in self.sim.message_checks.outcomes.items()
             if text not in ("OK", "gone", "NOT_READY/NO")  # a joining member has no table yet
-            and not text.startswith("DEADLINE_EXCEEDED")
+            # Other plans have timeouts that are shorter than a move.
+            and (self.sim.plan.judges_availability or not text.startswith("DEADLINE_EXCEEDED"))
         }
         assert not failed, f"failed although nothing broke: {failed}"
