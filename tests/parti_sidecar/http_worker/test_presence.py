@@ -161,6 +161,7 @@ async def test_only_a_broken_connection_counts_as_a_death_of_the_worker() -> Non
         sent = rig.send(0)
         (await rig.app.next()).answer(502)
         assert not (await sent).worker_died
+        rig.passes(200)  # the origin pauses after a lost worker
         sent = rig.send(0)
         (await rig.app.next()).writer.close()
         assert (await sent).worker_died
