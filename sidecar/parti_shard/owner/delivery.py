@@ -56,6 +56,9 @@ class Delivery:
         self._gate = gate
         self._intake = intake
         self._streams = OwnerStreams(core, intake)
+        # An origin's clients share its stream, so small answers pass when large ones have filled it
+        # (G6). Their number is limited, so they at most double its size.
+        self._small_bytes = core.limits.answers_unread_bytes_max // core.limits.answers_unread_max
 
     def admit(self, worker: Worker, now_ms: int) -> ForwardBatch | None:
         """Return a frame of the messages that pass the gate now; None if there are none."""
@@ -227,7 +230,7 @@ class Delivery:
                 self._count_unwanted(item)
             elif position in failures or len(payload) > payload_max:
                 self._fail(holding, item, results, position)
-            elif stream.outbox.size_bytes > unread_max:
+            elif stream.outbox.size_bytes > unread_max and len(payload) > self._small_bytes:
                 self._core.stats.hit("answers_unread_bytes_max")
                 failure = answer_dropped(len(payload), stream.outbox.size_bytes)
                 intake.answer_failure(item, failure)
