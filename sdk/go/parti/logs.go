@@ -249,7 +249,7 @@ func (c *Client) readLog(ctx context.Context, l *line, name string, start, limit
 		return nil, err
 	}
 	host, query := *c.transport, address.Query()
-	host.url = address.Scheme + "://" + address.Host
+	host.url, host.pool = address.Scheme+"://"+address.Host, host.hostPool
 	query.Set("log", name)
 	query.Set("start", strconv.Itoa(start))
 	query.Set("limit", strconv.Itoa(limit))

@@ -45,6 +45,8 @@ type poolWaiter struct {
 	granted  bool
 }
 
+func newPool() *pool { return &pool{targets: map[string]*poolTarget{}} }
+
 // take waits for a connection, at most until shortly before the deadline. After ok, call release.
 func (p *pool) take(ctx context.Context, name string, deadline time.Time) (crowded, ok bool) {
 	p.mu.Lock()

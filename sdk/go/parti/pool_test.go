@@ -134,3 +134,11 @@ func TestACancelledWaiterIsNotExecutedAndLeavesThePool(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestAReadOfALogDoesNotWaitForThePoolOfCalls(t *testing.T) {
+	client, host := newClient("http://127.0.0.1:0"), &modelSidecar{}
+	client.transport.queued, client.transport.pool.taken = host, connectionsMax
+	if _, err := client.readLog(t.Context(), &line{Read: "http://127.0.0.1:0/read"}, "a", 0, 1); host.requests != 1 {
+		t.Error(err)
+	}
+}

@@ -53,6 +53,7 @@ type transport struct {
 	url              string
 	queued, unqueued http.RoundTripper
 	pool             *pool // of queued
+	hostPool         *pool // for the entity host, because calls to the sidecar may wait for its reads
 }
 
 func newTransport(address string) *transport {
@@ -60,7 +61,7 @@ func newTransport(address string) *transport {
 		return &http.Transport{MaxConnsPerHost: limit, MaxIdleConnsPerHost: connectionsMax / 2,
 			IdleConnTimeout: time.Minute, DisableCompression: true}
 	}
-	return &transport{address, connections(connectionsMax), connections(0), &pool{targets: map[string]*poolTarget{}}}
+	return &transport{address, connections(connectionsMax), connections(0), newPool(), newPool()}
 }
 
 func checkURL(address string) error {
