@@ -16,6 +16,7 @@ from tests.kube.testbed.commands import TestbedError
 _ROOT = Path("/sys/fs/cgroup")
 # cpu and cpuset stay out: the daemons share the processors freely.
 _JOINED = frozenset({"cgroup", "freezer", "memory", "pids", "cpuacct"})
+_DELEGATED = frozenset({"cpu", "cpuset", "hugetlb", "io", "memory", "pids"})  # for the kubelet
 REMOVE_DEADLINE_S = 10.0
 
 
@@ -53,6 +54,24 @@ def make(group: str) -> None:
             here.mkdir(exist_ok=True)
             if root.name == "cpuset":
                 _fill_cpuset(parent, here)
+            elif root == _ROOT:
+                _delegate(parent)
+
+
+def _delegate(parent: Path) -> None:
+    """Give a v2 group's controllers to its children, which start with none.
+
+    A group that delegates cannot hold processes, so this is only done for parents.
+    """
+    available = (parent / "cgroup.controllers").read_text().split()
+    wanted = " ".join(f"+{name}" for name in available if name in _DELEGATED)
+    try:
+        (parent / "cgroup.subtree_control").write_text(wanted)
+    except OSError as error:
+        raise TestbedError(
+            f"cannot enable the controllers {wanted} below {parent}: {error}. In a container, first"
+            " move that group's processes into a subgroup"
+        ) from error
 
 
 def _fill_cpuset(parent: Path, group: Path) -> None:
