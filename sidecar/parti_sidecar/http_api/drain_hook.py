@@ -41,6 +41,9 @@ BEGIN_S = 5.0
 PAUSE_S = 5.0  # time for proxies and load balancers to learn that the pod is terminating
 RESUME_S = 30.0  # time for the server to stop listening after its SIGTERM
 WAITING_MAX = 16
+# Istio relays the kubelet's hooks from these addresses, but other clients' requests too. So they
+# begin no handover; the sidecar's own hook does, and nothing needs to be corrected.
+_ISTIO_SOURCES = frozenset(map(address_of, ("127.0.0.6", "::6")))
 
 _log = logging.getLogger(__name__)
 
@@ -97,7 +100,7 @@ class DrainHook:
     def _is_allowed(self, peer: str) -> bool:
         if self._sources is None or address_of(peer) in self._sources:
             return True
-        if not self._is_source_logged:
+        if not self._is_source_logged and address_of(peer) not in _ISTIO_SOURCES:
             self._is_source_logged = True
             text = "a stop hook does not begin the handover: its caller is not in drain_source"
             event(_log, text, level=logging.WARNING, caller=peer)

@@ -32,7 +32,7 @@ class Member:
 
 
 def request(query: str, peer: str = "192.0.2.1") -> HttpRequest:
-    return HttpRequest("GET", "", query, {"host": peer}, peer=peer)
+    return HttpRequest("GET", "", query, {"host": peer}, peer=peer, relayed=peer == "127.0.0.6")
 
 
 async def ask(member: Member, drain_ms: int, times: int = 1, query: str = "") -> list[HttpResponse]:
@@ -110,6 +110,8 @@ def test_only_the_token_or_a_local_caller_begins_a_drain(token, asked, state, ca
         ("10.244.1.7", "s3", False),
         ("10.244.9.9", "s3", False),
         ("", "s3", False),
+        ("127.0.0.6", "s3", False),
+        ("::6", "s3", False),
     ],
 )
 def test_with_a_source_the_token_counts_only_from_the_node(
@@ -131,7 +133,8 @@ def test_with_a_source_the_token_counts_only_from_the_node(
             hook = drain_hook.DrainHook(member, 20_000, group.create_task, "s3", "::2,192.0.2.1")
             hook._take(request(f"begin={token}", peer), lambda _: None)
             assert member.begun.is_set() == begins
-        assert ("drain_source" in caplog.text) == (token == "s3" and not begins)
+        is_expected = begins or token != "s3" or peer in ("127.0.0.6", "::6")
+        assert ("drain_source" in caplog.text) != is_expected
 
     run_virtual(main())
 
