@@ -14,6 +14,12 @@ Object = dict[str, Any]
 
 _KIND = "PartiCluster"
 _POD = "spec/template/spec"
+_WORKLOADS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job", "Rollout")
+_PODS_OF_KINDS = {
+    "Pod": "",
+    **dict.fromkeys(_WORKLOADS, "spec/template/"),
+    "CronJob": "spec/jobTemplate/spec/template/",
+}
 _SIDECAR_VARIABLE = "PARTI_OPERATOR_SIDECAR_IMAGE"
 _SIDECAR_ANNOTATION = "parti.dev/sidecar-image"
 _BUILTIN = "kubernetes-json-schema/v1.34.0-local/_definitions.json"
@@ -70,7 +76,7 @@ def component() -> Object:
 
 
 def transformers() -> Object:
-    """Return the fields of a PartiCluster that hold images, replicas or other objects' names."""
+    """Return the fields of a PartiCluster that hold images, replicas, metadata or names."""
     annotation = "spec/template/metadata/annotations/" + _SIDECAR_ANNOTATION.replace("/", r"\/")
     references = {
         "Secret": [
@@ -97,7 +103,12 @@ def transformers() -> Object:
         ],
     }
     scale_target = {"kind": "HorizontalPodAutoscaler", "path": "spec/scaleTargetRef/name"}
+    send_to = r"metadata/annotations/parti.dev\/send-to"
+    senders = [{"kind": kind, "path": pod + send_to} for kind, pod in _PODS_OF_KINDS.items()]
     return {
+        "commonLabels": [_pod_metadata("labels")],
+        "templateLabels": [_pod_metadata("labels")],
+        "commonAnnotations": [_pod_metadata("annotations")],
         "images": [_field("spec/sidecar/image"), {"kind": "Deployment", "path": annotation}],
         "replicas": [_field("spec/replicas") | {"create": True}],
         "nameReference": [
@@ -105,7 +116,7 @@ def transformers() -> Object:
                 {"kind": k, "fieldSpecs": list(map(_field, paths))}
                 for k, paths in references.items()
             ),
-            {"kind": _KIND, "fieldSpecs": [scale_target]},
+            {"kind": _KIND, "fieldSpecs": [scale_target, *senders]},
         ],
     }
 
@@ -118,6 +129,10 @@ def _references(source: str) -> list[str]:
         *(f"{each}/envFrom/{source}Ref/name" for each in containers),
         f"{_POD}/volumes/projected/sources/{source}/name",
     ]
+
+
+def _pod_metadata(name: str) -> Object:
+    return _field(f"spec/template/metadata/{name}") | {"create": True}
 
 
 def _field(path: str) -> Object:

@@ -1,4 +1,16 @@
 # Rendered from charts/parti by tools.render_manifests; do not edit.
+commonLabels:
+- kind: PartiCluster
+  path: spec/template/metadata/labels
+  create: true
+templateLabels:
+- kind: PartiCluster
+  path: spec/template/metadata/labels
+  create: true
+commonAnnotations:
+- kind: PartiCluster
+  path: spec/template/metadata/annotations
+  create: true
 images:
 - kind: PartiCluster
   path: spec/sidecar/image
@@ -79,3 +91,19 @@ nameReference:
   fieldSpecs:
   - kind: HorizontalPodAutoscaler
     path: spec/scaleTargetRef/name
+  - kind: Pod
+    path: metadata/annotations/parti.dev\/send-to
+  - kind: Deployment
+    path: spec/template/metadata/annotations/parti.dev\/send-to
+  - kind: StatefulSet
+    path: spec/template/metadata/annotations/parti.dev\/send-to
+  - kind: DaemonSet
+    path: spec/template/metadata/annotations/parti.dev\/send-to
+  - kind: ReplicaSet
+    path: spec/template/metadata/annotations/parti.dev\/send-to
+  - kind: Job
+    path: spec/template/metadata/annotations/parti.dev\/send-to
+  - kind: Rollout
+    path: spec/template/metadata/annotations/parti.dev\/send-to
+  - kind: CronJob
+    path: spec/jobTemplate/spec/template/metadata/annotations/parti.dev\/send-to

@@ -45,11 +45,13 @@ kind: Deployment
 metadata: {name: web}
 spec:
   template:
+    metadata: {annotations: {parti.dev/send-to: orders}}
     spec:
       containers:
         - {name: app, image: "redis:7", env: [{name: HOST, value: redis}]}
         - {name: helper, image: "example/helper:1"}
 """
+COMPONENT = {"resources": ["orders.yaml"], "components": ["parti/manifests/kustomize"]}
 ADDED = {"name": "ADDED", "value": "1"}
 
 
@@ -63,10 +65,6 @@ def patch(api_version: str, kind: str, name: str, **spec: object) -> dict[str, s
 @pytest.fixture(scope="module", params=["with the operator", "the component alone"])
 def built(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> dict:
     """The objects of the overlay in docs/kubernetes.md with some patches, by their names."""
-    if not programs.are_built() and (reason := host.obstacle()):
-        cannot(reason)
-    folder = tmp_path_factory.mktemp("overlay")
-    shutil.copytree(ROOT / "manifests", folder / "parti" / "manifests")
     overlay = OVERLAY | {
         "images": [*OVERLAY["images"], {"name": "redis", "newTag": "8"}],
         "replicas": [{"name": "orders", "count": 5}],
@@ -76,7 +74,14 @@ def built(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         ],
     }
     if request.param == "the component alone":
-        overlay |= {"resources": ["orders.yaml"], "components": ["parti/manifests/kustomize"]}
+        overlay |= COMPONENT
+    return build(tmp_path_factory.mktemp("overlay"), overlay)
+
+
+def build(folder: Path, overlay: dict) -> dict:
+    if not programs.are_built() and (reason := host.obstacle()):
+        cannot(reason)
+    shutil.copytree(ROOT / "manifests", folder / "parti" / "manifests")
     texts = {"kustomization.yaml": yaml.safe_dump(overlay), "orders.yaml": CLUSTER, "config": ""}
     for name, text in (texts | {"database.env": "url=postgresql://db\n"}).items():
         (folder / name).write_text(text, encoding="utf-8")
@@ -134,3 +139,23 @@ def test_the_clusters_own_lists_are_merged_and_its_replicas_are_set(built: dict)
         {"A", "ADDED"},
         5,
     )
+
+
+@pytest.mark.parametrize("base", [COMPONENT, {"resources": OVERLAY["resources"]}])
+def test_a_prefix_reaches_senders_and_pods_get_what_those_of_a_deployment_get(tmp_path, base):
+    overlay = {
+        "namePrefix": "test-",
+        "commonLabels": {"common": "a"},
+        "commonAnnotations": {"team": "a"},
+        "labels": [
+            {"pairs": {"selected": "a"}, "includeSelectors": True},
+            {"pairs": {"templated": "a"}, "includeTemplates": True},
+            {"pairs": {"outside": "a"}},
+        ],
+    }
+    built = build(tmp_path, base | overlay)
+    keys = (("PartiCluster", "test-orders"), ("Deployment", "test-web"))
+    members, senders = (built[key]["spec"]["template"]["metadata"] for key in keys)
+    assert senders["annotations"].pop("parti.dev/send-to") == "test-orders"
+    assert members == senders
+    assert set(members["labels"]) == {"common", "selected", "templated"}
