@@ -136,14 +136,17 @@ def add_restore(template: dict[str, Any], restore: Restore) -> None:
     sidecar = next(one for one in pod["initContainers"] if one["name"] == names.SIDECAR_CONTAINER)
     if restore.url:
         sidecar.update(_credentials(restore.secret))
+        # The kubelet expands `$(NAME)` in the backup job's URL from the Secret alone. As the first
+        # variable, this URL is expanded in the same way.
+        sidecar["env"].insert(0, {"name": names.RESTORE_VARIABLE, "value": restore.url})
     else:
         claim = {"persistentVolumeClaim": {"claimName": restore.claim, "readOnly": True}}
         volume = claim if restore.claim else {"emptyDir": {}}
         pod["volumes"].append({"name": names.BACKUP_VOLUME, **volume})
         mount = {"name": names.BACKUP_VOLUME, "mountPath": names.BACKUP_MOUNT}
         sidecar["volumeMounts"].append({**mount, "readOnly": True} if restore.claim else mount)
-    variables = [(names.RESTORE_VARIABLE, restore.url or f"{names.BACKUP_MOUNT}/{restore.path}")]
+        path = f"{names.BACKUP_MOUNT}/{restore.path}"
+        sidecar["env"] += plain_variables([(names.RESTORE_VARIABLE, path)])
     if restore.optional:
-        variables.append((names.RESTORE_OPTIONAL_VARIABLE, "true"))
-    sidecar["env"] += plain_variables(variables)
+        sidecar["env"] += plain_variables([(names.RESTORE_OPTIONAL_VARIABLE, "true")])
     template["metadata"]["labels"][names.RESTORE_LABEL] = restore_mark(restore)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from parti_operator import names
-from parti_operator.children import backup_job
+from parti_operator.children import backup_job, pod_template
 from parti_operator.spec import InvalidSpecError
 from tests.parti_operator.defaults import cluster_spec
 from tests.parti_operator.kubernetes_schemas import validate
@@ -74,3 +74,14 @@ def test_the_job_gets_its_own_fields():
 def test_the_members_label_is_refused():
     with pytest.raises(InvalidSpecError, match=r"spec\.backup\.labels"):
         job_pod(labels={names.CLUSTER_LABEL: "orders"})
+
+
+def test_the_kubelet_expands_the_urls_of_backup_and_restore_from_the_same_variables():
+    place = {"url": "s3://backups/$(STAGE)/$$", "secretName": "bucket"}
+    own = {"env": [{"name": "STAGE", "value": "unknown to the job"}]}
+    cluster = cluster_spec(backup={"schedule": "0 3 * * *", **place}, restore=place, sidecar=own)
+    job = backup_job(cluster, cluster.backup, "")["spec"]["jobTemplate"]["spec"]["template"]
+    [saver], [sidecar] = job["spec"]["containers"], pod_template(cluster)["spec"]["initContainers"]
+    assert place["url"] in saver["command"]
+    assert sidecar["env"][0] == {"name": "PARTI_RESTORE", "value": place["url"]}
+    assert (saver["envFrom"], saver.get("env")) == (sidecar["envFrom"], None)
