@@ -70,6 +70,8 @@ class Api:
         return "" if found is None else json.dumps(found)
 
     def get(self, kind, *rest):
+        if f"{names.SENDER_LABEL}=orders" in rest:
+            return {"items": [{"metadata": {"name": "web-5d9c"}}]}
         if kind == "pods":
             return {"items": [self.pod()]} if "-l" in rest else self.pod()
         claims = {"items": [{"metadata": {"name": name}} for name in self.claims]}
@@ -126,6 +128,10 @@ def api(monkeypatch, tmp_path):
 
 def run(*arguments, typed=None):
     return CliRunner().invoke(plugin, arguments, typed, catch_exceptions=False)
+
+
+def test_a_restore_names_the_senders_to_restart(api):
+    assert "former cluster: web-5d9c" in run("restore", "orders", "saved", "--yes").output
 
 
 @pytest.mark.parametrize("own", [None, FROM_GIT])

@@ -85,6 +85,18 @@ def restore_cluster(
     _patch(kubectl, name, {"spec": {"restore": {**own, "upload": None} if own else None}})
     _return_fields(kubectl, name, owners)
     copy.unlink()
+    _name_senders(kubectl, name)
+
+
+def _name_senders(kubectl: Kubectl, name: str) -> None:
+    """Print the pods whose senders still belong to the former cluster."""
+    selector = f"parti.dev/sender-of={name}"
+    try:
+        pods = [pod["metadata"]["name"] for pod in kubectl.get("pods", "-l", selector)["items"]]
+    except CliError:  # the restore is complete, and needs no permission to list pods
+        pods = [f"any with the label {selector}"]
+    if pods:
+        output.note(f"Restart these pods, which send to the former cluster: {', '.join(pods)}")
 
 
 def _read_manifest(path: Path, name: str) -> Any:
