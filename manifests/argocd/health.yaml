@@ -17,6 +17,9 @@ data:
     -- The first condition that is True decides.
     local order = {
       {"Paused", "Suspended"},
+      {"Stalled", "Degraded"},
+      {"Reconciling", "Progressing"},
+      -- Operators before 0.6 write only the following ones.
       {"Degraded", "Degraded"},
       {"Progressing", "Progressing"},
       {"Ready", "Healthy"},

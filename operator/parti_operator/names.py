@@ -132,6 +132,8 @@ class ConditionType(StrEnum):
     PAUSED = "Paused"
     UP_TO_DATE = "UpToDate"
     ENCRYPTED = "Encrypted"
+    RECONCILING = "Reconciling"
+    STALLED = "Stalled"
 
 
 class EventReason(StrEnum):

@@ -133,6 +133,24 @@ class ClaimSeen:
     deleting: bool = False
     labels: Mapping[str, str] = field(default_factory=dict)
     annotations: Mapping[str, str] = field(default_factory=dict)
+    storage_class: str | None = None  # None if it names no class, and no class is the default
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceSeen:
+    """A Service in the cluster's namespace that the operator has not created."""
+
+    name: str
+    selector: Mapping[str, str]
+    targets: tuple[int | str, ...]  # the numbers or names of the TCP ports that it sends to
+
+
+@dataclass(frozen=True, slots=True)
+class RefusedTemplate:
+    """A pod template that the API server has recently refused in the StatefulSet."""
+
+    template_hash: str
+    message: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -332,6 +350,8 @@ class Observed:
     labels: Mapping[str, str] = field(default_factory=dict)  # the PartiCluster's labels
     slot: RolloutSlot = RolloutSlot(granted=True)
     tls: TlsSeen | None = None  # None if this operator does not manage TLS
+    refused_template: RefusedTemplate | None = None
+    other_services: tuple[ServiceSeen, ...] = ()  # read only for a cluster with a gateway
 
     def node_is_gone(self, node: str) -> bool:
         """Return whether the node was deleted or marked out of service, so nothing runs on it."""

@@ -52,8 +52,9 @@ def health(generation, **resource):
         (quiet(), "Healthy Serving"),
         (observed(status={}, view=False, pods=(), sidecars={}), "Progressing Bootstrapping"),
         (quiet(pods=ROLLING), "Progressing RollingUpdate"),
-        (counts(quiet(), free=2), "Progressing 2 partitions have no owner"),
-        (quiet(pods=ROLLING, sidecars=sidecars(pod2=NO_DATABASE)), "Degraded DatabaseUnavailable"),
+        (counts(quiet(), free=2), "Progressing PartitionsUnowned: 2 partitions have no owner"),
+        (quiet(pods=ROLLING, sidecars=sidecars(pod2=NO_DATABASE)), "Degraded RollStalled"),
+        (quiet(sidecars=sidecars(pod2=NO_DATABASE)), "Progressing DatabaseUnavailable"),
         (replace(quiet(), cluster=cluster_spec(paused=True)), "Suspended Paused"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
@@ -67,3 +68,10 @@ def test_a_missing_or_outdated_status_is_progressing():
     status = plan(quiet(), NOW_MS).status
     assert health(1).startswith("Progressing")
     assert health(status["observedGeneration"] + 1, status=status).startswith("Progressing")
+
+
+def test_the_status_of_an_older_operator_is_judged_by_degraded():
+    status = plan(quiet(sidecars=sidecars(pod2=NO_DATABASE)), NOW_MS).status
+    older = [row for row in status["conditions"] if row["type"] not in ("Reconciling", "Stalled")]
+    said = health(status["observedGeneration"], status={**status, "conditions": older})
+    assert said.startswith("Degraded DatabaseUnavailable")

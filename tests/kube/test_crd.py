@@ -96,6 +96,7 @@ def test_defaults_are_filled_in_and_unknown_fields_are_reported(place: Kubectl) 
     assert (spec["replicas"], spec["partitions"], spec["voters"]) == (3, 64, 3)
     assert spec["timeouts"]["failure"] == "5m"
     assert spec["storage"]["retention"] == {"whenDeleted": "Retain", "whenScaled": "Delete"}
+    assert place.json(RESOURCE, "defaults")["status"] == {"observedGeneration": 0}
     misspelt = _document({"replica": 3}, "other")
     strict = ("create", "--validate=strict", "--filename=-")
     assert 'unknown field "spec.replica"' in place.refused(*strict, given=misspelt)

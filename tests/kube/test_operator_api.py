@@ -155,13 +155,13 @@ async def test_the_status_is_written_only_for_what_was_read(
         found = await kube.get(*where)
         assert found["spec"]["partitions"] == 64  # defaults are the API server's
         first = await write(found, phase="Pending", ready="0/3", unknown="x")
-        assert first["status"] == {"phase": "Pending", "ready": "0/3"}
+        assert first["status"] == {"observedGeneration": 0, "phase": "Pending", "ready": "0/3"}
         assert first["metadata"]["generation"] == found["metadata"]["generation"]
         with pytest.raises(KubeError) as stale:
             await write(found, phase="Ready")
         assert stale.value.is_conflict
         second = await write(first, phase="Ready", ready=None)
-        assert second["status"] == {"phase": "Ready"}
+        assert second["status"] == {"observedGeneration": 0, "phase": "Ready"}
         namespace("delete", names.PLURAL, "orders")
         with pytest.raises(KubeError) as gone:
             await write(second, phase="Pending")

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from parti_operator.kube.api import SECRET, STATEFUL_SET, KubeError
+from parti_operator.kube.api import SECRET, SERVICE, KubeError
 from parti_operator.names import ConditionType
 from parti_operator.observed import Intent
 from parti_operator.pki.authority import file_of
@@ -67,17 +67,17 @@ def test_an_invalid_spec_during_a_roll_leaves_no_member_drained(spec: dict[str, 
     rig.play(script)
 
 
-def test_a_rejected_template_during_a_roll_leaves_no_member_drained() -> None:
+def test_a_rejected_child_during_a_roll_leaves_no_member_drained() -> None:
     rig = TlsRig()
 
     def refuse(call: Call) -> None:
-        if (call.verb, call.kind) == ("apply", STATEFUL_SET):
-            raise KubeError(422, "Invalid", "the template is not valid")
+        if (call.verb, call.kind) == ("apply", SERVICE):
+            raise KubeError(422, "Invalid", "the label is not valid")
 
     async def script() -> None:
         await draining(rig)
         rig.kube.rules.append(refuse)
-        rig.change(**application("app:3"))
+        rig.change(service={"labels": {"team": "a"}})
         await assert_all_serve(rig, "ActionFailed")
         rig.kube.rules.remove(refuse)
         await settled(rig)

@@ -1716,6 +1716,8 @@ spec:
             status:
               type: object
               description: What is, as the operator saw it last.
+              # Helm and Flux take a resource without this field for deployed.
+              default: {observedGeneration: 0}
               properties:
                 observedGeneration:
                   type: integer
@@ -1731,8 +1733,8 @@ spec:
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys: [type]
                   description: >-
-                    Ready, Progressing, Degraded, QuorumHealthy, Rebalancing, Paused, UpToDate and
-                    Encrypted, each with its reason.
+                    Ready, Progressing, Degraded, QuorumHealthy, Rebalancing, Paused, UpToDate,
+                    Encrypted, Reconciling and Stalled, each with its reason.
                   items:
                     type: object
                     required: [type, status, reason, lastTransitionTime]
@@ -1944,6 +1946,10 @@ spec:
                       type: integer
                       format: int32
                       description: Partitions that the pods being replaced still own.
+                    room:
+                      type: integer
+                      format: int32
+                      description: Pods that the nodes and quotas have room for, if fewer than spec.replicas.
                     stopped:
                       type: object
                       description: The failure of the revision, which keeps it from further pods.

@@ -12,6 +12,7 @@ from parti_operator.children.comparing import differs
 from parti_operator.children.config_map import config_hash, config_map, config_text, grace_period_s
 from parti_operator.children.disruption_budget import disruption_budget
 from parti_operator.children.network_policy import network_policy
+from parti_operator.children.old_pods import KeptPorts, kept_ports, with_template_of_job
 from parti_operator.children.ownership import entries_of_others, repaired
 from parti_operator.children.pod_monitor import POD_MONITOR_KIND, pod_monitor
 from parti_operator.children.pod_template import pod_template
@@ -34,6 +35,7 @@ from parti_operator.spec import ClusterSpec
 
 __all__ = [
     "CRON_JOB_KIND",
+    "KeptPorts",
     "backup_job",
     "children",
     "client_service",
@@ -45,6 +47,7 @@ __all__ = [
     "entries_of_others",
     "grace_period_s",
     "headless_service",
+    "kept_ports",
     "must_be_written",
     "network_policy",
     "pod_monitor",
@@ -63,11 +66,12 @@ __all__ = [
     "with_drain_source",
     "with_fallback",
     "with_pods",
+    "with_template_of_job",
     "written_mode",
 ]
 
 
-def children(
+def children(  # noqa: PLR0913 - independent facts of one observation, all by keyword
     cluster: ClusterSpec,
     *,
     replicas: int,
@@ -77,24 +81,26 @@ def children(
     shrinking: bool = False,
     optional_kinds: Collection[str] = (),
     tls_mode: str = "",
+    kept: KeptPorts | None = None,
 ) -> list[dict[str, Any]]:
     """Return the children in creation order: the StatefulSet comes after what its pods need.
 
     `claim_size` and `claim_cluster_id` come from the existing claim template. `config_name` names
     the ConfigMap if it is not the cluster's first. `optional_kinds` lists the third-party kinds
     that the API server supports. `tls_mode` is set if members have certificates. The backup CronJob
-    is planned separately.
+    is planned separately. `kept` is set during a rolling update.
     """
+    kept = kept or KeptPorts()
     wanted = [
         config_map(cluster, config_name),
         headless_service(cluster),
-        client_service(cluster),
+        client_service(cluster, kept.derived),
         disruption_budget(cluster, replicas),
     ]
     if tls_mode:
         wanted.append(mode_config_map(cluster, tls_mode))
     if cluster.network_policy:
-        wanted.append(network_policy(cluster))
+        wanted.append(network_policy(cluster, kept.derived, kept.closed))
     if cluster.pod_monitor and POD_MONITOR_KIND in optional_kinds:
         wanted.append(pod_monitor(cluster))
     pods = stateful_set(

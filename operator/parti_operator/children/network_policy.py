@@ -10,18 +10,25 @@ The server behind a gateway is closed to all: a direct request would bypass the 
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from itertools import pairwise
 from typing import Any
 
 from parti_operator import names
 from parti_operator.children.common import child
-from parti_operator.children.services import default_ports
+from parti_operator.children.services import Ports, default_ports
 from parti_operator.spec import ClusterSpec
 
 _PORT_MAX = 65_535
 
 
-def network_policy(cluster: ClusterSpec) -> dict[str, Any]:
+def network_policy(
+    cluster: ClusterSpec, derived: Ports | None = None, kept_closed: Collection[int] = ()
+) -> dict[str, Any]:
+    """Build the policy. `old_pods` supplies the other arguments during a rolling update."""
+    closed = {*names.SIDECAR_PORTS, *kept_closed}
+    if cluster.gateway is not None:
+        closed |= {names.GATEWAY_LINK_PORT, cluster.gateway.server.port}
     members = {"podSelector": {"matchLabels": names.selector_labels(cluster.ref.name)}}
     senders = {"podSelector": {"matchLabels": {names.SENDER_LABEL: cluster.ref.name}}}
     operator = {
@@ -31,7 +38,7 @@ def network_policy(cluster: ClusterSpec) -> dict[str, Any]:
     admins = [members, operator]
     if cluster.backup is not None:
         admins.append({"podSelector": {"matchLabels": {names.BACKUP_LABEL: cluster.ref.name}}})
-    links = [] if cluster.gateway is None else [names.GATEWAY_LINK_PORT]
+    links = closed & {names.GATEWAY_LINK_PORT}
     peer_ports = [names.PEER_PORT, names.PEER_STREAM_PORT, *links]
     return child(
         cluster.ref,
@@ -48,8 +55,8 @@ def network_policy(cluster: ClusterSpec) -> dict[str, Any]:
                     {
                         "ports": [
                             _tcp(names.HTTP_PORT),
-                            *_declared_ports(cluster),
-                            *_all_other_ports(cluster),
+                            *_declared_ports(cluster, derived),
+                            *_all_other_ports(closed),
                         ]
                     },
                 ],
@@ -62,21 +69,19 @@ def _tcp(port: int) -> dict[str, Any]:
     return {"protocol": "TCP", "port": port}
 
 
-def _declared_ports(cluster: ClusterSpec) -> list[dict[str, Any]]:
+def _declared_ports(cluster: ClusterSpec, derived: Ports | None) -> list[dict[str, Any]]:
     """Return the numeric ports of the containers and the Service; named ones are duplicates."""
     host = () if cluster.entities is None else ({"port": names.HOST_PORT},)
-    ports = (*default_ports(cluster), *cluster.service_ports, *host)
+    of_containers = default_ports(cluster) if derived is None else derived
+    ports = (*of_containers, *cluster.service_ports, *host)
     targets = dict.fromkeys(
         (port.get("protocol", "TCP"), port.get("targetPort") or port["port"]) for port in ports
     )
     return [{"protocol": kind, "port": port} for kind, port in targets if isinstance(port, int)]
 
 
-def _all_other_ports(cluster: ClusterSpec) -> list[dict[str, Any]]:
+def _all_other_ports(closed: Collection[int]) -> list[dict[str, Any]]:
     """Return ranges of all ports except the sidecar's and that of the server behind a gateway."""
-    closed = set(names.SIDECAR_PORTS)
-    if cluster.gateway is not None:
-        closed |= {names.GATEWAY_LINK_PORT, cluster.gateway.server.port}
     return [
         *(
             {"protocol": "TCP", "port": below + 1, "endPort": above - 1}

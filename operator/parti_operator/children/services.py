@@ -10,7 +10,7 @@ its HTTP port with the metrics.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from parti_operator import names
@@ -19,6 +19,8 @@ from parti_operator.spec import ClusterSpec, ServiceType
 from parti_operator.spec.template_rules import running_containers
 
 _SERVICE = ("v1", "Service")
+
+Ports = Sequence[dict[str, Any]]
 
 
 def headless_service(cluster: ClusterSpec) -> dict[str, Any]:
@@ -42,10 +44,13 @@ def headless_service(cluster: ClusterSpec) -> dict[str, Any]:
     )
 
 
-def client_service(cluster: ClusterSpec) -> dict[str, Any]:
-    """Build the Service for all ready pods, any of which can forward a request to the owner."""
+def client_service(cluster: ClusterSpec, derived: Ports | None = None) -> dict[str, Any]:
+    """Build the Service for all ready pods, any of which can forward a request to the owner.
+
+    During a rolling update, `derived` replaces the default ports (see `old_pods`).
+    """
     named = [{**_port(each["name"], each["port"]), **each} for each in cluster.service_ports]
-    ports = named or default_ports(cluster)
+    ports = named or (default_ports(cluster) if derived is None else list(derived))
     if cluster.service_type is ServiceType.CLUSTER_IP:
         ports.append(_sidecar_port(names.ADMIN_PORT_NAME, names.ADMIN_PORT))
         ports.append(_sidecar_port(names.HTTP_PORT_NAME, names.HTTP_PORT, "http"))
@@ -92,10 +97,15 @@ def _application_ports(pod: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
                 continue
             name = port.get("name")
             if not name or name in taken:
-                name = f"port-{number}-{protocol.lower()}"
+                name = generated_name(number, protocol)
             seen.add((number, protocol))
             taken.add(name)
             yield _port(name, number, protocol)
+
+
+def generated_name(number: int, protocol: str) -> str:
+    """Return the name of a Service's port that cannot have the name of its container's port."""
+    return f"port-{number}-{protocol.lower()}"
 
 
 def _sidecar_port(name: str, number: int, application_protocol: str = "tcp") -> dict[str, Any]:

@@ -30,6 +30,7 @@ from parti_operator.observed import (
     NodeState,
     PodProblem,
     PodSeen,
+    ServiceSeen,
     StatefulSetSeen,
     TlsMode,
 )
@@ -225,7 +226,15 @@ def claim_seen(
         deleting="deletionTimestamp" in metadata or bool(sets - {stateful_set}),
         labels=metadata.get("labels") or {},
         annotations=metadata.get("annotations") or {},
+        storage_class=object_["spec"].get("storageClassName"),
     )
+
+
+def service_seen(object_: Mapping[str, Any]) -> ServiceSeen:
+    spec = object_["spec"]
+    ports = (port for port in spec.get("ports") or () if port.get("protocol", "TCP") == "TCP")
+    targets = tuple(port.get("targetPort") or port["port"] for port in ports)
+    return ServiceSeen(object_["metadata"]["name"], spec.get("selector") or {}, targets)
 
 
 def is_local_to(volume: Mapping[str, Any], node: str) -> bool:

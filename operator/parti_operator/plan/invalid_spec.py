@@ -13,6 +13,7 @@ from parti_operator.names import ConditionType, EventReason
 from parti_operator.plan.model.values import Event, Plan
 from parti_operator.plan.planner import IDLE_MS
 from parti_operator.plan.status.conditions import Condition, as_conditions
+from parti_operator.plan.status.outcome import stalled
 from parti_operator.spec import InvalidSpecError
 
 
@@ -31,13 +32,14 @@ def refuse(resource: Mapping[str, Any], error: InvalidSpecError, now_ms: int) ->
 
 
 def _conditions(before: Mapping[str, Any], message: str) -> list[Condition]:
-    """Return the previous conditions, with Progressing and Degraded set for the invalid spec."""
+    """Return the previous conditions, except those that report the invalid spec."""
     known = {row.get("type"): row for row in before.get("conditions", ())}
     now = {
         ConditionType.PROGRESSING: Condition(
             ConditionType.PROGRESSING, "False", "Held", "changes are on hold"
         ),
         ConditionType.DEGRADED: Condition(ConditionType.DEGRADED, "True", "InvalidSpec", message),
+        **{condition.type: condition for condition in stalled("InvalidSpec", message)},
     }
     return [now.get(kind) or _as_it_was(kind, known.get(kind)) for kind in ConditionType]
 

@@ -41,15 +41,18 @@ from parti_operator.plan.rollout.objects import (
 from parti_operator.plan.rollout.release import (
     BEGUN,
     BEGUN_UNREADY,
+    Release,
     holds,
+    is_template_edited,
     plan_release,
     slot_marker,
 )
-from parti_operator.plan.rollout.rolling import plan_rolling
+from parti_operator.plan.rollout.rolling import Rolling, plan_rolling
 from parti_operator.plan.settings.backups import plan_backup_job
 from parti_operator.plan.settings.items import Declaring, plan_items
 from parti_operator.plan.settings.member_facts import plan_descriptions, plan_policy
 from parti_operator.plan.settings.splitting import plan_splitting
+from parti_operator.plan.status.bypasses import gateway_advice
 from parti_operator.plan.status.conditions import is_silence_short, pause_text, was_paused
 from parti_operator.plan.status.event_texts import events_of, warning_events
 from parti_operator.plan.status.fields import status_of
@@ -82,20 +85,34 @@ def plan(observed: Observed, now_ms: int) -> Plan:
 
 def _find(state: ClusterState) -> Findings:
     scaling, encryption = plan_scaling(state), plan_encryption(state)
-    going_down = bool(state.leaving) or state.have > state.want
+    release = plan_release(state, encryption)
     return Findings(
         conflicts=_conflicts(state, encryption.mode),
         bootstrapping=plan_bootstrap(state),
         quorum=plan_quorum(state),
         scaling=scaling,
-        rolling=plan_rolling(state, scaling_down=state.exists and going_down),
+        rolling=_plan_roll(state, release),
         replacing=plan_replacing(state),
-        release=plan_release(state, encryption),
+        release=release,
         splitting=plan_splitting(state),
         declaring=plan_items(state),
         asked=tuple(read_records(state.status).values()),
         encryption=encryption,
     )
+
+
+def _plan_roll(state: ClusterState, release: Release) -> Rolling:
+    """Plan the rolling update, but start none for an edit that this pass reverts.
+
+    That delays a roll by one pass at most, in case the edit keeps returning.
+    """
+    going_down = bool(state.leaving) or state.have > state.want
+    rolling = plan_rolling(state, scaling_down=state.exists and going_down)
+    starts = rolling.active and not holds(state.status, ConditionType.PROGRESSING)
+    if starts and "roll" not in state.status and is_template_edited(state, release):
+        seen = state.observed.stateful_set
+        return Rolling({}, falls_back=seen is not None and seen.falls_back)
+    return rolling
 
 
 def _conflicts(state: ClusterState, tls_mode: str) -> str:
@@ -112,6 +129,8 @@ def _conflicts(state: ClusterState, tls_mode: str) -> str:
     found = ", ".join(f"{key.kind} {key.name}" for key in taken)
     fields = [field for key in taken if (field := _naming_field(state, key))]
     advice = f"; choose another name with {', '.join(fields)}" if fields else ""
+    if state.spec.gateway is not None and _NAMING_FIELDS["Service"] in fields:
+        advice += f"; then point the existing Service at the gateway: {gateway_advice(state)}"
     return f"name already in use by another owner: {found}{advice}"
 
 

@@ -10,7 +10,8 @@ from dataclasses import replace
 
 from parti_operator.actions import Action, ApplyChild, SetIntent, WriteCertificate
 from parti_operator.children import CRON_JOB_KIND
-from parti_operator.observed import Observed
+from parti_operator.names import TEMPLATE_HASH_ANNOTATION
+from parti_operator.observed import ChildKey, KubeObject, Observed, RefusedTemplate
 from parti_operator.plan.membership.intents import plan_intents
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.progress import hold
@@ -38,6 +39,21 @@ def with_upkeep(refusal: Plan, observed: Observed, now_ms: int) -> Plan:
         status={name: value for name, value in status.items() if value is not None},
         requeue_after_ms=STEP_MS if intents.actions else rest_ms,
     )
+
+
+def refused_template(action: Action, observed: Observed, message: str) -> RefusedTemplate | None:
+    """Return the refusal to plan around if the rejected action changes the pod template."""
+    if not isinstance(action, ApplyChild):
+        return None
+    child = action.child
+    live = observed.children.get(ChildKey(child["kind"], child["metadata"]["name"]))
+    if live is None or _template_hash(child) == _template_hash(live):
+        return None
+    return RefusedTemplate(_template_hash(child), message)
+
+
+def _template_hash(child: KubeObject) -> str:
+    return str((child["metadata"].get("annotations") or {}).get(TEMPLATE_HASH_ANNOTATION, ""))
 
 
 def after_refusal(action: Action, observed: Observed, now_ms: int) -> tuple[SetIntent, ...]:

@@ -33,6 +33,7 @@ from parti_operator.pki.identities import Identities
 from parti_operator.reconcile.cluster_ownership import unsigned
 from parti_operator.reconcile.fleet import Fleet
 from parti_operator.reconcile.lost_nodes import NodeVerifier
+from parti_operator.reconcile.other_services import OtherServices
 from parti_operator.reconcile.pod_failures import RefusedPods
 from parti_operator.spec import ClusterSpec, parse, read_names, read_ref
 from parti_operator.spec.placeholder import placeholder
@@ -94,6 +95,7 @@ class Observer:
         self._reads_nodes = reads_nodes
         self._node_verifier = NodeVerifier(kube)
         self._refused_pods = RefusedPods(kube)
+        self._other_services = OtherServices(kube)
         self._optional_kinds = optional_kinds
         self.encryption: Encryption | None = None  # None: no TLS
 
@@ -117,7 +119,9 @@ class Observer:
             objects, await self._sidecars.observe(addresses), tls, valid=valid
         )
         refused = await self._refused_pods.observe(observation.observed)
-        return replace(observation, observed=replace(observation.observed, refused_pods=refused))
+        services = await self._other_services.observe(observation.observed.cluster)
+        observed = replace(observation.observed, refused_pods=refused, other_services=services)
+        return replace(observation, observed=observed)
 
     async def observe_live(
         self, key: ClusterKey, seen: Observation, *, valid: bool = True
@@ -135,7 +139,11 @@ class Observer:
         observation = self._observation(
             objects, SidecarsSeen(before.sidecars, before.view), tls, valid=valid
         )
-        observed = replace(observation.observed, refused_pods=before.refused_pods)
+        observed = replace(
+            observation.observed,
+            refused_pods=before.refused_pods,
+            other_services=before.other_services,
+        )
         observation = replace(observation, observed=await self._node_verifier.observe(observed))
         if asyncio.get_running_loop().time() - began_s > ANSWERS_AGE_MS_MAX / 1000:
             reply = await self._sidecars.observe(observation.addresses)
@@ -154,6 +162,7 @@ class Observer:
     def forget(self, key: ClusterKey) -> None:
         """Drop the state of a deleted PartiCluster."""
         self._refused_pods.forget(key)
+        self._other_services.forget(key.namespace)
         if self.encryption is not None:
             self.encryption.secrets.forget(key)
             self.encryption.identities.update(key, (), None)

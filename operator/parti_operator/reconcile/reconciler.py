@@ -26,13 +26,14 @@ from parti_operator.kube.cache import ClusterKey
 from parti_operator.kube.leader_election import LeaseLostError
 from parti_operator.metrics import ClusterReading, Metrics
 from parti_operator.names import ConditionType, EventReason
-from parti_operator.observed import Observed
+from parti_operator.observed import Observed, RefusedTemplate
 from parti_operator.plan.model.rollout_order import NOT_IN_ROLLOUT
 from parti_operator.plan.model.timestamps import read_ms
 from parti_operator.plan.model.values import Event, Plan
+from parti_operator.plan.planner import AGAIN_MS
 from parti_operator.plan.settings.items import with_previous_items
 from parti_operator.plan.status.refused_action import with_refused_action
-from parti_operator.plan.upkeep import after_refusal, with_upkeep
+from parti_operator.plan.upkeep import after_refusal, refused_template, with_upkeep
 from parti_operator.reconcile.act import ActionFailedError, Actor
 from parti_operator.reconcile.cluster_ownership import CLAIMED_BY, Standby
 from parti_operator.reconcile.events import Recorder
@@ -47,6 +48,7 @@ PASS_TIMEOUT_MS = 120_000
 FAST_POLL_WINDOW_MS = 20_000
 FAST_POLL_MS = 2_000
 GROW_AGAIN_MS = 300_000  # retry a rejected resize: the storage class or quota may have changed
+TEMPLATE_AGAIN_MS = 30_000  # retry a rejected pod template: an admission policy may have changed
 
 # Errors that are not bugs in the operator: they are logged as warnings and the pass is retried.
 _EXPECTED = (ActionFailedError, KubeError, LeaseLostError, TimeoutError)
@@ -98,6 +100,7 @@ class Reconciler:
         self._ownership = statuses.ownership
         self._began_s = wall_ms() / 1000
         self._refused_growths: dict[ClusterKey, _RefusedGrowth] = {}
+        self._refused_templates: dict[ClusterKey, tuple[RefusedTemplate, int]] = {}  # until when
         self._changed_ms: dict[ClusterKey, int] = {}
 
     async def reconcile(self, key: ClusterKey) -> RequeueMs:
@@ -213,10 +216,14 @@ class Reconciler:
 
         After a rejected resize, the claims count as unbound, and so not resizable, for a while.
         Retrying in every pass would be futile, and its failures would delay all other changes.
+        After a rejected pod template, the StatefulSet likewise keeps its previous one.
         """
-        observed, now_ms = (
-            replace(observation.observed, slot=self._fleet.slot(key)),
-            self._wall_ms(),
+        now_ms = self._wall_ms()
+        template, until_ms = self._refused_templates.get(key, (None, 0))
+        observed = replace(
+            observation.observed,
+            slot=self._fleet.slot(key),
+            refused_template=template if now_ms < until_ms else None,
         )
         refused = self._refused_growths.get(key)
         size = observed.cluster.storage.size
@@ -233,7 +240,9 @@ class Reconciler:
         try:
             await self._actor.carry_out(observation, plan.actions)
         except ActionFailedError as failure:
-            if failure.is_permanent:
+            if failure.is_permanent and self._notes_template(key, observation, failure):
+                failure.retry_after_ms = AGAIN_MS
+            elif failure.is_permanent:
                 withdrawn = after_refusal(failure.action, observation.observed, self._wall_ms())
                 with suppress(ActionFailedError):  # already counted; the next pass retries
                     await self._actor.carry_out(observation, withdrawn)
@@ -241,11 +250,23 @@ class Reconciler:
         await self._report(key, observation.resource, plan)
         return self._requeue_ms(key, plan)
 
+    def _notes_template(
+        self, key: ClusterKey, observation: Observation, failure: ActionFailedError
+    ) -> bool:
+        """Remember a rejected pod template; return whether that lets the next pass get further."""
+        refused = refused_template(failure.action, observation.observed, str(failure))
+        if refused is None:
+            return False
+        _, until_ms = self._refused_templates.get(key, (None, 0))
+        self._refused_templates[key] = (refused, self._wall_ms() + TEMPLATE_AGAIN_MS)
+        return self._wall_ms() >= until_ms
+
     async def _report_failure(
         self, key: ClusterKey, resource: Object, plan: Plan, failure: ActionFailedError
     ) -> RequeueMs:
         """Report a failed action. Return its retry delay if it has one, otherwise re-raise."""
         requeue_ms = failure.retry_after_ms
+        plan = replace(plan, events=plan.events_before(failure.action))
         plan = replace(plan, status=with_previous_items(plan.status, resource.get("status") or {}))
         if failure.is_permanent:
             text, now_ms = str(failure), self._wall_ms()
@@ -296,6 +317,7 @@ class Reconciler:
         self._metrics.clusters.pop(key, None)
         self._statuses.forget(key)
         self._refused_growths.pop(key, None)
+        self._refused_templates.pop(key, None)
         self._fleet.forget(key)
 
 

@@ -123,6 +123,7 @@ class Kubernetes:
         self.templates: dict[str, Mapping[str, Any]] = {}  # by revision
         self.current_revision = ""  # as in the StatefulSet's status
         self.controller_lags = False  # whether a write to the StatefulSet shows only after a tick
+        self.advances_on_delete = False  # as the controllers of newer Kubernetes versions do
         self.synced = ""  # the StatefulSet's resource version that its controller has processed
         self.bad_images: set[str] = {"bad"}
         self.mute_images: set[str] = {"mute"}
@@ -326,13 +327,13 @@ class Kubernetes:
         return None if strategy["type"] == "OnDelete" else strategy["rollingUpdate"]["partition"]
 
     def _control_revisions(self) -> None:
-        """Advance the current revision, which the controller does only under RollingUpdate."""
+        """Advance the current revision, which older controllers do only under RollingUpdate."""
         self.synced = self.children[STATEFUL_SET]["metadata"]["resourceVersion"]
         partition = self._partition()
         assert partition is None or partition >= self.replicas, "the controller would replace pods"
         done = [p for p in self.pods.values() if p.revision == self.revision and p.ending is None]
         complete = len(self.pods) == self.replicas == sum(map(self.is_ready, done))
-        if not self.current_revision or (complete and partition is not None):
+        if not self.current_revision or (complete and (partition or self.advances_on_delete)):
             self.current_revision = self.revision
 
     def _control_pods(self) -> None:

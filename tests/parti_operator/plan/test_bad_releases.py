@@ -2,7 +2,9 @@
 
 Each seed starts a roll, and then mixes further releases and reverts with faults. `Guarantee` judges
 every pass by what happens to the model's pods, not by what the operator reports. `model_harness`
-guards the quorum. Then the faults stop, and the cluster must reach its spec.
+guards the quorum, and `release_checks` what clients and pipelines see. Releases also change ports,
+the gateway and the service account, or are refused. Some clusters lack room for their last pods.
+Then the faults stop, and the cluster must reach its spec.
 
 `PARTI_ROLL_SEEDS=0-9999` runs a range of seeds, and `PARTI_ROLL_SEEDS=7` replays one.
 """
@@ -12,19 +14,26 @@ from __future__ import annotations
 import os
 import pickle
 from collections import Counter
+from contextlib import suppress
 from functools import cache
 from random import Random
 
 import pytest
 
-from parti_operator.observed import Intent, NodeState
+from parti_operator.children import client_service
+from parti_operator.names import SPEC_HASH_ANNOTATION
+from parti_operator.observed import ChildKey, Intent, NodeState
 from parti_operator.plan import plan
+from parti_operator.plan.status.refused_action import with_refused_action
+from tests.parti_operator.kstatus import verdict
+from tests.parti_operator.plan import release_checks
 from tests.parti_operator.plan.model_cluster import RefusedError
 from tests.parti_operator.plan.model_harness import Harness
 from tests.parti_operator.plan.model_kubernetes import GRACE_TICKS, Pod
+from tests.parti_operator.plan.model_limits import INVALID_PORT, InvalidError, Limited
 from tests.parti_operator.plan.model_operator import Pass, run, settle
 
-FIRST, _, LAST = os.environ.get("PARTI_ROLL_SEEDS", "0-149").partition("-")
+FIRST, _, LAST = os.environ.get("PARTI_ROLL_SEEDS", "0-119").partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
 SERVED = "app:served"
 # Pods of these images have no worker, fail their probe, and crash after becoming ready.
@@ -34,17 +43,30 @@ PASSES_TO_LIFT = 3  # to record a stop, and to lift its drains and cordons
 DRAIN_MS_MAX, DRAIN_PASSES_MAX = 40_000, 12
 
 
+def deploy(harness, image, *, port=8080, port_name="web", has_gateway=False):
+    """Set the template, with all that the operator derives other objects from."""
+    app = {"name": "app", "image": image, "ports": [{"name": port_name, "containerPort": port}]}
+    harness.edit(
+        template={"spec": {"containers": [app], "serviceAccountName": image.replace(":", "-")}},
+        gateway={"port": port, "routes": [{"path": "/{key}"}], "finishTime": "1s"}
+        if has_gateway
+        else None,
+    )
+
+
 @cache
-def _settled(replicas: int, *, of_release_0_4: bool) -> bytes:
-    harness = Harness(replicas=replicas)
+def _settled(replicas: int, *, of_release_0_4: bool, has_gateway: bool) -> bytes:
+    backup = {"schedule": "0 3 * * *", "claimName": "backups"}
+    harness = Limited(replicas=replicas, backup=backup, networkPolicy={"enabled": True})
     settle(harness)
     first = harness.current_revision
-    harness.set_image(SERVED)
+    deploy(harness, SERVED, has_gateway=has_gateway)
     settle(harness)
     if of_release_0_4:  # which used only OnDelete, so the controller never left the first revision
         for child in harness.children.values():
             if child["kind"] == "StatefulSet":
                 child["spec"] = {**child["spec"], "updateStrategy": {"type": "OnDelete"}}
+                child["metadata"]["annotations"][SPEC_HASH_ANNOTATION] = "of 0.4"
         harness.current_revision = first
     harness.controller_lags, harness.keeps_history = True, False
     harness.objects_before, harness.replies_before = [harness.objects()], [harness.replies()]
@@ -67,6 +89,9 @@ class Guarantee:
         self.stopped_passes = 0
         self.drained: dict[int, tuple[int, int]] = {}  # by member: since when, and overdue passes
         self.seen: Counter[str] = Counter()
+        self.accounts = {SERVED.replace(":", "-")}  # of the releases that have reached all pods
+        self.short_passes = 0  # in a row, with fewer replicas than requested
+        self.lacked_room = False
 
     def _updated(self) -> list[Pod]:
         return [pod for pod in self.harness.pods.values() if pod.revision == self.harness.revision]
@@ -88,6 +113,8 @@ class Guarantee:
         harness, updated = self.harness, self._updated()
         if sum(map(harness.is_ready, updated)) == len(harness.pods) == harness.replicas:
             self.served = harness.revision
+        placed = sum(bool(pod.node) for pod in harness.pods.values())
+        self.lacked_room |= placed < harness.replicas
         is_recovered = all(pod.fragile for pod in updated) and (
             harness.now_ms - self.failed_ms >= RECOVERY_MS
         )
@@ -113,14 +140,29 @@ class Guarantee:
         for member in harness.cluster.members.values():
             is_set = member.intent in (Intent.CORDON, Intent.DRAIN)
             assert member.member_id in recorded or not is_set, f"{member.name} is not recorded"
+        if len(revisions := {p.revision for p in harness.pods.values()}) == 1:
+            self.accounts.add(harness.templates[revisions.pop()]["spec"]["serviceAccountName"])
+        release_checks.check_clients(harness, self.served)
+        release_checks.check_backups(harness, self.accounts)
+        self.seen[release_checks.check_conditions(harness)] += 1
         if is_whole:
+            self._check_scaling()
             self._note_failure()
             self._check_stop()
             self._check_drains()
 
+    def _check_scaling(self) -> None:
+        """Check that only a roll beside pods without room delays a scale-up."""
+        harness, roll = self.harness, self.harness.status.get("roll")
+        is_postponed = self.lacked_room and roll and "stopped" not in roll
+        is_short = harness.replicas < harness.spec.replicas and not is_postponed
+        self.short_passes = self.short_passes + 1 if is_short else 0
+        assert self.short_passes <= 2, f"{harness.replicas} of {harness.spec.replicas} replicas"
+
     def _note_failure(self) -> None:
         harness, updated = self.harness, self._updated()
         staying = [p for p in updated if p.ending is None and p.ordinal < harness.spec.replicas]
+        staying = [pod for pod in staying if pod.node]
         starting = harness.status.get("roll", {}).get("pod")
         crashed = [pod for pod in staying if pod.crashed and pod.name != starting]
         if (crashed or any(pod.broken or pod.mute for pod in staying)) and self._has_fallback():
@@ -140,6 +182,7 @@ class Guarantee:
         held = [each.name for each in self._healthy_members() if each.intent is not Intent.NONE]
         assert not held or self.harness.status.get("scaling"), f"{held} cannot carry their share"
         [degraded] = (row for row in self.harness.status["conditions"] if row["type"] == "Degraded")
+        assert verdict(self.harness.resource) == "Failed"
         for named in (self.harness.revision, *map(roll["stopped"].get, ("pod", "cause"))):
             assert named in degraded["message"]
 
@@ -159,18 +202,23 @@ class Trial:
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
         replicas = self.random.choice([2, 3, 3, 3, 4, 5])
-        stored = _settled(replicas, of_release_0_4=self.random.random() < 0.2)
-        self.harness: Harness = pickle.loads(stored)
+        of_0_4, self.has_gateway = self.random.random() < 0.2, self.random.random() < 0.3
+        stored = _settled(replicas, of_release_0_4=of_0_4, has_gateway=self.has_gateway)
+        self.harness: Limited = pickle.loads(stored)
+        self.harness.chance = self.random
+        self.harness.advances_on_delete = not of_0_4 and self.random.random() < 0.5
         self.guarantee = Guarantee(self.harness)
         self.releases = 0
 
     def run(self) -> None:
         self.harness.edit(minReadySeconds=self.random.choice([0, 0, 3]))
+        if self.harness.replicas > 2 and self.random.random() < 0.4:
+            self.run_out_of_room()
         self.release(self.random.choice(BAD_IMAGES))
         self.operate(self.random.randint(4, 11))
         events = [self.release, self.revert, self.scale, self.cut_node, self.lose_operator]
         events += 2 * [self.crash_application, self.lose_dependency, self.delete_pod, self.wait]
-        events += [self.crash_sidecar, self.heal]
+        events += [self.crash_sidecar, self.heal, self.release_refused]
         for _ in range(self.random.randint(2, 6)):
             event = self.random.choice(events)
             self.harness.log.append(f"-- {event.__name__}")
@@ -191,12 +239,17 @@ class Trial:
             seen = harness.observe(harness.objects(), harness.replies(), live=True)
             made = plan(seen, harness.now_ms)
             is_whole = bool(seen.view and seen.stateful_set.update_revision)
+            status = made.status
+            release_checks.check_events(harness, made.events)
             try:
                 for action in made.actions:
                     harness.carry_out(action)
             except RefusedError as refusal:
                 harness.log.append(f"  refused: {refusal}")
-            harness.write_status(made.status, harness.version)
+            except InvalidError as error:
+                is_whole = False
+                status = with_refused_action(status, harness.status, str(error), harness.now_ms)
+            harness.write_status(status, harness.version)
             is_current = seen.stateful_set.update_revision == harness.revision
             self.guarantee.after_pass(is_whole=is_whole and is_current)
             self.tick()
@@ -207,7 +260,8 @@ class Trial:
         """Crash the operator in a pass that began from a stale cache, and keep it away a while."""
         self.harness.objects_before = [self.harness.objects()] * 2
         self.tick()
-        run(self.harness, Pass(objects_age=1, crash_after=self.random.randint(0, 2)))
+        with suppress(InvalidError):
+            run(self.harness, Pass(objects_age=1, crash_after=self.random.randint(0, 2)))
         for _ in range(self.random.randint(1, 4)):
             self.random.choice([self.delete_pod, self.tick, self.tick])()
             self.tick()
@@ -220,15 +274,46 @@ class Trial:
 
     def release(self, kind: str = "") -> None:
         self.releases += 1
-        image = f"{kind or self.random.choice(['app', *BAD_IMAGES])}:{self.releases}"
+        image = f"{kind or self.random.choice(['app', 'huge', *BAD_IMAGES])}:{self.releases}"
         self.harness.log.append(f"-- {image}")
-        self.harness.set_image(image)
+        deploy(
+            self.harness,
+            image,
+            port=INVALID_PORT if kind == "refused" else self.random.choice([8080, 8080, 9090]),
+            port_name=self.random.choice(["web", "web", "api"]),
+            has_gateway=self.has_gateway != (self.random.random() < 0.2),
+        )
         if self.random.random() < 0.3:  # with other settings, and so another ConfigMap
             timeouts = self.harness.resource["spec"]["timeouts"]
             self.harness.edit(timeouts={**timeouts, "drain": f"{6 + self.releases}s"})
 
+    def release_refused(self) -> None:
+        self.release("refused")
+        self.scale()
+        self.operate(4)
+
+    def run_out_of_room(self) -> None:
+        """Ask for one or two pods more than fit, and now and then ship a good release first."""
+        harness = self.harness
+        self.operate(2)  # a cluster of 0.4 gets its fallback only while all pods are ready
+        room = harness.replicas + self.random.randint(0, 1)
+        limit = self.random.choice(["quota", "node_room"])
+        setattr(harness, limit, room)
+        harness.edit(replicas=room + self.random.randint(1, 2))
+        harness.log.append(f"-- {limit} {room} for {harness.spec.replicas}")
+        self.operate(8)
+        harness.now_ms += 130_000
+        if self.random.random() < 0.3:
+            self.release("app")
+            self.operate(6)
+            self._until(lambda _: "roll" not in harness.status, "the good release is blocked")
+            self.operate(4)
+            serving = [pod.revision for pod in harness.pods.values() if harness.is_ready(pod)]
+            assert serving == [harness.revision] * room
+            self.guarantee.seen["good releases without room"] += 1
+
     def revert(self) -> None:
-        self.harness.set_image(SERVED)
+        deploy(self.harness, SERVED, has_gateway=self.has_gateway)
         self.harness.edit(timeouts={**self.harness.resource["spec"]["timeouts"], "drain": "6s"})
 
     def scale(self) -> None:
@@ -265,18 +350,25 @@ class Trial:
             pod.down, pod.crashed = 0, min(pod.crashed, int(pod.fragile))
         self.tick()
 
+    def _until(self, is_reached, complaint) -> None:
+        for number in range(200):
+            if is_reached(self.operate(1)):
+                return
+            self.harness.now_ms += 1_000 if number < 120 else 10_000
+        pytest.fail(f"{complaint}: {self.harness.status}")
+
     def converge(self) -> None:
         """End the faults, and expect a revert, or now and then a correction, to reach every pod."""
         harness = self.harness
         harness.log.append("-- the faults end")
+        harness.quota = harness.node_room = Limited.quota
         self.heal()
         self.release("app") if self.random.random() < 0.2 else self.revert()
-        for number in range(200):
-            if self.operate(1):
-                break
-            harness.now_ms += 1_000 if number < 40 else 10_000
-        else:
-            pytest.fail(f"it does not settle: {harness.status}")
+        self._until(
+            lambda is_idle: is_idle and verdict(harness.resource) == "Current", "it does not settle"
+        )
+        service = harness.children[ChildKey("Service", "orders")]
+        assert service["spec"] == client_service(harness.spec)["spec"]
         assert {pod.revision for pod in harness.pods.values()} == {harness.revision}
         assert len(harness.pods) == len(harness.cluster.members) == harness.spec.replicas
         assert {member.intent for member in harness.cluster.members.values()} == {Intent.NONE}
@@ -297,3 +389,4 @@ def test_a_failing_revision_gets_no_further_pod_and_the_others_share_the_load() 
     if len(SEEDS) >= 100:
         assert seen["ticks with a failing revision"] > 2 * len(SEEDS)
         assert seen["passes of a stopped roll"] > len(SEEDS) / 2
+        assert seen["good releases without room"] > len(SEEDS) / 30

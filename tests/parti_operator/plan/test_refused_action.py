@@ -23,8 +23,10 @@ def test_the_rejection_sets_degraded_with_its_message() -> None:
     row = degraded(status)
     assert (row["status"], row["reason"], row["message"]) == ("True", "ActionFailed", TEXT)
     assert status["phase"] == "Degraded"
-    others = [row for row in wanted["conditions"] if row["type"] != "Degraded"]
-    assert [row for row in status["conditions"] if row["type"] != "Degraded"] == others
+    changed = {
+        r["type"]: r["status"] for r in status["conditions"] if r not in wanted["conditions"]
+    }
+    assert changed == {"Degraded": "True", "Reconciling": "False", "Stalled": "True"}
 
 
 def test_the_status_is_stable_while_the_rejection_lasts() -> None:

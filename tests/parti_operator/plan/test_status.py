@@ -46,6 +46,8 @@ def test_a_healthy_cluster() -> None:
         "Paused": ("False", "NotPaused"),
         "UpToDate": ("True", "AsReleased"),
         "Encrypted": ("False", "NotOffered"),
+        "Reconciling": ("False", "Reconciled"),
+        "Stalled": ("False", "AsExpected"),
     }
     assert (status["ready"], status["leader"], status["term"]) == ("3/3", "orders-0", 3)
     assert status["selector"] == "parti.dev/cluster=orders"

@@ -137,7 +137,7 @@ def _events_end(state: ClusterState, before: Mapping[str, Any] | None) -> tuple[
     if _is_cancelled(state, before):
         text = f"scaling back to {state.want} members; none has to leave"
         return (Event(EventReason.SCALING_CANCELLED, text),)
-    return (Event(EventReason.SCALED, f"there are {state.want} members"),)
+    return (Event(EventReason.SCALED, f"there are {len(state.staying)} members"),)
 
 
 # --- scaling down
@@ -253,6 +253,8 @@ def _events_down(
 ) -> tuple[Event, ...]:
     before = state.status.get("scaling")
     text = f"to {state.want} members; pods {ordinals} are drained first"
+    if state.want < state.requested:
+        text = f"to {state.want} pods until the rolling update ends: pods {ordinals} have no room"
     if not before or before.get("phase") == JOINING:
         return (Event(EventReason.SCALING_DOWN, text),)
     if skip:

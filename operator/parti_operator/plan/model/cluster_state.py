@@ -52,10 +52,27 @@ class ClusterState:
         self.spec = observed.cluster
         self.ref = observed.cluster.ref
         self.status = observed.status
-        self.want = 1 if self.restore is not None else observed.cluster.replicas
+        self.requested = 1 if self.restore is not None else observed.cluster.replicas
         # A cached pod address may by now belong to another cluster, so check the cluster ID.
         view = observed.view
         self.view = view if view is not None and view.cluster_id == self.cluster_id else None
+        # The number of pods to run now: fewer than requested while a roll postpones a scale-up.
+        self.want = min(self.requested, self._replicas_max())
+
+    def _replicas_max(self) -> int:
+        """Return the replica count to which an advancing roll is limited (see `rollout.room`).
+
+        It covers every member and every pod that has a node.
+        """
+        roll = self.status.get("roll") or {}
+        if "room" not in roll or "stopped" in roll:
+            return self.requested
+        patience_ms = self.spec.timeouts.failure_ms + self.spec.min_ready_ms
+        if self.since_ms(roll.get("lastProgress")) >= patience_ms:
+            return self.requested
+        members = self._named if self.view is not None else range(self.have)
+        used = (*members, *filter(self.is_placed, self.pods))
+        return max(int(roll["room"]), max(used, default=0) + 1)
 
     # --- identity of the cluster
 
@@ -151,6 +168,11 @@ class ClusterState:
     def have(self) -> int:
         """The StatefulSet's replica count, or 0 if it does not exist."""
         return self.observed.stateful_set.replicas if self.observed.stateful_set else 0
+
+    def is_placed(self, ordinal: int) -> bool:
+        """Return whether the pod has a node and is not terminating."""
+        pod = self.pods.get(ordinal)
+        return pod is not None and bool(pod.node) and not pod.deleting
 
     def pod_name(self, ordinal: int) -> str:
         return names.pod(self.ref.name, ordinal)

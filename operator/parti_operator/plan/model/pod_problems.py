@@ -16,7 +16,7 @@ LISTED_MAX = 3  # pods to list in one message; the rest are only counted
 # the autoscaler, or a readiness probe.
 CREATING_MS_MAX = 120_000
 
-# Reasons, most severe first. Unlisted reasons come next, and `_MILDEST` last.
+# Reasons, most severe first. Unlisted reasons come next, and `UNSCHEDULABLE` last.
 _SEVERITY = (
     "FailedCreate",
     "CreateContainerConfigError",
@@ -27,7 +27,7 @@ _SEVERITY = (
     "ImagePullBackOff",
     "CrashLoopBackOff",
 )
-_MILDEST = "Unschedulable"
+UNSCHEDULABLE = "Unschedulable"
 _RUNS_AS_ROOT = "runAsNonRoot"  # appears in the kubelet's message
 _ROOT_ADVICE = (
     "pods may not run as root by default, and the image's user is root or not numeric. Set"
@@ -134,4 +134,4 @@ def listed(failing: list[FailingPod]) -> str:
 def _severity(problem: PodProblem) -> int:
     if problem.reason in _SEVERITY:
         return _SEVERITY.index(problem.reason)
-    return len(_SEVERITY) + (problem.reason == _MILDEST)
+    return len(_SEVERITY) + (problem.reason == UNSCHEDULABLE)

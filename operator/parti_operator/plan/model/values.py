@@ -7,7 +7,7 @@ drain) is written in one pass, and the action follows in a pass that reads it ba
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from parti_operator.actions import Action
 from parti_operator.names import EventReason
@@ -22,6 +22,7 @@ class Event:
     reason: EventReason
     message: str
     warning: bool = False
+    action: Action | None = field(default=None, compare=False)  # it is true only if this succeeds
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,3 +35,8 @@ class Plan:
     requeue_after_ms: int
     needs_live_read: bool = False  # destructive actions were dropped; plan again from live reads
     rollout: RolloutState = NOT_IN_ROLLOUT  # this cluster's state in the operator upgrade
+
+    def events_before(self, failed: Action) -> tuple[Event, ...]:
+        """Return the Events that are true although the actions ended at a failed one."""
+        undone = self.actions[self.actions.index(failed) :]
+        return tuple(event for event in self.events if event.action not in undone)

@@ -8,8 +8,9 @@ The StatefulSet falls back at all times, except while the roll replaces a pod or
 Kubernetes refuses. So an eviction or a scale-up cannot spread a bad revision, even before it is
 known to be bad or without the operator.
 
-The controller advances `currentRevision` only under `RollingUpdate`, which operators before 0.5
-never set. So it may be years old, and is trusted only while a pod has it or recently had it.
+Older controllers advance `currentRevision` only under `RollingUpdate`, which operators before 0.5
+never set. So it may be years old, and is trusted only while a pod has it or recently had it. Newer
+ones advance it under `OnDelete` too, and likewise only when all pods are updated and ready.
 """
 
 from __future__ import annotations

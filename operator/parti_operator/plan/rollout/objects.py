@@ -7,13 +7,14 @@ fails if the StatefulSet has changed.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Any
 
 from parti_operator.actions import ApplyChild, DeleteChild, DeleteClaim, GrowClaim
 from parti_operator.children import (
     CRON_JOB_KIND,
+    KeptPorts,
     children,
+    kept_ports,
     must_be_written,
     spec_hash,
     with_fallback,
@@ -24,7 +25,7 @@ from parti_operator.observed import ChildKey, KubeObject
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.values import Event
 from parti_operator.plan.rollout import config_maps
-from parti_operator.plan.rollout.release import Release
+from parti_operator.plan.rollout.release import Release, is_template_pending, may_have_old_pods
 from parti_operator.quantities import amount
 from parti_operator.spec import Retention
 
@@ -53,6 +54,7 @@ def plan_children(
         shrinking=any(pod.ordinal >= replicas for pod in state.observed.pods),
         optional_kinds=state.observed.optional_kinds,
         tls_mode=tls_mode,
+        kept=_kept_ports(state) if may_have_old_pods(state) else None,
     )
     if falls_back:
         pods = with_fallback(pods)
@@ -64,8 +66,9 @@ def plan_children(
         key = ChildKey(child["kind"], child["metadata"]["name"])
         live = state.observed.children.get(key)
         if live is None or must_be_written(child, live):
-            actions.append(_apply(state, child, replicas))
-            events.append(_event(key, live, child))
+            apply = _apply(state, child, replicas)
+            actions.append(apply)
+            events.append(_event(key, live, apply))
     needed = {ChildKey(child["kind"], child["metadata"]["name"]) for child in wanted}
     for key, live in state.observed.children.items():
         # An object that is no longer needed is deleted only if it has an owner; orphans are left
@@ -75,6 +78,13 @@ def plan_children(
             uid = str(live["metadata"]["uid"])
             actions.append(DeleteChild(str(live["apiVersion"]), key.kind, key.name, uid))
     return tuple(actions), tuple(event for event in events if event is not None)
+
+
+def _kept_ports(state: ClusterState) -> KeptPorts:
+    chosen, live = state.spec.child_names, state.observed.children
+    service = live.get(ChildKey("Service", chosen.service))
+    policy = live.get(ChildKey("NetworkPolicy", chosen.network_policy))
+    return kept_ports(state.rendered, service, policy, is_accepted=not is_template_pending(state))
 
 
 def needed_children(state: ClusterState, tls_mode: str = "") -> frozenset[ChildKey]:
@@ -146,10 +156,11 @@ def _apply(state: ClusterState, child: dict[str, Any], replicas: int) -> ApplyCh
     return ApplyChild({**child, "metadata": metadata}, guarded=True)
 
 
-def _event(key: ChildKey, live: KubeObject | None, child: Mapping[str, Any]) -> Event | None:
+def _event(key: ChildKey, live: KubeObject | None, apply: ApplyChild) -> Event | None:
     """Return the Event for creating or repairing a child, or None for a change of the spec."""
     if live is None:
-        return Event(EventReason.CHILD_CREATED, f"{key.kind} {key.name}")
-    if spec_hash(live) != spec_hash(child):
+        return Event(EventReason.CHILD_CREATED, f"{key.kind} {key.name}", action=apply)
+    if spec_hash(live) != spec_hash(apply.child):
         return None
-    return Event(EventReason.CHILD_REPAIRED, f"{key.kind} {key.name} was edited and is restored")
+    text = f"{key.kind} {key.name} was edited and is restored: change the PartiCluster instead"
+    return Event(EventReason.CHILD_REPAIRED, text, warning=True, action=apply)

@@ -21,6 +21,7 @@ from typing import Any, Final
 from parti_operator import names
 from parti_operator.children import (
     differs,
+    must_be_written,
     pod_spec_hash,
     pod_template,
     sidecar_image,
@@ -34,7 +35,7 @@ from parti_operator.observed import ChildKey, KubeObject
 from parti_operator.plan.model.cluster_state import ClusterState, is_set
 from parti_operator.plan.rollout.config_maps import config_name
 from parti_operator.plan.rollout.encryption import NOTHING, Encryption
-from parti_operator.plan.rollout.fallback import awaits_fallback
+from parti_operator.plan.rollout.fallback import awaits_fallback, fallback_of
 from parti_operator.spec import ClusterSpec
 from parti_operator.spec.sidecar_resources import exceeds_limits, filled
 
@@ -59,6 +60,7 @@ class Release:
     # The annotation value that marks an operator upgrade in progress on this cluster; "" if none.
     slot: str = ""
     marks: Mapping[str, str] | None = None  # annotations of a template that is kept for now
+    refusal: str = ""  # why the API server refuses the template that the cluster should have
 
     @property
     def begun(self) -> bool:
@@ -71,9 +73,39 @@ def plan_release(state: ClusterState, encryption: Encryption = NOTHING) -> Relea
     if live is not None and encryption.pods_stay and tls_secret_of(live) == encryption.secret:
         return _unchanged(state, live)
     release = _next_release(state, live, encryption.secret)
-    if live is None or not awaits_fallback(state) or _was_written_with(live, release.template):
+    refused = state.observed.refused_template
+    is_refused = refused is not None and refused.template_hash == template_hash(release.template)
+    must_wait = is_refused or awaits_fallback(state)
+    if live is None or not must_wait or _was_written_with(live, release.template):
         return release
-    return replace(_unchanged(state, live), waits=release.waits or release.begun)
+    kept = _unchanged(state, live)
+    if refused is not None and is_refused:  # it holds its slot, as after any other failure
+        return replace(kept, waits=release.waits, slot=release.slot, refusal=refused.message)
+    return replace(kept, waits=release.waits or release.begun)
+
+
+def is_template_pending(state: ClusterState) -> bool:
+    """Return whether the StatefulSet is yet to get a change of the spec that affects pods."""
+    live = _stateful_set(state)
+    return live is not None and _has_spec_changed(state, live)
+
+
+def may_have_old_pods(state: ClusterState) -> bool:
+    """Return whether pods of an earlier template may be serving, or may yet be created."""
+    seen = state.observed.stateful_set
+    if not state.exists or seen is None:
+        return False
+    has_other = any(pod.revision != seen.update_revision for pod in state.observed.pods)
+    return has_other or fallback_of(state) is not None or is_template_pending(state)
+
+
+def is_template_edited(state: ClusterState, release: Release) -> bool:
+    """Return whether another client has changed the template that the operator wrote."""
+    live = _stateful_set(state)
+    if live is None or not _was_written_with(live, release.template):
+        return False
+    spec = {**live["spec"], "template": release.template}
+    return must_be_written({"metadata": live["metadata"], "spec": spec}, live)
 
 
 def _unchanged(state: ClusterState, live: KubeObject) -> Release:

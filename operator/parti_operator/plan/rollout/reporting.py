@@ -18,6 +18,7 @@ from parti_operator.plan.rollout.batches import (
 )
 from parti_operator.plan.rollout.fallback import fallback_of
 from parti_operator.plan.rollout.release import slot_marker
+from parti_operator.plan.rollout.room import room_of
 from parti_operator.plan.rollout.steps import (
     DRAINING,
     TRANSFERRING,
@@ -48,6 +49,8 @@ def roll_status(
         status["stopped"] = step.stop
     if fallback := fallback_of(state):
         status["fallback"] = fallback
+    if (room := room_of(state)) is not None:
+        status["room"] = room
     moments = progress(state.status.get("roll"), status, _PROGRESS_KEYS, state.now_ms)
     return {**status, "since": moments.since, "lastProgress": moments.last_progress}
 
@@ -73,7 +76,7 @@ def roll_events(
 ) -> tuple[Event, ...]:
     """Return the Events for what has changed since the recorded status."""
     before = state.status.get("roll")
-    if not before:
+    if not before or before.get("revision", status["revision"]) != status["revision"]:
         text = f"{status['total'] - status['updated']} pods move to revision {status['revision']}"
         return (Event(EventReason.ROLL_STARTED, text),)
     events = []

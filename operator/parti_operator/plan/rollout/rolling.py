@@ -28,6 +28,7 @@ from parti_operator.plan.rollout.batches import (
 )
 from parti_operator.plan.rollout.fallback import creates_newest, falls_back
 from parti_operator.plan.rollout.reporting import roll_events, roll_status, why_stalled
+from parti_operator.plan.rollout.room import excused
 from parti_operator.plan.rollout.steps import (
     DRAINING,
     RESTART_GRACE_MS,
@@ -80,7 +81,7 @@ def plan_rolling(state: ClusterState, *, scaling_down: bool) -> Rolling:
         return _rolling(state, revision, outdated, stopped_step(state, revision, stop))
     step = next_step(state, outdated, scaling_down=scaling_down)
     if step is None:
-        return _ended(state, before)
+        return _ended(state, before, revision)
     return _rolling(state, revision, outdated, step)
 
 
@@ -136,11 +137,11 @@ def _replace_broken_sidecar(state: ClusterState) -> DeletePod | None:
     return None
 
 
-def _ended(state: ClusterState, before: Mapping[str, Any] | None) -> Rolling:
+def _ended(state: ClusterState, before: Mapping[str, Any] | None, revision: str) -> Rolling:
     keeps = falls_back(state, needs_newest=True)
     if before is None:
         return Rolling({}, falls_back=keeps)
-    text = f"all pods have revision {before.get('revision', '')}"
+    text = f"all pods have revision {revision}"
     events = (Event(EventReason.ROLL_COMPLETED, text),)
     return Rolling({}, events=events, finished=True, falls_back=keeps)
 
@@ -198,8 +199,9 @@ def _replacement(state: ClusterState, step: Step, *, skip: bool) -> EvictPod | D
             pod = state.pods[ordinal]
             if not forced and _may_be_restarting(state, pod):
                 continue
-            if state.spec.max_unavailable == 0 or not pod.ready:
+            if state.spec.max_unavailable == 0 or not pod.ready or excused(state):
                 # A budget of 0 rejects every eviction, and a used-up one that of an unready pod.
+                # A pod without room uses it up for as long as it waits.
                 # The step has checked the quorum, which the budget would protect.
                 return DeletePod(pod.name, pod.uid)
             return EvictPod(pod.name, pod.uid)

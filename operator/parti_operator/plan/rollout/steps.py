@@ -10,11 +10,12 @@ evicted one pod per pass, so each eviction is based on a fresh observation. Once
 all outdated ones are cordoned, so partitions move to pods that stay. A newer revision during the
 roll only changes which pods are outdated.
 
-A serving pod is replaced only while all others are healthy. An unhealthy outdated pod goes first,
-because the new revision may fix it. If it serves nothing (it never started, or has no worker), it
-is replaced without a drain as soon as the quorum allows. If it owns partitions or leads, it takes
-the steps above next. Either way it waits until all updated pods are available, so a bad revision
-gets no second pod. A failing one stops the roll (see `stopping`), and all drains are lifted.
+A serving pod is replaced only while all others are healthy, or are excused (see `room`). An
+unhealthy outdated pod goes first, because the new revision may fix it. If it serves nothing (it
+never started, or has no worker), it is replaced without a drain as soon as the quorum allows. If it
+owns partitions or leads, it takes the steps above next. Either way it waits until all updated pods
+are available, so a bad revision gets no second pod. A failing one stops the roll (see `stopping`),
+and all drains are lifted.
 
 A new pod gets its first partitions only when its drain is lifted. So the next pod is evicted only
 after the updated workers have accepted what they were given. If one refuses, the drain is lifted.
@@ -42,6 +43,7 @@ from parti_operator.plan.rollout.batches import (
     next_batch,
     recorded_ordinals,
 )
+from parti_operator.plan.rollout.room import excused
 from parti_operator.plan.rollout.stopping import (
     Stop,
     is_unproven,
@@ -107,10 +109,17 @@ def _receiver_first(state: ClusterState, queue: list[PodSeen]) -> list[PodSeen]:
 
 
 def _until_available(state: ClusterState) -> Step | None:
-    """Return a step that keeps a roll from ending while its last pods wait for minReadySeconds."""
+    """Return a step that keeps a roll from ending while its last pods wait for minReadySeconds.
+
+    A postponed scale-up also waits for the new fallback, or its pods would get the old revision.
+    """
     for ordinal in range(state.want) if "roll" in state.status else ():
         if is_healthy(state, ordinal) and (why := why_unavailable(state, ordinal)):
             return Step(WAITING, (), f"waits for {state.pod_name(ordinal)}: {why}")
+    seen = state.observed.stateful_set
+    is_behind = seen is not None and seen.current_revision != seen.update_revision
+    if is_behind and state.want < state.requested and all(map(state.is_ready, range(state.want))):
+        return Step(WAITING, (), "waits for the StatefulSet controller")
     return None
 
 
@@ -138,7 +147,8 @@ def _awaited(state: ClusterState, current: tuple[int, ...], *, scaling_down: boo
     """Return a waiting step if pods in progress are terminating or not yet healthy, else None."""
     wanted = [ordinal for ordinal in current if ordinal < state.want]
     rest = [ordinal for ordinal in wanted if needs_replacing(state, ordinal)]
-    away = [o for o in wanted if o not in rest and not is_healthy(state, o)]
+    skipped = {*rest, *excused(state)}
+    away = [o for o in wanted if o not in skipped and not is_healthy(state, o)]
     if not away:
         return None
     followers = () if scaling_down else _rest_of_batch(state, away, rest)
@@ -171,7 +181,7 @@ def _step_of_serving(state: ClusterState, queue: list[PodSeen], current: tuple[i
     blocker = _first_unavailable(state, except_for=pod)
     going: tuple[int, ...] = (pod.ordinal,)
     # Unhealthy pods sort first, so if this pod is healthy, all pods in the queue are.
-    if not _is_app_unhealthy(state, pod):
+    if not _is_app_unhealthy(state, pod) and not excused(state):
         # A batch that is draining takes no more pods, or its drain might never finish.
         others = [p for p in queue if not begun or p.ordinal in current]
         going = next_batch(state, others, _updated(state))
@@ -254,7 +264,8 @@ def _step_of_unserving(state: ClusterState, queue: list[PodSeen]) -> Step | None
     """Return a step that replaces an outdated pod that serves nothing, if the quorum allows."""
     # A pod on an unreachable node may terminate forever, so wait only for those that answer.
     going = [pod for pod in state.observed.pods if pod.deleting]
-    if len(state.desired_pods) < state.want or any(state.sidecar(pod) is not None for pod in going):
+    missing = set(range(state.want)) - state.pods.keys() - excused(state)
+    if missing or any(state.sidecar(pod) is not None for pod in going):
         return None
     for pod in queue:
         useless = pod not in going and _serves_nothing(state, pod)
@@ -291,7 +302,8 @@ def _first_unavailable(state: ClusterState, except_for: PodSeen) -> int | None:
 
     Pods that need the update to recover are skipped, or they would wait for each other forever.
     """
-    others = (ordinal for ordinal in range(state.want) if ordinal != except_for.ordinal)
+    skipped = {except_for.ordinal, *excused(state)}
+    others = (ordinal for ordinal in range(state.want) if ordinal not in skipped)
     blocker = (ordinal for ordinal in others if why_unavailable(state, ordinal))
     return next((ordinal for ordinal in blocker if not _needs_update_first(state, ordinal)), None)
 

@@ -15,7 +15,7 @@ restore: their pods can be no worse than those that they replace.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from parti_operator import names
@@ -25,6 +25,7 @@ from parti_operator.plan.model.pod_health import failure, is_healthy, is_outdate
 from parti_operator.plan.model.timestamps import as_text
 from parti_operator.plan.rollout.batches import recorded_ordinals
 from parti_operator.plan.rollout.fallback import fallback_of, is_restoring
+from parti_operator.plan.rollout.room import excused, never_had_room
 
 RECOVERY_MS = 30_000
 
@@ -95,13 +96,20 @@ def _may_stop(state: ClusterState) -> bool:
 
 
 def _updated(state: ClusterState) -> list[PodSeen]:
-    return [pod for pod in state.observed.pods if not is_outdated(state, pod)]
+    updated = (pod.ordinal for pod in state.observed.pods if not is_outdated(state, pod))
+    return [state.pods[ordinal] for ordinal in _with_room(state, updated)]
+
+
+def _with_room(state: ClusterState, ordinals: Iterable[int]) -> list[int]:
+    """Return the ordinals except those whose lack of room says nothing about the revision."""
+    skipped = excused(state)
+    return [o for o in ordinals if o not in skipped and not never_had_room(state, o)]
 
 
 def _to_examine(state: ClusterState) -> list[int]:
     """Return the ordinals of the updated pods, and of those that the roll waits to be created."""
     existing = [pod.ordinal for pod in _updated(state)]
-    missing = [ordinal for ordinal in recorded_ordinals(state.status) if ordinal not in state.pods]
+    missing = _with_room(state, set(recorded_ordinals(state.status)) - state.pods.keys())
     named = names.ordinal(str((recorded_stop(state) or {}).get("pod", "")))
     return sorted((*existing, *missing), key=lambda ordinal: (ordinal != named, ordinal))
 

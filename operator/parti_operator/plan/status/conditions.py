@@ -10,19 +10,22 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from parti_operator.names import ConditionType
+from parti_operator.names import ConditionType, EventReason
 from parti_operator.observed import MoveSeen
 from parti_operator.plan.membership.quorum import LOST_AFTER_MS
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_problems import LISTED_MAX, failing_pods, listed
 from parti_operator.plan.model.timestamps import as_text
 from parti_operator.plan.model.worker_problems import database_problem, described, refusal
+from parti_operator.plan.rollout.release import is_template_pending
 from parti_operator.plan.status.findings import Findings
+from parti_operator.plan.status.storage_classes import missing_volumes
 
 # Longest condition message. The CRD allows eight times as much, which would be unreadable.
 MESSAGE_LENGTH_MAX = 4_096
 _TRUE, _FALSE, _UNKNOWN = "True", "False", "Unknown"
 _PARTITIONS_REFUSED = "PartitionsRefused"
+_VOLUME_MISSING = "VolumeMissing"
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +39,7 @@ class Condition:
 
 
 def evaluate_conditions(state: ClusterState, found: Findings) -> list[Condition]:
-    """Return all conditions of the cluster, the most important first."""
+    """Return the conditions, the most important first. `outcome` derives two more from them."""
     return [
         _ready(state, found),
         _progressing(state, found),
@@ -86,15 +89,16 @@ def shorten(message: str) -> str:
 
 def message_of(status: Mapping[str, Any], kind: ConditionType) -> str:
     """Return the message of a condition in a status, or "" if the condition is absent."""
-    return str((_row(status, kind) or {}).get("message", ""))
+    return str((row_of(status, kind) or {}).get("message", ""))
 
 
 def was_paused(status: Mapping[str, Any]) -> bool:
     """Return whether the status has the condition Paused set to True."""
-    return (_row(status, ConditionType.PAUSED) or {}).get("status") == _TRUE
+    return (row_of(status, ConditionType.PAUSED) or {}).get("status") == _TRUE
 
 
-def _row(status: Mapping[str, Any], kind: ConditionType) -> Mapping[str, Any] | None:
+def row_of(status: Mapping[str, Any], kind: ConditionType) -> Mapping[str, Any] | None:
+    """Return a condition's entry in a status, or None if it is absent."""
     rows: Iterable[Mapping[str, Any]] = status.get("conditions", ())
     return next((row for row in rows if row.get("type") == kind), None)
 
@@ -109,14 +113,14 @@ def is_silence_short(state: ClusterState) -> bool:
     """
     if state.view is not None or not state.exists or state.is_copy:
         return False
-    row = _row(state.status, ConditionType.QUORUM_HEALTHY)
+    row = row_of(state.status, ConditionType.QUORUM_HEALTHY)
     if row is None:
         return False
     return row.get("status") == _TRUE or state.since_ms(row["lastTransitionTime"]) < LOST_AFTER_MS
 
 
 def _previous(state: ClusterState, kind: ConditionType) -> Condition | None:
-    row = _row(state.status, kind) if is_silence_short(state) else None
+    row = row_of(state.status, kind) if is_silence_short(state) else None
     if row is None or row.get("observedGeneration") != state.spec.generation:
         return None
     return Condition(kind, str(row["status"]), str(row["reason"]), str(row.get("message", "")))
@@ -145,6 +149,8 @@ def _ready(state: ClusterState, found: Findings) -> Condition:
 def _why_not_ready(state: ClusterState, found: Findings) -> tuple[str, str]:
     failing = failing_pods(state)
     if state.view is None:
+        if text := missing_volumes(state):
+            return _VOLUME_MISSING, text
         reason = failing[0].problem.reason if failing else "NotBootstrapped"
         return reason, found.bootstrapping.waits_for
     unready = [o for o in range(state.want) if not state.is_ready(o)]
@@ -184,7 +190,8 @@ def _progressing(state: ClusterState, found: Findings) -> Condition:
         return Condition(kind, _TRUE, "Scaling", str(found.scaling.status["reason"]))
     if found.rolling.status is not None:
         return Condition(kind, _TRUE, "RollingUpdate", str(found.rolling.status["reason"]))
-    if found.writing or _is_unread(state):
+    is_behind = state.want < state.requested or is_template_pending(state)
+    if found.writing or is_behind or _is_unread(state):
         text = "applying the spec to the child objects; pods may need an update"
         return Condition(kind, _TRUE, "Applying", text)
     return _waiting(state) or _with_all_pods(found)
@@ -231,26 +238,21 @@ def _degraded(state: ClusterState, found: Findings) -> Condition:
 
 def _degradations(state: ClusterState, found: Findings) -> list[tuple[str, str]]:
     """Return the reason and message of each problem that degrades the cluster, worst first."""
-    reasons: list[tuple[str, str]] = []
-    if found.refused is not None:
-        reasons.append(found.refused)
-    if found.quorum.status == _FALSE:
-        reasons.append((found.quorum.reason, found.quorum.message))
-    if text := described(state, database_problem):
-        reasons.append(("DatabaseUnavailable", text))
-    if text := state.refusal_of_workers or described(state, refusal):
-        reasons.append((_PARTITIONS_REFUSED, text))
-    if found.splitting.differs:
-        reasons.append(("PartitionsDiffer", found.splitting.differs))
-    reasons.extend(("MemberLost", text) for text in found.replacing.lost)
-    failing = failing_pods(state)
-    if failing:
-        reasons.append((failing[0].problem.reason, listed(failing)))
-    if found.scaling.stalled:
-        reasons.append(("DrainStalled", found.scaling.stalled))
-    if found.rolling.stalled:
-        reasons.append(("RollStalled", found.rolling.stalled))
-    return reasons
+    quorum, failing = found.quorum, failing_pods(state)
+    candidates = (
+        found.refused or ("", ""),
+        (EventReason.ACTION_FAILED.value, found.release.refusal),
+        (_VOLUME_MISSING, missing_volumes(state)),
+        (quorum.reason, quorum.message if quorum.status == _FALSE else ""),
+        ("DatabaseUnavailable", described(state, database_problem)),
+        (_PARTITIONS_REFUSED, state.refusal_of_workers or described(state, refusal)),
+        ("PartitionsDiffer", found.splitting.differs),
+        *(("MemberLost", text) for text in found.replacing.lost),
+        *((worst.problem.reason, listed(failing)) for worst in failing[:1]),
+        ("DrainStalled", found.scaling.stalled),
+        ("RollStalled", found.rolling.stalled),
+    )
+    return [(reason, message) for reason, message in candidates if message]
 
 
 def _rebalancing(state: ClusterState) -> Condition:

@@ -1,12 +1,13 @@
 """Collect the Events of one plan. Pure.
 
 Each planning module reports what it started and finished. This module adds the Events that follow
-from the spec and the final actions. An Event reports a request, not its success.
+from the spec and the final actions. Those of an action are dropped if it fails.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from itertools import chain
 
 from parti_operator.actions import (
@@ -35,7 +36,7 @@ def events_of(
     events = list(warning_events(state))
     if was_paused(state.status):
         events.append(Event(EventReason.RESUMED, "reconciliation has resumed"))
-    of_actions = (event for action in actions if (event := _of_action(state, action)) is not None)
+    of_actions = (replace(event, action=a) for a in actions if (event := _of_action(state, a)))
     lost = (Event(EventReason.MEMBER_LOST, t, warning=True) for t in found.replacing.lost)
     parts = (
         found.bootstrapping,

@@ -24,6 +24,7 @@ from parti_operator.plan.status.conditions import (
     is_silence_short,
 )
 from parti_operator.plan.status.findings import Findings
+from parti_operator.plan.status.outcome import outcome
 from parti_operator.plan.status.spec_warnings import spec_warnings
 from parti_operator.quantities import amount
 
@@ -33,6 +34,7 @@ IDLE, REBALANCING, MANUAL = "Idle", "Rebalancing", "Manual"
 def status_of(state: ClusterState, found: Findings) -> dict[str, Any]:
     """Return the status to write, omitting empty fields."""
     conditions = evaluate_conditions(state, found)
+    conditions += outcome(state, found, conditions)
     ready = sum(1 for pod in state.desired_pods if pod.ready and not pod.deleting)
     status: dict[str, Any] = {
         "observedGeneration": state.spec.generation,
@@ -40,7 +42,7 @@ def status_of(state: ClusterState, found: Findings) -> dict[str, Any]:
         "conditions": as_conditions(conditions, state.status, state.spec.generation, state.now_ms),
         "replicas": len(state.observed.pods),
         "readyReplicas": sum(1 for pod in state.observed.pods if pod.ready and not pod.deleting),
-        "ready": f"{ready}/{state.want}",
+        "ready": f"{ready}/{state.requested}",
         "selector": names.selector(state.ref.name),
         "clusterID": found.bootstrapping.cluster_id,
         "bootstrap": found.bootstrapping.record,

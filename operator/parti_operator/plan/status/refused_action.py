@@ -10,7 +10,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from parti_operator.names import ConditionType
-from parti_operator.plan.status.conditions import Condition, as_conditions
+from parti_operator.plan.status.conditions import Condition, as_conditions, message_of
+from parti_operator.plan.status.outcome import stalled
 
 _REASON = "ActionFailed"
 _TEXT_CHARS_MAX = 2_000
@@ -19,23 +20,18 @@ _TEXT_CHARS_MAX = 2_000
 def with_refused_action(
     status: Mapping[str, Any], before: Mapping[str, Any], text: str, now_ms: int
 ) -> dict[str, Any]:
-    """Return the planned `status` with Degraded set to the error; `before` is the stored status."""
-    rows: list[Mapping[str, Any]] = list(status.get("conditions", ()))
-    degraded = [_degraded(row, before, text, now_ms) for row in rows]
+    """Return the planned `status`, Degraded and Stalled by the error; `before` is stored."""
+    parts = (text[:_TEXT_CHARS_MAX], message_of(status, ConditionType.DEGRADED))
+    message = "; ".join(filter(None, parts))
+    failed = [
+        Condition(ConditionType.DEGRADED, "True", _REASON, message),
+        *stalled(_REASON, message),
+    ]
+    rows = as_conditions(failed, before, status.get("observedGeneration", 0), now_ms)
+    changed = {row["type"]: row for row in rows}
     phase = status.get("phase")
     return {
         **status,
         "phase": "Degraded" if phase == "Ready" else phase,
-        "conditions": degraded,
+        "conditions": [changed.get(row["type"], row) for row in status.get("conditions", ())],
     }
-
-
-def _degraded(
-    row: Mapping[str, Any], before: Mapping[str, Any], text: str, now_ms: int
-) -> Mapping[str, Any]:
-    if row.get("type") != ConditionType.DEGRADED:
-        return row
-    parts = [text[:_TEXT_CHARS_MAX], *([row["message"]] if row.get("message") else ())]
-    condition = Condition(ConditionType.DEGRADED, "True", _REASON, "; ".join(parts))
-    (made,) = as_conditions([condition], before, int(row["observedGeneration"]), now_ms)
-    return made

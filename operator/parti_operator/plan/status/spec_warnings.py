@@ -1,15 +1,22 @@
-"""Collect the warnings for `status.warnings`: about the spec, and about voters' nodes. Pure."""
+"""Collect the warnings for `status.warnings`: about the spec and the objects around it. Pure."""
 
 from __future__ import annotations
 
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.settings.voter_nodes import shared_node_warnings
+from parti_operator.plan.status.bypasses import bypass_warnings
+from parti_operator.plan.status.storage_classes import class_warnings
 from parti_operator.spec import warnings
 
 
 def spec_warnings(state: ClusterState) -> list[str]:
     """Return all warnings for the status."""
-    return [*_of_spec(state), *shared_node_warnings(state)]
+    return [
+        *_of_spec(state),
+        *shared_node_warnings(state),
+        *class_warnings(state),
+        *bypass_warnings(state),
+    ]
 
 
 def _of_spec(state: ClusterState) -> list[str]:

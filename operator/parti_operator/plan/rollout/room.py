@@ -1,0 +1,74 @@
+"""Keep pods for which the nodes or a quota have no room out of a rolling update. Pure.
+
+When a pod lacks room through no fault of the release, `status.roll.room` records how many pods do
+fit. The roll then expects only that many to run:
+
+- The highest pods that never joined are taken out of the StatefulSet while the roll advances (see
+  `ClusterState.want`). Otherwise they would take the place of a voter that is being replaced, and
+  the StatefulSet controller would never accept the release as its fallback.
+- Other pods beyond that number are *excused*: they neither stop nor delay the roll. The record is a
+  number and not a list, because a waiting pod may take the place of a replaced one.
+"""
+
+from __future__ import annotations
+
+from parti_operator import names
+from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.pod_problems import UNSCHEDULABLE, lasting_problem
+from parti_operator.plan.rollout.batches import recorded_ordinals
+
+_FULL_QUOTA = "exceeded quota"  # appears in the API server's refusal
+
+
+def room_of(state: ClusterState) -> int | None:
+    """Return `status.roll.room`, or None if all pods are expected to fit. Needs a leader."""
+    replicas = state.spec.replicas
+    room: int = (state.status.get("roll") or {}).get("room", replicas)
+    if lacking := sum(_lacks_room_anyway(state, ordinal) for ordinal in range(state.want)):
+        room = min(room, state.want - lacking)
+    room = max(room, sum(map(state.is_placed, range(replicas))), 1)
+    return room if room < replicas else None
+
+
+def excused(state: ClusterState) -> frozenset[int]:
+    """Return the ordinals of the pods without a node that the roll does not wait for."""
+    ending = {pod.ordinal for pod in state.observed.pods if pod.deleting}
+    waiting = [o for o in range(state.want) if not state.is_placed(o) and o not in ending]
+    if not waiting or (room := room_of(state)) is None:
+        return frozenset()
+    stop = (state.status.get("roll") or {}).get("stopped") or {}
+    replaced = {*recorded_ordinals(state.status), names.ordinal(stop.get("pod", ""))}
+    waiting.sort(key=lambda ordinal: (ordinal in replaced, -ordinal))
+    return frozenset(waiting[: max(0, state.want - room)])
+
+
+def never_had_room(state: ClusterState, ordinal: int) -> bool:
+    """Return whether the pod has no member and waits for room, however briefly."""
+    return state.member_at(ordinal) is None and _lacks_room(state, ordinal)
+
+
+def _lacks_room(state: ClusterState, ordinal: int) -> bool:
+    pod = state.pods.get(ordinal)
+    if pod is not None:
+        return pod.problem is not None and pod.problem.reason == UNSCHEDULABLE
+    # After a refusal, the StatefulSet controller may not even try the higher ordinals.
+    refused = state.observed.refused_pods.items()
+    return any(names.ordinal(n) <= ordinal and _FULL_QUOTA in why.message for n, why in refused)
+
+
+def _lacks_room_anyway(state: ClusterState, ordinal: int) -> bool:
+    """Return whether the pod lacks room, and no release has taken that room from it.
+
+    An added pod first gets the usual time for an autoscaler to bring a node.
+    """
+    pod, seen, roll = state.pods.get(ordinal), state.observed.stateful_set, state.status.get("roll")
+    if seen is None or not _lacks_room(state, ordinal):
+        return False
+    lasts = pod is None or lasting_problem(state, ordinal) is not None
+    if state.member_at(ordinal) is None:
+        return lasts
+    if not roll:
+        return True
+    if pod is None:
+        return seen.falls_back and roll.get("revision") != seen.update_revision
+    return lasts and pod.revision == seen.current_revision

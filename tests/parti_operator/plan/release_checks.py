@@ -1,0 +1,61 @@
+"""What must hold after each pass of a release, judged by the model's pods and objects."""
+
+from __future__ import annotations
+
+from parti_operator import names
+from parti_operator.observed import ChildKey
+from tests.parti_operator.kstatus import verdict
+from tests.parti_operator.network_policies import admits
+
+
+def check_clients(harness, served):
+    """Check that clients reach the pods of the revision `served` through the Service."""
+    if not any(pod.revision == served for pod in harness.pods.values()):
+        return
+    pod = harness.templates[served]["spec"]
+    [port] = harness.application(served)["ports"]
+    number = server = port["containerPort"]
+    policy = harness.children[ChildKey("NetworkPolicy", "orders")]
+    service = harness.children[ChildKey("Service", "orders")]["spec"]["ports"]
+    targets = [each["targetPort"] for each in service]
+    if any(p["containerPort"] == names.GATEWAY_PORT for p in pod["initContainers"][0]["ports"]):
+        number = names.GATEWAY_PORT
+        assert server in targets or not admits(policy, server), "the old servers are exposed"
+        assert admits(policy, names.GATEWAY_LINK_PORT, names.selector_labels("orders"))
+    assert number in targets, f"the Service has lost the old pods' port {number}"
+    assert admits(policy, number), f"the NetworkPolicy closes the old pods' port {number}"
+    assert len({each["name"] for each in service}) == len(service)
+    assert len({each["port"] for each in service}) == len(service)
+
+
+def check_backups(harness, accounts):
+    """Check that the backup job has the service account of a release that reached all pods."""
+    job = harness.children[ChildKey("CronJob", names.backup_job("orders"))]
+    account = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["serviceAccountName"]
+    assert account in accounts, f"backups run as {account}"
+
+
+def check_conditions(harness):
+    """Check that a pipeline sees success only for a finished release, and failure for a stop."""
+    image = harness.spec.template["spec"]["containers"][0]["image"]
+    is_written = harness.application(harness.revision)["image"] == image
+    roll, said = harness.status.get("roll", {}), verdict(harness.resource)
+    if said == "Current":
+        images = [harness.application(pod.revision)["image"] for pod in harness.pods.values()]
+        assert images == [image] * harness.spec.replicas, f"{image} counts as deployed: {images}"
+    if roll.get("revision", harness.revision) != harness.revision and is_written:
+        assert said != "Failed", f"{image} is blamed for an earlier release"
+    return said
+
+
+def check_events(harness, events):
+    revisions = {p.name: p.revision for p in harness.pods.values() if p.ordinal < harness.replicas}
+    for event in events:
+        if event.reason == "RollCompleted":
+            staying = {r for n, r in revisions.items() if names.ordinal(n) < harness.spec.replicas}
+            assert staying <= {event.message.split()[-1]}, f"untrue: {event.message}"
+        if event.reason == "PodReplaced":
+            assert revisions[event.message.split()[0]] == harness.revision
+        if event.reason == "Scaled":
+            assert str(len({m.name for m in harness.cluster.members.values()})) in event.message
+        assert event.reason != "ChildRepaired", f"nothing was edited: {event.message}"

@@ -1,0 +1,77 @@
+"""Releases in a cluster that has asked for one pod more than the nodes or a quota allow."""
+
+from __future__ import annotations
+
+import pytest
+
+from parti_operator.observed import NodeState
+from tests.parti_operator.kstatus import verdict
+from tests.parti_operator.plan.model_limits import Limited
+from tests.parti_operator.plan.model_operator import run, settle
+
+
+def work(harness, passes):
+    """Run passes 5 s apart, and return the lowest number of pods that were ready."""
+    lowest = harness.replicas
+    for _ in range(passes):
+        run(harness)
+        assert verdict(harness.resource) != "Current"
+        harness.tick()
+        harness.now_ms += 4_500
+        lowest = min(lowest, len(serving(harness)))
+    return lowest
+
+
+def serving(harness):
+    ready = filter(harness.is_ready, harness.pods.values())
+    return {pod.ordinal: harness.application(pod.revision)["image"] for pod in ready}
+
+
+@pytest.fixture(params=["quota", "node_room"])
+def full(request):
+    harness = Limited(replicas=3, timeouts={"failure": "200s"})
+    settle(harness)
+    setattr(harness, request.param, 3)
+    harness.edit(replicas=4)
+    work(harness, 2)
+    return harness
+
+
+def test_a_good_release_reaches_the_same_pods_and_the_scale_up_resumes_with_it(full):
+    full.set_image("app:2")
+    assert work(full, 70) == 2
+    assert serving(full) == dict.fromkeys(range(3), "app:2")
+    assert (full.replicas, full.current_revision) == (4, full.revision)
+    assert {pod.revision for pod in full.pods.values()} == {full.revision}
+
+
+@pytest.mark.parametrize("image", ["bad", "huge"])
+def test_a_bad_release_costs_one_pod_and_its_correction_reaches_all(full, image):
+    full.set_image(image)
+    assert work(full, 70) == 2
+    assert (verdict(full.resource), full.replicas) == ("Failed", 4)
+    full.set_image("app:2")
+    work(full, 200)
+    assert list(serving(full).values()) == ["app:2"] * 3
+
+
+def test_a_member_that_has_lost_its_node_does_not_block_a_release():
+    harness = Limited(replicas=4)
+    settle(harness)
+    harness.nodes[harness.pods.pop(3).node] = NodeState.UNREACHABLE
+    for _ in range(10):
+        harness.tick()
+    harness.set_image("app:2")
+    assert work(harness, 100) == 2
+    assert serving(harness) == dict.fromkeys(range(3), "app:2")
+
+
+def test_a_scale_down_that_removes_a_lost_member_does_not_count_as_failed():
+    harness = Limited(replicas=4)
+    settle(harness)
+    harness.nodes[harness.pods.pop(3).node] = NodeState.UNREACHABLE
+    work(harness, 30)
+    assert verdict(harness.resource) == "Failed"
+    harness.edit(replicas=3)
+    work(harness, 1)
+    assert verdict(harness.resource) == "InProgress"
