@@ -87,7 +87,7 @@ _MENTIONS: dict[str, tuple[str, Callable[[str], bool]]] = {
     "volume": (r" pvc (\S+)-orders-\d", _NAMES.__contains__),
     "port": (r"port-forward pod/\S+ (\d+)", _NAMES.__contains__),
     "CronJob": (r"--from=cronjob/(\S+)", lambda name: name == names.backup_job("orders")),
-    "pod": (r"^kubectl (?:\w+ pod|logs|exec) (\S+)", _is_pod),
+    "pod": (r"^kubectl (?:\w+ pod|logs|exec) (?!--selector )(\S+)", _is_pod),
     "resource": (r"^kubectl \w+ (parti\w+)", _in("manifests/crd.yaml", "singular: {}\n")),
     "CRD": (r"^kubectl \w+ crd (\S+)", _in("manifests/crd.yaml", "name: {}\n")),
     "condition": (r"--for=condition=(\w+)", lambda name: f"\n{name}\n" in product_strings()),

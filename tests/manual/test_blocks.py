@@ -44,6 +44,9 @@ RUN: dict[str, dict[str, str]] = {
         "python": _HERE,
         "postgresql": "parti/entities/test_frozen.py",
     },
+    "docs/from-a-deployment.md": dict.fromkeys(
+        ("yaml", "console"), "kube/scenarios/test_from_deployment.py"
+    ),
     "docs/from-arloliu-parti.md": {"console": "feeds/test_pages.py"},
     "docs/gateway.md": {
         "yaml": "examples/docs/test_manifests.py",

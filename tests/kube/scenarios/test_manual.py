@@ -81,7 +81,9 @@ def is_at_rest(kubectl: Kubectl) -> bool:
     return not lacks(resource, kubectl.items("pods", selector))
 
 
-def paste(pasted: Pasted, kubectl: Kubectl, folder: Path) -> str:
+def paste(
+    pasted: Pasted, kubectl: Kubectl, folder: Path, deadline_s: float = COMMAND_DEADLINE_S
+) -> str:
     """Run a command in a shell, assert that it succeeds, and return its output."""
     paths = (Path(sys.executable).parent, programs.programs_folder(), os.environ["PATH"])
     environment = {
@@ -97,7 +99,7 @@ def paste(pasted: Pasted, kubectl: Kubectl, folder: Path) -> str:
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,  # a terminal shows both
         text=True,
-        timeout=COMMAND_DEADLINE_S,
+        timeout=deadline_s,
         check=False,
     )
     assert done.returncode == 0, f"$ {pasted.command}\n{done.stdout}"
