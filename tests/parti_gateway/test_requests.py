@@ -260,7 +260,9 @@ async def test_only_a_safe_request_is_repeated_after_an_unknown_outcome(
     for attempt in range(attempts):
         if attempt:
             await rig.until_waiting()
-            await rig.advance(500)
+            await rig.advance(200)
+            assert rig.origin.gateway.dispatcher.waiting, "the server may still be exiting"
+            await rig.advance(300)
         (await rig.owner.receive())[0].close()
     assert (await client.read_response()).failure == (502, "WORKER_LOST", "unknown")
     assert ("may be killing servers" in caplog.text) == (attempts == 2)

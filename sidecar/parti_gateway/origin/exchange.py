@@ -26,6 +26,8 @@ from parti_gateway.links.link import Link
 from parti_gateway.origin.dispatch import Dispatcher, backoff_ms
 
 REPEATS_MAX: Final = 2  # after unknown outcomes
+# Before a repeat in the same epoch, so that a server that is still exiting does not count twice.
+SERVER_LOST_PAUSE_MS: Final = 250
 _SAFE_METHODS: Final = frozenset((b"GET", b"HEAD", b"OPTIONS"))
 _LOGGED_PATH_BYTES: Final = 200
 
@@ -377,13 +379,13 @@ class Exchange:
             self._detach()
             self._repeats += 1
             self.deadline_ms = self._context.now_ms() + self._context.settings.wait_ms
-            self._try_again()
+            self._try_again(SERVER_LOST_PAUSE_MS if reason == "WORKER_LOST" else 0)
         else:
             self.fail(lost(reason, "the owner or its server was lost before it answered"))
 
-    def _try_again(self) -> None:
+    def _try_again(self, pause_ms_min: int = 0) -> None:
         now_ms = self._context.now_ms()
-        self.retry_ms = now_ms + backoff_ms(self._attempts)
+        self.retry_ms = now_ms + max(backoff_ms(self._attempts), pause_ms_min)
         self._attempts += 1
         self._dispatcher.route(self, now_ms)
         self._client.update_reading()
