@@ -43,6 +43,15 @@ def test_one_situation_harms_no_bystander(situation, concurrency):
     mix.run()
 
 
+@pytest.mark.xfail(reason="a documented limit of G6", raises=AssertionError, strict=True)
+def test_replies_of_1_mib_leave_room_beside_32_stuck_partitions():
+    mix = Mix(18, "partition")
+    mixes.stuck_handlers(mix)
+    mixes.stuck_handlers(mix)
+    mixes.large_replies(mix)
+    mix.run()
+
+
 def test_a_slow_reader_does_not_make_other_clients_send_one_message_at_a_time():
     mix = Mix(1, "partition")
     mixes.slow_reader(mix)

@@ -22,7 +22,7 @@ from parti_shard.messages.context import Core
 from parti_shard.origin.lanes import WAITING, ClientStream, HeldBack, Outgoing
 
 _CLIENT_SHARE_MIN: Final = 64  # a client may use 1/64 of the buffer, even if others have filled it
-_PARTITION_SHARE: Final = 4  # a partition may use a quarter of what is free in the reserve
+_PARTITION_SHARE: Final = 32  # a partition may use 1/32 of what is free in the reserve
 
 
 class Pace:
