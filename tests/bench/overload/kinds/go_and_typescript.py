@@ -23,7 +23,8 @@ UNORDERED = tuple(name for name in SITUATIONS if name != "burst")
 def go(mode, programs=TODAY):
     if programs.version == TODAY.version:
         return [*go_worker_app(FOLDER / "sleeper_go"), mode]
-    return [*released_go_worker_app(FOLDER / "sleeper_go", RELEASES[programs.version]), mode]
+    commit = RELEASES[programs.version.removesuffix(".dev0")]
+    return [*released_go_worker_app(FOLDER / "sleeper_go", commit), mode]
 
 
 def typescript(mode):
