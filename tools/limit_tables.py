@@ -805,7 +805,7 @@ ENTITIES = (
     row(
         "Shared methods that run at once",
         f"{entities.SHARED_PER_ENTITY_MAX} for an entity and {entities.PLACES} for a worker; each "
-        "further level of calls allows as many more",
+        "further level of calls allows as many more. An entity gets no more than remain free",
         _RETRIED,
         "parti/entities/test_backlogs.py::test_slow_shared_calls_of_one_entity_are_limited",
         "parti/entities/test_calls.py::test_call_chains_finish_when_they_outnumber_the_credits",

@@ -34,9 +34,10 @@ async def measure(kind: Kind) -> tuple[Points, Points]:
 
 def drawn(new: Points, old: Points) -> str:
     """Return the plot as SVG, in the style of the manual's other pictures."""
+    model = (IMAGES / "lease.svg").read_text()
     parts = [
         "<title>Answers stay at the capacity while the offered load grows tenfold</title>",
-        re.search(r"<style>.*</style>", (IMAGES / "lease.svg").read_text(), re.DOTALL)[0],
+        re.search(r"<style>.*</style>", model, re.DOTALL)[0],
         '<rect class="paper" width="720" height="320"/>',
         '<path d="M60 40V260H700"/>',
         f'<path class="dashed" d="M60 {_y(ANSWERED_MAX)}H700"/>',
@@ -49,8 +50,7 @@ def drawn(new: Points, old: Points) -> str:
         *_curve(new, "blue", "with shedding", 26),
     ]
     size = 'viewBox="0 0 720 320" width="720" height="320"'
-    font = 'font-family="sans-serif" font-size="14" text-anchor="middle"'
-    head = f'<svg xmlns="http://www.w3.org/2000/svg" {size} {font} role="img">'
+    head = re.sub(r'viewBox=.* height="\d+"', size, model.splitlines()[0])
     return "\n  ".join([head, *parts]) + "\n</svg>\n"
 
 
