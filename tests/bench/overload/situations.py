@@ -164,6 +164,7 @@ async def fatal_call(trial: Trial) -> None:
     """Make a call that ends its worker, in a cluster with three workers that do not restart."""
     async with trial.serving(3) as service:
         await service.play([call := Call("k0", 0, 60, CRASH)])
+        await asyncio.sleep(2)  # a process closes its connections before it has exited
         crashes = sum(not is_running(member.worker) for member in service.cluster.members())
     figures = f"a fatal call: {crashes} crashes, {call.outcome} {call.detail}"
     trial.report(figures, met=1 <= crashes <= 2 and call.outcome == UNKNOWN)
