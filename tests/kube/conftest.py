@@ -40,6 +40,8 @@ _ORDER = (
     "test_gateway.py",
     "test_ingress.py",
     "test_stops.py",
+    "test_stopping_voters.py",
+    "test_dns_cache.py",
     "test_bad_release.py",
     "test_helm_wait.py",
     "test_storage_class.py",
