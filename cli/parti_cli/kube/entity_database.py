@@ -73,6 +73,7 @@ def adopt(target: tuple[Kubectl, str], store_variable: str | None, container: st
 @click.pass_obj
 def table(
     target: tuple[Kubectl, str],
+    /,
     arguments: tuple[str, ...],
     store_variable: str | None,
     container: str | None,
