@@ -297,7 +297,7 @@ class WorkerFrame(_message.Message):
     def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., started: _Optional[_Iterable[_Union[Started, _Mapping]]] = ..., results: _Optional[_Union[Results, _Mapping]] = ..., released: _Optional[_Iterable[_Union[Released, _Mapping]]] = ..., closing: _Optional[bool] = ..., closing_within_ms: _Optional[int] = ..., busy: _Optional[_Union[Busy, _Mapping]] = ..., load: _Optional[_Union[Load, _Mapping]] = ..., memory: _Optional[_Union[MemoryPiece, _Mapping]] = ..., prepared: _Optional[_Iterable[int]] = ..., entity_counts: _Optional[_Union[EntityCounts, _Mapping]] = ...) -> None: ...
 
 class EntityCounts(_message.Message):
-    __slots__ = ("turns", "commits", "repeats", "busy", "due_failures", "store_failures", "fenced", "reused_ids", "call_failures", "lost_commits", "crashes", "dropped_fields", "awake", "receipt_bytes", "due_late_seconds", "due_failing")
+    __slots__ = ("turns", "commits", "repeats", "busy", "due_failures", "store_failures", "fenced", "reused_ids", "call_failures", "lost_commits", "crashes", "dropped_fields", "inferred_copies", "awake", "receipt_bytes", "due_late_seconds", "due_failing")
     class DueFailingEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -317,6 +317,7 @@ class EntityCounts(_message.Message):
     LOST_COMMITS_FIELD_NUMBER: _ClassVar[int]
     CRASHES_FIELD_NUMBER: _ClassVar[int]
     DROPPED_FIELDS_FIELD_NUMBER: _ClassVar[int]
+    INFERRED_COPIES_FIELD_NUMBER: _ClassVar[int]
     AWAKE_FIELD_NUMBER: _ClassVar[int]
     RECEIPT_BYTES_FIELD_NUMBER: _ClassVar[int]
     DUE_LATE_SECONDS_FIELD_NUMBER: _ClassVar[int]
@@ -333,11 +334,12 @@ class EntityCounts(_message.Message):
     lost_commits: int
     crashes: int
     dropped_fields: int
+    inferred_copies: int
     awake: int
     receipt_bytes: int
     due_late_seconds: int
     due_failing: _containers.ScalarMap[str, int]
-    def __init__(self, turns: _Optional[int] = ..., commits: _Optional[int] = ..., repeats: _Optional[int] = ..., busy: _Optional[int] = ..., due_failures: _Optional[int] = ..., store_failures: _Optional[int] = ..., fenced: _Optional[int] = ..., reused_ids: _Optional[int] = ..., call_failures: _Optional[int] = ..., lost_commits: _Optional[int] = ..., crashes: _Optional[int] = ..., dropped_fields: _Optional[int] = ..., awake: _Optional[int] = ..., receipt_bytes: _Optional[int] = ..., due_late_seconds: _Optional[int] = ..., due_failing: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    def __init__(self, turns: _Optional[int] = ..., commits: _Optional[int] = ..., repeats: _Optional[int] = ..., busy: _Optional[int] = ..., due_failures: _Optional[int] = ..., store_failures: _Optional[int] = ..., fenced: _Optional[int] = ..., reused_ids: _Optional[int] = ..., call_failures: _Optional[int] = ..., lost_commits: _Optional[int] = ..., crashes: _Optional[int] = ..., dropped_fields: _Optional[int] = ..., inferred_copies: _Optional[int] = ..., awake: _Optional[int] = ..., receipt_bytes: _Optional[int] = ..., due_late_seconds: _Optional[int] = ..., due_failing: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class MemoryPiece(_message.Message):
     __slots__ = ("partition", "epoch", "size_bytes", "offset", "data")

@@ -546,6 +546,7 @@ _COUNTERS = {
     "call_failures": "Calls of entities whose method failed or timed out; not `EntityError`s.",
     "lost_commits": "Confirmed commits that the database has lost, counted for each partition.",
     "dropped_fields": "Turns that replaced an object which had saved fields unknown to the code.",
+    "inferred_copies": "Turns that gave saved fields unknown to the code to an apparent copy.",
 }
 
 ENTITIES = (

@@ -28,7 +28,7 @@ from parti.entities._model.methods import Declared, Method, is_async
 from parti.entities._model.plans import add_reminder, add_tell, checked_span_ms
 from parti.entities._model.proxy import Proxy
 from parti.entities._model.sending import Send, Stream
-from parti.entities._model.wire import Plan, checked_name
+from parti.entities._model.wire import Call, Plan, checked_name
 
 T = TypeVar("T")
 E = TypeVar("E", bound="Entity")
@@ -293,10 +293,9 @@ def _plan(
 ) -> Plan:
     name = "|".join((method.name, *(cron or ())))
     by_position, by_name, exact, members = method.write(args, kwargs)
-    planned = Plan(name, at_ms, by_position, by_name, every_ms, exact=exact, members=members)
     # Validate the arguments now: when the scheduled call runs, no caller can receive an error.
-    method.read(planned, msgpack=True)
-    return planned
+    method.read(Call(name, by_position, by_name, exact=exact, members=members), msgpack=True)
+    return Plan(name, at_ms, by_position, by_name, every_ms, exact=exact, members=members)
 
 
 def _moment_ms(now_ms: int, after: float | timedelta | None, at: object) -> int:

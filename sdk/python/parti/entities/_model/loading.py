@@ -23,6 +23,7 @@ from parti.entities._model.values.decoding import Builder
 from parti.entities._model.values.hints import mentioned
 from parti.entities._model.values.plain import pack, unpack
 from parti.entities._model.values.unions import UnknownMemberError
+from parti.entities._model.versions import origins
 
 Upgrade = Callable[[dict[str, Any]], dict[str, Any]]
 Stored = dict[str, Forms]
@@ -42,7 +43,7 @@ class Loader:
 
         The second item is empty if this code reads all of the data.
         """
-        if is_json_state(data):
+        if is_json := is_json_state(data):  # such as a repair's value, which no validator has seen
             data = state_as_msgpack(data, self._codecs)
         if upgrade is None and (found := self._as_saved(data)):
             return found[0], b""
@@ -51,7 +52,7 @@ class Loader:
             values = {name: self._field(name, stored.get(name)) for name in self._codecs}
         else:
             values, stored = self._upgraded(stored, upgrade)
-        state = self._state.encode(values)
+        state = self._state.encode(values, loaded=not is_json)
         known = saved_fields.split(state, self._name)
         kept = {name: one for name, one in stored.items() if self._has_unknown(name, one, known)}
         return state, saved_fields.joined(kept) if kept else b""
@@ -104,7 +105,8 @@ class Loader:
             where = f"`{paths[0].rpartition('.')[2]}` in " if name in known else ""
             warn_once(
                 f"saved state has {where}{self._name}.{name}, which this code does not read; it is "
-                f"preserved. If it was renamed or removed, raise `version` and define {self._hook}"
+                f"preserved. If it was renamed or removed, raise `version`, and convert it with "
+                f"`previous` or {self._hook}"
             )
         return bool(paths)
 
@@ -112,13 +114,16 @@ class Loader:
 
     def _upgraded(self, old: Stored, upgrade: Upgrade) -> tuple[Values, Stored]:
         """Return the upgraded values, and the returned fields that the class lacks."""
-        given = {name: self._raw(name, forms) for name, forms in old.items()}
+        named: dict[str, exact.Named] = {name: {} for name in old}
+        given = {name: self._raw(name, forms, named[name]) for name, forms in old.items()}
+        shown = {x for name, forms in old.items() for x in origins.show_removed(given[name], forms)}
         originals = dict(given)  # `upgrade` may change its argument
         values, rest = self._state.defaults(), {}
-        for name, raw in upgrade(given).items():
+        origins.hide_removed(returned := upgrade(given), shown)
+        for name, raw in returned.items():
             sources = [name] if name in old else []
             sources += (x for x, value in originals.items() if value is raw and x != name)
-            untouched = next((old[x] for x in sources if same(raw, self._raw(x, old[x]))), None)
+            untouched = next((old[x] for x in sources if same(raw, self._raw(x, old[x], {}))), None)
             if name not in values:
                 rest[name] = untouched or Forms(pack(raw))
                 continue
@@ -126,17 +131,20 @@ class Loader:
                 codec = self._codecs[name]
                 value = _as_it_was(codec, untouched) if untouched else records.MISSING
                 if value is records.MISSING:
-                    value = _built(codec, raw, old[sources[-1]].members if sources else b"")
+                    dicts = {at: x for source in sources or old for at, x in named[source].items()}
+                    classes = origins.Origins(dicts, returned, codec.hint)
+                    members = old[sources[-1]].members if sources else b""
+                    classes.check(value := _built(codec, classes.with_classes(raw), members))
                 values[name] = value
         return values, rest
 
-    def _raw(self, name: str, forms: Forms) -> Any:
+    def _raw(self, name: str, forms: Forms, named: exact.Named) -> Any:
         """Return a saved field as `upgrade` gets it."""
         with self._reading(name):
             if not forms.exact:
                 return unpack(forms.plain)
             scope = mentioned(self._codecs[name].hint) if name in self._codecs else ()
-            return exact.read_for_upgrade(unpack(forms.exact), scope)
+            return exact.read_for_upgrade(unpack(forms.exact), scope, named)
 
     @contextlib.contextmanager
     def _reading(self, name: str, *, upgraded: bool = False) -> Iterator[None]:
@@ -144,7 +152,7 @@ class Loader:
             yield
         except VALUE_ERRORS as error:
             text = f"saved state does not fit {self._name}.{name}: {error}"
-            remedy = f"raise `version` and define {self._hook}"
+            remedy = f"raise `version` and define {self._hook}, or name the `previous` class"
             if upgraded:
                 remedy = f"define {self._hook} so that it converts each older version"
             raise TypeError(f"{text}; {remedy}") from None

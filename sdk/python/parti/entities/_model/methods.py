@@ -177,9 +177,12 @@ class Method:
                 pass  # decoding is repeated below, so that the error names the argument
 
         def decode(name: int | str, data: Raw) -> Any:
-            codec, (_, exact, members) = self._codec(name), _forms(call, name, data)
+            codec, forms = self._codec(name), _forms(call, name, data)
             try:
-                value = codec.receive(data, exact, members, msgpack=msgpack)
+                if msgpack and isinstance(call, Plan):
+                    value = codec.receive_saved(forms)
+                else:
+                    value = codec.receive(*forms, msgpack=msgpack)
             except msgspec.DecodeError as error:
                 raise TypeError(f"{codec.title} is wrong: {error}") from None
             if codec.has_records:

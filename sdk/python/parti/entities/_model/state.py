@@ -60,8 +60,13 @@ class StateCodec:
         """Return a state as it is saved: with the tables of this code's unions."""
         return saved_fields.with_tables(state, self._tables) if self._tables else state
 
-    def encode(self, values: Values, holder: Holder | None = None) -> bytes:
-        """Return bytes that decode to the same values. Converts `values` to their annotations."""
+    def encode(
+        self, values: Values, holder: Holder | None = None, *, loaded: bool = False
+    ) -> bytes:
+        """Return bytes that decode to the same values. Converts `values` to their annotations.
+
+        Validators cannot refuse values that were just `loaded`, or that the holder has already.
+        """
         is_large = holder is not None and len(holder.state) >= copies.STATE_BYTES_MIN
         if (
             is_large
@@ -87,7 +92,9 @@ class StateCodec:
         except VALUE_ERRORS:
             pass  # encoding is repeated field by field below, so that the error names the field
         conformer = Conformer()
-        return saved_fields.joined({x: self._forms(x, values, conformer) for x in self.codecs})
+        accepted = None if loaded else holder.state if holder else b""
+        forms = {name: self._forms(name, values, conformer, accepted) for name in self.codecs}
+        return saved_fields.joined(forms)
 
     def decode(self, state: bytes, holder: Holder | None = None) -> Values:
         """Return new values from bytes that `encode` has returned."""
@@ -136,9 +143,15 @@ class StateCodec:
                 if not self._has_hooks or pack(values) == state:
                     return values
         forms = saved_fields.split(state, self.name)
-        return {name: codec.restore(forms[name]) for name, codec in self.codecs.items()}
+        return {name: self._restored(name, forms[name]) for name in self.codecs}
 
-    def _forms(self, name: str, values: Values, conformer: Conformer) -> Forms:
+    def _restored(self, name: str, forms: Forms) -> Any:
+        table = self._tables.get(name)
+        return self.codecs[name].restore(forms._replace(members=table) if table else forms)
+
+    def _forms(
+        self, name: str, values: Values, conformer: Conformer, accepted: bytes | None
+    ) -> Forms:
         """Convert a field to its annotation, in place, and return its verified encodings."""
         codec = self.codecs[name]
         conformer.converted = ""
@@ -146,11 +159,11 @@ class StateCodec:
             try:
                 pack(values[name])  # which rejects cycles before the value is traversed
                 values[name] = conformer.conform(values[name], codec.hint)
-                forms = codec.forms(values[name])
+                forms = codec.forms(values[name], accepted)
             except (TypeError, ValueError):
                 conformer = Conformer(to_builtins=True)
                 values[name] = conformer.conform(values[name], codec.hint)
-                forms = codec.forms(values[name])
+                forms = codec.forms(values[name], accepted)
         except msgspec.DecodeError as error:
             text = f"{self._subject} of {self.name} is not as annotated: {codec.title}: {error}"
             raise TypeError(text) from None
@@ -174,11 +187,11 @@ class StateCodec:
 
     def _copied(self, kept: Values, state: bytes) -> Values:
         values = {}
-        for name, codec in self.codecs.items():
+        for name in self.codecs:
             try:
                 values[name] = copies.copied(kept[name])
             except copies.CannotCopyError:
-                values[name] = codec.restore(saved_fields.split(state, self.name)[name])
+                values[name] = self._restored(name, saved_fields.split(state, self.name)[name])
         return values
 
     def _changes(self, values: Values, holder: Holder) -> bytes | None:
@@ -197,8 +210,8 @@ class StateCodec:
                 if plain == old.plain:
                     decoded[name] = kept[name]
                 elif old.exact or codec.unions.indistinct:
-                    forms[name] = self._forms(name, values, Conformer())
-                    decoded[name] = codec.restore(forms[name])
+                    forms[name] = self._forms(name, values, Conformer(), old.plain)
+                    decoded[name] = self._restored(name, forms[name])
                 else:
                     forms[name] = Forms(plain)
                     decoded[name] = copies.decode_changes(codec, plain, old.plain, kept[name])

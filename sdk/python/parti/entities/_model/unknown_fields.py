@@ -31,6 +31,7 @@ class UnknownFields:
                 self._unowned.add(name)
         self._entries: list[object] = []  # what the turn has appended to logs
         self.dropped = False  # the turn has lost unknown data, perhaps by mistake
+        self.inferred_copy = False  # it has given unknown data to a new object, perhaps by mistake
 
     def entry_form(self, codec: Codec, entry: object, data: bytes) -> bytes | None:
         """Return the data of a log's new entry with its unknown fields, or None if it has none."""
@@ -47,6 +48,13 @@ class UnknownFields:
         if self._objects:
             for cls in self._owners.follow_copies([values[x] for x in codecs], self._entries):
                 self._warn(f"a {cls.__name__}", "and made a new one", "change or copy the object")
+            for cls in self._owners.copied:
+                self.inferred_copy = True
+                warn_once(
+                    f"a turn of {self._codec.name} replaced a {cls.__name__} by one that shares a "
+                    "value with it. The new one counts as a copy, and keeps the saved fields that "
+                    "this code does not read: if it is another object, correct these fields"
+                )
             for name in codecs:
                 if found := self._with_unknown(name, values[name], forms[name]):
                     kept[name] = found

@@ -39,6 +39,7 @@ class EntityCounts:
     crashes: int = 0  # times that the code's process died again during one call, reminder or tell
     due_late_seconds: int = 0  # how overdue the oldest queued reminder or tell was, within 5 s
     dropped_fields: int = 0  # turns that replaced an object with fields unknown to this code
+    inferred_copies: int = 0  # turns in which such fields passed to what looked like a copy
     lost_commits: int = 0  # confirmed commits that the database lost, counted per partition
 
 

@@ -16,7 +16,7 @@ from msgspec import Raw
 from parti.entities._model.values import exact, records, unknown
 from parti.entities._model.values.compare import SCALARS, Comparison, reachable, same
 from parti.entities._model.values.conform import Conformer, MaskedSecretError
-from parti.entities._model.values.decoding import SAVED, Builder, Reader
+from parti.entities._model.values.decoding import SAVED, Builder, Reader, Trusting
 from parti.entities._model.values.hints import entry_hints, mentioned, options
 from parti.entities._model.values.ordinary import check_of
 from parti.entities._model.values.paths import unsendable_part
@@ -60,6 +60,7 @@ class Codec(Reader):
         self.unions = Unions(hint)
         self._is_ordinary = check_of([hint]) if self.is_native else None
         classes = {option.cls for _, choices in records.places(hint) for option in choices}
+        self._has_hooks = any(map(records.has_hooks, classes))
         hidden = [pair for cls in classes for pair in _hidden_fields(cls)]
         self._hidden = tuple(f".{name}" for name, _ in hidden)
         in_models = classes - {option.cls for option in records.parts_outside_models(hint)}
@@ -74,25 +75,52 @@ class Codec(Reader):
             for option in records.parts_outside_models(hint)
         )
 
-    def forms(self, value: Any) -> Forms:
-        """Return the verified encodings of a value that is as annotated."""
+    def forms(self, value: Any, accepted: bytes | None = b"") -> Forms:
+        """Return the verified encodings of a value that is as annotated.
+
+        Validators cannot refuse the records that are encoded in `accepted`, or any if it is None.
+        """
         plain = pack(value)
-        if self.needs_exact or not same(value, self.unpack(plain)):
-            return Forms(plain, self.exact_form(value))
-        return Forms(plain, self.naming_form(value))
+        try:
+            is_plain = not self.needs_exact and same(value, self.unpack(plain))
+        except msgspec.ValidationError as error:
+            forms = Forms(plain, members=self.unions.table)
+            is_plain = same(value, self._despite_validators(error, forms, accepted))
+        return Forms(plain, self.naming_form(value) if is_plain else self.exact_form(value))
 
     def restore(self, forms: Forms) -> Any:
         """Return the value that was saved with these encodings, whatever validators do."""
         if forms.exact:
             return self.read_exact(forms.exact)
-        if written := self.unions.written(forms.members):
-            return Builder(saved=True, written=written).build(unpack(forms.plain), self.hint)
-        with contextlib.suppress(msgspec.DecodeError):
-            value = self.unpack(forms.plain)
-            if not mentioned(self.hint) or pack(value) == forms.plain:
-                return value
-            return SAVED.build(unpack(forms.plain), self.hint)
-        return self.unpack(forms.plain)
+        try:
+            return self._from_plain(forms)
+        except msgspec.ValidationError as error:
+            return self._despite_validators(error, forms, None)
+
+    def _from_plain(self, forms: Forms) -> Any:
+        written = self.unions.written(forms.members)
+        if written is None:
+            written = self.unions.own if forms.members else None
+            with contextlib.suppress(msgspec.DecodeError):
+                value = self.unpack(forms.plain)
+                if not mentioned(self.hint) or pack(value) == forms.plain:
+                    return value
+                if written is None:
+                    return SAVED.build(unpack(forms.plain), self.hint)
+        if written is None:
+            return self.unpack(forms.plain)
+        # With a table, a member that does not load never becomes one with other field names.
+        return Builder(saved=True, written=written).build(unpack(forms.plain), self.hint)
+
+    def _despite_validators(self, error: Exception, forms: Forms, accepted: bytes | None) -> Any:
+        """Return a value that only validators refuse; raise `error` for any other."""
+        if self._has_hooks and accepted != b"":
+            own = self.unions.own if forms.members else None
+            written = self.unions.written(forms.members) or own
+            with contextlib.suppress(*VALUE_ERRORS):
+                builder = Trusting(saved=True, written=written, accepted=accepted)
+                return builder.build(unpack(forms.plain), self.hint)
+        raise error
 
     def exact_form(self, value: Any) -> bytes:
         """Return a type-preserving encoding of a value, after checking that it decodes to the
@@ -171,6 +199,19 @@ class Codec(Reader):
         except VALUE_ERRORS as error:
             raise msgspec.ValidationError(f"{type(error).__name__}: {error}") from None
 
+    def receive_saved(self, forms: Forms) -> Any:
+        """Like `receive`, for the argument of a reminder or tell, which was valid when it was
+        saved. It never loses its class, and validators cannot refuse it.
+        """
+        try:
+            value = self.read_exact(forms.exact) if forms.exact else None
+            with contextlib.suppress(msgspec.DecodeError):
+                return self.receive(*forms, msgpack=True)
+            plain = self.restore(forms._replace(exact=b""))  # which checks the types
+            return Conformer(keep_classes=True).conform(value, self.hint) if forms.exact else plain
+        except VALUE_ERRORS as error:
+            raise msgspec.ValidationError(str(error)) from None
+
     def unread(
         self, given: bytes, known: bytes, decode: Callable[[bytes], Any] = unpack
     ) -> list[str]:
@@ -217,7 +258,9 @@ class Codec(Reader):
             else self.unpack(data)
         )
         if not exact_data:
-            return plain
+            if written or self.unions.own is None or pack(plain) == bytes(data):
+                return plain
+            return Builder(written=self.unions.own).build(unpack(data), self.hint)
         try:
             conformer = Conformer(may_drop=True, keep_classes=bool(members))
             return conformer.conform(self.read_exact(exact_data), self.hint)

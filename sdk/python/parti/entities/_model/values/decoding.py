@@ -19,7 +19,7 @@ from typing import Any, Final, get_args
 import msgspec
 from msgspec import Raw, ValidationError
 
-from parti.entities._model.values import records
+from parti.entities._model.values import records, unknown
 from parti.entities._model.values.compare import CONTAINERS, SCALARS, same
 from parti.entities._model.values.hints import (
     Option,
@@ -232,6 +232,45 @@ class Builder:
                 # it, so keep the validator's result.
                 with contextlib.suppress(*_MISFITS):
                     records.assign(record, name, self.field(type(record), raw, hints[name], key))
+
+
+@dataclass(frozen=True, slots=True)
+class Trusting(Builder):
+    """Also builds the records that their validators refuse, if they were saved with these values.
+
+    A validator may depend on the clock. Validators still run first, because some of them migrate.
+    """
+
+    accepted: bytes | None = None  # an encoding that has the records to accept; None for all
+
+    def build(self, raw: Any, hint: Any, place: str = "") -> Any:
+        """Return the value as `Builder` does, or else as the only member that it fits."""
+        try:
+            return Builder(saved=True, written=self.written).build(raw, hint, place)
+        except ValidationError:
+            found = []
+            for option in self._choices(raw, options(hint), place):
+                with contextlib.suppress(*_MISFITS):
+                    found.append(self.build_as(raw, option, place))
+            if len(found) != 1:
+                raise
+            return found[0]
+
+    def _record(self, raw: Any, option: Option) -> Any:
+        cls, hints = option.cls, records.field_hints(option)
+        keys = {name: x.key for name, x in (records.fields(cls) or {}).items() if x.key in raw}
+        values = {name: self.build(raw[key], hints[name], key) for name, key in keys.items()}
+        if self.accepted is None or pack(raw) in self.accepted:
+            record = records.create(cls, values)
+            with contextlib.suppress(ValueError):  # the hook may be the validator
+                records.run_post_init(record)
+        elif records.is_model(cls):  # it has changed, and only a record within it is accepted
+            record = cls.model_validate({keys[name]: value for name, value in values.items()})
+        else:
+            record = cls(**values)
+        if not unknown.contains(unpack(pack(record)), raw):
+            raise ValidationError(f"`{cls.__name__}` would change")
+        return record
 
 
 build: Final = Builder().build

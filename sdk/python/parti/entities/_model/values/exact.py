@@ -42,6 +42,7 @@ from parti.entities._model.values.plain import RecordKey, hashable, pack, unpack
 from parti.entities._model.values.scalars import as_builtin, base_of, is_value_type
 
 Scope = tuple[type, ...]  # the classes that the annotation of the enclosing field names
+Named = dict[int, tuple[Any, str]]  # by id, the dicts of records, each with the name of its class
 
 _TEXTS: Final = {x.__name__: x for x in (Decimal, UUID, date, timedelta, bytearray)}
 _CONTAINERS: Final[dict[str, Any]] = {
@@ -169,11 +170,12 @@ def read(node: Any, scope: Scope) -> Any:
     return _read_record(node, scope) if node["t"] == "record" else _read_leaf(node, scope)
 
 
-def read_for_upgrade(node: Any, scope: Scope) -> Any:
+def read_for_upgrade(node: Any, scope: Scope, named: Named) -> Any:
     """Like `read`, but return a record as a dict and an enum as its value if its class is the only
-    annotated one. The same happens to any value whose class is gone or no longer fits.
+    annotated one. The same happens to any value whose class is gone or no longer fits; the
+    dict of such a record is added to `named`.
     """
-    inner = functools.partial(read_for_upgrade, scope=scope)
+    inner = functools.partial(read_for_upgrade, scope=scope, named=named)
     if isinstance(node, list):
         return [*map(inner, node)]
     if not isinstance(node, dict) or ("c" not in node and node["t"] not in _CONTAINERS):
@@ -187,7 +189,10 @@ def read_for_upgrade(node: Any, scope: Scope) -> Any:
     if tag in _CONTAINERS:
         return _read_container({x: node[x] for x in node if x != "c"}, scope, inner)
     if tag == "record":
-        return {name: inner(item) for name, item in (content | node.get("x", {})).items()}
+        raw = {name: inner(item) for name, item in (content | node.get("x", {})).items()}
+        if not node["c"][2]:
+            named[id(raw)] = raw, node["c"][1]
+        return raw
     return inner(content)
 
 
@@ -333,7 +338,7 @@ def _name(cls: type, scope: Scope) -> list[Any]:
 def _find(name: list[Any], scope: Scope, accepts: Callable[[Any], bool]) -> Any:
     """Return the named class: an annotated one or its subclass, even if moved, or a loaded one."""
     module, qualname, was_only = name
-    related = [cls for base in scope for cls in (base, *_descendants(base))]
+    related = [cls for base in scope for cls in (base, *descendants(base))]
     named = [cls for cls in related if cls.__qualname__ == qualname and accepts(cls)]
     if not named and was_only and len(scope) == 1 and accepts(scope[0]):
         return scope[0]  # the annotated class was renamed
@@ -360,8 +365,10 @@ def _loaded(module: str, qualname: str) -> Any:
     return loaded
 
 
-def _descendants(cls: type) -> Iterator[type]:
+def descendants(cls: type) -> Iterator[type]:
+    """Yield the subclasses of a class at every depth."""
     children: list[type] = type.__subclasses__(cls)
-    for child in children:
+    # A decorator that adds slots creates the class again, and the first one stays listed.
+    for child in {(x.__module__, x.__qualname__): x for x in children}.values():
         yield child
-        yield from _descendants(child)
+        yield from descendants(child)

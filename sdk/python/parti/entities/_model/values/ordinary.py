@@ -29,6 +29,7 @@ Check = Callable[[Iterable[Any], list[Any]], bool]
 _LEAVES: Final = frozenset({*SCALARS, Decimal, UUID, date, timedelta})
 _DEPTH_MAX: Final = 8  # nesting limit, which stops the expansion of recursive annotations
 _CLOCK: Final = attrgetter("tzinfo", "fold")
+_PLAIN_CLOCKS: Final = ((UTC, 0), (None, 0))  # no set, because dateutil's zones have no hash
 _flat: Final = chain.from_iterable
 
 
@@ -103,7 +104,7 @@ def _is_bare(hint: Any) -> bool:
 def _rule(option: Option, depth: int) -> Check:
     cls = option.cls
     if cls is datetime:
-        return lambda column, _: {*map(_CLOCK, column)} <= {(None, 0), (UTC, 0)}
+        return lambda column, _: all(map(_PLAIN_CLOCKS.__contains__, map(_CLOCK, column)))
     if cls in (list, set, dict) and (get_origin(option.hint) or option.hint) is cls:
         return _container(option, depth)
     if dataclasses.is_dataclass(cls) and not option.args and not hasattr(cls, "__post_init__"):

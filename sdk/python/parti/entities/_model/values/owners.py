@@ -5,7 +5,8 @@ by identity when it begins, and writes the fields into the encodings of the same
 ends, wherever those are by then.
 
 A new object counts as a changed copy of an owner if the owner has left the state, and the new one
-holds a value that only the owner had, under the same name and by identity.
+holds a value that only the owner had, under the same name and by identity. That can be wrong:
+`replace` calls the constructor just as code does that makes an object's successor.
 """
 
 from __future__ import annotations
@@ -38,6 +39,7 @@ class Owners:
 
     def __init__(self, values: Iterable[Any]) -> None:
         self._unknown: dict[int, _Unknown] = {}
+        self.copied: set[type] = set()  # the classes of which `follow_copies` has inferred a copy
         self._before: dict[int, Any] = {}  # by id, all records and dicts at the turn's beginning
         self._sources: dict[tuple[type, Any, int], tuple[Any, Any]] = {}
         for one in (one for value in values for one in objects_in(value)):
@@ -70,6 +72,7 @@ class Owners:
             if id(source) in gone:
                 self._unknown[id(one)] = self._unknown[id(source)]
                 copied.add(id(source))
+                self.copied.add(type(one))
             elif source is None or id(source) in present:
                 constructed.add(type(one))
         logged = {id(one): type(one) for one in objects_in(entries)}

@@ -87,6 +87,11 @@ def is_frozen(cls: Any) -> bool:
     return bool(config.frozen if config else getattr(cls, "model_config", {}).get("frozen"))
 
 
+def has_hooks(cls: Any) -> bool:
+    """Return whether creating a record can run validators or other code of the application."""
+    return is_model(cls) or hasattr(cls, "__post_init__") or hasattr(cls, "__attrs_attrs__")
+
+
 def has_slots(cls: Any) -> bool:
     """Return whether instances of a record class keep attributes outside their `__dict__`."""
     return bool(_layout(cls)[0]) or not cls.__dictoffset__

@@ -50,9 +50,11 @@ class Unions:
             listed += (member for member in map(_member, maps) if member not in listed)
             if _need_table([option.cls for option in maps]):
                 self._untagged[place] = None
+                self.indistinct.update(_listed_in_reverse(maps, listed))
         self._table: Table = {place: [*self._members[place]] for place in self._untagged}
         self.table = pack(self._table) if self._table else b""
         self.names = frozenset(x for place in self._untagged for x, _ in self._members[place])
+        self.own = self._with_own({}) if self._table else None  # for a writer with the same table
         self.written = functools.lru_cache(_TABLES_CACHED_MAX)(self._written)
 
     def shortened(self, value: Any) -> bytes:
@@ -74,16 +76,19 @@ class Unions:
         return pack(self._table | more) if more else self.table
 
     def _written(self, table: bytes) -> Written | None:
-        """Return the places of a saved table whose members are not this code's, if any."""
+        """Return the writer's members, unless a saved table has the same ones as this code."""
         saved = _read_table(table) if table else {}
         own = {place: self._members[place] for place in saved if self._members.get(place)}
         changed = {x: saved[x] for x, members in own.items() if not _alike(saved[x], members)}
-        names = {place: {name for name, _ in own[place]} for place in changed}
-        return Written(changed, names) if changed else None
+        return self._with_own(changed) if changed else None
+
+    def _with_own(self, changed: Table) -> Written:
+        table = self._table | changed
+        return Written(table, {x: {name for name, _ in self._members[x]} for x in table})
 
 
 class Written:
-    """The members that a value's writer had, at the places where the reader has others."""
+    """The members that a value's writer had at each place."""
 
     def __init__(self, table: Table, own_names: dict[str, set[str]]) -> None:
         self._table = table
@@ -184,6 +189,16 @@ def _indistinct(choices: Sequence[Option]) -> Iterator[type]:
         is_other = (one.cls, one.args) != (other.cls, other.args)
         if is_other and one.cls.__name__ == other.cls.__name__:
             yield from pair if _need_table(pair := [one.cls, other.cls]) else ()
+
+
+def _listed_in_reverse(maps: list[Option], listed: Sequence[Member]) -> Iterator[type]:
+    """Yield members with equal field names whose order another field of their place reverses."""
+    for one, other in combinations(maps, 2):
+        first, second = _member(one), _member(other)
+        if {*(first[1] or ())} == {*(second[1] or ())} and listed.index(first) > listed.index(
+            second
+        ):
+            yield from (one.cls, other.cls)
 
 
 def _lacks_names(cls: Any) -> bool:

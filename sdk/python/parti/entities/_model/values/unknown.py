@@ -29,6 +29,16 @@ def paths(stored: Any, known: Any) -> list[str]:
     return list(dict.fromkeys(found))
 
 
+def contains(whole: Any, part: Any) -> bool:
+    """Return whether two values are equal, except for further keys in the maps of the first."""
+    if isinstance(whole, dict) and isinstance(part, dict):
+        return all(key in whole and contains(whole[key], item) for key, item in part.items())
+    if isinstance(whole, list) and isinstance(part, list) and len(whole) == len(part):
+        in_order = all(map(contains, whole, part))
+        return in_order or sorted(map(repr, whole)) == sorted(map(repr, part))
+    return bool(whole == part)
+
+
 def _in_map(stored: dict[Any, Any], known: dict[Any, Any]) -> list[str]:
     found: list[str] = []
     for key, value in stored.items():

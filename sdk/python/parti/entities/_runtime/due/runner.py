@@ -72,6 +72,7 @@ class DueTurns:
             target = target_of(kinds, row.kind, plan.name, plan.unwrapped(), msgpack=plan.msgpack)
             await self.admission.prepare(message, cell, target.kind)
             turn = Turn(title, asyncio.current_task(), missed, given_headers=plan.headers)
+            turn.is_reminder = not row.name.startswith("~")
             turn.origin = pack((*row[:3], plan.at_ms, plan.nonce))
             if plan.headers:
                 join_trace(plan.headers)

@@ -19,8 +19,9 @@ from parti.entities._model.values.codec import warn_once
 from parti.entities._model.wire import within_limit
 from parti.entities._runtime.code import RefusedError, Target
 from parti.entities._runtime.common import EntityCounts, logger
-from parti.entities._runtime.python import indexes, instances
+from parti.entities._runtime.python import instances
 from parti.entities._runtime.python.generator_turns import pass_chunks
+from parti.entities._runtime.python.indexes import Indexes
 from parti.entities._runtime.python.time_limit import within
 from parti.entities._runtime.records import Cell, Effect
 from parti.entities.stores import Saved
@@ -41,6 +42,7 @@ class PythonCode:
         self._timeout_s = timeout_s
         self._counts = counts
         self._large: set[Kind] = set()
+        self._indexes = {kind: Indexes(kind) for kind in self.kinds.values()}
 
     async def turn(self, effect: Effect, target: Target, turn: Turn, *, msgpack: bool) -> bytes:
         """Run a turn and return its answer. If it raises, neither effect nor state has changed."""
@@ -48,6 +50,8 @@ class PythonCode:
         method: Method = target.method
         cell, arguments = effect.cell, target.arguments
         entity = instances.acquire(cell, kind, self._surroundings)
+        if cell.instance is not None:
+            self._indexes[kind].note(entity)
         instances.unlock(cell, entity)
         ACTIVITY.set(turn)
         try:
@@ -64,11 +68,14 @@ class PythonCode:
             state = kind.state_of(entity, cell)
             reply = b"" if method.streams else method.answer(result, msgpack=msgpack)
             within_limit(reply, "answer", effect.answer_bytes_max)
-            if unknown is None or turn.blank is not None:  # `delete_state` deletes that data, too
+            if turn.is_reminder and cell.is_new and _is_idle(turn, kind, state, cell.state):
+                pass  # the entity was deleted, and gets no row again
+            elif unknown is None or turn.blank is not None:  # `delete_state` deletes that data, too
                 self._record_state(effect, kind, state, None, deleted=state == turn.blank)
             else:
                 self._record_state(effect, kind, state, unknown.saved_form(vars(entity), state))
                 self._counts.dropped_fields += unknown.dropped
+                self._counts.inferred_copies += unknown.inferred_copy
         except BaseException as error:
             instances.roll_back(cell, kind, entity)
             if isinstance(error, asyncio.CancelledError) and not _is_cancelling(turn.task):
@@ -103,24 +110,27 @@ class PythonCode:
         entity = new_entity(kind, cell.id[1], self._surroundings)
         vars(entity).update(kind.state.decode(state, cell), **private)
         instances.unlock(cell, entity)
+        indexes = self._indexes[kind]
+        read = indexes.observe(entity, private)
         ACTIVITY.set(call)
         try:
             result = await getattr(entity, method.name)(*arguments[0], **arguments[1])
             reply = method.answer(result, msgpack=msgpack)
         except Exception as error:
-            await indexes.until_confirmed(cell, kind, method.name, live)
+            await indexes.until_confirmed(cell, live, read)
             if isinstance(error, EntityError):
                 return error_answer(error, msgpack=msgpack)
             raise
         finally:
             call.running = False
+            indexes.forget(entity)
             instances.lock(entity)
         changed = kind.state.changed(kind.values_of(entity), state, cell)
         if changed or (private and instances.discard_if_changed(cell)):
             raise _changed_state(method)
         if len(vars(entity)) > len(kind.fields):
             _warn_of_assignments(method, instances.private_attributes(entity), private)
-        await indexes.until_confirmed(cell, kind, method.name, live)
+        await indexes.until_confirmed(cell, live, read)
         return reply
 
     async def _first_chunk(
@@ -151,9 +161,10 @@ class PythonCode:
         method: Method = target.method
         entity, state = new_entity(kind, cell.id[1], self._surroundings), b""
         live: Any = None
+        indexes, read = self._indexes[kind], set[str]()
 
         async def refresh() -> None:
-            nonlocal state, live
+            nonlocal state, live, read
             if cell.instance is None and kind.has_init:
                 instances.acquire(cell, kind, self._surroundings)
             state = await anext(states)
@@ -161,6 +172,7 @@ class PythonCode:
             private = {} if live is None else instances.private_attributes(live)
             vars(entity).update(kind.state.decode(state, cell), **private)
             instances.unlock(cell, entity)
+            read = indexes.observe(entity, private)
 
         def check() -> None:
             if kind.state.changed(kind.values_of(entity), state, cell):
@@ -180,13 +192,14 @@ class PythonCode:
                 async for chunk in chunks:
                     check()
                     reply = method.answer(chunk, msgpack=msgpack)
-                    await indexes.until_confirmed(cell, kind, method.name, live)
+                    await indexes.until_confirmed(cell, live, read)
                     yield reply
             check()
         except EntityError as error:
             yield error_answer(error, msgpack=msgpack)
         finally:
             call.running = False
+            indexes.forget(entity)
             instances.lock(entity)
 
     def _record_state(
@@ -210,6 +223,13 @@ class PythonCode:
         if len(state) > limits.STATE_BYTES_WARNING and kind not in self._large:
             self._large.add(kind)
             logger.warning("%s %r has %d bytes, which each turn encodes", *cell.id, len(state))
+
+
+def _is_idle(turn: Turn, kind: Kind, state: bytes, before: bytes) -> bool:
+    """Return whether a turn has changed nothing, and cannot have told a computed default."""
+    if state != before or turn.blank is not None or (turn.logs and turn.logs.appended):
+        return False
+    return not turn.tells or state == kind.initial()
 
 
 def _changed_state(method: Method) -> RuntimeError:

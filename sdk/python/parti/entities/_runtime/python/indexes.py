@@ -2,54 +2,123 @@
 
 A shared method gets a copy of the fields, but the private attributes of the live object. One that
 refers to objects in the fields, an index, shows the changes of a running turn. So the answer of a
-method that names such an attribute waits for that turn, and is discarded if the turn fails. Other
-attributes, such as a connection, delay nothing.
+method that has read such an attribute waits for that turn, and is discarded if the turn fails.
+Other attributes, such as a connection, delay nothing.
 """
 
 from __future__ import annotations
 
-import functools
 import inspect
-from types import CodeType
-from typing import Any
+from collections.abc import Iterable
+from typing import Any, Final
 
 from parti._serving.handler import GiveBack
 from parti.entities._model.kinds import Kind
-from parti.entities._model.values.compare import is_mutable, reachable
-from parti.entities._runtime.python.instances import private_attributes
+from parti.entities._model.values import records
+from parti.entities._model.values.compare import CONTAINERS, is_mutable, reachable
 from parti.entities._runtime.records import Cell, until_saved
 
-
-async def until_confirmed(cell: Cell, kind: Kind, method: str, live: Any) -> None:
-    """Wait until what a method may have read through `live` is saved; raise GiveBack if not."""
-    if live is None or (cell.instance is live and cell.turn is None and cell.unsaved is None):
-        return
-    used = _names_used(kind.cls, method)
-    read = reachable(value for name, value in private_attributes(live).items() if name in used)
-    if not read:
-        return
-    fields = reachable(vars(live).get(name) for name in kind.fields)
-    if not any(is_mutable(fields[address]) for address in fields.keys() & read.keys()):
-        return
-    if cell.instance is live and cell.turn is not None:
-        await cell.turn.until_ended()
-    if cell.instance is not live:
-        raise GiveBack(f"{kind.name}.{method} has read a change that was rolled back")
-    await until_saved(cell)
+_DEPTH_MAX: Final = 4
+# The names of the attributes that each running shared method has read, by the id of its copy.
+_READS: Final[dict[int, set[str]]] = {}
 
 
-@functools.cache
-def _names_used(cls: type, method: str) -> frozenset[str]:
-    """Return the names in a method's code, and in the methods and properties that it names."""
-    found, pending = {method}, [method]
-    while pending:
-        name = pending.pop()
-        members = [getattr(base, name, None) for base in cls.__mro__ if name in vars(base)]
-        functions = [x.fget if isinstance(x, property) else x for x in members]
-        functions = [inspect.unwrap(x) for x in functions if callable(x)]
-        codes = [x.__code__ for x in functions if inspect.isfunction(x)]
-        for code in codes:  # grows by the code of nested functions
-            codes += [x for x in code.co_consts if isinstance(x, CodeType)]
-            pending += set(code.co_names) - found
-            found.update(code.co_names)
-    return frozenset(found)
+class Indexes:
+    """The private attributes of one kind that have been seen to refer to objects in its fields."""
+
+    def __init__(self, kind: Kind) -> None:
+        self._kind = kind
+        self._has_readers = any(method.shared for method in kind.methods.values())
+        self._names: set[str] = set()
+        self._examined: set[tuple[object, ...]] = set()
+
+    def note(self, live: Any) -> None:
+        """Note an entity's indexes before a turn, which may empty them.
+
+        Searching the fields costs as much as a turn. So an attribute is examined only when it
+        holds other types than before, as when it has got its first item.
+        """
+        for name, value in vars(live).items() if self._has_readers else ():
+            is_unknown = name[0] == "_" and name not in self._names and _can_refer(value)
+            if is_unknown and (case := (name, *_first_types(value))) not in self._examined:
+                self._examined.add(case)
+                self._examine(live, [name])
+
+    def observe(self, copy: Any, private: dict[str, Any]) -> set[str]:
+        """Return the set that collects the private attributes read from a copy, until `forget`."""
+        cls = self._kind.cls
+        for name, value in private.items():
+            is_new = type(vars(cls).get(name)) is not _Observed
+            if is_new and (name in self._names or _can_refer(value)):
+                hidden = inspect.getattr_static(cls, name, records.MISSING)
+                if not inspect.isdatadescriptor(hidden):
+                    setattr(cls, name, _Observed(name, hidden))
+        return _READS.setdefault(id(copy), set())
+
+    def forget(self, copy: Any) -> None:
+        """Stop collecting the reads of a copy."""
+        _READS.pop(id(copy), None)
+
+    async def until_confirmed(self, cell: Cell, live: Any, read: set[str]) -> None:
+        """Wait until what a method has read through `live` is saved; raise GiveBack if not."""
+        if live is None or (cell.instance is live and cell.turn is None and cell.unsaved is None):
+            return
+        if read and self._names.isdisjoint(read):
+            self._examine(live, read)
+        if self._names.isdisjoint(read):
+            return
+        if cell.instance is live and cell.turn is not None:
+            await cell.turn.until_ended()
+        if cell.instance is not live:
+            index = f"{self._kind.name}.{min(self._names & read)}"
+            raise GiveBack(f"a shared method has read a change of {index} that was rolled back")
+        await until_saved(cell)
+
+    def _examine(self, live: Any, names: Iterable[str]) -> None:
+        fields = reachable(vars(live).get(name) for name in self._kind.fields)
+        for name in names:
+            both = (fields[at] for at in fields.keys() & reachable([vars(live).get(name)]).keys())
+            if any(is_mutable(x) or _is_record(x) or hasattr(x, "_fields") for x in both):
+                self._names.add(name)
+
+
+class _Observed:
+    """Descriptor that notes the reads of an attribute, whose value stays in `__dict__`."""
+
+    def __init__(self, name: str, hidden: Any) -> None:
+        self._name = name
+        self._hidden = hidden  # what the class had: a default, a cached property, or MISSING
+
+    def __get__(self, entity: Any, owner: type) -> Any:
+        if entity is not None and self._name in entity.__dict__:
+            if _READS and (read := _READS.get(id(entity))) is not None:
+                read.add(self._name)
+            return entity.__dict__[self._name]
+        if self._hidden is records.MISSING:
+            raise AttributeError(f"{owner.__name__!r} object has no attribute {self._name!r}")
+        bind = getattr(type(self._hidden), "__get__", None)
+        return bind(self._hidden, entity, owner) if bind else self._hidden
+
+    def __set__(self, entity: Any, value: object) -> None:
+        entity.__dict__[self._name] = value
+
+    def __delete__(self, entity: Any) -> None:
+        if entity.__dict__.pop(self._name, records.MISSING) is records.MISSING:
+            raise AttributeError(self._name)
+
+
+def _is_record(value: object) -> bool:
+    return records.fields(type(value)) is not None
+
+
+def _can_refer(value: object) -> bool:
+    return isinstance(value, CONTAINERS) or _is_record(value)
+
+
+def _first_types(value: Any) -> list[type]:
+    """Return the type of a value, that of its first item, and so on."""
+    found = [type(value)]
+    while isinstance(value, CONTAINERS) and value and len(found) < _DEPTH_MAX:
+        value = next(iter(value.values() if isinstance(value, dict) else value))
+        found.append(type(value))
+    return found
