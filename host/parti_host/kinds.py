@@ -94,7 +94,7 @@ class RemoteKind:
         """Return the state of an entity that has not been saved."""
         return self._initial
 
-    def restored(self, version: int, data: bytes) -> tuple[bytes, bytes]:
+    def restored(self, version: int, data: bytes, key: str = "") -> tuple[bytes, bytes]:  # noqa: ARG002
         """Return a saved state in JSON. The application upgrades it and keeps unknown fields."""
         json = data if is_json_state(data) else state_as_json(data, self.name)
         return state_fields(version, json), b""

@@ -13,7 +13,7 @@ import pytest
 
 from parti.entities._model.wire import pack
 from parti.entities.stores._scan import PAGE_ROWS
-from parti.entities.testing import Sandbox
+from parti.entities.testing import Sandbox, check_shapes
 
 SOURCE = """
 from dataclasses import dataclass
@@ -54,16 +54,18 @@ NEW = {"deposit": "note: str = ''", "fields": "limit: list[int] = []", "method":
 async def fill(folder, url):
     (folder / "old.py").write_text(SOURCE.format(**OLD))
     account = runpy.run_path(str(folder / "old.py"))["Account"]
+    check_shapes(folder / "shapes.json", account, record=True)
     async with Sandbox(account, store=url) as box:
         await box.entity(account, "a").fill(PAGE_ROWS + 2)
         await box.entity(account, "b").fill(2)
 
 
-async def check(folder, url, **changes):
+async def check(folder, url, *more, **changes):
     (folder / "bank.py").write_text(SOURCE.format(**OLD | changes))
-    command = [sys.executable, "-B", "-m", "parti.entities", "check", "bank", url]
+    command = [sys.executable, "-B", "-m", "parti.entities", "check", "bank", url, *more]
     options = {"cwd": folder, "capture_output": True, "text": True, "timeout": 100}
     done = await asyncio.to_thread(subprocess.run, command, **options)
+    assert ("without --shapes" in done.stderr) == (not more and done.returncode < 2)
     return done.returncode, (done.stdout or done.stderr).splitlines()
 
 
@@ -90,7 +92,8 @@ async def test_it_finds_what_fails_is_ambiguous_and_is_not_read(tmp_path):
     assert having(lines, "ambiguous", "Account.recent", "Deposit and Withdrawal", "(Account 'c')")
     assert having(lines, "not read", "Account.owner")
     assert having(lines, "not read", "kind Gone")
-    assert len(lines) == 7
+    assert having(lines, "default", "Account.limit", "nothing -> []")
+    assert len(lines) == 8
     assert (tmp_path / "bank.db").read_bytes() == before
 
 
@@ -99,6 +102,14 @@ async def test_an_error_of_upgrade_names_the_method_and_its_line(tmp_path):
     fields = "version = 2\n    @classmethod\n    def upgrade(cls, raw, version): raw['limt']"
     _, lines = await check(tmp_path, url, fields=fields)
     assert having(lines, "fails", "Account.upgrade, line 18", "KeyError: 'limt'", "2 of them")
+
+
+async def test_the_shapes_refuse_a_rename_that_the_data_allows(tmp_path):
+    await fill(tmp_path, url := f"sqlite:///{tmp_path}/bank.db")
+    fields = OLD["fields"].replace("owner", "holder")
+    status, lines = await check(tmp_path, url, "--shapes", "shapes.json", fields=fields)
+    assert status == 1
+    assert having(lines, "fails") == having(lines, "fails", "Account.owner is gone")
 
 
 async def test_a_missing_database_is_an_error_and_is_not_created(tmp_path):

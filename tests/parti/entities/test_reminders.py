@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import uuid
 from asyncio import CancelledError, gather
 from datetime import timedelta
 
 import pytest
 
+import parti
 from parti.entities import _limits as limits
 from parti.entities._runtime.due.agenda import Agenda, Room
 from parti.entities._runtime.records import due_row
@@ -132,3 +134,25 @@ async def test_a_reminder_is_reported_from_its_third_failure_until_it_succeeds()
         await ticker.repair()
         await box.advance(8)
         assert box.worker._calls.scheduler.failing() == {}
+
+
+class Membership(parti.Entity):
+    id: uuid.UUID = parti.field(uuid.uuid4)
+    renewals: int = 0
+
+    async def leave(self) -> None:
+        self.delete_state()
+        self.remind(Membership.renew, after=60)
+
+    async def renew(self) -> None:
+        self.renewals += self.key == "changes"
+        if self.key == "tells":
+            self.tell(Membership.leave, str(self.id))
+
+
+async def test_a_reminder_revives_a_deleted_entity_only_if_its_state_matters(store):
+    async with Sandbox(Membership, store=store) as box:
+        for key in ("idle", "changes", "tells"):
+            await box.entity(Membership, key).leave()
+        await box.advance(61)
+        assert await store.keys("Membership") == ["changes", "tells"]

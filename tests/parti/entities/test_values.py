@@ -8,7 +8,7 @@ import json
 import threading
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, timedelta, tzinfo
 from decimal import Decimal
 from pathlib import Path
 from typing import Annotated, Any, Literal
@@ -334,3 +334,10 @@ def test_preserving_unknown_data_in_a_set_never_changes_its_known_items():
         data = edited(hint, pack({"value": order}), lambda value: value.add(Table((9,))))
         found = unpack(data)["value"]
         assert sorted(found, key=repr) == sorted([*items, {"guests": [9]}], key=repr)
+
+
+def test_a_time_whose_zone_has_no_hash_can_be_sent():
+    zone = type("Zone", (tzinfo,), {"__hash__": None, "utcoffset": lambda *_: timedelta(hours=2)})
+    codec, moment = kind_of(datetime).state.codecs["value"], datetime(2030, 1, 1, tzinfo=zone())
+    received = codec.receive(*codec.send(moment, checked=True), msgpack=True)
+    assert received.isoformat() == "2030-01-01T00:00:00+02:00"

@@ -19,6 +19,7 @@ from parti.entities._model.entity import Entity, field
 from parti.entities._model.events import events
 from parti.entities._model.log_field import Log
 from parti.entities._model.methods import resumable, shared
+from parti.entities._model.versions.functions import converted, converts
 from parti.entities._runtime.common import EntityCounts
 from parti.entities._runtime.worker import EntityWorker
 from parti_common.entities.event_ids import Event
@@ -31,6 +32,8 @@ __all__ = [
     "EntityWorker",
     "Event",
     "Log",
+    "converted",
+    "converts",
     "events",
     "field",
     "resumable",

@@ -90,7 +90,12 @@ def export(store: str, kind: str, *, logs: bool) -> None:
 @main.command()
 @click.argument("module")
 @click.argument("store")
-def check(module: str, store: str) -> None:
+@click.option(
+    "--shapes",
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    help="The file of `check_shapes`. Without it, a renamed attribute may pass.",
+)
+def check(module: str, store: str, shapes: Path | None) -> None:
     """Read all saved data at the URL STORE with the entity classes of MODULE, and write nothing.
 
     Lists what fails, changes, is ambiguous or is not read. Exits with 1 if something fails, and
@@ -98,12 +103,15 @@ def check(module: str, store: str) -> None:
     """
     logging.getLogger("parti.entities").setLevel(logging.ERROR)  # the findings say the same
     try:
-        run = asyncio.run(_check(_imported(module), store))
+        run = asyncio.run(_check(_imported(module), store, shapes))
     except Exception as error:  # noqa: BLE001 - importing the module may raise anything
         click.echo(f"Error: {type(error).__name__}: {error}", err=True)
         sys.exit(2)
     for line in run.report():
         click.echo(line)
+    if shapes is None:
+        text = "the data alone does not show every unsafe change: pass the file of `check_shapes`"
+        click.echo(f"Warning: without --shapes, {text}", err=True)
     sys.exit(1 if run.has(FAILS) else 0)
 
 
@@ -116,8 +124,10 @@ def _imported(name: str) -> ModuleType:
     return module
 
 
-async def _check(module: ModuleType, url: str) -> DryRun:
+async def _check(module: ModuleType, url: str, shapes: Path | None) -> DryRun:
     run = DryRun(module, on_progress=lambda text: click.echo(text, err=True))
+    if shapes is not None:
+        run.compare_shapes(shapes)
     async with contextlib.aclosing(await open_scan(url)) as scan:
         await run.read_all(scan)
     return run

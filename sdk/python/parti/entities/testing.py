@@ -18,12 +18,13 @@ from typing import Any, Self, TypeVar
 from parti._arguments import seconds
 from parti._client import Client
 from parti.entities._model.entity import Entity
+from parti.entities._runtime.python.shape_check import check_shapes
 from parti.entities._runtime.worker import EntityWorker
 from parti.entities.stores import Store
 from parti.entities.stores.sqlite import MemoryStore
 from parti.testing import FakeSidecar
 
-__all__ = ["Sandbox"]
+__all__ = ["Sandbox", "check_shapes"]
 
 E = TypeVar("E", bound=Entity)
 

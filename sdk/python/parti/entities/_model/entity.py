@@ -28,6 +28,7 @@ from parti.entities._model.methods import Declared, Method, is_async
 from parti.entities._model.plans import add_reminder, add_tell, checked_span_ms
 from parti.entities._model.proxy import Proxy
 from parti.entities._model.sending import Send, Stream
+from parti.entities._model.versions.functions import LINEAGE_ATTRIBUTE, Lineage
 from parti.entities._model.wire import Call, Plan, checked_name
 
 T = TypeVar("T")
@@ -63,7 +64,8 @@ class Entity:
     Attributes that begin with an underscore are not saved. They and the entity's tasks last until
     the entity leaves memory, or until a turn fails after changing a field. `class Cart(Entity,
     name="cart")` sets the name under which the entity is called and saved; the default is the class
-    name.
+    name. `previous=cart_v1.Cart` names the class of the version before, which reads what that
+    version has saved; `parti.converts` registers the functions that convert it.
     """
 
     __slots__ = ("__dict__", "_parti_key", "_parti_surroundings", "_parti_writable")
@@ -74,8 +76,11 @@ class Entity:
 
     version: ClassVar[int] = 1
 
-    def __init_subclass__(cls, *, name: str | None = None) -> None:
+    def __init_subclass__(
+        cls, *, name: str | None = None, previous: type[Entity] | None = None
+    ) -> None:
         super().__init_subclass__()
+        setattr(cls, LINEAGE_ATTRIBUTE, _lineage(cls, name or cls.__name__, previous))
         setattr(cls, NAME_ATTRIBUTE, checked_name(name or cls.__name__, "name of a kind"))
         for title in _OVERRIDABLE:
             bases = (base for base in cls.__mro__ if base is not Entity and title in vars(base))
@@ -258,6 +263,20 @@ def new_entity(kind: Kind, key: str, surroundings: Surroundings) -> Any:
     _set_surroundings(entity, surroundings)
     set_writable(entity, False)
     return entity
+
+
+def _lineage(cls: type[Entity], name: str, previous: type[Entity] | None) -> Lineage:
+    """Return a new class's lineage. A subclass that serves the same kind keeps its base's."""
+    if previous is None:
+        base: Lineage | None = getattr(cls, LINEAGE_ATTRIBUTE, None)
+        if base and base.previous and getattr(cls, NAME_ATTRIBUTE) == name:
+            return base
+        return Lineage(None, cls.__module__, {cls.__module__})
+    if not hasattr(previous, LINEAGE_ATTRIBUTE):
+        raise TypeError(f"`previous` must be a subclass of parti.Entity, not {previous!r}")
+    family = getattr(previous, LINEAGE_ATTRIBUTE).family
+    family.add(cls.__module__)
+    return Lineage(previous, cls.__module__, family)
 
 
 def _turn(what: str) -> activity.Turn:

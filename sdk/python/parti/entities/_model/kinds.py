@@ -6,7 +6,7 @@ import copy
 import dataclasses
 import functools
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, ClassVar, Final, get_origin, get_type_hints
 
 import msgspec
@@ -16,10 +16,16 @@ from parti.entities import _limits as limits
 from parti.entities._model.loading import Loader
 from parti.entities._model.log_field import LogField, entry_hint
 from parti.entities._model.methods import Declared, Method, is_generator
+from parti.entities._model.previous import Step
 from parti.entities._model.saved_fields import json_entry
 from parti.entities._model.state import StateCodec, Values
 from parti.entities._model.values.codec import warn_once
+from parti.entities._model.values.hints import options
 from parti.entities._model.values.kept import Holder
+from parti.entities._model.versions.described import Declaration, Described
+from parti.entities._model.versions.functions import LINEAGE_ATTRIBUTE, Lineage
+from parti.entities._model.versions.modules import Modules
+from parti.entities._model.versions.shapes import STATE
 
 NAME_ATTRIBUTE: Final = "_parti_kind"
 _KINDS: Final[dict[type, Kind]] = {}
@@ -53,10 +59,24 @@ class Kind:
             raise TypeError(f"{self.name}.{min(taken)} needs another name: Entity uses this one")
         version_max = limits.VERSION_MAX - bool(self.logs)
         self.version = bounded(cls.version, f"version of {self.name}", 1, version_max)
+        self._hints = hints
+        self._entries: dict[str, LogField] = {}
         for name in self.logs:
             self._add_log(name, entry_hint(hints[name]))
         self.state = StateCodec(self.name, self.fields, {x: self._default(x) for x in self.fields})
-        self._loader = Loader(self.state, "`upgrade`")
+        self.loader = Loader(self.state, "`upgrade`")
+        for method in self.methods.values():
+            method.version = self.version
+        lineage: Lineage = getattr(cls, LINEAGE_ATTRIBUTE)
+        self._modules = Modules(lineage.module, lineage.family)
+        self.history: list[Kind] = [self]  # with the kinds of its previous versions, newest first
+        self.step: Step | None = None
+        if lineage.previous is not None:
+            self.history += kind_for(lineage.previous).history
+            self.step = Step(self.history[1], self, lineage.functions)
+            for field in self._entries.values():
+                field.read_older = self.step.entry
+        lineage.is_used = True
 
     def _add_method(self, name: str, function: Any) -> None:
         """Describe a method. A generator with unusable annotations stays an ordinary helper, as it
@@ -80,7 +100,29 @@ class Kind:
             default = []
         if default not in ([], ()) and not isinstance(default, LogField):
             raise TypeError(f"{self.name}.{name} is a log, which starts empty: remove its default")
-        setattr(self.cls, name, LogField(self.cls, self.name, name, hint))
+        self._entries[name] = LogField(self.cls, self.name, name, hint)
+        setattr(self.cls, name, self._entries[name])
+
+    def entries_of(self, name: str) -> LogField:
+        """Return the reader of a log's entries. In a previous version, the log may be a list."""
+        if name not in self._entries:
+            lists = [x for x in options(self.fields.get(name)) if x.cls is not type(None)]
+            if len(lists) != 1:
+                raise TypeError(f"version {self.version} of {self.name} has no log or list {name}")
+            self._entries[name] = LogField(self.cls, self.name, name, (*lists[0].args, Any)[0])
+            self._entries[name].read_older = self.step.entry if self.step else None
+        return self._entries[name]
+
+    def described(self, more: Iterable[Any] = ()) -> Described:
+        """Return the shape and the classes of this version, and of `more` annotations."""
+        fields = {}
+        for name, hint in self._hints.items():
+            default = getattr(self.cls, name)
+            if isinstance(default, dataclasses.Field) or _is_pydantic_field(default):
+                default = default.default
+            fields[name] = Declaration(hint, default)
+        methods = {f"{name}()": method.declarations for name, method in self.methods.items()}
+        return Described({STATE: fields, **methods}, self._modules, more)
 
     def initial(self) -> bytes:
         """Return the encoded state of an entity that has not been saved."""
@@ -109,11 +151,13 @@ class Kind:
         vars(entity).update(values)
         return state
 
-    def restored(self, version: int, data: bytes) -> tuple[bytes, bytes]:
+    def restored(self, version: int, data: bytes, key: str = "") -> tuple[bytes, bytes]:
         """Return saved state in this version's form, and the data that this code does not know."""
         if version == self.version:
-            return self._loader.load(data, None)
-        return self._loader.load(data, lambda raw: self._upgraded(raw, version))
+            return self.loader.load(data, None)
+        if self.step is not None:
+            return self.state.encode(self.step.state(version, data, key), loaded=True), b""
+        return self.loader.load(data, lambda raw: self._upgraded(raw, version))
 
     def saved_form(self, state: bytes) -> bytes:
         """Return a state without unknown data as it is saved."""
@@ -138,7 +182,7 @@ class Kind:
         if name not in self.fields:
             raise TypeError(f"its fields are {', '.join(self.fields) or 'none'}")
         try:
-            state, unknown = self._loader.load(json_entry(name, json), None)
+            state, unknown = self.loader.load(json_entry(name, json), None)
         except TypeError as error:
             raise TypeError(str(error).partition("; raise `version`")[0]) from None
         if unknown:
@@ -148,7 +192,7 @@ class Kind:
     def _default(self, name: str) -> Callable[[], Any]:
         default: Any = getattr(self.cls, name, dataclasses.MISSING)
         package = type(default).__module__.partition(".")[0]
-        if package == "pydantic" and hasattr(default, "get_default"):  # `pydantic.Field`
+        if _is_pydantic_field(default):
             if default.metadata:
                 text = "to check them, put the value into a pydantic model"
                 warn_once(
@@ -169,6 +213,10 @@ class Kind:
         if default is dataclasses.MISSING or isinstance(default, property | LogField):
             raise TypeError(f"{self.name}.{name} needs a default: a new entity starts with it")
         return functools.partial(copy.deepcopy, default)
+
+
+def _is_pydantic_field(default: Any) -> bool:
+    return type(default).__module__.startswith("pydantic.") and hasattr(default, "get_default")
 
 
 def _pydantic_default(info: Any) -> Any:

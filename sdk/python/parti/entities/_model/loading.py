@@ -7,6 +7,7 @@ does not read.
 from __future__ import annotations
 
 import contextlib
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -112,11 +113,20 @@ class Loader:
 
     # -- a lower version
 
+    def raw(self, data: bytes) -> Values:
+        """Return the fields of saved MessagePack as `upgrade` gets them."""
+        return self._given(saved_fields.split(data), defaultdict(dict))[0]
+
+    def _given(
+        self, old: Stored, named: dict[str, exact.Named]
+    ) -> tuple[Values, set[tuple[type, str]]]:
+        given = {name: self._raw(name, forms, named[name]) for name, forms in old.items()}
+        return given, {x for name in old for x in origins.show_removed(given[name], old[name])}
+
     def _upgraded(self, old: Stored, upgrade: Upgrade) -> tuple[Values, Stored]:
         """Return the upgraded values, and the returned fields that the class lacks."""
-        named: dict[str, exact.Named] = {name: {} for name in old}
-        given = {name: self._raw(name, forms, named[name]) for name, forms in old.items()}
-        shown = {x for name, forms in old.items() for x in origins.show_removed(given[name], forms)}
+        named: dict[str, exact.Named] = defaultdict(dict)
+        given, shown = self._given(old, named)
         originals = dict(given)  # `upgrade` may change its argument
         values, rest = self._state.defaults(), {}
         origins.hide_removed(returned := upgrade(given), shown)

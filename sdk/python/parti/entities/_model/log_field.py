@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Annotated, Any, Generic, NoReturn, TypeVar, get_args, get_origin
 
 from parti.entities import _limits as limits
@@ -84,8 +84,9 @@ class LogField:
         self.title = f"{kind}.{name}"
         self._cls = cls
         self._codec = StateCodec(kind, {name: hint}, {name: lambda: None}, "an entry")
-        self._loader = Loader(self._codec, "`upgrade_entry`")
+        self.loader = Loader(self._codec, "`upgrade_entry`")
         self.value_codec = self._codec.codecs[name]
+        self.read_older: Callable[[LogField, Entry], Any] | None = None  # set with `previous`
 
     def __get__(self, entity: Any, owner: type) -> Any:
         if entity is None:
@@ -114,13 +115,15 @@ class LogField:
         return with_tables(data, {self.name: unions.shortened(values[self.name])})
 
     def decode(self, entry: Entry) -> Any:
-        """Return an entry's value, which `upgrade_entry` converts if an older class saved it."""
+        """Return an entry's value, converted if an older version has saved it."""
         version, data = entry
+        if self.read_older is not None and version < self._cls.version:
+            return self.read_older(self, entry)
 
         def upgrade(raw: dict[str, Any]) -> dict[str, Any]:
             return {self.name: self._cls.upgrade_entry(self.name, raw[self.name], version)}
 
-        return self._loader.read(data, None if version == self._cls.version else upgrade)[self.name]
+        return self.loader.read(data, None if version == self._cls.version else upgrade)[self.name]
 
 
 def entry_hint(hint: Any) -> Any:

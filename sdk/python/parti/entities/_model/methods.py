@@ -16,7 +16,15 @@ from parti.entities._model.json_forms import checked_json
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms
 from parti.entities._model.values.compare import SCALARS
 from parti.entities._model.values.plain import pack, to_packable
-from parti.entities._model.wire import Call, ExactForms, Plan, Tables, is_msgpack
+from parti.entities._model.versions.described import Declaration
+from parti.entities._model.wire import (
+    Call,
+    ExactForms,
+    NewerArgumentsError,
+    Plan,
+    Tables,
+    is_msgpack,
+)
 
 F = TypeVar("F", bound=Callable[..., Awaitable[object] | AsyncIterator[object]])
 G = TypeVar("G", bound=Callable[..., AsyncIterator[object]])
@@ -25,6 +33,7 @@ Arguments = tuple[list[Any], dict[str, Any]]
 Encoded = tuple[list[Raw], dict[str, Raw], ExactForms, Tables]
 
 _pack_sorted: Final = msgspec.msgpack.Encoder(enc_hook=to_packable, order="sorted").encode
+_SINCE: Final = ".since"  # a key among the tables of a call, which workers up to 0.5 ignore
 _SHARED: Final = "_parti_shared"
 _RESUMABLE: Final = "_parti_resumable"  # its value is the function `on_cancel`, or None
 
@@ -121,6 +130,10 @@ class Method:
         self.kind = kind
         self.name = name
         self.title = f"{kind}.{name}"
+        self.version = 1  # of its kind
+        self.since = 0  # the last version that converts the arguments of the one before it
+        self.read_older: Callable[[Call | Plan], Arguments] | None = None  # set with `previous`
+        self.declarations: dict[str, Declaration] = {}
         self.shared: bool = getattr(function, _SHARED, False)
         hints = get_type_hints(function, include_extras=True)
         self.streams = is_generator(function)
@@ -145,13 +158,13 @@ class Method:
     def write(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Encoded:
         """Encode arguments; raise TypeError if they do not fit the signature or cannot be sent."""
         self._bind(args, kwargs)
+        members: Tables = {_SINCE: b"%d" % self.since} if self.since else {}
         if not kwargs and SCALARS.issuperset(map(type, args)):
-            return [*map(Raw, map(pack, args))], {}, {}, {}
+            return [*map(Raw, map(pack, args))], {}, {}, members
         exact: ExactForms = {}
-        members: Tables = {}
 
         def encode(name: int | str, value: object) -> Raw:
-            codec = self._codec(name)
+            codec = self.codec(name)
             data, form = codec.send(value, checked=False)
             if form:
                 exact[str(name)] = form
@@ -166,10 +179,15 @@ class Method:
 
     def read(self, call: Call | Plan, *, msgpack: bool) -> Arguments:
         """Decode the arguments of a call; raise TypeError if they do not fit the annotations."""
+        has_tables = False
+        if msgpack and (self.since or call.members):
+            if self.is_older(call) and self.read_older is not None:
+                return self.read_older(call)
+            has_tables = len(call.members) > (_SINCE in call.members)
         self._bind(call.args, call.kwargs)
         if not (call.args or call.kwargs):
             return [], {}
-        is_simple = not (call.kwargs or call.exact or call.members or self._takes_records)
+        is_simple = not (call.kwargs or call.exact or has_tables or self._takes_records)
         if msgpack and is_simple and len(call.args) <= len(self._by_position):
             try:
                 return [x.unpack(y) for x, y in zip(self._by_position, call.args, strict=False)], {}
@@ -177,7 +195,7 @@ class Method:
                 pass  # decoding is repeated below, so that the error names the argument
 
         def decode(name: int | str, data: Raw) -> Any:
-            codec, forms = self._codec(name), _forms(call, name, data)
+            codec, forms = self.codec(name), _forms(call, name, data)
             try:
                 if msgpack and isinstance(call, Plan):
                     value = codec.receive_saved(forms)
@@ -192,10 +210,25 @@ class Method:
         named = {name: decode(name, data) for name, data in call.kwargs.items()}
         return [decode(at, data) for at, data in enumerate(call.args)], named
 
-    def forms_in(self, plan: Plan) -> list[tuple[Codec, Forms]]:
-        """Return the codec and the saved forms of each argument of a reminder or tell."""
+    def is_older(self, call: Call | Plan) -> bool:
+        """Return whether a call's arguments need a conversion; raise if they are too new."""
+        since = int(call.members.get(_SINCE, 0))
+        if since > self.version:
+            text = f"the arguments of {self.title} are those of version {since}"
+            raise NewerArgumentsError(f"{text}, and its owner still runs version {self.version}")
+        return since < self.since
+
+    def with_defaults(self, args: list[Any], kwargs: dict[str, Any]) -> Arguments:
+        """Return arguments with this version's defaults; raise TypeError if they do not fit."""
+        self._bind(args, kwargs)
+        bound = self._signature.bind(None, *args, **kwargs)
+        bound.apply_defaults()
+        return [*bound.args[1:]], bound.kwargs
+
+    def forms_in(self, plan: Call | Plan) -> list[tuple[Codec, Forms]]:
+        """Return the codec and the saved forms of each argument of a call."""
         given: list[tuple[int | str, Raw]] = [*enumerate(plan.args), *plan.kwargs.items()]
-        return [(self._codec(name), _forms(plan, name, data)) for name, data in given]
+        return [(self.codec(name), _forms(plan, name, data)) for name, data in given]
 
     def digest(self, arguments: Arguments) -> bytes:
         """Return a hash of decoded arguments, the same whether they are positional or named."""
@@ -230,12 +263,17 @@ class Method:
         part = ANSWERS.read(chunk, msgpack=is_msgpack(chunk))
         return self.result.receive(part.ok, part.exact, part.members, msgpack=is_msgpack(chunk))
 
-    def _codec(self, name: int | str) -> Codec:
+    def codec(self, name: int | str) -> Codec:
+        """Return the codec of an argument, by its position or its name."""
         if isinstance(name, str):
             return self._by_name.get(name, self._more_by_name)
         return self._by_position[name] if name < len(self._by_position) else self._more_by_position
 
     def _add(self, parameter: inspect.Parameter, codec: Codec) -> None:
+        stars = {"VAR_POSITIONAL": "*", "VAR_KEYWORD": "**"}.get(parameter.kind.name)
+        position = str(len(self._by_position)) if parameter.kind < parameter.KEYWORD_ONLY else ""
+        default = ... if stars else parameter.default
+        self.declarations[stars or parameter.name] = Declaration(codec.hint, default, position)
         if parameter.kind is parameter.VAR_POSITIONAL:
             self._more_by_position = codec
         elif parameter.kind is parameter.VAR_KEYWORD:

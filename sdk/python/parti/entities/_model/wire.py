@@ -25,6 +25,10 @@ Tables = dict[str, bytes]
 JSON_PLAN: Final = "json."
 
 
+class NewerArgumentsError(TypeError):
+    """A call has the arguments of a higher version of its kind. It can run after the update."""
+
+
 class Call(msgspec.Struct, omit_defaults=True):
     """The payload of a message to an entity; the message's key is the entity's."""
 

@@ -156,7 +156,7 @@ class Calls:
     def _not_run(self, message: Message, error: Exception) -> bytes:
         """Return the answer to a call that did not run: "busy" if a repeat may, else "refused"."""
         msgpack = wire.is_msgpack(message.payload)
-        if isinstance(error, BusyError | NewerStateError):
+        if isinstance(error, BusyError | NewerStateError | wire.NewerArgumentsError):
             self.common.counts.busy += 1
             return answer(msgpack=msgpack, busy=str(error))
         text = str(error)[:ERROR_TEXT_CHARS_MAX]

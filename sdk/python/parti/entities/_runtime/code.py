@@ -81,7 +81,7 @@ class ServedKind(Protocol):
         """Return the `Cell.state` of an entity that has not been saved; never empty."""
         ...
 
-    def restored(self, version: int, data: bytes) -> tuple[bytes, bytes]:
+    def restored(self, version: int, data: bytes, key: str = "") -> tuple[bytes, bytes]:
         """Return `Cell.state` and `Cell.unknown` for a saved state, in MessagePack or JSON."""
         ...
 

@@ -94,7 +94,9 @@ class Memory:
             raise NewerStateError(f"{text}, and its owner still runs version {kind.version}")
         check_logs(kind, row.logs)
         row, conversion = lists_as_logs(cell, kind, row)
-        state, unknown = (kind.initial(), b"") if row.state is None else kind.restored(*row.state)
+        state, unknown = (
+            (kind.initial(), b"") if row.state is None else kind.restored(*row.state, cell.id[1])
+        )
         instances.discard(cell)
         cell.state, cell.unknown, cell.is_new = state, unknown, row.state is None
         cell.in_database = row.state == (kind.version, kind.saved_form(state))

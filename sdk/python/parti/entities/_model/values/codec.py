@@ -117,7 +117,7 @@ class Codec(Reader):
         if self._has_hooks and accepted != b"":
             own = self.unions.own if forms.members else None
             written = self.unions.written(forms.members) or own
-            with contextlib.suppress(*VALUE_ERRORS):
+            with contextlib.suppress(*VALUE_ERRORS, AssertionError):  # a validator may assert
                 builder = Trusting(saved=True, written=written, accepted=accepted)
                 return builder.build(unpack(forms.plain), self.hint)
         raise error

@@ -265,7 +265,7 @@ class Trusting(Builder):
             with contextlib.suppress(ValueError):  # the hook may be the validator
                 records.run_post_init(record)
         elif records.is_model(cls):  # it has changed, and only a record within it is accepted
-            record = cls.model_validate({keys[name]: value for name, value in values.items()})
+            record = _around_refused(cls, values, keys)
         else:
             record = cls(**values)
         if not unknown.contains(unpack(pack(record)), raw):
@@ -383,3 +383,27 @@ def _validated(cls: Any, raw: Any) -> Any:
         if not has_non_json(raw):
             raise
         return cls.model_validate(raw, strict=False)
+
+
+def _around_refused(cls: Any, values: dict[str, Any], keys: dict[str, str]) -> Any:
+    """Validate a model, except for the models within it, whose validators pydantic runs again."""
+    from pydantic import ValidationError as Invalid  # noqa: PLC0415 - loaded if models exist
+
+    def is_refused(value: Any) -> bool:
+        try:
+            if records.is_model(type(value)):
+                value.model_validate(value)
+        except Invalid:
+            return True
+        return False
+
+    try:
+        return cls.model_validate({keys[name]: value for name, value in values.items()})
+    except Invalid as error:
+        if not all(is_refused(one["input"]) for one in error.errors()):
+            raise
+    records.run_post_init(record := records.create(cls, values))
+    for validator in cls.__pydantic_decorators__.model_validators.values():
+        if validator.info.mode == "after":
+            validator.func(record)
+    return record

@@ -24,6 +24,7 @@ import operator
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
+from contextvars import ContextVar
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -43,6 +44,11 @@ from parti.entities._model.values.scalars import as_builtin, base_of, is_value_t
 
 Scope = tuple[type, ...]  # the classes that the annotation of the enclosing field names
 Named = dict[int, tuple[Any, str]]  # by id, the dicts of records, each with the name of its class
+
+# While a previous version reads its data: returns its class for a saved module and name.
+COPIED_CLASS: Final[ContextVar[Callable[[str, str], type | None] | None]] = ContextVar(
+    "parti-copied-class", default=None
+)
 
 _TEXTS: Final = {x.__name__: x for x in (Decimal, UUID, date, timedelta, bytearray)}
 _CONTAINERS: Final[dict[str, Any]] = {
@@ -338,6 +344,8 @@ def _name(cls: type, scope: Scope) -> list[Any]:
 def _find(name: list[Any], scope: Scope, accepts: Callable[[Any], bool]) -> Any:
     """Return the named class: an annotated one or its subclass, even if moved, or a loaded one."""
     module, qualname, was_only = name
+    if (lookup := COPIED_CLASS.get()) and (copied := lookup(module, qualname)) and accepts(copied):
+        return copied
     related = [cls for base in scope for cls in (base, *descendants(base))]
     named = [cls for cls in related if cls.__qualname__ == qualname and accepts(cls)]
     if not named and was_only and len(scope) == 1 and accepts(scope[0]):

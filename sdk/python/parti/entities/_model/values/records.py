@@ -150,7 +150,7 @@ def create(cls: Any, values: dict[str, Any]) -> Any:
         object.__setattr__(record, "__pydantic_fields_set__", set(values))
         object.__setattr__(record, EXTRA, extra)
     for name in fields(cls) or ():
-        assign(record, name, values[name] if name in values else _default(record, name, values))
+        assign(record, name, values[name] if name in values else default(cls, name, values, record))
     return record
 
 
@@ -200,12 +200,15 @@ def _is_scalar(value: object) -> bool:
     return value is None or isinstance(value, int | float | str | bytes)
 
 
-def _default(record: Any, name: str, values: dict[str, Any]) -> Any:
-    cls: Any = type(record)
+def default(cls: Any, name: str, values: dict[str, Any], record: Any = None) -> Any:
+    """Return a field's default. A factory may need the other `values`, or the `record` so far."""
     if is_model(cls):
         info = cls.model_fields[name]
         if not info.is_required():
             return info.get_default(call_default_factory=True, validated_data=values)
+    elif issubclass(cls, msgspec.Struct):
+        info = next(one for one in msgspec.structs.fields(cls) if one.name == name)
+        return info.default if info.default_factory is msgspec.NODEFAULT else info.default_factory()
     elif dataclasses.is_dataclass(cls):
         field = cls.__dataclass_fields__[name]
         if field.default_factory is not dataclasses.MISSING:

@@ -136,6 +136,19 @@ def names_in(table: bytes) -> set[str]:
     return {member[0] for member in members if not isinstance(member, int)}
 
 
+def members_in(raw: Any, table: bytes) -> Iterator[list[str]]:
+    """Yield, for each map of a plain form that a table describes, the members with its keys."""
+    places, pending = _read_table(table), [(raw, "")]
+    for node, place in pending:
+        if isinstance(node, list):
+            pending += ((item, place) for item in node)
+        elif isinstance(node, dict):
+            members = (x for x in places.get(place, ()) if not isinstance(x, int))
+            if names := [name for name, keys in members if keys and node.keys() == {*keys}]:
+                yield names
+            pending += ((x, key if names or key in places else place) for key, x in node.items())
+
+
 def maps_among(choices: Iterable[Option]) -> list[Option]:
     """Return the members of a union whose plain form is a map: records and dicts."""
     return [x for x in choices if records.fields(x.cls) is not None or issubclass(x.cls, dict)]

@@ -56,7 +56,7 @@ class Origins:
         def keys(cls: type) -> set[str]:
             return {x if x in raw else y.key for x, y in (records.fields(cls) or {}).items()}
 
-        if len(classes := self._classes.get(name, ())) != 1:
+        if len(classes := self._classes.get(name, set())) != 1:
             return
         [cls] = classes
         fits_smaller = any(raw.keys() <= keys(other) < keys(cls) for other in self._annotated)
@@ -69,8 +69,9 @@ def show_removed(raw: Any, forms: Forms) -> Iterator[tuple[type, str]]:
     """Set the saved attributes that the classes of a value now lack; yield each with its class."""
     for one, node in [*in_exact(raw, unpack(forms.exact), saved=True)] if forms.exact else ():
         if records.fields(type(one)) is not None and hasattr(one, "__dict__"):
+            attributes: Any = vars(one)
             for name in (name for name in node["v"] if not hasattr(one, name)):
-                vars(one)[name] = exact.read_for_upgrade(node["v"][name], (), {})
+                attributes[name] = exact.read_for_upgrade(node["v"][name], (), {})
                 yield type(one), name
 
 

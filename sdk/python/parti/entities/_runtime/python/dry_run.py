@@ -1,30 +1,37 @@
 """Reads all saved entities, entries, reminders and tells with an application's new classes.
 
-It runs the code that a worker runs when it loads them, including `upgrade`, but no method. Equal
+It runs the code that a worker runs when it loads them, including conversions, but no method. Equal
 findings are counted together, so its memory does not grow with the database.
 """
 
 from __future__ import annotations
 
 import contextlib
+import functools
 import re
 import time
 import traceback
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
 from types import ModuleType
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
 from parti.entities._model.entity import Entity
 from parti.entities._model.kinds import NAME_ATTRIBUTE, Kind, kind_for
 from parti.entities._model.logs import Bounds, Entry
+from parti.entities._model.methods import Arguments
 from parti.entities._model.saved_fields import SavedFields, take_lists
+from parti.entities._model.state import Values
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms
 from parti.entities._model.values.decoding import Builder
 from parti.entities._model.values.plain import pack, unpack
-from parti.entities._model.wire import PLANS
+from parti.entities._model.values.records import MISSING
+from parti.entities._model.versions.functions import LINEAGE_ATTRIBUTE
+from parti.entities._model.versions.recorded import Recorded
+from parti.entities._model.wire import PLANS, Plan
 from parti.entities._runtime.code import target_of
 from parti.entities._runtime.logs import (
     DELETE_ENTRIES,
@@ -32,6 +39,8 @@ from parti.entities._runtime.logs import (
     Row,
     check_logs,
 )
+from parti.entities._runtime.python import differences, shape_check
+from parti.entities._runtime.python.differences import Difference, Differences, example
 from parti.entities.stores import Due, Saved
 from parti.entities.stores._scan import Scan
 
@@ -39,7 +48,8 @@ FAILS: Final = "fails"
 _AMBIGUOUS: Final = "ambiguous"
 _NOT_READ: Final = "not read"
 _CHANGES: Final = "changes"
-_ORDER: Final = (FAILS, _AMBIGUOUS, _NOT_READ, _CHANGES)
+_DEFAULT: Final = "default"
+_ORDER: Final = (FAILS, _AMBIGUOUS, _NOT_READ, _CHANGES, _DEFAULT)
 _FINDINGS_MAX: Final = 100  # of each verdict; further ones are only counted
 _PROGRESS_EVERY_S: Final = 5.0
 _VARYING: Final = re.compile(r"\d+|'[^']*'")  # positions and values, which differ between rows
@@ -53,6 +63,10 @@ class DryRun:
         for cls in vars(module).values():
             if isinstance(cls, type) and Entity in cls.__mro__[1:]:
                 self._classes.setdefault(getattr(cls, NAME_ATTRIBUTE), set()).add(cls)
+        for classes in self._classes.values():
+            for cls in [*classes]:
+                while cls := getattr(cls, LINEAGE_ATTRIBUTE).previous:
+                    classes.discard(cls)
         if not self._classes:
             raise LookupError(f"{module.__name__} defines or imports no subclass of parti.Entity")
         self._on_progress = on_progress
@@ -61,6 +75,14 @@ class DryRun:
         # For each verdict, the findings by their text without its varying parts.
         self._counts: dict[str, Counter[str]] = {verdict: Counter() for verdict in _ORDER}
         self._examples: dict[tuple[str, str], tuple[str, str]] = {}  # the first text and row
+
+    def compare_shapes(self, file: Path) -> None:
+        """Note what `check_shapes` would refuse. The scan finds the kinds that have no class."""
+        problems, unrecorded = shape_check.compare(Recorded(file), map(self._kind, self._classes))
+        for problem in problems:
+            self._note(FAILS, f"{problem}, by {file.name}", "")
+        for name in () if problems else unrecorded:
+            self._note(_CHANGES, f"{file.name} lacks the current shape of {name}: record it", "")
 
     async def read_all(self, scan: Scan) -> None:
         """Read every row of the database, and note the findings."""
@@ -102,14 +124,14 @@ class DryRun:
             row = Row.of(saved)
             check_logs(kind, row.logs)
             if row.state is not None:
-                self._state(kind, row.state, name)
+                self._state(kind, key, row.state, name)
         for log, bounds in row.logs.items():
             if log in kind.logs:
                 await self._log(scan, kind, log, bounds, name)
             else:
                 self._note(_NOT_READ, f"the log {kind.name}.{log}", name)
 
-    def _state(self, kind: Kind, saved: Saved, name: str) -> None:
+    def _state(self, kind: Kind, key: str, saved: Saved, name: str) -> None:
         if saved.version > kind.version:
             text = f"{kind.name} was saved as version {saved.version}"
             raise TypeError(f"{text}, and the class has version {kind.version}")
@@ -118,20 +140,45 @@ class DryRun:
             self._note(_CHANGES, f"{kind.name}.{log} becomes a log", name)
             for position, entry in enumerate(entries):
                 self._entry(kind, log, Entry(saved.version, entry), f"{name}, item {position}")
-        state, unknown = kind.restored(saved.version, data)
-        old, new = SavedFields(data), SavedFields(state).forms
-        unread = SavedFields(unknown).forms if unknown else {}
-        for field, forms in unread.items():
-            codec = kind.state.codecs.get(field)
-            if codec is None or not self._unread(codec, forms.plain, new[field].plain, name):
-                self._note(_NOT_READ, f"{'a part of ' if codec else ''}{kind.name}.{field}", name)
-        for field, forms in old.forms.items():
-            if field in new and not old.is_json:
-                self._ambiguity(kind.state.codecs[field], forms, name)
-            if field in new and field not in unread and not old.is_json:
-                self._change(f"{kind.name}.{field}", forms.plain, new[field].plain, name)
-            elif field not in new and field not in unread:
-                self._note(_CHANGES, f"`upgrade` removes {kind.name}.{field}", name)
+        old = SavedFields(data)
+        with _reader(kind, lambda one: saved.version < one.version) as reader:
+            state, unknown = reader.restored(saved.version, data, key)
+            values, codecs = reader.state.decode(state), reader.state.codecs
+            unread = SavedFields(unknown).forms if unknown else {}
+            for field, forms in unread.items():
+                codec = codecs.get(field)
+                if codec is None or not self._unread(codec, forms.plain, pack(values[field]), name):
+                    self._note(
+                        _NOT_READ, f"{'a part of ' if codec else ''}{kind.name}.{field}", name
+                    )
+            read = {x: one for x, one in old.forms.items() if x in codecs or x not in unread}
+            if not old.is_json:
+                made = functools.partial(_made_by_upgrade, reader, Entry(saved.version, data))
+                self._classes_kept(
+                    kind.name, read, {x: (codecs[x], values[x]) for x in codecs}, made, name
+                )
+        before = {field: forms.plain for field, forms in read.items()}
+        if old.is_json:
+            before = {x: pack(values.get(x, msgspec.json.decode(before[x]))) for x in before}
+        if reader is not kind:
+            converted = kind.state.decode(kind.restored(saved.version, data, key)[0])
+            self._converted_classes(kind.name, values, converted, name)
+            values = converted
+        self._fields(kind, before, values, name, converted=saved.version < kind.version)
+
+    def _fields(
+        self, kind: Kind, before: dict[str, bytes], after: Values, name: str, *, converted: bool
+    ) -> None:
+        for field in {**before, **after}:
+            title = f"{kind.name}.{field}"
+            if field not in after:
+                found = [Difference(f"{title} is removed", example(unpack(before[field]), MISSING))]
+            elif field not in before:
+                plain, default = unpack(pack(after[field])), kind.state.default_of[field]()
+                found = [differences.gained(title, plain, default, converted=converted)]
+            else:
+                found = Differences(title, after[field], converted=converted).since(before[field])
+            self._show(found, name)
 
     async def _log(self, scan: Scan, kind: Kind, log: str, bounds: Bounds, name: str) -> None:
         after = bounds.key(bounds.first - 1) if bounds.first else bounds.id
@@ -141,16 +188,23 @@ class DryRun:
             self._entry(kind, log, Entry(*saved), f"{name}, entry {position}")
 
     def _entry(self, kind: Kind, log: str, entry: Entry, name: str) -> None:
-        field = getattr(kind.cls, log)
+        field, converted = kind.entries_of(log), entry.version < kind.version
         with self._noting(name):
-            known, saved = pack(field.decode(entry)), SavedFields(entry.data)
+            value, saved = field.decode(entry), SavedFields(entry.data)
             if saved.is_json:
                 return
-            forms = saved.forms[log]
-            self._ambiguity(field.value_codec, forms, name)
-            is_current = entry.version == kind.version
-            if not (is_current and self._unread(field.value_codec, forms.plain, known, name)):
-                self._change(field.title, forms.plain, known, name)
+            with _reader(kind, lambda one: entry.version < one.version) as reader:
+                own = reader.entries_of(log)
+                read = value if reader is kind else own.decode(entry)
+                made = functools.partial(_made_by_upgrade, reader, entry, log)
+                self._classes_kept(
+                    field.title, saved.forms, {log: (own.value_codec, read)}, made, name
+                )
+            self._converted_classes(field.title, read, value, name)
+            plain = saved.forms[log].plain
+            if not converted:
+                self._unread(field.value_codec, plain, pack(value), name)
+            self._show(Differences(field.title, value, converted=converted).since(plain), name)
 
     def _due(self, row: Due) -> None:
         is_tell = row.name.startswith("~")
@@ -165,10 +219,58 @@ class DryRun:
             target = target_of(kinds, row.kind, plan.name, plan.unwrapped(), msgpack=plan.msgpack)
             if target.method.shared:
                 raise TypeError(f"{target.method.title} is shared, so it cannot be scheduled")
-            for codec, forms in target.method.forms_in(plan) if plan.msgpack else ():
-                self._ambiguity(codec, forms, name)
-                with contextlib.suppress(*VALUE_ERRORS):
-                    self._unread(codec, forms.plain, pack(codec.restore(forms)), name)
+            if plan.msgpack:
+                self._arguments(target.kind, plan, target.arguments, name)
+
+    def _arguments(self, kind: Kind, plan: Plan, arguments: Arguments, name: str) -> None:
+        with _reader(kind, lambda one: one.methods[plan.name].is_older(plan)) as reader:
+            method = reader.methods[plan.name]
+            args, kwargs = read = method.read(plan, msgpack=True)
+            pairs = zip(method.forms_in(plan), [*args, *kwargs.values()], strict=True)
+            for (codec, forms), value in pairs:
+                self._classes_kept(codec.title, {"": forms}, {"": (codec, value)}, Counter, name)
+                self._unread(codec, forms.plain, pack(value), name)
+                if reader is kind:
+                    self._show(
+                        Differences(codec.title, value, converted=False).since(forms.plain), name
+                    )
+        if reader is not kind:
+            title = f"a call of {method.title}"
+            self._converted_classes(title, read, arguments, name)
+            before, after = ([*x, *y.values()] for x, y in (method.with_defaults(*read), arguments))
+            with contextlib.suppress(TypeError):  # a default need not be a value that can be saved
+                self._show(Differences(title, after, converted=True).since(pack(before)), name)
+
+    def _classes_kept(
+        self,
+        title: str,
+        saved: Mapping[str, Forms],
+        loaded: Mapping[str, tuple[Codec, Any]],
+        made: Callable[[], Counter[str]],
+        name: str,
+    ) -> None:
+        """Note values whose class is uncertain or has changed. `made` counts deliberate ones."""
+        for field in saved.keys() & loaded.keys():
+            self._ambiguity(loaded[field][0], saved[field], name)
+        lost, gained = differences.changed_classes(saved.values(), loaded.values())
+        if not (lost and gained):
+            return
+        if (deliberate := gained & made()).total() >= min(lost.total(), gained.total()):
+            self._note(
+                _CHANGES,
+                f"a function turns a {min(lost)} in {title} into a {min(deliberate)}",
+                name,
+            )
+        else:
+            text = f"a {min(lost)} in {title} is read as a {min(gained - deliberate)}"
+            self._note(FAILS, f"{text}: if that is right, let a function return that object", name)
+
+    def _converted_classes(self, title: str, old: Any, new: Any, name: str) -> None:
+        if old is not new:
+            before, after = differences.classes_in(old), differences.classes_in(new)
+            if before - after and after - before:
+                text = f"a {min(before - after)} in {title} into a {min(after - before)}"
+                self._note(_CHANGES, f"a function turns {text}", name)
 
     def _ambiguity(self, codec: Codec, forms: Forms, name: str) -> None:
         """Note a value of a union that was saved without its class, and that fits several."""
@@ -188,9 +290,9 @@ class DryRun:
             self._note(_NOT_READ, f"`{attribute}` in {codec.title}", name)
         return bool(attributes)
 
-    def _change(self, title: str, old: bytes, new: bytes, name: str) -> None:
-        if old != new and _in_any_order(unpack(old)) != _in_any_order(unpack(new)):
-            self._note(_CHANGES, f"{title} is read as another value, or gains defaults", name)
+    def _show(self, found: list[Difference], name: str) -> None:
+        for text, shown, is_default in found:
+            self._note(_DEFAULT if is_default else _CHANGES, text, name, f": {shown}")
 
     @contextlib.contextmanager
     def _noting(self, name: str) -> Iterator[None]:
@@ -201,7 +303,7 @@ class DryRun:
             text = str(error) if is_ours else f"{type(error).__name__}: {error}"
             self._note(FAILS, _hook_that_raised(error) + text, name)
 
-    def _note(self, verdict: str, text: str, row: str) -> None:
+    def _note(self, verdict: str, text: str, row: str, shown: str = "") -> None:
         counts, group = self._counts[verdict], text
         if verdict == FAILS:  # an error begins with its field, whose name may have digits
             start, _, cause = text.partition(":")
@@ -209,7 +311,7 @@ class DryRun:
         if group not in counts and len(counts) >= _FINDINGS_MAX:
             group = text = "other findings"
         counts[group] += 1
-        self._examples.setdefault((verdict, group), (text[:500], row))
+        self._examples.setdefault((verdict, group), (text[:500] + shown, row))
 
     def _count(self, what: str) -> None:
         self._read[what] += 1
@@ -230,10 +332,22 @@ def _hook_that_raised(error: Exception) -> str:
     return ""
 
 
-def _in_any_order(value: object) -> object:
-    """Return a decoded plain form with its lists sorted, because a set's order may change."""
-    if isinstance(value, dict):
-        return sorted((repr(key), repr(_in_any_order(item))) for key, item in value.items())
-    if isinstance(value, list):
-        return sorted(repr(_in_any_order(item)) for item in value)
-    return repr(value)
+@contextlib.contextmanager
+def _reader(kind: Kind, is_older: Callable[[Kind], bool]) -> Iterator[Kind]:
+    """Yield the version whose classes decode some data, before later versions convert it."""
+    with contextlib.ExitStack() as stack:
+        while kind.step is not None and is_older(kind):
+            stack.enter_context(kind.step.conversion.reading_old())
+            kind = kind.history[1]
+        yield kind
+
+
+def _made_by_upgrade(kind: Kind, saved: Entry, log: str = "") -> Counter[str]:
+    """Count the objects that `upgrade` constructs for a state, or `upgrade_entry` for an entry."""
+    if saved.version == kind.version:
+        return Counter()
+    raw = (kind.entries_of(log) if log else kind).loader.raw(saved.data)
+    given = differences.classes_in(raw)
+    if log:
+        return differences.classes_in(kind.cls.upgrade_entry(log, raw[log], saved.version)) - given
+    return differences.classes_in(kind.cls.upgrade(raw, saved.version)) - given

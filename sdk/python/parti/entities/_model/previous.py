@@ -1,0 +1,234 @@
+"""Reads the states, entries and arguments of a kind's previous version, and converts them.
+
+The previous version's own classes decode the data, and must read all of it. If the data is older
+still, that version converts it first, so versions form a chain.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Collection, Iterable
+from typing import Any, Protocol
+
+import msgspec
+
+from parti.entities._model import saved_fields
+from parti.entities._model.log_field import LogField
+from parti.entities._model.logs import Entry
+from parti.entities._model.methods import Arguments, Method
+from parti.entities._model.state import StateCodec, Values
+from parti.entities._model.values import records
+from parti.entities._model.values.codec import Codec
+from parti.entities._model.values.conform import Conformer
+from parti.entities._model.values.plain import pack
+from parti.entities._model.versions.conversion import Conversion, check_assigned
+from parti.entities._model.versions.described import Described
+from parti.entities._model.versions.functions import Function
+from parti.entities._model.versions.shapes import STATE
+from parti.entities._model.wire import Call, Plan
+
+
+class Version(Protocol):
+    """What a step uses of a `Kind`."""
+
+    cls: Any
+    name: str
+    version: int
+    fields: dict[str, Any]
+    logs: tuple[str, ...]
+    methods: dict[str, Method]
+    state: StateCodec
+    step: Step | None
+
+    def described(self, more: Iterable[Any] = ()) -> Described: ...
+    def entries_of(self, name: str) -> LogField: ...
+    def restored(self, version: int, data: bytes, key: str = "") -> tuple[bytes, bytes]: ...
+
+
+class Step:
+    """The conversion from a kind's previous version. Raises TypeError if it is incomplete."""
+
+    def __init__(self, old: Version, new: Version, functions: Iterable[tuple[str, Any]]) -> None:
+        if old.name != new.name or old.version >= new.version:
+            text = f"not version {old.version} of {old.name}: raise `version`, and keep the name"
+            raise TypeError(f"`previous` must be below version {new.version} of {new.name}, {text}")
+        for hook in ("upgrade", "upgrade_entry"):
+            if getattr(new.cls, hook).__qualname__ != f"Entity.{hook}":
+                text = "leave it in the oldest class, and use `parti.converts` here"
+                raise TypeError(f"{new.name} has `previous`, so its `{hook}` never runs: {text}")
+        self._old, self._new = old, new
+        self._by_name: dict[str, Any] = {}  # the functions for logs and methods
+        self._of_state: Function | None = None
+        self._of_classes: list[Function] = []
+        for name, function in functions:
+            self._register(name, function)
+        self.conversion = Conversion(
+            old.described(x.source for x in self._of_classes),
+            new.described(x.result for x in self._of_classes),
+            self._of_classes,
+        )
+        self._check_complete()
+        self.check_lists(new.logs)
+        for method in new.methods.values():
+            method.read_older = functools.partial(self._arguments, method)
+            method.since = self._since(method.name)
+
+    def check_lists(self, logs: Collection[str]) -> None:
+        """Raise TypeError if a function could miss the items of a list that has become a log."""
+        lists = {*self._old.fields, *self._new.fields} & {*logs}
+        if lists and self._of_state:
+            raise TypeError(
+                f"the list {self._new.name}.{min(lists)} has become a log, so the function "
+                f"{self._of_state.call.__name__} would not get its items: keep the list, and let a "
+                "turn move them to a log with another name"
+            )
+        if self._old.step:
+            self._old.step.check_lists(logs)
+
+    def state(self, version: int, data: bytes, key: str) -> Values:
+        """Return this version's fields for a state that an earlier version has saved."""
+        self._check_covered(version)
+        old, new = self._old, self._new
+        with self.conversion.reading_old():
+            state, unknown = old.restored(version, data, key)
+            given = old.state.decode(state)
+        for name, forms in saved_fields.split(unknown).items() if unknown else ():
+            if name in given:
+                self._check_read(old.state.codecs[name], forms.plain, given[name])
+            raise self._unread(f"data in {old.name}.{name}")
+        for name in new.logs:
+            if given.pop(name, None):
+                text = "would come from a default or from `upgrade`: give the log another name"
+                raise TypeError(f"the items of the log {new.name}.{name} {text}")
+        defaults = new.state.defaults()
+        default = {**defaults, "key": key}.get
+        draft = self.conversion.draft(
+            new.name, given, (STATE, STATE), lambda name: default(name, records.MISSING)
+        )
+        if self._of_state:
+            self.conversion.fill(self._of_state, _detached(old.cls, key, given), draft)
+            vars(draft).pop("key", None)
+        check_assigned(new.name, vars(draft), given, new.fields)
+        return {x: _checked(new.state.codecs[x], y) for x, y in (defaults | vars(draft)).items()}
+
+    def entry(self, field: LogField, entry: Entry) -> Any:
+        """Return the value of an entry that an earlier version has appended, or had in a list."""
+        self._check_covered(entry.version)
+        old, saved = self._old.entries_of(field.name), saved_fields.SavedFields(entry.data)
+        with self.conversion.reading_old():
+            value = old.decode(entry)
+        if entry.version == self._old.version and not saved.is_json:
+            self._check_read(old.value_codec, saved.forms[field.name].plain, value)
+        if field.name in self._by_name:
+            value = self.conversion.run(self._by_name[field.name], value)
+        value = self.conversion.convert(value, copies=False)
+        return _checked(field.value_codec, value, within_models=True)
+
+    def _arguments(self, method: Method, call: Call | Plan) -> Arguments:
+        """Return the arguments of a call, tell or reminder that an earlier version has made."""
+        if (old := self._old.methods.get(method.name)) is None:
+            text = f"version {self._old.version} has removed that method"
+            raise TypeError(f"the call is for an earlier {method.title}, and {text}")
+        with self.conversion.reading_old():
+            args, kwargs = old.read(call, msgpack=True)
+        if not old.is_older(call):
+            for (codec, forms), value in zip(
+                old.forms_in(call), [*args, *kwargs.values()], strict=True
+            ):
+                self._check_read(codec, forms.plain, value)
+        args, kwargs = old.with_defaults(args, kwargs)
+        if function := self._by_name.get(method.name):
+            result = self.conversion.run(function, *args, **kwargs)
+            if type(result) not in (tuple, dict):
+                text = f"the arguments of {method.title} as a tuple or a dict"
+                raise TypeError(f"{function.__name__} must return {text}, not {result!r:.80}")
+            args, kwargs = ([], result) if isinstance(result, dict) else ([*result], {})
+
+        def checked(name: int | str, value: Any) -> Any:
+            codec, value = method.codec(name), self.conversion.convert(value)
+            is_made = function or (codec.has_records and value is not None)
+            return _checked(codec, value, within_models=True) if is_made else value
+
+        named = {name: checked(name, value) for name, value in kwargs.items()}
+        return method.with_defaults([checked(*pair) for pair in enumerate(args)], named)
+
+    def _register(self, name: str, function: Any) -> None:
+        old, new = self._old, self._new
+        if name:
+            is_log = name in new.logs and name in (*old.logs, *old.fields)
+            if not (is_log or (name in old.methods and name in new.methods)):
+                text = f"which is no log or method of both versions of {new.name}"
+                raise TypeError(f"{function.__name__} converts {name!r}, {text}")
+            if self._by_name.setdefault(name, function) is not function:
+                raise TypeError(f"two functions convert {new.name}.{name}")
+        elif (found := Function.of(function)).source is not old.cls:
+            self._of_classes.append(found)
+        elif self._of_state or not found.fills:
+            text = f"the only function for the fields of {new.name}, and take `old` and `new`"
+            raise TypeError(f"{function.__name__} must be {text}")
+        else:
+            self._of_state = found
+
+    def _check_complete(self) -> None:
+        missing = []
+        for change in self.conversion.unconverted():
+            if change.owner != STATE:
+                is_covered = change.owner.removesuffix("()") in self._by_name
+            elif change.member in self._new.logs:
+                is_covered = change.member in self._by_name
+            else:
+                is_covered = self._of_state is not None
+            if not is_covered:
+                missing.append(change.describe(self._new.name))
+        if missing:
+            text = f"needs `parti.converts` functions for its version {self._old.version}"
+            raise TypeError(f"{self._new.name} {text}: {'; '.join(missing)}")
+
+    def had_method(self, name: str) -> bool:
+        """Return whether any earlier version has a method of this name."""
+        step = self._old.step
+        return name in self._old.methods or (step is not None and step.had_method(name))
+
+    def _since(self, name: str) -> int:
+        """Return the last version that has changed a method's arguments, or 0."""
+        if name not in self._old.methods:
+            return self._new.version if self.had_method(name) else 0
+        is_changed = name in self._by_name or self.conversion.affects(f"{name}()")
+        return self._new.version if is_changed else self._old.methods[name].since
+
+    def _check_covered(self, version: int) -> None:
+        if version > self._old.version:
+            text = f"and `previous` is version {self._old.version}: keep a class for each version"
+            raise TypeError(f"this {self._new.name} was saved as version {version}, {text}")
+
+    def _check_read(self, codec: Codec, saved: bytes, value: Any) -> None:
+        if paths := codec.unread(saved, pack(value)):
+            raise self._unread(f"`{paths[0].rpartition('.')[2]:.80}` in {codec.title}")
+
+    def _unread(self, what: str) -> TypeError:
+        return TypeError(
+            f"version {self._old.version} has saved {what}, which {self._old.cls.__module__} does "
+            "not declare and a conversion would lose: declare it there, with a default"
+        )
+
+
+def _detached(cls: Any, key: str, fields: Values) -> Any:
+    """Return an entity with its key and its fields, which belongs to no worker."""
+    entity = object.__new__(cls)
+    object.__setattr__(entity, "_parti_key", key)
+    object.__setattr__(entity, "_parti_writable", True)
+    vars(entity).update(fields)
+    return entity
+
+
+def _checked(codec: Codec, value: Any, *, within_models: bool = False) -> Any:
+    """Return a converted value as annotated. Only encoding it checks the fields of its models."""
+    try:
+        value = Conformer(keep_classes=True).conform(value, codec.hint)
+        if within_models and codec.has_records:
+            codec.forms(value, accepted=None)
+    except msgspec.ValidationError as error:
+        raise TypeError(
+            f"after its conversion, {codec.title} is not as annotated: {error}"
+        ) from None
+    return value

@@ -1,0 +1,97 @@
+"""Creates the new object of a conversion, as loading it with these values would."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+from collections.abc import Callable, Collection
+from typing import Any
+
+from parti.entities._model.values import records
+from parti.entities._model.values.compare import SCALARS, same
+
+Values = dict[str, Any]
+
+
+class Draft:
+    """The argument `new` of a function. Its class's object cannot exist before it is complete."""
+
+    __slots__ = ("__dict__", "_parti_default", "_parti_title")
+
+    def __init__(self, title: str, values: Values, default: Callable[[str], Any]) -> None:
+        """`default` returns the default of a field that is new, and MISSING for other names."""
+        self._parti_title = title
+        self._parti_default = default
+        vars(self).update(values)
+
+    def __getattr__(self, name: str) -> Any:
+        value = records.MISSING if name.startswith("__") else self._parti_default(name)
+        if value is records.MISSING:
+            text = "is no field, or has to be assigned first because its type has changed"
+            raise AttributeError(f"{self._parti_title}.{name} {text}")
+        return vars(self).setdefault(name, value)
+
+
+def field_names(cls: Any) -> Collection[str] | None:
+    """Return the names of the fields of a record or a named tuple, or None for other classes."""
+    return getattr(cls, "_fields", None) if issubclass(cls, tuple) else records.fields(cls)
+
+
+def default_of(cls: Any, name: str) -> Any:
+    """Return a new default value of a field, or MISSING."""
+    if issubclass(cls, tuple):
+        return getattr(cls, "_field_defaults", {}).get(name, records.MISSING)
+    field = (records.fields(cls) or {}).get(name)
+    if field is not None and not field.required:
+        with contextlib.suppress(AttributeError, KeyError):  # its factory reads other fields
+            return records.default(cls, name, {})
+    return records.MISSING
+
+
+def built(cls: Any, values: Values) -> Any:
+    """Return a record. Its hooks derive what `values` lacks, and cannot change or refuse them."""
+    if issubclass(cls, tuple):
+        return cls(**values)
+    if not _derives(cls):
+        return records.create(cls, values)
+    given = {name: _backup(value) for name, value in values.items()}
+    record = _validated(cls, values)
+    if record is None:
+        record = records.create(cls, values)
+        with contextlib.suppress(ValueError):
+            records.run_post_init(record)
+    for name, value in given.items():
+        if not same(value, getattr(record, name)):
+            records.assign(record, name, value)
+    return record
+
+
+def saved_attributes(record: Any, values: Values) -> Values:
+    """Return the attributes of a record that are no fields, and that its hooks do not derive."""
+    held = {} if isinstance(record, tuple) else records.attributes(record)
+    if not (names := held.keys() - values.keys()):
+        return {}
+    derived = records.attributes(built(type(record), {x: _backup(values[x]) for x in values}))
+    return {x: held[x] for x in names if not same(held[x], derived.get(x, records.MISSING))}
+
+
+def _derives(cls: Any) -> bool:
+    if records.is_model(cls):
+        return bool(cls.__pydantic_post_init__ or cls.__pydantic_decorators__.model_validators)
+    return hasattr(cls, "__post_init__") or hasattr(cls, "__attrs_post_init__")
+
+
+def _validated(cls: Any, values: Values) -> Any:
+    """Return the model that its validators make of the values, or None."""
+    if records.is_model(cls) and not cls.__pydantic_root_model__:
+        declared = records.fields(cls) or {}
+        with contextlib.suppress(ValueError, TypeError, AttributeError):
+            return cls.model_validate({declared[name].key: x for name, x in values.items()})
+    return None
+
+
+def _backup(value: Any) -> Any:
+    """Return a copy that a hook does not see. An object with a lock cannot be copied."""
+    with contextlib.suppress(TypeError):
+        return value if type(value) in SCALARS else copy.deepcopy(value)
+    return value

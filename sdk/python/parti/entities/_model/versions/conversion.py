@@ -1,0 +1,239 @@
+"""Converts the objects of one version's classes to those of the next version.
+
+An object whose class has no function is carried over to the class of the same name, attribute by
+attribute. Nothing here looks at saved data, so nothing is guessed from it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import functools
+import operator
+import sys
+from collections import defaultdict, deque
+from collections.abc import Callable, Collection, Iterable, Iterator
+from enum import Enum, Flag
+from typing import Any
+
+from parti.entities._model.values import exact, records
+from parti.entities._model.values.compare import CONTAINERS, SCALARS
+from parti.entities._model.values.hints import options
+from parti.entities._model.values.scalars import as_builtin, base_of
+from parti.entities._model.versions import building, shapes
+from parti.entities._model.versions.building import Draft, Values
+from parti.entities._model.versions.changes import Change, Comparison
+from parti.entities._model.versions.described import Described, own_name
+from parti.entities._model.versions.functions import CONVERT, Function
+from parti.entities._model.versions.modules import likeness, nearest
+from parti.entities._model.versions.shapes import Choice, Type, parsed
+
+
+class Conversion:
+    """The conversion between two versions. Raises TypeError for a function that cannot apply."""
+
+    def __init__(self, old: Described, new: Described, functions: Iterable[Function]) -> None:
+        self._old, self._new = old, new
+        self._old_classes, self._new_classes = _by_name(old), _by_name(new)
+        self._functions: dict[type, Function] = {}
+        self._becomes: dict[str, Type] = {}
+        self._comparison = Comparison(old.shape, new.shape, self._becomes)
+        self._twin: Callable[[Any], Any] = functools.cache(self._find_twin)
+        self._kept = functools.cache(self._find_kept)
+        for function in functions:
+            for option in options(function.source):
+                self._register(option.cls, function)
+        # A TypedDict's values have no class, so whatever holds a changed one has to convert it.
+        dicts = {name for name, one in old.shape.items() if one.form == shapes.TYPED_DICT}
+        while changed := dicts & {change.owner for change in self.unconverted()}:
+            self._becomes.update(dict.fromkeys(changed, (Choice("dict"),)))
+        self._changed = {change.owner for change in self._comparison.changes()} | {*self._becomes}
+
+    def unconverted(self) -> Iterator[Change]:
+        """Yield the changes that need a function, and whose class has none."""
+        for change in self._comparison.changes():
+            if change.needs_function and change.owner not in self._becomes:
+                yield change
+        for cls, name in self._old.names.items():
+            if cls not in self._functions and issubclass(cls, tuple(self._functions)):
+                yield Change(name, "", "has no function, but its base class has")
+
+    def affects(self, owner: str) -> bool:
+        """Return whether the values of a definition's members need this conversion."""
+        names = shapes.names_within([Choice(owner)], self._old.shape)
+        return bool(names & self._changed or ("object" in names and self._functions))
+
+    @contextlib.contextmanager
+    def reading_old(self) -> Iterator[None]:
+        """Let the names in exact forms mean the old classes, which have moved to their copies."""
+        token = exact.COPIED_CLASS.set(self._saved_class)
+        try:
+            yield
+        finally:
+            exact.COPIED_CLASS.reset(token)
+
+    def run(self, function: Any, /, *args: object, **kwargs: object) -> Any:
+        """Call a function of the application; raise TypeError with its name if it fails."""
+        token = CONVERT.set(self.convert)
+        try:
+            return function(*args, **kwargs)
+        except Exception as error:
+            trace = error.__traceback__ and error.__traceback__.tb_next
+            where = f"{function.__name__}, line {trace.tb_lineno}" if trace else function.__name__
+            raise TypeError(f"the function {where}: {type(error).__name__}: {error}") from error
+        finally:
+            CONVERT.reset(token)
+
+    def convert(self, value: Any, *, copies: bool = True) -> Any:
+        """Return a value in which each object of an old class is one of the new class.
+
+        With `copies`, the result shares no container or record with the value.
+        """
+        cls = type(value)
+        if cls in SCALARS:
+            return value
+        function = self._functions.get(cls)
+        if function and not function.fills:
+            return self.convert(self.run(function.call, value), copies=False)
+        target = function.result if function else self._twin(cls)
+        if isinstance(value, Enum):
+            return value if target is cls else _same_member(value, target)
+        if (names := building.field_names(cls)) is not None:
+            return self._record(value, names, target, copies=copies)
+        if isinstance(value, CONTAINERS):
+            return self._container(value, target, copies=copies)
+        return value if target is cls else base_of(cls).__new__(target, as_builtin(value))
+
+    def draft(
+        self, title: str, values: Values, names: tuple[str, str], default: Callable[[str], Any]
+    ) -> Draft:
+        """Return `new`, with the old values that still fit. `names` are those of the two shapes."""
+        kept = {name: self.convert(values[name]) for name in self._kept(*names) if name in values}
+        return Draft(title, kept, lambda name: records.MISSING if name in values else default(name))
+
+    def fill(self, function: Function, old: Any, new: Draft) -> None:
+        """Let a function assign to `new`. It may assign old objects, which are then converted."""
+        if self.run(function.call, old, new) not in (None, new):
+            text = "assign to `new`, or remove that parameter"
+            raise TypeError(f"{function.call.__name__} takes `new` and returns an object: {text}")
+        vars(new).update(self.convert(vars(new), copies=False))
+
+    def _record(self, old: Any, names: Collection[str], target: Any, *, copies: bool) -> Any:
+        given = {name: getattr(old, name) for name in names}
+        unset = given.keys() - old.model_fields_set if records.is_model(type(old)) else set()
+        if function := self._functions.get(type(old)):
+            pair = self._old.names[type(old)], self._new.names[target]
+            new = self.draft(pair[1], given, pair, functools.partial(building.default_of, target))
+            before, values = {**vars(new)}, vars(new)
+            self.fill(function, old, new)
+            unset = {name for name in unset if values.get(name) is before.get(name)}
+        else:
+            values = self.convert(given, copies=copies)
+            if values is given and target is type(old):
+                return old
+        private = {x: values.pop(x) for x in [*values] if _is_private(target, x)}
+        check_assigned(target.__name__, values, given, building.field_names(target) or ())
+        record = building.built(target, values)
+        for name, value in (self.convert(building.saved_attributes(old, given)) | private).items():
+            records.assign(record, name, value)
+        if records.is_model(target):
+            explicit = {*values, *(record.model_extra or ())} - unset
+            records.assign(record, "__pydantic_fields_set__", explicit)
+        return record
+
+    def _container(self, old: Any, target: Any, *, copies: bool) -> Any:
+        parts = [*old, *old.values()] if isinstance(old, dict) else [*old]
+        items = [self.convert(part, copies=copies) for part in parts]
+        if not copies and target is type(old) and all(map(operator.is_, items, parts)):
+            return old
+        if isinstance(old, deque):
+            return target(items, old.maxlen)
+        if not isinstance(old, dict):
+            return target(items)
+        new = target.__new__(target)
+        for key, item in zip(items, items[len(old) :], strict=False):
+            new[key] = item
+        if len(new) < len(old):
+            raise TypeError("two keys of a dict are equal after their conversion")
+        if isinstance(old, defaultdict):
+            new.default_factory = factory = old.default_factory
+            if factory is not None and not isinstance(factory, type):  # it returns a constant
+                new.default_factory = functools.partial(copy.deepcopy, self.convert(factory()))
+        return new
+
+    def _register(self, cls: type, function: Function) -> None:
+        title = f"{function.call.__name__} takes {cls.__module__}.{cls.__qualname__}"
+        if cls not in self._old.names or cls in self._new.names:
+            text = "take a class from the copied module, or the class that holds this value"
+            raise TypeError(f"{title}, which is no class of the previous version alone: {text}")
+        if cls in self._functions:
+            raise TypeError(f"{title}, as {self._functions[cls].call.__name__} does")
+        result = function.result
+        if function.fills:
+            targets = [option.cls for option in options(result)]
+            is_union = len(targets) > 1
+            target = self._twin(cls) if is_union else targets[0]
+            if target not in targets or None in map(building.field_names, (cls, target)):
+                raise TypeError(f"{title}, and must return the new value instead of filling it")
+            if (
+                len(options(function.source)) > len(targets)
+                and cls.__name__ != target.__name__
+                and self._old.names[cls] in self._new.classes
+            ):
+                text = "name it in the annotation of `new`, or return the object"
+                raise TypeError(f"{title}, which would become a {target.__name__}: {text}")
+            function, result = function._replace(result=target), target
+        self._functions[cls] = function
+        self._becomes[self._old.names[cls]] = self._new.type_of(result)
+
+    def _find_kept(self, old: str, new: str) -> list[str]:
+        was, now = self._old.shape[old].members, self._new.shape[new].members
+        accepts = self._comparison.accepts
+        return [x for x in was if x in now and accepts(parsed(was[x].type), parsed(now[x].type))]
+
+    def _find_twin(self, cls: Any) -> Any:
+        """Return the new class of the same name, or the class itself if it is not an old one."""
+        if cls in self._new.names or cls not in self._old_classes.get(own_name(cls), ()):
+            return cls
+        twin = self._new.classes.get(self._old.names.get(cls, ""))
+        twin = twin or nearest(cls.__module__, self._new_classes.get(own_name(cls), ()))
+        if twin is None and self._new.modules.is_other_version(cls.__module__):
+            raise TypeError(f"the class {cls.__name__} is gone, and no function converts it")
+        return twin or cls
+
+    def _saved_class(self, module: str, qualname: str) -> type | None:
+        """Return the old class that was saved under a name, unless it is a library's."""
+        found = nearest(module, self._old_classes.get(qualname.rpartition("<locals>.")[2], ()))
+        is_replaced = module == "__main__" or self._old.modules.is_other_version(module)
+        is_own = is_replaced or module not in sys.modules
+        return found if found and (is_own or likeness(module, found.__module__)) else None
+
+
+def check_assigned(title: str, new: Values, old: Collection[str], fields: Collection[str]) -> None:
+    """Raise TypeError if a conversion has assigned to no field, or has left out a changed one."""
+    if extra := new.keys() - fields:
+        raise TypeError(f"a conversion has a value for {title}.{min(extra)}, which is no field")
+    if absent := [name for name in old if name in fields and name not in new]:
+        raise TypeError(f"the type of {title}.{absent[0]} has changed: let its function assign it")
+
+
+def _is_private(cls: Any, name: str) -> bool:
+    return name.startswith("_") and name not in (building.field_names(cls) or ())
+
+
+def _by_name(version: Described) -> dict[str, set[type]]:
+    """Return the classes of a version, also those that only a field of the type `Any` can hold."""
+    found: dict[str, set[type]] = {}
+    for cls in version.names:
+        found.setdefault(own_name(cls), set()).add(cls)
+    annotated = {*found}
+    for cls in version.modules.classes():
+        if own_name(cls) not in annotated:
+            found.setdefault(own_name(cls), set()).add(cls)
+    return found
+
+
+def _same_member(member: Any, target: Any) -> Any:
+    if isinstance(member, Flag):
+        return functools.reduce(operator.or_, (target[one.name] for one in member), target(0))
+    return target[member.name]

@@ -1,0 +1,94 @@
+"""`converts` and `converted`: the functions with which an application converts its old objects."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple, TypeVar, get_type_hints, overload
+
+from parti.entities._model.values.hints import options
+
+F = TypeVar("F", bound=Callable[..., object])
+T = TypeVar("T")
+
+LINEAGE_ATTRIBUTE: Final = "_parti_lineage"
+# While an application's function runs: the conversion of its version.
+CONVERT: Final[ContextVar[Callable[[Any], Any] | None]] = ContextVar("parti-convert", default=None)
+
+
+@dataclass
+class Lineage:
+    """What an entity class says about its other versions."""
+
+    previous: type | None
+    module: str
+    family: set[str]  # the modules of all versions, which share this set
+    functions: list[tuple[str, Any]] = field(default_factory=list)  # each with its log or method
+    is_used: bool = False  # its kind is built, so a further function would be ignored
+
+
+class Function(NamedTuple):
+    """A function that converts objects, with its annotations."""
+
+    call: Any
+    source: Any
+    result: Any
+    fills: bool  # it assigns to its parameter `new`, instead of returning an object
+
+    @staticmethod
+    def of(function: Any) -> Function:
+        """Read a function's annotations; raise TypeError if it has neither allowed signature."""
+        hints, names = get_type_hints(function), [*inspect.signature(function).parameters]
+        needed = [*names, "return"][:2]
+        if len(names) not in (1, 2) or any(name not in hints for name in needed):
+            text = "`(old: OldClass, new: NewClass) -> None` or `(old: OldClass) -> NewClass`"
+            raise TypeError(f"{function.__name__} needs the annotations {text}")
+        return Function(function, hints[needed[0]], hints[needed[1]], fills=len(names) == 2)
+
+
+def converts(kind: type, name: str = "") -> Callable[[F], F]:
+    """Register a function that converts what the `previous` version of an entity class has saved.
+
+    The function takes `old` and `new`, and assigns those attributes of `new` that have changed. Or
+    it takes only `old`, and returns the new object. Its annotations say which class it converts.
+
+    Args:
+        kind: the entity class. Define the function in its module, so that callers know it too.
+        name: a log, if the function takes an old entry and returns the new one. Or a method, if it
+            takes the old arguments and returns the new ones, as a tuple or a dict.
+    """
+    lineage: Lineage | None = getattr(kind, LINEAGE_ATTRIBUTE, None)
+    if lineage is None or lineage.previous is None:
+        raise TypeError(f"`converts` needs an entity class that has `previous`, not {kind!r}")
+
+    def register(function: F) -> F:
+        if inspect.iscoroutinefunction(function):
+            raise TypeError(f"{function.__name__} converts saved values, so it cannot be async")
+        if lineage.is_used:
+            text = f"{kind.__name__} is in use already: define it directly after the class"
+            raise TypeError(f"{function.__name__} comes too late, because {text}")
+        lineage.functions.append((name, function))
+        return function
+
+    return register
+
+
+@overload
+def converted(old: object, into: type[T]) -> T: ...
+@overload
+def converted(old: object, into: object) -> Any: ...
+def converted(old: object, into: object) -> Any:
+    """Within a `converts` function, return a nested old value with the new version's classes.
+
+    Args:
+        old: an object of the previous version, or a container of such objects.
+        into: the type of the result, such as `list[Order]`.
+    """
+    if (convert := CONVERT.get()) is None:
+        raise RuntimeError("only a `parti.converts` function can use `converted`")
+    new = convert(old)
+    if not isinstance(new, tuple(option.cls for option in options(into))):
+        raise TypeError(f"a {type(old).__name__} becomes a {type(new).__name__}, not {into}")
+    return new

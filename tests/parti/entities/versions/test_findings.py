@@ -1,0 +1,100 @@
+"""What `check` reports about changed values and classes."""
+
+from __future__ import annotations
+
+import sys
+from contextlib import aclosing
+
+import pytest
+
+from parti.entities._runtime.python.dry_run import DryRun
+from parti.entities.stores._scan import open_scan
+from parti.entities.testing import Sandbox
+from tests.parti.entities.test_check import having
+from tests.parti.entities.versions.test_migrations import both
+
+SOURCE = """
+@dataclass
+class Charge:
+    cents: int
+    <~note: str = "none">
+@dataclass
+class Refund:
+    cents: int
+    reason: str
+class Account:
+    items: dict[str, Charge | Refund] = {}
+    history: parti.Log[Charge | Refund]
+    <~limit: int = 5>
+    async def add(self, item: Charge | Refund) -> None: ...
+"""
+FILL = """
+self.items = {self.key: Charge(1), "last": Refund(2, "late")}
+self.history.extend(self.items.values())
+self.remind(Account.add, Charge(1), after=60)
+"""
+BEFORE, AFTER = both(SOURCE)
+
+
+@pytest.fixture
+async def findings(release, tmp_path):
+    url = f"sqlite:///{tmp_path}/shop.db"
+    async with Sandbox(old := release(BEFORE), store=url) as box:
+        for key in "ab":
+            await box.entity(old, key).run(FILL)
+
+    async def check(*source, **options):
+        release(*source, **options)
+        run = DryRun(sys.modules["shop"], on_progress=len)
+        async with aclosing(await open_scan(url)) as scan:
+            await run.read_all(scan)
+        return [*run.report()][:-1]
+
+    return check
+
+
+async def test_a_gained_default_is_no_change(findings):
+    lines = await findings(AFTER)
+    for place in ("Account.items", "Account.history", "Account.add"):
+        assert having(lines, "default", "Charge.note", place, "nothing -> 'none'", "2 of them")
+    assert having(lines, "default", "Account.limit", "nothing -> 5")
+    assert len(lines) == 4
+
+
+async def test_each_kind_of_conversion_shows_a_value_before_and_after(findings):
+    functions = """
+        Old = v1.Account
+        @parti.converts(Account)
+        def charge(old: v1.Charge, new: Charge):
+            new.cents *= 100
+        @parti.converts(Account)
+        def refund(old: v1.Refund) -> Charge:
+            return Charge(-old.cents, old.reason)
+    """
+    lines = await findings(AFTER, functions, previous=BEFORE)
+    for place in ("Account.items", "Account.history", "Account.add"):
+        assert having(lines, "changes", "Charge.cents", place, "1 -> 100")
+        assert having(lines, "default", "Charge.note", place)
+    assert having(lines, "changes", "Charge.note", "nothing -> 'late'")
+    assert having(lines, "changes", "reason", "'late' -> nothing")
+    assert having(lines, "changes", "turns a Refund", "into a Charge")
+    assert not having(lines, "fails")
+
+
+@pytest.mark.parametrize(("made", "verdict"), [("{'cents': 2}", "fails"), ("Charge(2)", "changes")])
+async def test_upgrade_changes_a_class_only_by_returning_an_object(findings, made, verdict):
+    hooks = f"""
+    version = 2
+    upgrade = classmethod(lambda _, raw, __: {{"items": raw["items"] | {{"last": {made}}}}})
+    upgrade_entry = classmethod(lambda *_: {made})
+    """
+    lines = await findings(AFTER + hooks)
+    assert len(having(lines, verdict, "a Refund in Account", "a Charge")) == 2
+    assert bool(having(lines, "fails")) == (verdict == "fails")
+
+
+async def test_a_renamed_member_fails_and_a_dropped_value_does_not(findings):
+    assert having(await findings(AFTER.replace("Refund", "Fee")), "fails", "Refund", "as a Fee")
+    lines = await findings(AFTER + "    version = 2\n    upgrade = classmethod(lambda *_: {})")
+    assert having(lines, "changes", "Account.items", "-> {}")
+    assert not having(lines, "fails")

@@ -1,0 +1,12 @@
+"""A small number of the generated series of releases. `series.py` runs more."""
+
+from tests.parti.entities.versions.programs import Editor
+from tests.parti.entities.versions.series import run
+
+
+def test_accepted_releases_misread_nothing_and_every_listed_change_is_accepted():
+    counts = run(range(80))
+    assert all(counts[change] for change in Editor.LISTED), counts
+    assert counts["refused, and misread"], "the comparison can find a misread value"
+    assert counts["rows read in a rollback"] > counts["rows refused in a rollback"] > 0
+    assert counts["rows converted"] > 100
