@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/parti-dev/parti/sdk/go/parti"
 )
@@ -83,6 +84,21 @@ func TestAnUnknownFieldOfAnArgumentIsDroppedWithAWarning(t *testing.T) {
 	echo := parti.Remote[[]newOrder, string]("Shop", "echo")
 	of(echo.Call(t.Context(), parti.NewSandbox(kind), "a", []newOrder{{ID: "a", Note: "paid"}})).is(t, "a")
 	contains(t, logged.String(), "drops it", "Shop.echo: args[0][*].Note", "args[0][*].Home.Zip")
+}
+
+func TestAWaitingRemindersUnreadFieldIsDroppedWithAWarning(t *testing.T) {
+	logged, before, after := captureLog(t), parti.NewKind[struct{}]("Plan"), parti.NewKind[struct{}]("Plan")
+	bill := parti.NewTurn(before, "bill", func(*parti.Turn[struct{}], newOrder) (int, error) { return 0, nil })
+	parti.NewTurn(after, "bill", func(*parti.Turn[struct{}], plainOrder) (int, error) { return 0, nil })
+	begin := parti.NewTurn(before, "begin", func(turn *parti.Turn[struct{}], order newOrder) (int, error) {
+		bill.Remind(turn, order, parti.Schedule{After: time.Hour})
+		return 0, nil
+	})
+	sandbox := parti.NewSandbox(before)
+	of(begin.Call(t.Context(), sandbox, "a", newOrder{ID: "a", Note: "paid"})).is(t, 0)
+	sandbox.Restart(after)
+	equal(t, sandbox.Advance(time.Hour), nil)
+	contains(t, logged.String(), "drops it", "Plan.bill: args[0].Note")
 }
 
 type ownJSON struct{ City string }

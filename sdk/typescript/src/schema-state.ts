@@ -32,6 +32,9 @@ const DROPPED =
 const KEPT =
   "is read as another value by the schema. The saved value stays until a turn changes it";
 const OVERWRITTEN = "is saved as the schema has read it, because a turn has changed a part of it";
+const REFUSED =
+  "If its type has changed, raise version and convert it in upgrade. If a refinement refuses it, " +
+  "such as one that depends on the time, move that check from the schema into a method";
 
 /** A field of an object that a schema has left out or replaced. */
 interface Difference {
@@ -126,7 +129,11 @@ function readSaved(schema: Schema, saved: Fields, name: string): ReturnType<type
     for (const { holder, key, path } of nulls) {
       if (refused.has(pathName("", path))) define(holder as Fields, key, {});
     }
-    if (!nulls.length || issuePaths(schema, copy).length) throw error;
+    const isRefused = issuePaths(schema, copy).length > 0;
+    if (isRefused && error instanceof TypeError) {
+      throw new TypeError(`${error.message}. ${REFUSED}`, { cause: error });
+    }
+    if (isRefused || !nulls.length) throw error;
     return read(schema, copy, name);
   }
 }

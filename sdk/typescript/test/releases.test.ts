@@ -224,6 +224,44 @@ test("an argument's unknown field is dropped with a warning", async (t) => {
   assert.match(log.join(), /add: args\[0\]\[\]\.coupon is dropped/);
 });
 
+test("a waiting reminder's renamed field is dropped with a warning", async (t) => {
+  const log = captureLog(t);
+  const Old = entity("Plan", {
+    state: {},
+    turns: {
+      bill(c, order: { rebate: number }) {
+        c.remind("bill", { afterMs: 1000, args: [order] });
+      },
+    },
+  });
+  const New = entity("Plan", {
+    state: {},
+    turns: { bill: (_, order: { discount: number }) => order.discount },
+    args: { bill: [z.object({ discount: z.number().default(0) })] },
+  });
+  const sandbox = new Sandbox(Old);
+  await sandbox.entity(Old, "a").bill({ rebate: 30 });
+  sandbox.restart(New);
+  await sandbox.advance(1000);
+  assert.match(log.join(), /bill: args\[0\]\.rebate is dropped/);
+});
+
+test("the error for a saved value that a refinement refuses names a remedy that works", async () => {
+  let today = 1;
+  const coupon = (until: z.ZodNumber) =>
+    entity("Coupon", {
+      state: z.object({ until: until.default(1) }),
+      turns: { extend: (c) => ++c.state.until },
+    });
+  const Refined = coupon(z.number().refine((until) => until >= today));
+  const sandbox = new Sandbox(Refined);
+  await sandbox.entity(Refined, "a").extend();
+  today = 5;
+  await assert.rejects(sandbox.entity(Refined, "a").extend(), /state\.until.*refinement/);
+  sandbox.restart(coupon(z.number()));
+  assert.equal(await sandbox.entity(Refined, "a").extend(), 3);
+});
+
 test("a schema reads Go's null as an empty list or map, and as nothing else", async () => {
   const saved = { tags: null, rows: [{ byKey: null }], maybe: null, n: 1 as number | null };
   const Go = entity("Page", { state: saved, turns: { set: (c, n: 1 | null) => (c.state.n = n) } });
