@@ -34,7 +34,7 @@ RUN: dict[str, dict[str, str]] = {
     "docs/configuration.md": {"console": _HERE},
     "docs/entities.md": dict.fromkeys(("python", "console"), "manual/test_entity_pages.py"),
     "docs/entity-operation.md": dict.fromkeys(("python", "console"), "manual/test_entity_pages.py"),
-    "docs/entity-state.md": {"python": "manual/test_entity_pages.py"},
+    "docs/entity-state.md": dict.fromkeys(("python", "console"), "manual/test_entity_pages.py"),
     "docs/entity-host.md": dict.fromkeys(("python", "console", "json"), "parti_host/test_pages.py"),
     "docs/entity-recipes.md": dict.fromkeys(("python", "console"), "manual/test_recipes.py"),
     "docs/query-tables.md": {"sql": "manual/test_recipes.py"},

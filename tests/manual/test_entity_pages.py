@@ -65,12 +65,12 @@ async def test_the_room_returns_its_latest_posts_and_pages(monkeypatch) -> None:
         assert await room.page(20) == [chat.Post("ann", "20")]
 
 
-async def test_the_tests_of_versions_pass(monkeypatch: pytest.MonkeyPatch) -> None:
-    page = module(monkeypatch, "versions", "".join(blocks(DOCS / "entity-state.md", "python")))
-    tests = [test for name, test in vars(page).items() if name.startswith("test_")]
-    assert len(tests) == 4
-    for test in tests:
-        await test()
+@pytest.mark.process
+def test_an_attribute_is_renamed_as_shown(tmp_path: Path) -> None:
+    follow(DOCS / "entity-state.md", tmp_path)
+    careless = (tmp_path / "shop_v1.py").read_text().replace("rebate", "discount")
+    (tmp_path / "shop.py").write_text(careless)
+    assert "Order.rebate is gone" in type_in(tmp_path, "python test_shapes.py", exit_code=1)
 
 
 @pytest.mark.process
