@@ -51,6 +51,14 @@ class Database(Protocol):
         """Return whether any table, view or index has this name."""
         ...
 
+    async def dependents(self, name: str) -> list[str]:
+        """Return descriptions of the objects that prevent dropping a table."""
+        ...
+
+    async def indexes(self, name: str) -> list[str]:
+        """Return the statements that create the indexes which users have added to a table."""
+        ...
+
     async def begin(self, table: Table) -> None:
         """Create the empty draft, which every later commit updates."""
         ...

@@ -28,7 +28,7 @@ async def create_table(
         if exists := await _exists(database, table.name):
             if not replace:
                 raise ValueError(f"the query table {table.name!r} exists: add --replace")
-            note(f"The new {table.name} will not have the old one's indexes, triggers and grants.")
+            await _check_replacement(database, table.name, note)
         await _drop_drafts(database, table.name, note)
         await database.begin(table)
         try:
@@ -68,6 +68,17 @@ async def _exists(database: Database, name: str) -> bool:
     if not exists and await database.has(name):
         raise ValueError(f"{name!r} exists and is not a query table, so it is left alone")
     return exists
+
+
+async def _check_replacement(database: Database, name: str, note: Note) -> None:
+    """Report what a replacement drops, or raise ValueError if it would fail after its fill."""
+    if dependents := await database.dependents(name):
+        raise ValueError(f"cannot replace {name!r}: first drop {', '.join(dependents)}")
+    note(f"The new {name} will not have the old one's indexes, constraints and triggers.")
+    if indexes := await database.indexes(name):
+        note("To create its indexes again, run this afterwards:")
+        for statement in indexes:
+            note(f"{statement};")
 
 
 async def _drop_drafts(database: Database, name: str, note: Note) -> bool:

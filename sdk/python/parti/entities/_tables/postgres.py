@@ -38,6 +38,13 @@ _TABLES: Final = f"""SELECT relname FROM pg_constraint JOIN pg_class t ON t.oid 
 WHERE starts_with(conname, '{ID_PREFIX}') AND connamespace = $1::text::regnamespace"""
 _UNUSED: Final = f"""SELECT proname FROM pg_proc WHERE starts_with(proname, '{ID_PREFIX}')
 AND pronamespace = $1::text::regnamespace AND to_regclass(quote_ident(proname)) ISNULL"""
+# An object that also has another type of dependency, such as a check, is dropped with the table.
+_DEPENDENTS: Final = """
+SELECT replace(pg_describe_object(classid, objid, 0), 'rule _RETURN on ', '')
+FROM pg_depend WHERE refclassid = 'pg_class'::regclass AND refobjid = $1::text::regclass
+GROUP BY classid, objid HAVING bool_and(deptype = 'n') ORDER BY 1"""
+_INDEXES: Final = """SELECT pg_get_indexdef(indexrelid) FROM pg_index
+WHERE indrelid = $1::text::regclass AND NOT indisprimary ORDER BY 1"""
 _KEYS: Final = f"""SELECT key FROM parti_entity WHERE kind = $1 AND key > $2
 ORDER BY key LIMIT {PAGE_ROWS}"""
 # Waits for the commits that are under way, which may have chosen a table by its former name.
@@ -72,6 +79,13 @@ class PostgresTables:
     async def has(self, name: str) -> bool:
         return any(await self._column("SELECT to_regclass($1::text) NOTNULL", quoted(name)))
 
+    async def dependents(self, name: str) -> list[str]:
+        return await self._column(_DEPENDENTS, quoted(name))
+
+    async def indexes(self, name: str) -> list[str]:
+        statements = await self._column(_INDEXES, quoted(name))
+        return [one.replace(" INDEX ", " INDEX CONCURRENTLY ", 1) for one in statements]
+
     async def begin(self, table: Table) -> None:
         declared = "".join(f", {quoted(x.name)} {_TYPES[x.type]}" for x in table.columns)
         kind = _literal(table.kind)
@@ -100,7 +114,7 @@ class PostgresTables:
 
     async def publish(self, table: Table, *, replace: bool) -> None:
         await self._script(f"ANALYZE {table.draft}")
-        drop = f"DROP TABLE {quoted(table.name)};" if replace else ""
+        drop = f"{_copy_readers(table)} DROP TABLE {quoted(table.name)};" if replace else ""
         await self._script(f"""{_PAUSE_COMMITS} {drop}
             ALTER TABLE {table.draft} RENAME TO {quoted(table.name)};
             {self._function(table, table.name)}""")
@@ -200,6 +214,22 @@ class PostgresTables:
             raise PermissionError(f"{error}: use the role that owns parti's tables") from None
         await self._connection.execute("ROLLBACK" if result is None else "COMMIT")
         return result
+
+
+def _copy_readers(table: Table) -> str:
+    """Return the SQL that lets the readers of a whole table read the draft that replaces it.
+
+    With row security it grants nothing, because the draft has no policies and would show all rows.
+    """
+    body = f"""DECLARE reader text; BEGIN
+        FOR reader IN SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
+            FROM pg_class, aclexplode(relacl) WHERE oid = {_literal(quoted(table.name))}::regclass
+            AND privilege_type = 'SELECT' AND NOT relrowsecurity
+        LOOP
+            EXECUTE 'GRANT SELECT ON {table.draft} TO ' || reader;
+        END LOOP;
+    END"""
+    return f"DO {_literal(body)};"
 
 
 def _literal(text: str) -> str:

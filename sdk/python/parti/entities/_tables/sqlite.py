@@ -25,6 +25,8 @@ _SCHEMA: Final = (
         kind TEXT, key TEXT, PRIMARY KEY (kind, key)) WITHOUT ROWID""",
 )
 _UNUSED: Final = "SELECT id FROM parti_query_table WHERE id NOT IN (SELECT name FROM sqlite_master)"
+_INDEXES: Final = """SELECT sql FROM sqlite_master
+WHERE type = 'index' AND tbl_name = ? AND sql NOTNULL ORDER BY name"""
 _PAGE: Final = f"""SELECT key, version, data FROM parti_entity WHERE kind = ? AND key > ?
 ORDER BY key LIMIT {PAGE_ROWS}"""
 
@@ -52,6 +54,12 @@ class SqliteTables:
     async def has(self, name: str) -> bool:
         query = "SELECT 1 FROM sqlite_master WHERE name = ? COLLATE NOCASE"
         return any(await self._column(query, name))
+
+    async def dependents(self, name: str) -> list[str]:  # noqa: ARG002 - the interface
+        return []  # a view finds its table by name
+
+    async def indexes(self, name: str) -> list[str]:
+        return await self._column(_INDEXES, name)
 
     async def begin(self, table: Table) -> None:
         declared = "".join(f", {quoted(x.name)} {_TYPES[x.type]}" for x in table.columns)
@@ -86,7 +94,8 @@ class SqliteTables:
     async def publish(self, table: Table, *, replace: bool) -> None:
         drop = [f"DROP TABLE {quoted(table.name)}"] if replace else []
         rename = f"ALTER TABLE {table.draft} RENAME TO {quoted(table.name)}"
-        await self._script(*drop, rename)
+        # Without the pragma, the renaming fails for a view whose table has just been dropped.
+        await self._script("PRAGMA legacy_alter_table = ON", *drop, rename)
 
     async def drop(self, name: str) -> None:
         await self._script(f"DROP TABLE {quoted(name)}")
