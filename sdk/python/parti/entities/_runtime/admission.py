@@ -19,6 +19,7 @@ from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.memory import Memory
 from parti.entities._runtime.records import Cell, until_saved
 from parti.entities._runtime.request import Request
+from parti_common.entities.attempts import SLOW_ENTITY
 
 
 class BusyError(Exception):
@@ -87,9 +88,7 @@ async def acquire_turn(request: Request, *, despite_cancellation: bool = False) 
                 await cell.lock.acquire(request.message)
             return
         cell.slow = True
-    raise BusyError(
-        f"this entity is slow, and {limits.CALLS_PER_SLOW_ENTITY_MAX} calls wait for it"
-    )
+    raise BusyError(f"{SLOW_ENTITY}, and {limits.CALLS_PER_SLOW_ENTITY_MAX} calls wait for it")
 
 
 @contextlib.contextmanager
