@@ -4,16 +4,19 @@ import asyncio
 import threading
 import time
 from collections import Counter
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import pytest
 
 import parti
 from parti import _limits as limits
 from parti import _values
+from parti._runtime.waiting import ShedError
 from parti._serving import lanes, shedding
+from parti.entities._runtime.turn_lock import TurnLock
 from parti.entities.testing import Sandbox
 from parti_common.clocks import lease_clock_ns
+from tests.parti.entities.kinds import Log
 from tests.support.waiting import until
 
 WORK_S = 10
@@ -195,3 +198,47 @@ async def test_a_slow_partition_does_not_hold_back_the_rest_of_send_many(sidecar
 async def test_only_a_worker_that_orders_by_key_lets_keys_pass_each_other(sidecar, concurrency):
     async with serving(sidecar, lambda _: None, concurrency):
         assert sidecar._worker.hello.key_order == (concurrency == "key")
+
+
+@pytest.mark.parametrize("saving_s", [0, 100, 10_000])
+async def test_an_overloaded_entity_leaves_its_calls_time_for_the_commit(clock, saving_s):
+    lock, left_s = TurnLock(), []
+
+    async def turn():
+        message = parti.Message(0, 0, deadline_ms=_values.boottime_ms() + 300_000)
+        with suppress(ShedError):
+            await lock.acquire(message)
+            left_s.append(message.remaining)
+
+    async with asyncio.TaskGroup() as tasks:
+        for _ in range(1_000):  # each turn takes a second, in which two calls arrive
+            tasks.create_task(turn())
+            tasks.create_task(turn())
+            await asyncio.sleep(0)
+            clock.ahead_s += 1
+            lock.release(saving_s * 1000)
+        clock.ahead_s += 300
+        lock.release()
+    assert len(left_s) > 1_000
+    assert min(left_s[700:1_000]) > 1 + min(saving_s, 100)
+
+
+async def test_a_turn_tells_its_lock_how_long_the_last_two_commits_took(clock, monkeypatch):
+    told_s, release = [], TurnLock.release
+
+    def record(lock, saving_ms=0):
+        told_s.append(saving_ms / 1000)
+        release(lock, saving_ms)
+
+    async def slow_write(groups):
+        clock.work()
+        return await write(groups)
+
+    monkeypatch.setattr(TurnLock, "release", record)
+    async with Sandbox(Log) as box:
+        box.sidecar.set_lease(3_600_000)
+        write = box.worker._committer._write
+        monkeypatch.setattr(box.worker._committer, "_write", slow_write)
+        for _ in range(4):
+            await box.entity(Log, "k", timeout=600).add()
+    assert [each // WORK_S for each in told_s] == [0, 1, 2, 2]

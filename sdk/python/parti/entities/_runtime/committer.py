@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
+from parti._values import boottime_ms
 from parti.entities import _limits as limits
 from parti.entities._model.wire import pack
 from parti.entities._runtime.common import Common, DatabaseUnavailableError
@@ -35,6 +36,7 @@ class Committer:
         self, common: Common, holdings: Holdings, on_saved: Callable[[Effect], None]
     ) -> None:
         self.failure = ""  # why the current commit is being retried
+        self.saving_ms = 0  # how long a finished turn may wait: the running commit, then its own
         self._common = common
         self._holdings = holdings
         self._on_saved = on_saved
@@ -67,6 +69,7 @@ class Committer:
         self._queue.append(Effect(cell, receipts=[receipt], is_turn=False))
 
     async def run(self) -> None:
+        previous_ms = 0
         while True:
             await self._filled.wait()
             await self._wait_for_batch()
@@ -76,7 +79,10 @@ class Committer:
                 size_bytes += batch[-1].size_bytes
             if not self._queue:
                 self._filled.clear()
+            began_ms = boottime_ms()
             await self._commit(batch)
+            took_ms = boottime_ms() - began_ms
+            self.saving_ms, previous_ms = previous_ms + took_ms, took_ms
 
     async def _wait_for_batch(self) -> None:
         """Yield while the queue keeps growing: a frame's messages start one per loop iteration."""

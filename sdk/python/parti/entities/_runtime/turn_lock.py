@@ -13,6 +13,7 @@ from parti._values import Message, boottime_ms
 from parti_common.overload import REFUSAL, Backlog
 
 _NO_DEADLINE: Final = Message(0, 0)
+_SAVING_SHARE_MAX: Final = 0.5  # of the newest call's remaining time
 
 
 class TurnLock:
@@ -56,10 +57,10 @@ class TurnLock:
         if why:
             raise ShedError(why)
 
-    def release(self) -> None:
-        """Pass the lock to the first task that still waits and has enough time."""
+    def release(self, saving_ms: float = 0) -> None:
+        """Pass the lock to the first task that has enough time for its turn and `saving_ms`."""
         assert self._held
-        if self._waiters is None or not self._waiters.grant():
+        if self._waiters is None or not self._waiters.grant(saving_ms):
             self._held, self._waiters = False, None
 
 
@@ -82,18 +83,17 @@ class _Waiters:
         self._expiry.expect(give_up_ms(message))
         return refusal
 
-    def grant(self) -> bool:
+    def grant(self, saving_ms: float) -> bool:
         """Give the lock to the next call; return False if none is left."""
         queue, now_ms = self._queue, boottime_ms()
         if self._holder is not None:
-            self._backlog.ended(now_ms - self._granted_ms, left_ms(self._holder, now_ms))
+            saved_ms = now_ms + saving_ms / 2  # at best, it waits only for its own commit
+            self._backlog.ended(now_ms - self._granted_ms, left_ms(self._holder, saved_ms))
         while queue:
             newest, (refusal, message) = queue[-1][1], queue.popleft()
             if refusal.cancelled():
                 continue
-            if self._backlog.shedding and self._backlog.refuses(
-                left_ms(message, now_ms), len(queue), left_ms(newest, now_ms)
-            ):
+            if self._backlog.shedding and self._refuses(message, newest, now_ms, saving_ms):
                 refusal.set_result(REFUSAL)
                 continue
             self._holder, self._granted_ms = message, now_ms
@@ -101,6 +101,12 @@ class _Waiters:
             return True
         self._expiry.cancel()
         return False
+
+    def _refuses(self, message: Message, newest: Message, now_ms: int, saving_ms: float) -> bool:
+        # The estimate is capped, so that a stalled database does not get every call refused.
+        from_ms = now_ms + min(saving_ms, max(0, left_ms(newest, now_ms)) * _SAVING_SHARE_MAX)
+        waiting = len(self._queue)
+        return self._backlog.refuses(left_ms(message, from_ms), waiting, left_ms(newest, from_ms))
 
     def _expire(self, now_ms: int) -> float:
         for refusal, message in self._queue:

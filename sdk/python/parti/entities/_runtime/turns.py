@@ -94,7 +94,7 @@ class Turns:
                 effect.receipts = repeats.receipts(request, reply)
                 outcome = self._committer.add(effect)
         finally:
-            cell.lock.release()
+            cell.lock.release(self._committer.saving_ms)
         if first is not None:
             return await repeats.answer_again(request, first)
         try:
