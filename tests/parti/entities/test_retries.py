@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import time
+from types import SimpleNamespace
 
 import pytest
 
@@ -64,3 +66,42 @@ async def test_a_subscription_that_keeps_being_interrupted_is_logged(monkeypatch
     await until(lambda: "the worker died" in caplog.text or reading.done())
     assert reading.cancel()
     await asyncio.wait({reading})
+
+
+CRASH, LATE_CRASH, MOVE = (True, 1), (True, 60), (False, 1)
+
+
+@pytest.mark.parametrize(
+    ("interruptions", "survives"),
+    [
+        ([CRASH] * 2, True),
+        ([CRASH] * 3, False),
+        ([CRASH, MOVE, CRASH, MOVE, CRASH], False),
+        ([CRASH, CRASH, LATE_CRASH] * 3, True),
+        ([MOVE] * 9, True),
+    ],
+)
+async def test_only_three_early_crashes_in_a_row_end_a_subscription(
+    monkeypatch, interruptions, survives
+):
+    left, lasted_s = list(interruptions), []
+
+    async def interrupted(*_):
+        yield b""
+        if left:
+            error = parti.UnknownOutcome("lost", parti.Reason.WORKER_LOST)
+            error.worker_died, after_s = left.pop(0)
+            lasted_s.append(after_s)
+            raise error
+
+    clock = SimpleNamespace(time=time.time, monotonic=lambda: sum(lasted_s))
+    monkeypatch.setattr(sending, "time", clock)
+    monkeypatch.setattr(sending, "PAUSES", Schedule(1, 1))
+    monkeypatch.setattr(sending.Caller, "_open", interrupted)
+    events = sending.Caller(None, "a", 60, {}).subscribe(Call("Log.follow"), "")
+    if survives:
+        assert await anext(events, None) is None
+    else:
+        with pytest.raises(parti.UnknownOutcome, match=r"3 workers died.*Log\.follow"):
+            await anext(events)
+    assert not left

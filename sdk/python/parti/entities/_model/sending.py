@@ -19,7 +19,7 @@ from parti._sending.pending import LOST_ON_THE_WAY
 from parti._values import Reply
 from parti.entities._model.answers import ANSWERS, Answer
 from parti.entities._model.wire import Call, is_msgpack, pack
-from parti_common.entities.attempts import PAUSES, Attempts, Failed, Failure, failure_in
+from parti_common.entities.attempts import DEATHS_MAX, PAUSES, Attempts, Failed, Failure, failure_in
 from parti_common.entities.event_ids import Event, EventIds
 from parti_common.net.backoff import Backoff
 
@@ -27,6 +27,11 @@ logger = logging.getLogger("parti.entities")
 
 Send = Callable[..., Awaitable[Reply]]  # the signature of `Client.send`
 Stream = Callable[..., AsyncIterator[bytes]]  # that of `Client.stream`; the result has `aclose`
+
+# A subscription ends when this many workers in a row die soon after they have confirmed it. That
+# is one more than a fatal call ends, so such a call does not end its partition's subscriptions.
+_EARLY_DEATHS: Final = DEATHS_MAX + 1
+_EARLY_S: Final = 10.0
 
 
 class Transport(Protocol):
@@ -115,15 +120,17 @@ class Caller:
     async def subscribe(self, call: Call, after: str) -> AsyncGenerator[Event[Received], None]:
         """Yield the events of a shared generator, and call it again when it is interrupted.
 
-        The timeout applies only until the worker confirms a subscription.
+        The timeout applies only until the worker confirms a subscription. One that seems to crash
+        its workers ends with UnknownOutcome.
         """
         attempts, backoff = Attempts(time.monotonic(), self.timeout_s), Backoff()
+        early_deaths, early_until_s = 0, 0.0
         while True:
             ids, confirmed = EventIds[Received](after, subscription=True), False
             try:
                 async with aclosing(self._open(call, TIMEOUT_MS_MAX / 1000)) as chunks:
                     chunk = await _first(chunks, attempts.left_s(time.monotonic()))
-                    confirmed = chunk == b""
+                    confirmed, early_until_s = chunk == b"", time.monotonic() + _EARLY_S
                     while chunk is not None:
                         for event in _events(ids, _received(chunk)) if chunk else ():
                             yield event
@@ -135,8 +142,13 @@ class Caller:
                 if not confirmed:
                     await _pause(attempts, error)
                     continue
-                if _interruption(error) is None:
+                if (failure := _interruption(error)) is None:
                     raise
+                is_early = time.monotonic() < early_until_s
+                early_deaths = early_deaths + failure.worker_died if is_early else 0
+                if early_deaths >= _EARLY_DEATHS:
+                    text = f"{early_deaths} workers died soon after {call.call} began on them"
+                    raise UnknownOutcome(text, Reason.HANDLER_FAILED) from None
                 if backoff.failures == QUIET_FAILURES_MAX:
                     text = "the subscription %s of %r keeps being interrupted without a result: %s"
                     logger.warning(text, call.call, self.key, error)

@@ -1,0 +1,31 @@
+"""An entity worker whose methods end its process. Its argument is the folder of its database."""
+
+import asyncio
+import os
+import sys
+from collections.abc import AsyncIterator
+
+import parti
+
+
+class Fatal(parti.Entity):
+    count: int = 0
+
+    async def add(self) -> int:
+        self.count += 1
+        return self.count
+
+    async def crash(self) -> None:
+        os._exit(70)
+
+    @parti.shared
+    async def follow(self, *, crash: bool) -> AsyncIterator[int]:
+        async for _ in self.changes():
+            yield self.count
+            if crash:
+                await asyncio.sleep(0.2)  # lets the chunk leave the process
+                os._exit(70)
+
+
+if __name__ == "__main__":
+    parti.EntityWorker(Fatal, store=f"sqlite:///{sys.argv[1]}/entities.db").run_forever()
