@@ -47,6 +47,10 @@ CASES = {
         {"parti_entity_crashes_total{}": "0x13 1 1"},
         {"parti_entity_crashes_total{}": "3x15"},
     ),
+    "PartiCallKillsApplication with a sidecar that has no entities": (
+        {"parti_calls_crashing_total{}": "0x13 1 1"},
+        {"parti_calls_crashing_total{}": "3x15"},
+    ),
     "PartiRequestsFailing": (responses("500"), responses("404")),
     "PartiRequestsFailing with gRPC": (responses("UNAVAILABLE"), responses("NOT_FOUND")),
     "PartiRequestsFailing with sidecars of 0.3": (

@@ -93,7 +93,9 @@ parti-clusters:
       summary: "Reminders of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} are {{ $value | humanizeDuration }} late"
       description: Reminders and tells become due faster than they run, or their entities are busy.
   - alert: PartiCallKillsApplication
-    expr: sum by (namespace, parti_dev_cluster) (increase(parti_entity_crashes_total[15m])) > 0
+    expr: >-
+      sum by (namespace, parti_dev_cluster) (increase(parti_entity_crashes_total[15m])) > 0
+      or sum by (namespace, parti_dev_cluster) (increase(parti_calls_crashing_total[15m])) > 0
     labels: {severity: critical}
     annotations:
       summary: "A call keeps killing the application of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }}"
