@@ -108,6 +108,17 @@ def test_a_recoverable_learner_does_not_count_towards_the_quorum() -> None:
     assert KEY in leaderless(status=status, sidecars=FIRST, pods=pods, count=5).message
 
 
+def test_pods_that_may_have_taken_over_votes_are_named_before_forcing_is_advised() -> None:
+    """Two voters stopped after the last status, and their successors now fail to start."""
+    status = {**LONG_AGO, "members": VOTERS}
+    crash = PodProblem("CrashLoopBackOff", container=names.SIDECAR_CONTAINER)
+    stopped = (pod(1, deleting=True), pod(2, deleting=True))
+    pods = (pod(0), *stopped, pod(3, problem=crash), pod(4, problem=crash))
+    message = leaderless(status=status, sidecars=FIRST, pods=pods, count=5).message
+    assert "orders-3, orders-4" in message.partition(KEY)[0]
+    assert "orders-1" not in message
+
+
 def test_an_unreachable_cluster_has_not_lost_its_quorum() -> None:
     made = leaderless(sidecars={"orders-0": sidecar(0, leader=102)})
     assert (made.status, made.reason) == ("Unknown", "LeaderUnreachable")

@@ -139,10 +139,19 @@ def _advice(state: ClusterState) -> str:
             " restored from another namespace, whose cluster is gone for good, annotate the"
             f" PartiCluster with {_force_request(state)} to continue from the newest disk"
         )
-    return (
+    last_resort = (
         "Bring the missing voters back with their disks; if they are gone for good, annotate the"
         f" PartiCluster with {_force_request(state)} to continue"
         " without them: writes that only they had are lost"
+    )
+    # The status has the roles that a leader last reported. A voter that stopped since then may
+    # have given its vote to any of these pods.
+    silent = _silent_with_disks(state)
+    if not silent:
+        return last_resort
+    return (
+        f"First get {', '.join(silent)} running: votes move when pods stop, so any pod with a disk"
+        f" may have a vote and the newest writes, which a forced quorum discards. {last_resort}"
     )
 
 
@@ -165,12 +174,18 @@ def _recoverable_voters(state: ClusterState) -> list[str]:
     voters = {row["name"] for row in rows if row.get("role") == Role.VOTER}
     pods = [pod for pod in state.observed.pods if not voters or pod.name in voters]
     reported = {pod.name: state.sidecar(pod) for pod in pods}
-    recoverable = [p.name for p in pods if reported[p.name] is None and _has_its_disk(state, p)]
+    recoverable = [name for name in _silent_with_disks(state) if name in reported]
     answering = sum(
         1 for sidecar in reported.values() if sidecar is not None and sidecar.cluster_id
     )
     majority = (len(voters) or len(pods)) // 2 + 1
     return recoverable if answering < majority <= answering + len(recoverable) else []
+
+
+def _silent_with_disks(state: ClusterState) -> list[str]:
+    """Return the pods whose sidecars do not answer and whose disks are presumably intact."""
+    pods = state.observed.pods
+    return [pod.name for pod in pods if state.sidecar(pod) is None and _has_its_disk(state, pod)]
 
 
 def _has_its_disk(state: ClusterState, pod: PodSeen) -> bool:
