@@ -20,6 +20,17 @@ _PODS_OF_KINDS = {
     **dict.fromkeys(_WORKLOADS, "spec/template/"),
     "CronJob": "spec/jobTemplate/spec/template/",
 }
+_SELECTORS = {
+    "Service": "spec/selector",
+    "NetworkPolicy": "spec/podSelector/matchLabels",
+    "PodMonitor": "spec/selector/matchLabels",
+}
+_TERMS = (
+    "requiredDuringSchedulingIgnoredDuringExecution",
+    "preferredDuringSchedulingIgnoredDuringExecution/podAffinityTerm",
+)
+_SPREAD = ("topologySpreadConstraints", *(f"affinity/podAntiAffinity/{term}" for term in _TERMS))
+_PLACEMENT = [f"{_POD}/{rule}/labelSelector/matchLabels" for rule in _SPREAD]
 _SIDECAR_VARIABLE = "PARTI_OPERATOR_SIDECAR_IMAGE"
 _SIDECAR_ANNOTATION = "parti.dev/sidecar-image"
 _BUILTIN = "kubernetes-json-schema/v1.34.0-local/_definitions.json"
@@ -105,6 +116,10 @@ def transformers() -> Object:
     scale_target = {"kind": "HorizontalPodAutoscaler", "path": "spec/scaleTargetRef/name"}
     send_to = r"metadata/annotations/parti.dev\/send-to"
     senders = [{"kind": kind, "path": pod + send_to} for kind, pod in _PODS_OF_KINDS.items()]
+    selectors = [
+        {"kind": kind, "path": path + r"/parti.dev\/cluster"}
+        for kind, path in (*_SELECTORS.items(), *((_KIND, each) for each in _PLACEMENT))
+    ]
     return {
         "commonLabels": [_pod_metadata("labels")],
         "templateLabels": [_pod_metadata("labels")],
@@ -116,7 +131,7 @@ def transformers() -> Object:
                 {"kind": k, "fieldSpecs": list(map(_field, paths))}
                 for k, paths in references.items()
             ),
-            {"kind": _KIND, "fieldSpecs": [scale_target, *senders]},
+            {"kind": _KIND, "fieldSpecs": [scale_target, *senders, *selectors]},
         ],
     }
 

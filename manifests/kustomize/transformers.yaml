@@ -107,3 +107,15 @@ nameReference:
     path: spec/template/metadata/annotations/parti.dev\/send-to
   - kind: CronJob
     path: spec/jobTemplate/spec/template/metadata/annotations/parti.dev\/send-to
+  - kind: Service
+    path: spec/selector/parti.dev\/cluster
+  - kind: NetworkPolicy
+    path: spec/podSelector/matchLabels/parti.dev\/cluster
+  - kind: PodMonitor
+    path: spec/selector/matchLabels/parti.dev\/cluster
+  - kind: PartiCluster
+    path: spec/template/spec/topologySpreadConstraints/labelSelector/matchLabels/parti.dev\/cluster
+  - kind: PartiCluster
+    path: spec/template/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution/labelSelector/matchLabels/parti.dev\/cluster
+  - kind: PartiCluster
+    path: spec/template/spec/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution/podAffinityTerm/labelSelector/matchLabels/parti.dev\/cluster

@@ -30,6 +30,7 @@ spec:
       - {name: A, valueFrom: {secretKeyRef: {name: database, key: url}}}
   template:
     spec:
+      topologySpreadConstraints: [{labelSelector: {matchLabels: {parti.dev/cluster: orders}}}]
       imagePullSecrets: [{name: database}]
       volumes: [{name: files, secret: {secretName: database}}]
       containers:
@@ -39,6 +40,16 @@ spec:
           env:
             - {name: URL, valueFrom: {secretKeyRef: {name: database, key: url}}}
         - {name: helper, image: "example/helper:1"}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: shop}
+spec: {selector: {parti.dev/cluster: orders}}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: shop}
+spec: {podSelector: {matchLabels: {parti.dev/cluster: orders}}}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -159,3 +170,8 @@ def test_a_prefix_reaches_senders_and_pods_get_what_those_of_a_deployment_get(tm
     assert senders["annotations"].pop("parti.dev/send-to") == "test-orders"
     assert members == senders
     assert set(members["labels"]) == {"common", "selected", "templated"}
+
+
+def test_a_prefix_reaches_the_selectors_of_the_clusters_pods(tmp_path):
+    built = str(build(tmp_path, COMPONENT | {"namePrefix": "test-"}))
+    assert built.count("'parti.dev/cluster': 'test-orders'") == CLUSTER.count("parti.dev/cluster")
