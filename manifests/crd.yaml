@@ -323,12 +323,14 @@ spec:
                     properties:
                       labels:
                         type: object
+                        nullable: true
                         additionalProperties:
                           type: string
                         description: Labels of the pods. They win over those of the operator, but for
                           parti.dev/cluster, which is refused here.
                       annotations:
                         type: object
+                        nullable: true
                         additionalProperties:
                           type: string
                         description: Annotations of the pods.
@@ -448,6 +450,7 @@ spec:
                                     description: Protocol of the port.
                             resources:
                               type: object
+                              nullable: true
                               x-kubernetes-preserve-unknown-fields: true
                               description: Processor time and memory that the container asks for and may
                                 use.
@@ -472,11 +475,13 @@ spec:
                                 are given to the pod as soon as its worker has attached to the sidecar.
                             lifecycle:
                               type: object
+                              nullable: true
                               x-kubernetes-preserve-unknown-fields: true
                               description: 'Hooks of the container. None is needed to hand partitions
                                 over: the sidecar begins that when the pod starts to end.'
                             securityContext:
                               type: object
+                              nullable: true
                               x-kubernetes-preserve-unknown-fields: true
                               description: Rights of the container.
                       initContainers:
@@ -562,6 +567,7 @@ spec:
                                     description: Protocol of the port.
                             resources:
                               type: object
+                              nullable: true
                               x-kubernetes-preserve-unknown-fields: true
                               description: Processor time and memory that the container asks for and may
                                 use.
@@ -586,11 +592,13 @@ spec:
                                 are given to the pod as soon as its worker has attached to the sidecar.
                             lifecycle:
                               type: object
+                              nullable: true
                               x-kubernetes-preserve-unknown-fields: true
                               description: 'Hooks of the container. None is needed to hand partitions
                                 over: the sidecar begins that when the pod starts to end.'
                             securityContext:
                               type: object
+                              nullable: true
                               x-kubernetes-preserve-unknown-fields: true
                               description: Rights of the container.
                       volumes:
@@ -637,17 +645,20 @@ spec:
                         description: Time a pod has to end. The operator raises it to what draining takes.
                       securityContext:
                         type: object
+                        nullable: true
                         x-kubernetes-preserve-unknown-fields: true
                         description: Rights of the pod. What is not set gets values that the restricted
                           profile of Pod Security asks for; so an image that runs as root needs runAsUser,
                           or runAsNonRoot false.
                       nodeSelector:
                         type: object
+                        nullable: true
                         additionalProperties:
                           type: string
                         description: Labels of the nodes that pods may run on.
                       affinity:
                         type: object
+                        nullable: true
                         x-kubernetes-preserve-unknown-fields: true
                         description: Near what, or away from what, pods are placed.
                       tolerations:

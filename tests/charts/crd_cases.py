@@ -494,3 +494,25 @@ UPDATES = (
     ),
     Update("no class any more", {}, "className is immutable", before={"storage.className": "x"}),
 )
+
+
+def filled_template(change=lambda value: value):
+    """Return a pod template with the fields that charts leave empty, each passed to `change`."""
+    container = {
+        "name": "app",
+        "image": "example/app:1",
+        "resources": change({"requests": {"cpu": "1"}}),
+        "securityContext": change({"runAsUser": 1}),
+        "lifecycle": change({"preStop": {"sleep": {"seconds": 1}}}),
+    }
+    preferred = [{"weight": 1, "preference": {}}]
+    nodes = {"preferredDuringSchedulingIgnoredDuringExecution": preferred}
+    pod = {
+        "containers": [container],
+        "initContainers": [container | {"name": "first"}],
+        "securityContext": change({"runAsUser": 1}),
+        "nodeSelector": change({"pool": "a"}),
+        "affinity": change({"nodeAffinity": nodes}),
+    }
+    metadata = {"labels": change({"a": "b"}), "annotations": change({"a": "b"})}
+    return {"metadata": metadata, "spec": pod}

@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 import yaml
 
+from parti_operator.spec.nulls import without_nulls
 from tests.charts import crd, crd_cases
 from tests.kube.scratch import scratch_namespace
 from tests.kube.testbed.commands import TestbedError, wait_for
@@ -170,3 +171,11 @@ def test_samples_are_accepted(place: Kubectl, path: Path) -> None:
     sample["apiVersion"] = f"{GROUP}/v1alpha1"
     create = ("create", "--dry-run=server", "--validate=strict", "--filename=-")
     place(*create, given=json.dumps(sample))
+
+
+def test_server_side_apply_can_empty_the_fields_that_a_release_has_filled(place: Kubectl) -> None:
+    """Helm 4 does this in a rollback to a chart's defaults, such as `resources: {}`."""
+    for template in crd_cases.filled_template(), crd_cases.filled_template(lambda _: {}):
+        document = _document({"template": template}, "emptied")
+        place("apply", "--server-side", "--filename=-", given=document)
+    assert without_nulls(place.json(RESOURCE, "emptied")["spec"]["template"]) == template

@@ -321,6 +321,7 @@ spec:
                       properties:
                         labels:
                           type: object
+                          nullable: true
                           additionalProperties:
                             type: string
                           description: >-
@@ -328,6 +329,7 @@ spec:
                             parti.dev/cluster, which is refused here.
                         annotations:
                           type: object
+                          nullable: true
                           additionalProperties:
                             type: string
                           description: Annotations of the pods.
@@ -434,6 +436,7 @@ spec:
                                       description: Protocol of the port.
                               resources:
                                 type: object
+                                nullable: true
                                 x-kubernetes-preserve-unknown-fields: true
                                 description: Processor time and memory that the container asks for and may use.
                               volumeMounts:
@@ -458,12 +461,14 @@ spec:
                                   are given to the pod as soon as its worker has attached to the sidecar.
                               lifecycle:
                                 type: object
+                                nullable: true
                                 x-kubernetes-preserve-unknown-fields: true
                                 description: >-
                                   Hooks of the container. None is needed to hand partitions over: the
                                   sidecar begins that when the pod starts to end.
                               securityContext:
                                 type: object
+                                nullable: true
                                 x-kubernetes-preserve-unknown-fields: true
                                 description: Rights of the container.
                         initContainers:
@@ -521,6 +526,7 @@ spec:
                             Time a pod has to end. The operator raises it to what draining takes.
                         securityContext:
                           type: object
+                          nullable: true
                           x-kubernetes-preserve-unknown-fields: true
                           description: >-
                             Rights of the pod. What is not set gets values that the restricted
@@ -528,11 +534,13 @@ spec:
                             runAsUser, or runAsNonRoot false.
                         nodeSelector:
                           type: object
+                          nullable: true
                           additionalProperties:
                             type: string
                           description: Labels of the nodes that pods may run on.
                         affinity:
                           type: object
+                          nullable: true
                           x-kubernetes-preserve-unknown-fields: true
                           description: Near what, or away from what, pods are placed.
                         tolerations:

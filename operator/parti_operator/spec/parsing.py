@@ -17,6 +17,7 @@ from parti_operator.spec.entities import read_entities
 from parti_operator.spec.gateway import read_gateway
 from parti_operator.spec.items import read_items
 from parti_operator.spec.mounts import read_mounts
+from parti_operator.spec.nulls import without_nulls
 from parti_operator.spec.problems import InvalidSpecError
 from parti_operator.spec.reading import Section
 from parti_operator.spec.rules import contradictions
@@ -110,7 +111,7 @@ def _read(resource: Mapping[str, Any], sidecar_image: str) -> ClusterSpec:
         voters=spec.number("voters", VOTERS_ALLOWED[0], VOTERS_ALLOWED[-1]),
         mode=mode,
         available_for_ms=_optional_ms(spec, "availableFor"),
-        template=spec.section("template").value,
+        template=without_nulls(spec.section("template").value),
         placement=_placement(spec.section("placement")),
         rebalance=_rebalance(spec.section("rebalance")),
         lease_ttl_ms=spec.section("lease").duration_ms("ttl", LEASE_TTL_MS_MIN, HOUR_MS),

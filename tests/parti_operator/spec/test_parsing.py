@@ -19,6 +19,7 @@ from parti_operator.spec import (
     parse,
     read_ref,
 )
+from tests.charts.crd_cases import filled_template
 from tests.parti_operator.defaults import SIDECAR_IMAGE, TEMPLATE, cluster_spec, particluster
 from tests.parti_operator.samples import FULL, full, full_resource, minimal
 
@@ -79,6 +80,12 @@ def test_every_field_is_read() -> None:
 def test_a_label_can_give_the_weight() -> None:
     cluster = cluster_spec(placement={"weightLabel": "example.com/weight"})
     assert cluster.placement.weight_label == "example.com/weight"
+
+
+def test_a_template_that_a_rollback_has_emptied_equals_the_earlier_one() -> None:
+    resource = particluster()
+    resource["spec"]["template"] = filled_template(lambda _: None)
+    assert parse(resource, SIDECAR_IMAGE).template == filled_template(lambda _: {})
 
 
 def test_parsing_does_not_modify_the_resource() -> None:
