@@ -105,6 +105,14 @@ def test_a_function_cannot_be_added_to_the_arguments_of_a_recorded_version(relea
         check_shapes(file, release(source, function, previous=source), record=True)
 
 
+def test_a_new_field_cannot_take_a_name_that_its_version_has_removed(release, file):
+    old, new = both("class Account:\n    <rebate~discount>: int = 0")
+    function = "@parti.converts(Account)\ndef rename(old: v1.Account, new: Account): ..."
+    check_shapes(file, release(new, function, previous=old), record=True)
+    with pytest.raises(TypeError, match=r"Account\.rebate is new, but"):
+        check_shapes(file, release(new + "; rebate: int = 0", function, previous=old), record=True)
+
+
 def test_a_kind_disappears_only_if_it_is_retired(release, file):
     account, cart = release("class Account: ..."), type("Cart", (parti.Entity,), {})
     check_shapes(file, account, cart, record=True)

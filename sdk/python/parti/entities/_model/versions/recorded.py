@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from parti.entities._model.versions.changes import Comparison, lookalikes
+from parti.entities._model.versions.changes import Change, Comparison, lookalikes
 from parti.entities._model.versions.described import Described, has_validators
 from parti.entities._model.versions.shapes import Choice, Definition, Shape, names_within
 
@@ -52,7 +52,9 @@ class Recorded:
                 continue
             where = "" if version == max(now) else f" in version {version}"
             for shape in shapes:
-                changes = Comparison(shape, now[version].shape).changes()
+                changes = [*Comparison(shape, now[version].shape).changes()]
+                if previous := max((x for x in now if x < version), default=0):
+                    changes += _reused_names(now[previous].shape, shape, now[version].shape)
                 yield from (change.describe(kind) + where for change in changes)
         latest = now[max(now)]
         for one, other in lookalikes(latest.shape):
@@ -80,6 +82,14 @@ class Recorded:
             for kind, versions in sorted(self.kinds.items())
         )
         self.path.write_text(_block("{}", kinds) + "\n", encoding="utf-8")
+
+
+def _reused_names(previous: Shape, recorded: Shape, now: Shape) -> Iterator[Change]:
+    """Yield the added fields to which the conversion would carry an older field's value."""
+    for owner in (x for x in now if x in previous and x in recorded):
+        added = now[owner].members.keys() - recorded[owner].members.keys()
+        for name in sorted(added & previous[owner].members.keys()):
+            yield Change(owner, name, "is new, but the previous version has used that name")
 
 
 def _version_blocks(versions: Versions) -> Iterator[str]:
