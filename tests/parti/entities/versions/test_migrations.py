@@ -167,6 +167,32 @@ CASES = {
         "was saved as token",
         "[made-up 1 2]",
     ),
+    "extras that become fields": Case(
+        """
+        class Card(BaseModel, extra="allow"):
+            size: int = <1~2>
+            <~vat_id: str = Field("", alias="vatId")>
+        class Bank(BaseModel, extra=<"allow"~"forbid">):
+            <pass~iban: str = "">
+            <~fee: int = 0>""",
+        "tuple[Card, Bank]",
+        "[(Card(vatId='a', other=2), Bank(iban='de', fee=3))]",
+        "had the default 1",
+        "[(Card(size=1, vat_id='a', other=2), Bank(iban='de', fee=3))]",
+    ),
+    "an extra that becomes a field which a function edits": Case(
+        """
+        class Bank(BaseModel, extra="allow"):
+            <pass~iban: str>""",
+        "Bank",
+        "[Bank(iban='de')]",
+        "Bank.iban is new",
+        "[Bank(iban='DE')]",
+        """
+        @parti.converts(Account)
+        def bank(old: v1.Bank, new: Bank):
+            new.iban = new.iban.upper()""",
+    ),
     "the values of flags as keys": Case(
         """
         class Right(enum.Flag):

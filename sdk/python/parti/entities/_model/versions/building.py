@@ -75,6 +75,14 @@ def saved_attributes(record: Any, values: Values) -> Values:
     return {x: held[x] for x in names if not same(held[x], derived.get(x, records.MISSING))}
 
 
+def declared_extras(old: Any, cls: Any) -> dict[str, str]:
+    """Return the keys of a model's extras that are new fields of `cls`, with the fields' names."""
+    if not (records.is_model(type(old)) and records.is_model(cls) and old.model_extra):
+        return {}
+    was, now = records.fields(type(old)) or {}, records.fields(cls) or {}
+    return {x.key: name for name, x in now.items() if x.key in old.model_extra and name not in was}
+
+
 def _derives(cls: Any) -> bool:
     if records.is_model(cls):
         return bool(cls.__pydantic_post_init__ or cls.__pydantic_decorators__.model_validators)

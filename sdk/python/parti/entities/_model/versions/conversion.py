@@ -121,9 +121,12 @@ class Conversion:
     def _record(self, old: Any, names: Collection[str], target: Any, *, copies: bool) -> Any:
         given = {name: getattr(old, name) for name in names}
         unset = given.keys() - old.model_fields_set if records.is_model(type(old)) else set()
+        declared = building.declared_extras(old, target)
+        gained = {name: self.convert(old.model_extra[key]) for key, name in declared.items()}
         if function := self._functions.get(type(old)):
             pair = self._old.names[type(old)], self._new.names[target]
             new = self.draft(pair[1], given, pair, functools.partial(building.default_of, target))
+            vars(new).update(gained)
             before, values = {**vars(new)}, vars(new)
             self.fill(function, old, new)
             unset = {name for name in unset if values.get(name) is before.get(name)}
@@ -131,11 +134,16 @@ class Conversion:
             values = self.convert(given, copies=copies)
             if values is given and target is type(old):
                 return old
+            values = values | gained
         private = {x: values.pop(x) for x in [*values] if _is_private(target, x)}
         check_assigned(target.__name__, values, given, building.field_names(target) or ())
         record = building.built(target, values)
         for name, value in (self.convert(building.saved_attributes(old, given)) | private).items():
             records.assign(record, name, value)
+        if declared:
+            rest = {key: x for key, x in (record.model_extra or {}).items() if key not in declared}
+            is_open = rest or target.model_config.get("extra") == "allow"
+            records.assign(record, records.EXTRA, rest if is_open else None)
         if records.is_model(target):
             explicit = {*values, *(record.model_extra or ())} - unset
             records.assign(record, "__pydantic_fields_set__", explicit)
