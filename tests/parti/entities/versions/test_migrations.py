@@ -193,6 +193,20 @@ CASES = {
         def bank(old: v1.Bank, new: Bank):
             new.iban = new.iban.upper()""",
     ),
+    "the numbers of an enum of which a model holds only values": Case(
+        """
+        Status = enum.IntEnum("Status", "<~draft >open paid")
+        class Invoice(BaseModel, use_enum_values=True):
+            status: Status""",
+        "Invoice",
+        "[Invoice(status=Status.paid)]",
+        "Invoice.status was Literal[1, 'open']",
+        "[Invoice(status=3)]",
+        """
+        @parti.converts(Account)
+        def invoice(old: v1.Invoice, new: Invoice):
+            new.status = Status[v1.Status(old.status).name].value""",
+    ),
     "the values of flags as keys": Case(
         """
         class Right(enum.Flag):

@@ -31,6 +31,8 @@ class Tree(BaseModel):
     children: list["Tree"] = []
     extra: pydantic.JsonValue = None
     <~size: int = 0>
+class Paint(BaseModel, use_enum_values=True):
+    color: Color
 @dataclass
 class Log:
     <line~text>: str = ""
@@ -48,6 +50,7 @@ def file(tmp_path):
     [
         ("x: Color | A | B<~ | None> = Color.red", ""),
         ("x: <Optional[List[Row]]~None | list[Row]> = None", ""),
+        ("x: list[Paint] = []", ""),
         ("x: list[Tree] = <[]~parti.field(list)>", ""),
         ("""x: Literal["a | b]", "it's"<~, 3>] = "it's" """, ""),
         ("x: <int~Annotated[int, 'note']> = <1~Field(1)>", ""),

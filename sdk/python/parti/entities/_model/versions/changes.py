@@ -200,7 +200,10 @@ def _fields(record: Definition) -> Fields:
 
 def _tags(classes: list[Fields]) -> dict[str, list[set[Choice]]]:
     """Return the `Literal` fields that all classes have, with the values of each class."""
-    found = {key: [{*one.get(key, (_NONE,))} for one in classes] for key in classes[0]}
+    found = {
+        key: [{Choice(x.name, x.args[:1]) for x in one.get(key, (_NONE,))} for one in classes]
+        for key in classes[0]
+    }
     return {
         key: values
         for key, values in found.items()

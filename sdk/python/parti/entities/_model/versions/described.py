@@ -67,8 +67,9 @@ class Described:
         found: list[Choice] = []
         for option in options(hint):
             if values := _literal_values(option, by_value=by_value):
-                self._add(type(values[0]))
-                found += (Choice(shapes.LITERAL, ((Choice(_constant(x)),),)) for x in values)
+                if not by_value:
+                    self._add(type(values[0]))
+                found += (_literal(x, by_value=by_value) for x in values)
                 continue
             cls = option.cls
             if cls is dict:  # which may be a TypedDict
@@ -201,7 +202,14 @@ def _holds_enum_values(cls: Any) -> bool:
 def _literal_values(option: Option, *, by_value: bool) -> list[Any]:
     if get_origin(hint := _bare(option.hint)) is Literal:
         return [value for value in get_args(hint) if type(value) is option.cls]
-    return [one.value for one in option.cls] if by_value and issubclass(option.cls, Enum) else []
+    return [*option.cls] if by_value and issubclass(option.cls, Enum) else []
+
+
+def _literal(value: Any, *, by_value: bool) -> Choice:
+    """Describe one value. That of an enum comes with its name, so a renumbering is a change."""
+    is_named = by_value and isinstance(value, Enum)
+    parts = (value.value, value.name) if is_named else (value,)
+    return Choice(shapes.LITERAL, tuple((Choice(_constant(x)),) for x in parts))
 
 
 def _constant(value: Any) -> str:

@@ -42,7 +42,10 @@ class Definition(NamedTuple):
 
 
 class Choice(NamedTuple):
-    """A member of a union, or a whole type that is no union. A `Literal` has one value."""
+    """A member of a union, or a whole type that is no union.
+
+    A `Literal` has one value. If that stands for a member of an enum, the member's name follows.
+    """
 
     name: str
     args: tuple[tuple[Choice, ...], ...] = ()
