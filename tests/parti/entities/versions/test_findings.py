@@ -61,6 +61,17 @@ async def test_a_gained_default_is_no_change(findings):
     assert len(lines) == 4
 
 
+async def test_older_code_names_the_version_of_newer_data(findings, release, tmp_path):
+    empty = "@parti.converts(Account)\ndef charge(old: v1.Charge, new: Charge): ..."
+    new = release(AFTER, empty, previous=BEFORE)
+    async with Sandbox(new, store=f"sqlite:///{tmp_path}/shop.db") as box:
+        await box.entity(new, "a").run(FILL)
+    lines = await findings(BEFORE)
+    assert having(lines, "fails", "an entry of Account.history", "version 2", "2 of them")
+    assert having(lines, "fails", "the arguments of Account.add", "version 2")
+    assert all("version 2" in line for line in lines), lines
+
+
 async def test_each_kind_of_conversion_shows_a_value_before_and_after(findings):
     functions = """
         Old = v1.Account

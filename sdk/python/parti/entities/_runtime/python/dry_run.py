@@ -190,6 +190,9 @@ class DryRun:
     def _entry(self, kind: Kind, log: str, entry: Entry, name: str) -> None:
         field, converted = kind.entries_of(log), entry.version < kind.version
         with self._noting(name):
+            if entry.version > kind.version:
+                text = f"an entry of {field.title} was saved as version {entry.version}"
+                raise TypeError(f"{text}, and the class has version {kind.version}")
             value, saved = field.decode(entry), SavedFields(entry.data)
             if saved.is_json:
                 return
