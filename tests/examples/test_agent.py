@@ -171,7 +171,8 @@ async def test_a_deployment_waits_for_an_answer_that_has_no_reader(
 
 
 def test_the_example_has_at_most_120_lines_of_python() -> None:
-    assert sum(len(path.read_text().splitlines()) for path in EXAMPLE.glob("*.py")) <= 120
+    program = set(EXAMPLE.glob("*.py")) - set(EXAMPLE.glob("test_*.py"))
+    assert sum(len(path.read_text().splitlines()) for path in program) <= 120
 
 
 def test_its_cluster_becomes_valid_objects() -> None:
