@@ -120,10 +120,11 @@ quick: $(STAMP) ## Tests within one process; many wait, so there is one more wor
 pure: $(STAMP) ## State machines and simulated clusters, in virtual time
 	$(PYTEST) -n 2 $(SHARED) -m "not process and not kube and not external" --timeout 600 $(PURE)
 
+# Some tests of test_limits.py replace compiled constants, so `make test-compiled` skips them.
 SMOKE := tests/process/membership/test_crash.py tests/process/membership/test_graceful.py \
   tests/process/partitions/test_moves.py tests/process/partitions/test_workers.py \
   tests/process/features/test_kv.py tests/process/features/test_streaming.py \
-  tests/process/gateway/test_moves.py tests/examples/test_tutorial.py
+  tests/process/gateway/test_moves.py tests/process/limits/test_limits.py
 smoke: $(STAMP) ## About thirty of the tests with real sidecar processes
 	$(PYTEST) -n 2 $(SHARED) -m "process and not external" $(SMOKE)
 
