@@ -17,7 +17,7 @@ import tempfile
 import time
 import tomllib
 from collections.abc import Awaitable, Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from statistics import median
 
@@ -43,7 +43,11 @@ CASES = (("message", 1), ("message", 64), ("message", 512), ("traced", 64), ("pu
 
 def cpu_s(pids: list[int]) -> float:
     threads = (path for pid in pids for path in Path(f"/proc/{pid}/task").glob("*/schedstat"))
-    return sum(int(path.read_text().split()[0]) for path in threads) / 1e9
+    used_ns = 0
+    for path in threads:
+        with suppress(FileNotFoundError, ProcessLookupError):  # the thread has just ended
+            used_ns += int(path.read_text().split()[0])
+    return used_ns / 1e9
 
 
 async def measure(address: str, pids: list[int], case: int, seconds: float) -> list[float]:

@@ -14,6 +14,8 @@ from contextlib import closing
 from typing import Final
 
 import parti
+from parti_cli.dev.cluster import DevCluster
+from tests.bench.against import cpu_s
 from tests.bench.entities.cluster import WAIT_S, cluster_on, each
 from tests.bench.entities.workers import Counter
 from tests.released.programs import RELEASES, TODAY, released
@@ -24,6 +26,7 @@ KEYS: Final = 1_024
 ROUNDS: Final = 6  # the sides alternate, so that other load on the machine affects them equally
 
 Call = Callable[[int], Awaitable[object]]
+Figures = dict[int, dict[str, float]]  # by the number of calls in flight, and by side
 
 
 async def compare(
@@ -41,17 +44,21 @@ async def compare(
         }
         lines = []
         for database, urls in databases.items():
-            for in_flight, rates in (await _measure(urls, seconds, members, release)).items():
+            measured, costs_s = await _measure(urls, seconds, members, release)
+            for in_flight, rates in measured.items():
                 ours = rates.pop("entities")
                 others = "".join(f", {k} {v:,.0f}/s ({ours / v:.2f}x)" for k, v in rates.items())
+                if release:
+                    ratio = costs_s[in_flight]["entities"] / costs_s[in_flight][release]
+                    others += f", CPU of sidecars and workers for each call {ratio:.2f}x"
                 lines.append(f"{database}, {in_flight} in flight: entities {ours:,.0f}/s{others}")
         return "\n".join(lines)
 
 
 async def _measure(
     urls: list[str], seconds: float, members: int, release: str | None
-) -> dict[int, dict[str, float]]:
-    """Return the calls per second of each side, by the number of calls in flight."""
+) -> tuple[Figures, Figures]:
+    """Return the calls per second, and the CPU seconds of each call."""
     application, programs = (
         ("entities", released(RELEASES[release])) if release else ("by-hand", TODAY)
     )
@@ -68,10 +75,19 @@ async def _measure(
             for call in calls.values():
                 await each(KEYS, call)
             rates = {in_flight: dict.fromkeys(calls, 0.0) for in_flight in IN_FLIGHT}
+            costs_s = {in_flight: dict.fromkeys(calls, 0.0) for in_flight in IN_FLIGHT}
             for in_flight, _, side in itertools.product(IN_FLIGHT, range(ROUNDS), calls):
+                pids = _pids(one if side == "entities" else other)
+                before_s, begun = cpu_s(pids), time.monotonic()
                 rate = await _rate(calls[side], in_flight, seconds / ROUNDS)
                 rates[in_flight][side] += rate / ROUNDS
-            return rates
+                count = rate * (time.monotonic() - begun)
+                costs_s[in_flight][side] += (cpu_s(pids) - before_s) / count / ROUNDS
+            return rates, costs_s
+
+
+def _pids(cluster: DevCluster) -> list[int]:
+    return [each.pid for member in cluster.members() for each in (member.sidecar, member.worker)]
 
 
 def _entity_call(client: parti.Client) -> Call:
