@@ -123,12 +123,12 @@ class Comparison:
                 if not (_is_same(x, y) and all(map(self._reads_alike, x.args, y.args))):
                     return False
         # Among members with one encoding, only trying them shows which one a value has.
-        for group, rivals in (
+        for group, is_ambiguous in (
             (("enum", "literal"), len(after["scalar"]) + bool(after["enum"] and after["literal"])),
             (("list",), len(after["list"]) > 1),
             (("dict", "record"), after["dict"] and len(after["dict"] + after["record"]) > 1),
         ):
-            if rivals and any(self._differs(before[x], after[x]) for x in group):
+            if is_ambiguous and any(self._differs(before[x], after[x]) for x in group):
                 return False
         kept = [x.name for x in now if x.name != shapes.LITERAL and x != _NONE]
         order = [x.name for x in was if x.name != shapes.LITERAL and x != _NONE]
