@@ -17,6 +17,7 @@ import uvloop
 Result = TypeVar("Result")
 
 _GC_THRESHOLDS = (50_000, 20, 100)
+_REUSED_BLOCK_BYTES = 8 << 20
 
 
 def run(main: Coroutine[Any, Any, None]) -> None:
@@ -25,13 +26,16 @@ def run(main: Coroutine[Any, Any, None]) -> None:
 
 
 def settle_memory() -> None:
-    """Freeze the objects created at start-up, and make garbage collection rarer; call it once.
+    """Freeze the objects of start-up, collect garbage rarely and reuse large blocks; call it once.
 
     With a large table, a full collection would block the loop for longer than a heartbeat.
     """
     gc.collect()
     gc.freeze()
     gc.set_threshold(*_GC_THRESHOLDS)
+    # Once glibc has freed a block of this size, it keeps up to twice as much free memory for reuse.
+    # Otherwise it returns the copies of each large message to the kernel, and faults them in again.
+    bytes(_REUSED_BLOCK_BYTES)
 
 
 class TaskFailedError(Exception):

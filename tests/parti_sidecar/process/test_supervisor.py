@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import platform
+import subprocess
+import sys
 import time
 from collections.abc import Iterator
 
@@ -87,6 +90,24 @@ def test_objects_from_start_up_are_frozen() -> None:
     settle_memory()
     assert not any(each is early for each in gc.get_objects())
     assert gc.get_threshold()[0] == 50_000
+
+
+COPIES = """
+import resource
+from parti_sidecar.process.supervisor import settle_memory
+settle_memory()
+for _ in range(5):
+    before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
+    copies = [bytes([number]) * (1 << 20) for number in range(6)]
+    del copies
+print(resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before)
+"""
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="other allocators have other rules")
+def test_the_copies_of_a_large_message_reuse_the_memory_of_the_last_one() -> None:
+    page_faults = int(subprocess.check_output([sys.executable, "-c", COPIES], timeout=60))
+    assert page_faults < 100
 
 
 def test_the_lease_clock_counts_suspended_time_where_it_can() -> None:
