@@ -222,8 +222,9 @@ format: $(STAMP) ## Format and fix what can be fixed
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
 
+OLDEST_GRPC = $(shell sed -n 's/^  "grpcio>=\([0-9.]*\),.*/\1/p' pyproject.toml)
 proto: $(STAMP) ## Generate the protobuf code
-	$(BIN)/python tools/generate_protos.py
+	$(BIN)/uv --quiet run --no-project --isolated --with grpcio-tools==$(OLDEST_GRPC) tools/generate_protos.py
 	$(BIN)/python tools/generate_go_protos.py
 
 clean: ## Remove everything that the targets above created

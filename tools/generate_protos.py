@@ -1,7 +1,7 @@
 """Generate `proto/parti_proto` from `proto/parti/v1/*.proto`.
 
-`python tools/generate_protos.py` rewrites the folder; `--check` compares instead and exits 1 on a
-difference (the drift test runs it).
+`make proto` rewrites the folder, with the generator of the oldest allowed grpcio. `--check`
+compares instead and exits 1 on a difference (the drift test runs it).
 """
 
 from __future__ import annotations
@@ -15,7 +15,6 @@ from pathlib import Path
 from grpc_tools import protoc
 
 ROOT = Path(__file__).resolve().parent.parent
-PINS = ROOT / "requirements" / "dev.txt"
 SOURCES = ROOT / "proto"
 TARGET = ROOT / "proto" / "parti_proto"
 _VERSION = re.compile(
@@ -73,10 +72,9 @@ def _without_versions(path: Path) -> str:
 
 def main() -> None:
     if "--check" not in sys.argv[1:]:
-        pinned = re.search(r"^grpcio-tools==(\S+)", PINS.read_text(), re.MULTILINE)
-        assert pinned is not None, "the oldest that pyproject.toml allows"
-        if metadata.version("grpcio-tools") != pinned[1]:
-            raise SystemExit(f"needs grpcio-tools {pinned[1]}: `make proto` installs it first")
+        version = metadata.version("grpcio-tools")
+        if f'"grpcio>={version},' not in (ROOT / "pyproject.toml").read_text():
+            raise SystemExit(f"grpcio-tools {version} is not the oldest allowed; run: make proto")
         generate(TARGET)
         return
     with tempfile.TemporaryDirectory() as scratch:
@@ -84,7 +82,7 @@ def main() -> None:
         generate(fresh)
         stale = differences(fresh)
     if stale:
-        print(f"out of date: {', '.join(stale)}; run: python tools/generate_protos.py")
+        print(f"out of date: {', '.join(stale)}; run: make proto")
         raise SystemExit(1)
 
 
