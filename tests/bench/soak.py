@@ -2,7 +2,8 @@
 
 Three members run throughout. A fourth is replaced again and again, by a drain or after a kill. Keys
 never repeat, so that anything kept for each key, member or client shows as growth. A process has
-levelled off if its peak in the last third of the run is hardly above its peak before.
+levelled off if its mean size in the last third of the run is hardly above that in the second third.
+Peaks are compared only with the limit, because a sample falls on a snapshot by chance.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from random import Random
+from statistics import fmean
 from tempfile import TemporaryDirectory
 
 import parti
@@ -102,18 +104,18 @@ class Soak:
             print(*(f"{sizes[-1]:.0f}" for sizes in self.sizes_mib.values()), "MiB", flush=True)
 
 
-def peaks(sizes: Sequence[float], parts: int) -> list[float]:
-    """Return the largest size in each of `parts` equal periods."""
+def periods(sizes: Sequence[float], parts: int) -> list[Sequence[float]]:
+    """Split the sizes into `parts` equal periods."""
     ends = (len(sizes) * part // parts for part in range(parts + 1))
-    return [max(sizes[start : max(end, start + 1)]) for start, end in itertools.pairwise(ends)]
+    return [sizes[start : max(end, start + 1)] for start, end in itertools.pairwise(ends)]
 
 
 def verdict(sizes_mib: Sequence[float]) -> str:
     """Return "level", or what is wrong with the sizes of one process."""
-    *before, last = peaks(sizes_mib, 3)
+    _, before, last = map(fmean, periods(sizes_mib, 3))
     if max(sizes_mib) > LIMIT_MIB:
         return "too large"
-    return "growing" if last > max(before) + GROWTH_MAX_MIB else "level"
+    return "growing" if last > before + GROWTH_MAX_MIB else "level"
 
 
 async def measure(seconds: float) -> Soak:
@@ -130,9 +132,10 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--minutes", type=float, default=60)
     soak = asyncio.run(measure(parser.parse_args().minutes * 60))
-    print(f"Peak resident MiB in each of {COLUMNS} equal periods:")
+    print(f"Mean/peak resident MiB in each of {COLUMNS} equal periods:")
     for name, sizes in soak.sizes_mib.items():
-        print(f"{name:12}", *(f"{peak:6.1f}" for peak in peaks(sizes, COLUMNS)), verdict(sizes))
+        columns = (f"{fmean(each):4.0f}/{max(each):<3.0f}" for each in periods(sizes, COLUMNS))
+        print(f"{name:12}", *columns, verdict(sizes))
     for step, count in soak.attempted.items():
         print(f"{step}: {soak.succeeded[step]} of {count} rounds succeeded")
     worked = all(

@@ -13,6 +13,8 @@ from tests.bench.soak import verdict
         (lambda minute: min(70 + 3 * minute, 140), "level"),
         (lambda minute: 70 + 8 * (minute % 7), "level"),
         (lambda minute: 70 + 8 * (minute % 7) + minute / 2, "growing"),
+        (lambda minute: 190 if minute == 45 else 160, "level"),
+        (lambda minute: 190 if minute == 25 else 100 + minute / 2, "growing"),
         (lambda minute: 300 if minute == 5 else 70, "too large"),
     ],
 )
