@@ -222,14 +222,21 @@ def test_snapshot_data_is_sent_separately_and_reattached(bench: Bench) -> None:
     assert whole.term == 2
 
 
-def test_a_tick_is_a_poll_and_a_pause_is_not_caught_up(bench: Bench) -> None:
+def test_what_a_member_produces_at_a_tick_is_sent_without_other_input(bench: Bench) -> None:
     bench.engine.start()
-    assert bench.loop.timers[0].delay_s == TICK_MS / 1000
     bench.loop.run()
-    bench.taken()
+    bench.effects = [Effects([], {PEER: frame(b"heartbeat")})]
+    bench.loop.fire()
+    assert ("send", (PEER, [b"heartbeat"], [])) in bench.taken()
+
+
+def test_a_long_pause_counts_as_one_tick(bench: Bench) -> None:
+    """Catching up would expire the election timeout before the leader's heartbeats are read."""
+    bench.engine.start()
+    bench.loop.run()
     bench.now_ms += 100 * TICK_MS
     bench.loop.fire()
-    assert bench.taken() == [("tick", 6_000), ("poll", 6_000), ("deliver", 0)]
+    assert [at_ms for call, at_ms in bench.taken() if call == "tick"] == [bench.now_ms]
     assert [timer.delay_s for timer in bench.loop.timers] == [TICK_MS / 1000]
 
 
