@@ -21,17 +21,16 @@ from tests.process.networks.namespaces import HOSTS, Network, ipv4, ipv6
 
 PATIENT_LEASE_MS = 30_000  # where no lease is meant to end, also on a busy machine
 SHORT_LEASE_MS = 3_000
-ROUND_EVERY_S = 1.0  # slow enough that a busy machine adds no timeouts of its own
-COUNTED_EVERY_S = 0.2  # where the failures of about two seconds are counted
+ROUND_EVERY_S = 0.2
 LARGE_BYTES = 4_000
 
 
-async def steadily(cluster, rounds, hosts=HOSTS, every_s=ROUND_EVERY_S, **options):
+async def steadily(cluster, rounds, hosts=HOSTS, **options):
     """Begin rounds of calls at a steady rate, however long they take; return their failures."""
     tasks = []
     for _ in range(rounds):
         tasks.append(asyncio.create_task(cluster.round(hosts, **options)))
-        await asyncio.sleep(every_s)
+        await asyncio.sleep(ROUND_EVERY_S)
     return await asyncio.gather(*tasks)
 
 
@@ -56,7 +55,7 @@ def say(text):
 
 
 async def no_call_fails(_network, clusters):
-    failed = await both(clusters, lambda cluster: steadily(cluster, 3, timeout_s=30))
+    failed = await both(clusters, lambda cluster: steadily(cluster, 5, timeout_s=30))
     assert not any(map(any, failed)), failed
 
 
@@ -65,9 +64,7 @@ async def forgotten_connections(network, clusters):
     listening = {port for cluster in clusters for port in cluster.member_ports}
     ports = ", ".join({str(own) for own, remote in network.connections() if remote in listening})
     network.drop(f"tcp sport {{ {ports} }}", f"tcp dport {{ {ports} }}")
-    by_sdk, by_gateway = await both(
-        clusters, lambda cluster: steadily(cluster, 40, every_s=COUNTED_EVERY_S, timeout_s=8)
-    )
+    by_sdk, by_gateway = await both(clusters, lambda cluster: steadily(cluster, 40, timeout_s=8))
     sdk, gateway = (sum(map(len, failed)) for failed in (by_sdk, by_gateway))
     say(f"failed calls: {sdk} through the SDK, {gateway} through the gateway")
     assert 0 < gateway <= 2 * sdk, (sdk, gateway)
@@ -88,7 +85,7 @@ async def cut_between_followers(network, clusters):
             for host in HOSTS
             if {host, owner} == set(pairs[cluster])
         }
-        failed = await steadily(cluster, 12, timeout_s=5)
+        failed = await steadily(cluster, 40, timeout_s=5)
         assert all(each == across for each in failed), (cluster.name, across, failed)
         assert await cluster.owners() == owners
         await cluster.until_reported(set(permutations(pairs[cluster])))
@@ -105,7 +102,7 @@ async def one_way_cut(network, clusters):
 
     async def check(cluster):
         others = [host for host in HOSTS if host != hidden[cluster]]
-        load = asyncio.create_task(steadily(cluster, 20, timeout_s=3))
+        load = asyncio.create_task(steadily(cluster, 100, timeout_s=3))
         await cluster.until_served(others, within_s=10 * SHORT_LEASE_MS / 1000)
         say(f"{cluster.name}: served again after {loop.time() - began_s:.1f} s")
         assert hidden[cluster] not in await cluster.owners()
@@ -120,7 +117,7 @@ async def large_packets_dropped(network, clusters):
 
     async def check(cluster):
         owners = await cluster.owners()
-        failed = await steadily(cluster, 5, timeout_s=5, padding=LARGE_BYTES)
+        failed = await steadily(cluster, 20, timeout_s=5, padding=LARGE_BYTES)
         remote = {(host, at) for at, owner in enumerate(owners) for host in HOSTS if host != owner}
         assert all(each == remote for each in failed), (cluster.name, remote, failed)
         await cluster.until_served()
