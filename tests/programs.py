@@ -33,7 +33,7 @@ from tests.support.optional import cannot, require_external
 
 REQUIRED: Final = "PARTI_PROGRAMS_REQUIRED"
 BUILD_S: Final = 1_200.0
-BENCH: Final = Path(__file__).with_name("bench")
+BENCH: Final = Path(__file__).with_name("bench") / "go"
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,7 +169,7 @@ def go_folder(source: Path, package: str = ".", name: str = "") -> Built:
         command = ["go", "build", *options, package]
         run(command, environment=environment, folder=source, deadline_s=BUILD_S)
 
-    files = b"".join(path.read_bytes() for path in sorted(source.iterdir()))
+    files = b"".join(path.read_bytes() for path in sorted(source.rglob("*")) if path.is_file())
     return Built(hashlib.sha256(files).hexdigest()[:12], build)
 
 
@@ -238,7 +238,7 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
         "@modelcontextprotocol/sdk@1.32.3", "@tus/file-store@2.1.1", "@tus/server@2.4.5"
     ),
     "docker-registry": Packaged("docker-registry"),
-    "nats_go": go_folder(BENCH / "nats_go"),
+    "http-load": go_folder(BENCH, "./http_load", "http-load"),
     **{name: Built(version, build) for name, version, build in http_programs.recipes()},
     "nats-server": go_module("github.com/nats-io/nats-server/v2", "v2.15.3"),
     "old-nats-server": go_module("github.com/nats-io/nats-server/v2", "v2.11.8", "old-nats-server"),
@@ -268,9 +268,9 @@ BENCH_ONLY: Final = {
     "etcd-benchmark": go_folder(
         TOOLS / "etcd", "go.etcd.io/etcd/v3/tools/benchmark", "etcd-benchmark"
     ),
-    "raft_go": go_folder(BENCH / "raft_go"),
-    "gateway_go": go_folder(BENCH / "gateway_go"),
-    "calls_go": go_folder(BENCH / "calls_go"),
+    "raft_go": go_folder(BENCH, "./raft_go"),
+    "gateway_go": go_folder(BENCH, "./gateway_go"),
+    "calls_go": go_folder(BENCH, "./calls_go"),
     "restate-server": restate_server("1.7.12"),
     "granian": python_package("granian", "2.8.10", "restate-sdk==1.5.5", "uvloop"),
 }

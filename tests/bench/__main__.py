@@ -11,12 +11,15 @@ import json
 import sys
 import time
 import traceback
+from dataclasses import replace
 from pathlib import Path
 
 from tests.bench import growth
+from tests.bench.message_path import PARTITIONS
+from tests.bench.messages import WAYS
 from tests.bench.parts import PARTS, unless_missing
 from tests.bench.report import Report, machine, say, warnings
-from tests.bench.rounds import IN_FLIGHT, Plan
+from tests.bench.rounds import IN_FLIGHT, Cell, Plan
 from tests.bench.stats import ROUNDS_MIN
 
 
@@ -37,6 +40,15 @@ def counts(text: str) -> list[int]:
     return numbers
 
 
+def cell(text: str) -> Cell:
+    """Parse a value of `--cells`."""
+    parsed = Cell(*map(int, text.split(",")))
+    if min(parsed) < 1 or parsed.owners > PARTITIONS:
+        message = f"{text} must have numbers from 1 on, and at most {PARTITIONS} owners"
+        raise argparse.ArgumentTypeError(message)
+    return parsed
+
+
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.bench", description=__doc__)
     every = ",".join(PARTS)
@@ -48,6 +60,10 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--limit", type=float, default=20, help="the most seconds for each row")
     parser.add_argument("--seconds", type=float, default=0.5, help="duration of each run")
     parser.add_argument("--out", type=Path, default=Path("bench-results"))
+    messages = parser.add_argument_group("the part `messages`, which ignores --in-flight")
+    form = "IN_FLIGHT,BYTES,OWNERS"
+    messages.add_argument("--cells", type=cell, nargs="+", default=(), metavar=form)
+    messages.add_argument("--ways", choices=WAYS, nargs="+", default=())
     arguments = parser.parse_args()
     if arguments.rounds < 1 or not arguments.seconds > 0:
         parser.error("--rounds must be at least 1, and --seconds above 0")
@@ -84,6 +100,7 @@ def main() -> int:
             arguments.alone,
             arguments.in_flight,
         )
+    plan = replace(plan, cells=arguments.cells, ways=arguments.ways)
     report = Report({"machine": machine(), "seconds_per_run": plan.seconds}, warnings=warnings())
     for text in report.warnings:
         say(f"WARNING: {text}")

@@ -22,13 +22,12 @@ from tempfile import TemporaryDirectory
 
 import uvloop
 
-from parti_cli.dev.cluster import DevCluster, Part
+from parti_cli.dev.cluster import DevCluster
 from parti_cli.dev.state import Addresses
 from parti_http2 import connection
 from tests.bench.http_entry import go_echo
-from tests.bench.message_path import ECHO, PARTITIONS, through_sdk
+from tests.bench.message_path import ECHO, start_routed, through_sdk
 from tests.programs import program
-from tests.support.clusters import wait_settled
 
 
 @dataclass(frozen=True)
@@ -49,11 +48,7 @@ class Pair:
 @contextmanager
 def pair(folder: Path, arguments: Sequence[str] = (), *, tls: bool = False) -> Iterator[Pair]:
     with DevCluster(folder) as cluster:
-        common = ["--lease-ttl-ms", "10000", *arguments]  # the load saturates every CPU
-        cluster.up(1, partitions=PARTITIONS, worker=ECHO, sidecar_arguments=common, tls=tls)
-        router = cluster.add(sidecar_arguments=["--role", "router"])
-        cluster.kill(router, Part.WORKER)
-        wait_settled(cluster)
+        router = start_routed(cluster, ECHO, 1, arguments, tls=tls)
         yield Pair(cluster.addresses(router), [each.sidecar.pid for each in cluster.members()])
 
 
@@ -108,7 +103,8 @@ def members(folder: Path, rounds: int, seconds: float, *, tls: bool) -> None:
     def run(cluster: Pair, in_flight: int) -> tuple[float, float]:
         before_s = cluster.cpu_s()
         rate = uvloop.run(through_sdk(cluster.entry.app, in_flight, seconds)).per_second
-        return rate, (cluster.cpu_s() - before_s) / (rate * seconds) * 1e6
+        # The SDK warms up for a fifth of the time.
+        return rate, (cluster.cpu_s() - before_s) / (rate * seconds * 1.2) * 1e6
 
     print("| In flight | Messages/s | Times frame streams | Sidecars, µs | With frame streams |")
     print("|---|---|---|---|---|")

@@ -1,92 +1,79 @@
-"""(b), (c) Messages from a client on sidecar A to a worker on sidecar B, in a cluster of three."""
+"""Messages from a client on one sidecar to the workers of other sidecars."""
 
 from __future__ import annotations
 
 import asyncio
-import os
-import subprocess
 import sys
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-import grpc
-
 import parti
-from parti_cli.dev.cluster import DevCluster
-from parti_proto import app_pb2, app_pb2_grpc
+from parti_cli.dev.cluster import DevCluster, Part
 from tests.bench.stats import Load
 from tests.support.clusters import wait_settled
 
 PARTITIONS = 64
-PAYLOAD = b"x" * 256
 ECHO = [sys.executable, "-m", "tests.bench.echo_worker"]
-_WARM_UP = 200
+_START_S = 180.0
+
+
+def start_routed(
+    cluster: DevCluster, echo: Sequence[str], owners: int, arguments: Sequence[str], *, tls: bool
+) -> str:
+    """Start owners with equal shares, and one member that only routes; return that one's name."""
+    common = ["--lease-ttl-ms", "10000", *arguments]  # the load saturates every CPU
+    options = {"worker": echo, "sidecar_arguments": common, "tls": tls, "timeout_s": _START_S}
+    cluster.up(owners, partitions=PARTITIONS, **options)
+    router = cluster.add(sidecar_arguments=["--role", "router"], timeout_s=_START_S)
+    cluster.kill(router, Part.WORKER)
+    deadline = time.monotonic() + _START_S
+    while True:
+        wait_settled(cluster, timeout_s=_START_S)
+        shares = Counter(each.owner for each in cluster.partitions(router)).values()
+        if len(shares) == owners and max(shares) - min(shares) <= 1:
+            return router
+        assert time.monotonic() < deadline, f"{owners} owners have the shares {list(shares)}"
+        time.sleep(0.2)
 
 
 @contextmanager
-def one_worker_cluster(echo: Sequence[str] = ECHO, *, tls: bool = False) -> Iterator[str]:
-    """Start three sidecars with a worker only at the second; yield the first one's app address."""
+def routed_cluster(
+    echo: Sequence[str] = ECHO, owners: int = 1, *, tls: bool = False
+) -> Iterator[str]:
+    """Start a cluster, and yield the application address of its member that only routes."""
     with (
         tempfile.TemporaryDirectory(prefix="parti-bench-") as scratch,
         DevCluster(Path(scratch)) as cluster,
     ):
-        cluster.up(3, partitions=PARTITIONS, tls=tls)
-        first, second = (cluster.addresses(member.name) for member in cluster.members()[:2])
-        worker = subprocess.Popen(echo, env={**os.environ, "PARTI_ADDRESS": second.app})
-        try:
-            wait_settled(cluster)
-            yield first.app
-        finally:
-            worker.kill()
-            worker.wait()
+        yield cluster.addresses(start_routed(cluster, echo, owners, (), tls=tls)).app
 
 
-async def through_sdk(address: str, in_flight: int, seconds: float) -> Load:
-    """Measure closed loops of `Client.send`."""
-    latencies: list[float] = []
+async def through_sdk(address: str, in_flight: int, seconds: float, size_bytes: int = 256) -> Load:
+    """Measure closed loops of `Client.send`, after a fifth of that time to warm up."""
+    payload = b"x" * size_bytes
     async with parti.Client(address) as client:
         await client.ready(timeout=10)
-        for number in range(_WARM_UP):
-            await client.send(partition=number % PARTITIONS, payload=PAYLOAD)
-        begun = time.perf_counter()
-        end = begun + seconds
-
-        async def caller(partition: int) -> None:
-            now = time.perf_counter()
-            while now < end:
-                await client.send(partition=partition, payload=PAYLOAD)
-                after = time.perf_counter()
-                latencies.append(after - now)
-                now = after
-                partition = (partition + 1) % PARTITIONS
-
-        await asyncio.gather(*(caller(number % PARTITIONS) for number in range(in_flight)))
-        return Load.of(time.perf_counter() - begun, latencies)
+        await _loops(client, payload, in_flight, seconds / 5)
+        return await _loops(client, payload, in_flight, seconds)
 
 
-async def through_unary(address: str, in_flight: int, seconds: float) -> Load:
-    """Measure closed loops of the unary gRPC `Send`."""
+async def _loops(client: parti.Client, payload: bytes, in_flight: int, seconds: float) -> Load:
     latencies: list[float] = []
-    async with grpc.aio.insecure_channel(address) as channel:
-        router = app_pb2_grpc.RouterStub(channel)  # type: ignore[no-untyped-call]
-        for number in range(_WARM_UP):
-            request = app_pb2.SendRequest(partition=number % PARTITIONS, payload=PAYLOAD)
-            await router.Send(request, timeout=10)
-        begun = time.perf_counter()
-        end = begun + seconds
+    begun = time.perf_counter()
+    end = begun + seconds
 
-        async def caller(partition: int) -> None:
-            now = time.perf_counter()
-            while now < end:
-                request = app_pb2.SendRequest(partition=partition, payload=PAYLOAD)
-                await router.Send(request, timeout=30)
-                after = time.perf_counter()
-                latencies.append(after - now)
-                now = after
-                partition = (partition + 1) % PARTITIONS
+    async def caller(partition: int) -> None:
+        now = time.perf_counter()
+        while now < end or not latencies:
+            await client.send(partition=partition, payload=payload)
+            after = time.perf_counter()
+            latencies.append(after - now)
+            now = after
+            partition = (partition + 1) % PARTITIONS
 
-        await asyncio.gather(*(caller(number % PARTITIONS) for number in range(in_flight)))
-        return Load.of(time.perf_counter() - begun, latencies)
+    await asyncio.gather(*(caller(number % PARTITIONS) for number in range(in_flight)))
+    return Load.of(time.perf_counter() - begun, latencies)

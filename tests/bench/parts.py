@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import product
-from pathlib import Path
 
 import pytest
 import uvloop
 
-from tests.bench import etcd, group, growth, idle, kv, message_path, moves, nats_peer, yardstick
+from tests.bench import etcd, group, growth, idle, kv, message_path, messages, moves
 from tests.bench.entities import beside_restate
 from tests.bench.report import Report
 from tests.bench.rounds import Plan, Run, alternate
@@ -18,7 +17,6 @@ from tests.bench.sides import Side
 from tests.bench.stats import Spread
 from tests.programs import program
 from tests.released.programs import released
-from tests.support.sdks import go_worker_app
 
 
 @contextmanager
@@ -28,22 +26,6 @@ def unless_missing(report: Report) -> Iterator[None]:
         yield
     except pytest.skip.Exception as missing:  # raised by `tests.programs`
         report.left_out.append(str(missing))
-
-
-def measure_path(plan: Plan, report: Report) -> None:
-    """(a), (b), (c): messages through the SDK and unary gRPC, compared with a plain gRPC echo."""
-    with ExitStack() as stack:
-        cluster = Side.start(stack, message_path.one_worker_cluster())
-        echo = Side.start(stack, yardstick.echo_server())
-        for count in plan.in_flight:
-            sdk = cluster.runner(message_path.through_sdk, count, plan.seconds)
-            unary = cluster.runner(message_path.through_unary, count, plan.seconds)
-            ours = [
-                Run("(b) SDK A to B", sdk, "messages"),
-                Run("(c) unary Send A to B", unary, "unary messages"),
-            ]
-            unit = echo.runner(yardstick.measure, count, plan.seconds)
-            alternate(plan, report, count, ours, [Run("(a) unary echo", unit, "gRPC echo")])
 
 
 def measure_group(plan: Plan, report: Report) -> None:
@@ -121,42 +103,12 @@ def measure_kv(plan: Plan, report: Report) -> None:
 def measure_tls(plan: Plan, report: Report) -> None:
     """(i): messages with and without TLS."""
     with ExitStack() as stack:
-        plain = Side.start(stack, message_path.one_worker_cluster())
-        encrypted = Side.start(stack, message_path.one_worker_cluster(tls=True))
+        plain = Side.start(stack, message_path.routed_cluster())
+        encrypted = Side.start(stack, message_path.routed_cluster(tls=True))
         for count in plan.in_flight:
             load = message_path.through_sdk, count, plan.seconds
             ours = Run("(i) SDK A to B, TLS", encrypted.runner(*load), "messages with TLS")
             theirs = Run("(i) SDK A to B, plain", plain.runner(*load), "without TLS")
-            alternate(plan, report, count, [ours], [theirs])
-
-
-def measure_nats(plan: Plan, report: Report) -> None:
-    """(j): messages, compared with NATS request and reply."""
-    with ExitStack() as stack:
-        nats = Side.start(stack, nats_peer.nats_clients())
-        peers = {name: Side(command, nats.pids) for name, command in nats.handle.items()}
-        cluster = Side.start(stack, message_path.one_worker_cluster())
-        for count in plan.in_flight:
-            ours = cluster.runner(message_path.through_sdk, count, plan.seconds)
-            theirs = [
-                Run(f"(j) {name}", peer.runner(nats_peer.measure, count, plan.seconds), name)
-                for name, peer in peers.items()
-            ]
-            alternate(plan, report, count, [Run("(j) parti", ours, "messages")], theirs)
-
-
-def measure_go(plan: Plan, report: Report) -> None:
-    """(j): messages from a Go sender to a Go worker, compared with NATS in Go."""
-    command = go_worker_app(Path(__file__).with_name("worker_go"))
-    with ExitStack() as stack:
-        nats = Side.start(stack, nats_peer.nats_clients())
-        cluster = Side.start(stack, message_path.one_worker_cluster(command))
-        peer = Side(nats.handle["NATS in Go"], nats.pids)
-        sender = Side([*command, cluster.handle], cluster.pids)
-        for count in plan.in_flight:
-            load = nats_peer.measure, count, plan.seconds
-            ours = Run("(j) parti in Go", sender.runner(*load), "messages in Go")
-            theirs = Run("(j) NATS beside parti in Go", peer.runner(*load), "NATS in Go")
             alternate(plan, report, count, [ours], [theirs])
 
 
@@ -168,13 +120,11 @@ def measure_growth(plan: Plan, report: Report) -> None:
 
 # The parts that need a quiet machine come first.
 PARTS: dict[str, Callable[[Plan, Report], None]] = {
-    "nats": measure_nats,
-    "go": measure_go,
+    "messages": messages.measure,
     "entities": beside_restate.measure,
     "tls": measure_tls,
     "group": measure_group,
     "kv": measure_kv,
-    "path": measure_path,
     "moves": measure_moves,
     "placement": measure_placement,
     "memory": measure_memory,

@@ -71,6 +71,7 @@ class Report:
     cpu_pairs: dict[tuple[str, str], list[tuple[float, float]]] = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
     growth: list[dict[str, float]] = field(default_factory=list)
+    summaries: list[list[str]] = field(default_factory=list)  # further tables, as lines
     left_out: list[str] = field(default_factory=list)
 
     def load(self, name: str, load: Load) -> Load:
@@ -135,7 +136,8 @@ class Report:
             self._loads(),
             [f"{name:60}{figure!s:>30}" for name, figure in self.figures.items()],
             self.comparisons(),
-            _markdown(list(self.growth[0]), growth) if growth else [],
+            *self.summaries,
+            markdown(list(self.growth[0]), growth) if growth else [],
             [f"{name}: {value}" for name, value in self.setting.items()],
             [f"left out: {reason}" for reason in self.left_out],
             [f"WARNING: {text}" for text in self.warnings],
@@ -143,11 +145,11 @@ class Report:
         return "\n\n".join("\n".join(block) for block in blocks if block)
 
     def _loads(self) -> list[str]:
-        lines = [f"{'load':54}{'per second':>38}{'CPU µs':>9}{'p50 ms':>26}{'p99 ms':>26}"]
+        lines = [f"{'load':60}{'per second':>38}{'CPU µs':>9}{'p50 ms':>26}{'p99 ms':>26}"]
         for name, runs in self.loads.items():
             of = Loads.of(runs)
             rate = f"{of.per_second!s:>38}{_number(of.cpu_us.median):>9}"
-            lines.append(f"{name:54}{rate}{of.p50_ms!s:>26}{of.p99_ms!s:>26}")
+            lines.append(f"{name:60}{rate}{of.p50_ms!s:>26}{of.p99_ms!s:>26}")
         return lines if self.loads else []
 
     def comparisons(self) -> list[str]:
@@ -159,7 +161,7 @@ class Report:
             rounds = f"{ratio.rounds}{'' if ratio.is_narrow or not cpu else ', wide'}"
             rows.append([work, ours, f"{peer}: {theirs}", str(ratio), cpu, rounds])
         heads = ["Work", "parti", "Peer", "parti / peer", "CPU µs per call", "Rounds"]
-        return _markdown(heads, rows) if rows else []
+        return markdown(heads, rows) if rows else []
 
 
 def _medians(pairs: Sequence[tuple[float, float]]) -> list[str]:
@@ -171,6 +173,7 @@ def _number(value: float) -> str:
     return f"{value:,}" if isinstance(value, int) else f"{float(f'{round(value, 2):.3g}'):,.9g}"
 
 
-def _markdown(heads: list[str], rows: list[list[str]]) -> list[str]:
+def markdown(heads: list[str], rows: list[list[str]]) -> list[str]:
+    """Return the lines of a table."""
     head, *body = (f"| {' | '.join(row)} |" for row in (heads, *rows))
     return [head, "|---" * len(heads) + "|", *body]

@@ -10,9 +10,22 @@ from typing import NamedTuple
 
 from tests.bench import growth
 from tests.bench.report import Report
-from tests.bench.stats import Load
+from tests.bench.stats import Load, Ratio
 
 IN_FLIGHT = (1, 64, 512)
+
+
+class Cell(NamedTuple):
+    """One load of the part `messages`."""
+
+    in_flight: int
+    size_bytes: int = 256
+    owners: int = 1
+
+    @property
+    def label(self) -> str:
+        """The size and the owners, for the name of a row."""
+        return f"{self.size_bytes:,} B" + (f", {self.owners} owners" if self.owners > 1 else "")
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +39,8 @@ class Plan:
     in_flight: Sequence[int] = IN_FLIGHT
     least_pauses: int = 50
     sizes: tuple[tuple[int, int], ...] = growth.SIZES
+    cells: Sequence[Cell] = ()  # of the part `messages`; empty for its whole table
+    ways: Sequence[str] = ()  # the same
 
 
 class Run(NamedTuple):
@@ -34,6 +49,7 @@ class Run(NamedTuple):
     name: str
     measure: Callable[[], Load]
     title: str = ""
+    peer: str = ""  # the title of the only peer to compare it with
 
 
 def alternate(
@@ -44,8 +60,8 @@ def alternate(
     peers: Sequence[Run],
     *,
     by_rate: bool = False,
-) -> None:
-    """Measure in rounds until each ratio's interval is narrow, or the time is used up.
+) -> list[Ratio]:
+    """Measure in rounds until each ratio's interval is narrow or time is up; return the ratios.
 
     Every second round runs backwards, so that a drift of the machine favours neither side.
     """
@@ -56,8 +72,9 @@ def alternate(
         ratios = [
             report.compare(x.title, in_flight, loads[x], y.title, loads[y], by_rate=by_rate)
             for x, y in itertools.product(ours, peers)
-            if x.title
+            if x.title and x.peer in ("", y.title)
         ]
         is_decided = all(ratio.is_narrow for ratio in ratios)
         if count >= plan.rounds and (is_decided or time.monotonic() >= end):
-            return
+            break
+    return ratios

@@ -51,7 +51,6 @@ _SOURCES: Final = {
     "hello-java": (_java, "examples/http/java"),
     "hello-rust": (_rust, "examples/http/rust"),
     "http-ledger": (_go, "tests/process/http_workers/ledger"),
-    "http-load": (_go, "tests/bench/http_load"),
 }
 
 

@@ -103,14 +103,14 @@ def go_tests() -> Path:
 def go_worker_app(source: Path, *flags: str) -> list[str]:
     """Return the command that runs a Go program of this tree which uses the module for workers.
 
-    It is one static file, unless the flags have `-race`. A folder without a `go.mod` gets the
-    dependencies of that module.
+    It is one static file, unless the flags have `-race`. A folder without a `go.mod` in it or
+    beside it gets the dependencies of that module.
     """
     require_external("go")
 
     def build(home: Path) -> None:
         folder = source
-        if not (source / "go.mod").exists():
+        if not any((each / "go.mod").exists() for each in (source, source.parent)):
             folder = home
             for path in (*source.glob("*.go"), GO_WORKER / "go.sum"):
                 shutil.copy(path, home)
@@ -124,7 +124,7 @@ def go_worker_app(source: Path, *flags: str) -> list[str]:
         run(command, environment=environment, folder=folder, deadline_s=BUILD_S)
 
     module = (GO, "parti/*.go"), (GO_WORKER, "**/*.go"), (GO_WORKER, "go.mod")
-    version = _digest(*module, (source, "*.go"), (source, "go.mod"))
+    version = _digest(*module, (source, "*.go"), (source, "go.mod"), (source.parent, "go.mod"))
     version += hashlib.sha256(repr(flags).encode()).hexdigest()[:6]
     return [str(Built(version, build).get("go-worker-app"))]
 

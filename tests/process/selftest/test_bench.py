@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 
+from tests.bench.messages import go_command
 from tests.programs import program
-from tests.support.sdks import go_worker_app
 
 ROOT = Path(__file__).resolve().parents[3]
-PARTS = "path,group,placement,kv,tls"
+PARTS = "group,placement,kv,tls"
 DEADLINE_S = 110.0
 END_S = 20.0
 
@@ -43,7 +43,7 @@ def test_a_short_round_has_all_its_figures(tmp_path: Path) -> None:
     [path] = tmp_path.glob("*.json")
     written: dict[str, Any] = json.loads(path.read_text(encoding="utf-8"))
     parts = {name[:3] for name in (*written["loads"], *written)}
-    assert {"(a)", "(b)", "(c)", "(d)", "(f)", "(h)", "(i)"} <= parts
+    assert {"(d)", "(f)", "(h)", "(i)"} <= parts
     assert written["ratios"]
     for name, load in written["loads"].items():
         assert load["per_second"]["median"] > 0, name
@@ -68,14 +68,15 @@ def test_entities_are_measured_beside_restate(tmp_path: Path) -> None:
 
 
 @pytest.mark.external
-def test_nats_and_growth_are_measured(tmp_path: Path) -> None:
+def test_messages_and_growth_are_measured(tmp_path: Path) -> None:
     program("nats-server")
-    program("nats_go")
-    go_worker_app(ROOT / "tests" / "bench" / "worker_go")
-    command = [sys.executable, "-m", "tests.bench", "--quick", "--only", "nats,go,growth"]
-    run([*command, "--out", str(tmp_path)])
+    program("http-load")
+    go_command()
+    command = [sys.executable, "-m", "tests.bench", "--quick", "--only", "messages,growth"]
+    printed = run([*command, "--cells", "1,256,2", "4,1048576,2", "--out", str(tmp_path)])
     [path] = tmp_path.glob("*.json")
     written: dict[str, Any] = json.loads(path.read_text(encoding="utf-8"))
-    assert len(written["ratios"]) == 9, "Python with two peers and Go with one, at three loads"
+    assert len(written["ratios"]) == 8, "four ways in two cells"
+    assert "| Go module over gRPC | " in printed
     assert all(ratio["median"] > 0 for ratio in written["ratios"].values())
     assert 1 < written["growth"][0]["Failover, s"] < 3

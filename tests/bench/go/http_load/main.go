@@ -25,6 +25,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"bench/raw"
 )
 
 const keys, batch, byKey = 10000, 64, 1<<32 - 1
@@ -38,19 +40,12 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// raw passes messages as bytes, so that no generated code is needed.
-type raw struct{}
-
-func (raw) Name() string                       { return "proto" }
-func (raw) Marshal(v any) ([]byte, error)      { return *v.(*[]byte), nil }
-func (raw) Unmarshal(data []byte, v any) error { *v.(*[]byte) = data; return nil }
-
 func serveGrpc(listener net.Listener) error {
 	echo := func(_ any, _ context.Context, read func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 		var request []byte
 		return &request, read(&request)
 	}
-	server := grpc.NewServer(grpc.ForceServerCodec(raw{}))
+	server := grpc.NewServer(grpc.ForceServerCodec(raw.Codec{}))
 	methods := []grpc.MethodDesc{{MethodName: "Send", Handler: echo}}
 	server.RegisterService(&grpc.ServiceDesc{ServiceName: "parti.v1.Router", Methods: methods}, nil)
 	return server.Serve(listener)
@@ -74,7 +69,7 @@ func grpcSender(address string, deadline bool) func(string) []byte {
 			ctx, cancel = context.WithTimeout(ctx, 30*time.Second)
 			defer cancel()
 		}
-		must(0, client.Invoke(ctx, "/parti.v1.Router/Send", &request, &reply, grpc.ForceCodec(raw{})))
+		must(0, client.Invoke(ctx, "/parti.v1.Router/Send", &request, &reply, grpc.ForceCodec(raw.Codec{})))
 		return reply
 	}
 }
@@ -102,7 +97,7 @@ func results(frame []byte) (ids []uint64, payloads [][]byte) {
 func streamSender(address string) func(string) []byte {
 	client := must(grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials())))
 	both := grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
-	stream := must(client.NewStream(context.Background(), &both, "/parti.v1.Router/SendStream", grpc.ForceCodec(raw{})))
+	stream := must(client.NewStream(context.Background(), &both, "/parti.v1.Router/SendStream", grpc.ForceCodec(raw.Codec{})))
 	var waiting sync.Map
 	go func() {
 		for {

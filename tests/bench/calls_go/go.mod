@@ -1,3 +1,0 @@
-module calls_go
-
-go 1.26.0

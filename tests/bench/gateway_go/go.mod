@@ -1,3 +1,0 @@
-module gateway_go
-
-go 1.26.0
