@@ -11,7 +11,8 @@ import yaml
 
 from parti_cli.dev.cluster import DevCluster
 from parti_shard.keys import partition_of
-from tests.manual.pages import DOCS, blocks
+from tests.kube.scenarios.console import section
+from tests.manual.pages import DOCS, fenced, written
 from tests.manual.terminal import follow
 from tests.process.gateway.harness import PARTITIONS, PATIENT, gateway_cluster
 from tests.programs import program
@@ -37,7 +38,8 @@ def test_the_first_server_prints_what_the_page_shows(tmp_path):
 
 def routes_for_created_ids() -> list[str]:
     """Return the routes of the page's three configurations as options of `parti dev up`."""
-    excerpts = map(yaml.safe_load, blocks(PAGE, "yaml")[3:6])
+    text = section(written(PAGE), "Ids that your server creates")
+    excerpts = [yaml.safe_load(code) for _, code in fenced(text)]
     routes = [route for each in excerpts for route in each["spec"]["gateway"]["routes"]]
     return [",".join([each.pop("path"), *(f"{n}={v}" for n, v in each.items())]) for each in routes]
 
