@@ -535,7 +535,8 @@ HTTP = (
     ),
     row(
         "`timeout_ms`",
-        f"{span(sending.TIMEOUT_MS_MAX)}; for the store, {span(store.TIMEOUT_MS_MAX)}",
+        f"{span(sending.TIMEOUT_MS_MAX)}; for the store, {span(store.TIMEOUT_MS_MAX)}; "
+        f"for `/v1/stream`, {span(ROUTER.timeout_ms_max)}",
         "It is shortened.",
         "parti_sidecar/http_api/test_data.py::test_a_timeout_above_the_limit_is_shortened",
     ),
