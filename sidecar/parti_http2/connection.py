@@ -73,7 +73,7 @@ class Connection(ABC):
             return
         self._silent_ms = -TICK_MS  # the next tick ends a period that was not silent
         try:
-            self._parse(self._unparsed + self._after_preface(data))
+            self._parse_after_rest(self._after_preface(data))
             if self._sender.size_bytes > self.limits.unsent_bytes_max:
                 raise self._exceeded("unsent_bytes")
         except ProtocolError as error:
@@ -106,6 +106,10 @@ class Connection(ABC):
         """Return and clear the events that `receive`, `tick` and `data_to_send` have caused."""
         events, self._events = self._events, []
         return events
+
+    def has_events(self) -> bool:
+        """Return whether `take_events` would return any."""
+        return len(self._events) > 0
 
     def finished(self) -> bool:
         """Return whether the socket is to be closed once the output has been written."""
@@ -210,8 +214,18 @@ class Connection(ABC):
         self._preface = expected[len(data) :]
         return data[len(expected) :]
 
-    def _parse(self, data: bytes) -> None:
-        at = 0
+    def _parse_after_rest(self, data: bytes) -> None:
+        """Complete the frame that the last read has cut, without copying all of this read."""
+        rest = self._unparsed
+        if len(rest) >= frames.HEAD_BYTES:
+            missing_bytes = frames.HEAD_BYTES + (u32_at(rest, 0) >> 8) - len(rest)
+            self._parse(rest + data[:missing_bytes], 0)
+            if len(data) > missing_bytes:
+                self._parse(data, missing_bytes)
+        else:
+            self._parse(rest + data if rest else data, 0)
+
+    def _parse(self, data: bytes, at: int) -> None:
         while len(data) - at >= frames.HEAD_BYTES and not self.closed:
             length, kind = u32_at(data, at) >> 8, data[at + 3]
             stream_id = u32_at(data, at + 5) & frames.U31_MAX

@@ -14,10 +14,13 @@ from typing import Final
 
 from parti_http2.connection import Connection
 from parti_http2.errors import StatusError
+from parti_http2.frames import u32_at
 from parti_http2.statuses import INTERNAL, RESOURCE_EXHAUSTED, UNIMPLEMENTED
 from parti_http2.stream import Stream
 
 PREFIX_BYTES: Final = 5
+_PART_BYTES_MIN: Final = 1 << 10  # smaller parts are joined, which bounds their overhead
+_COPIED_BYTES_MAX: Final = 32 << 10
 
 _pack_prefix: Final = struct.Struct(">BI").pack
 _WINDOW_BITS: Final = {b"gzip": 16 + zlib.MAX_WBITS, b"deflate": zlib.MAX_WBITS}
@@ -26,6 +29,15 @@ _WINDOW_BITS: Final = {b"gzip": 16 + zlib.MAX_WBITS, b"deflate": zlib.MAX_WBITS}
 def prefixed(message: bytes) -> bytes:
     """Return an uncompressed message as it is sent."""
     return _pack_prefix(0, len(message)) + message
+
+
+def send_message(connection: Connection, stream: Stream, message: bytes) -> None:
+    """Send an uncompressed message. A large one is not copied behind its prefix."""
+    if len(message) <= _COPIED_BYTES_MAX:
+        connection.send_data(stream, prefixed(message))
+    else:
+        connection.send_data(stream, _pack_prefix(0, len(message)))
+        connection.send_data(stream, message)
 
 
 class ByteBudget:
@@ -84,33 +96,39 @@ class Inbox:
         self._connection = connection
         self._budget = budget
         self._encoding = encoding
-        self._read_ahead_bytes: int = connection.limits.read_ahead_bytes
-        self._buffer = bytearray()
+        self.read_ahead_bytes: int = connection.limits.read_ahead_bytes  # a reader may raise it
+        # The unread data begins at `_parts[0][_at]`. A prefix is never split between parts.
+        self._parts: list[bytes] = []
+        self._at = 0
+        self._size_bytes = 0
 
     def feed(self, data: bytes, *, ended: bool) -> None:
         """Append the data of a DataReceived event."""
-        self._buffer.extend(data)
+        parts = self._parts
+        if parts and len(parts[-1]) < _PART_BYTES_MIN:
+            parts[-1] += data
+        elif data:
+            parts.append(data)
+            self._join_prefix()
+        self._size_bytes += len(data)
         self.ended = ended
 
     def next_size_bytes(self) -> int:
         """Return the announced size of the next message, or -1 if its prefix is incomplete."""
-        data = self._buffer
-        if len(data) < PREFIX_BYTES:
-            return -1
-        return data[1] << 24 | data[2] << 16 | data[3] << 8 | data[4]
+        return -1 if self._size_bytes < PREFIX_BYTES else u32_at(self._parts[0], self._at + 1)
 
     def has_message(self) -> bool:
         """Return whether the next message has arrived completely."""
-        return len(self._buffer) >= PREFIX_BYTES + max(self.next_size_bytes(), 0)
+        return self._size_bytes >= PREFIX_BYTES + max(self.next_size_bytes(), 0)
 
     def can_complete(self) -> bool:
         """Return whether the rest of the next message can arrive within the open window."""
-        missing_bytes = PREFIX_BYTES + max(self.next_size_bytes(), 0) - len(self._buffer)
+        missing_bytes = PREFIX_BYTES + max(self.next_size_bytes(), 0) - self._size_bytes
         return not self.ended and missing_bytes <= self.stream.receive_window
 
     def next_is_compressed(self) -> bool:
         """Return whether the next message has begun to arrive and is compressed."""
-        return len(self._buffer) > 0 and self._buffer[0] != 0
+        return self._size_bytes > 0 and self._parts[0][self._at] != 0
 
     def next_message(self, *, required: bool = False) -> bytes | None:
         """Return the next message, or None and let more data arrive. Raises StatusError.
@@ -120,33 +138,59 @@ class Inbox:
         size_bytes = self.next_size_bytes()
         self._check_size(size_bytes)
         end = PREFIX_BYTES + size_bytes
-        if size_bytes < 0 or len(self._buffer) < end:
+        if size_bytes < 0 or self._size_bytes < end:
             self._await_more(size_bytes, required=required)
             return None
-        flag, message = self._buffer[0], bytes(self._buffer[PREFIX_BYTES:end])
-        del self._buffer[:end]
+        flag = self._parts[0][self._at]
+        message = self._cut(size_bytes)
         self.stream.awaits_data = False
         self._budget.release(self)
         return self._decompressed(flag, message) if flag else message
 
     def open_window(self) -> None:
         """Let the rest of the next message arrive, and `read_ahead_bytes` beyond it."""
-        missing_bytes = max(PREFIX_BYTES + self.next_size_bytes() - len(self._buffer), 0)
-        self.stream.awaits_data = len(self._buffer) > 0
-        if self.stream.receive_window < missing_bytes + self._read_ahead_bytes // 2:
-            self._connection.grant(self.stream, missing_bytes + self._read_ahead_bytes)
+        missing_bytes = max(PREFIX_BYTES + self.next_size_bytes() - self._size_bytes, 0)
+        self.stream.awaits_data = self._size_bytes > 0
+        if self.stream.receive_window < missing_bytes + self.read_ahead_bytes // 2:
+            self._connection.grant(self.stream, missing_bytes + self.read_ahead_bytes)
 
     def close(self) -> None:
         """Return the stream's reservation to the budget."""
         self._budget.release(self)
 
+    def _cut(self, size_bytes: int) -> bytes:
+        """Remove the next message, which is complete, and return it without its prefix."""
+        parts, start = self._parts, self._at + PREFIX_BYTES
+        end, last = start + size_bytes, 0
+        while end > len(parts[last]):
+            end -= len(parts[last])
+            last += 1
+        if last:
+            message = b"".join([parts[0][start:], *parts[1:last], parts[last][:end]])
+        else:
+            message = parts[0][start:end]
+        if end == len(parts[last]):
+            end, last = 0, last + 1
+        if last:
+            self._parts = parts[last:]
+        self._at = end
+        self._size_bytes -= PREFIX_BYTES + size_bytes
+        self._join_prefix()
+        return message
+
+    def _join_prefix(self) -> None:
+        parts = self._parts
+        if len(parts) > 1 and len(parts[0]) - self._at < PREFIX_BYTES:
+            rest = parts.pop(0)[self._at :]
+            parts[0], self._at = rest + parts[0], 0
+
     def _await_more(self, size_bytes: int, *, required: bool) -> None:
         if self.ended:
-            if self._buffer or required:
+            if self._size_bytes or required:
                 raise StatusError(INTERNAL, "the stream ended before its message was complete")
         elif self.stream.closed:
             return
-        elif size_bytes <= self._read_ahead_bytes or self._budget.reserve(self):
+        elif size_bytes <= self.read_ahead_bytes or self._budget.reserve(self):
             self.open_window()
             self.stream.awaits_data |= required
         else:

@@ -7,7 +7,7 @@ still discard it.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from parti_http2.frames import (
     CONTINUATION,
@@ -34,7 +34,7 @@ class Sender:
         self.window = INITIAL_WINDOW_BYTES
         self.size_bytes = 0
         self.data_frames = 0  # sent so far
-        self._parts: list[bytes] = []
+        self._parts: list[Any] = []  # bytes, or views of them
         self._ready: dict[int, Stream] = {}  # with unsent data and an open window; oldest first
         self._table_emptied = False
 
@@ -105,13 +105,19 @@ class Sender:
             if room <= 0:
                 break
             data = stream.unsent[0]
-            payload = data[stream.unsent_at : stream.unsent_at + room]
-            self.frame(DATA, 0, stream.id, payload)
+            at = stream.unsent_at
+            length = min(room, len(data) - at)
+            self._parts.append(frame_head(DATA, 0, stream.id, length))
+            if length == len(data):
+                self._parts.append(data)
+            else:
+                self._parts.append(memoryview(data)[at : at + length])
+            self.size_bytes += HEAD_BYTES + length
             self.data_frames += 1
-            self.window -= len(payload)
-            stream.send_window -= len(payload)
+            self.window -= length
+            stream.send_window -= length
             stream.stalled_ms = 0
-            stream.unsent_at += len(payload)
+            stream.unsent_at += length
             if stream.unsent_at == len(data):
                 stream.unsent.pop(0)
                 stream.unsent_at = 0

@@ -14,7 +14,7 @@ from typing import Protocol
 
 from parti_http2 import statuses
 from parti_http2.errors import StatusError
-from parti_http2.messages import Inbox, prefixed
+from parti_http2.messages import Inbox, send_message
 from parti_http2.stream import Stream
 from parti_shard.errors import Failure, MalformedFrameError, PartiError, Reason
 from parti_sidecar.rpc.grpc_streams import StreamBrokenError
@@ -157,7 +157,7 @@ class MessageStream(ABC):
                         carrier.ping(self._readers.pop())
                     return
                 sent_last = True
-                carrier.connection.send_data(stream, prefixed(message))
+                send_message(carrier.connection, stream, message)
                 carrier.write()
         except Exception as error:  # noqa: BLE001  # reported through `_ended`
             self.end(error)
