@@ -26,6 +26,10 @@ PLAIN_ONLY = (
     "tests/parti/test_sidecar_streams.py::test_the_end_is_told_and_the_words_of_a_bug_are_not",
     "tests/parti/test_worker_life.py::test_revoke_while_assigning_never_starts",
     "tests/parti_raft/test_exhaustive.py",  # pickles members
+    (
+        "tests/parti_sidecar/rpc/test_http2_conformance.py"  # subclasses `Call`
+        "::test_an_interoperability_case_of_grpc_go_passes[custom_metadata]"
+    ),
     "tests/sim/test_sim.py::test_the_simulator_detects_a_removed_guard",
 )
 # A run fails if it skips more, so that compiled code cannot lose its tests unnoticed.

@@ -41,7 +41,8 @@ from parti_sidecar.http_api.live.routes import VIEWERS_MAX
 from parti_sidecar.http_worker import bridge
 from parti_sidecar.kv_api import service, watches
 from parti_sidecar.metrics.feeds import PAGES_MAX
-from parti_sidecar.rpc import large_requests
+from parti_sidecar.rpc import http2_call, large_requests
+from parti_sidecar.rpc.budget import SMALL_BYTES_MAX
 
 
 class Limit(NamedTuple):
@@ -186,6 +187,14 @@ MESSAGES = (
         f"{_OVERLOADED}. The SDK connects again, and a call that times out names the refusal.",
         "process/limits/test_open_files.py::"
         "test_clients_beyond_the_limit_are_refused_with_a_reason_and_counted",
+    ),
+    row(
+        f"gRPC streams of one sidecar that may send {size(http2_call.WIDE_WINDOW_BYTES)} ahead, "
+        f"after a frame above {size(SMALL_BYTES_MAX)}",
+        http2_call.WIDE_STREAMS_MAX,
+        "Further ones send 64 KiB ahead, so their large frames are slower.",
+        "parti_sidecar/app_api/test_grpc_wire.py::"
+        "test_wide_windows_are_limited_across_connections_and_passed_on",
     ),
     row(
         "Watches of the partition table at one sidecar",

@@ -22,6 +22,7 @@ LIMIT_NAMES: Final = (
     "unsent_bytes",
     "message_bytes",
     "arriving_bytes",
+    "wide_streams",  # counted by the driver
     "stall",
     "silence",
 )

@@ -59,7 +59,6 @@ class Backups:
         summary = summarize(table, store, time.time_ns() // 1_000_000)
         chunks = _chunks(summary, ClusterMachine(table, store, origin=0).freeze())
         writer = StreamWriter(write, lambda: next(chunks, None))
-        writer.end()
         await writer.run()
 
 

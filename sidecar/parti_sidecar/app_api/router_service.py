@@ -9,12 +9,12 @@ import grpc.aio
 
 from parti_proto import app_pb2
 from parti_shard.errors import Failure, PartiError, Reason, refuse
-from parti_shard.ids import BY_KEY
 from parti_shard.limits import PROTOCOL_VERSION, RouterLimits
-from parti_sidecar.app_api.call_headers import headers_of
+from parti_sidecar.app_api.call_messages import message_of
+from parti_sidecar.app_api.grpc_wire import GrpcWire
 from parti_sidecar.app_api.reply_stream import ReplyStream
 from parti_sidecar.app_api.send_stream import LEAVING, ClientStream
-from parti_sidecar.app_api.stream_transports import GrpcWire, Wire
+from parti_sidecar.app_api.stream_transports import Wire
 from parti_sidecar.app_api.table_messages import (
     member_name,
     partition_state,
@@ -23,7 +23,6 @@ from parti_sidecar.app_api.table_messages import (
 )
 from parti_sidecar.app_api.table_watch import TableWatch
 from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
-from parti_sidecar.rpc.deadlines import timeout_ms_of
 from parti_sidecar.rpc.http2_call import Call
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.running.sidecar import NOT_READY, RunningSidecar
@@ -67,18 +66,18 @@ class RouterService:
         self, request: app_pb2.SendRequest, context: grpc.aio.ServicerContext
     ) -> app_pb2.SendReply:
         """Route one message and wait for its answer."""
-        message, reply_to = self._accept(request, context)
+        message = self.accept(request, context)
         # Free the request: it holds a second copy of the payload, which no limit counts.
         del request
         self._sending += 1
         try:
-            return reply_to(await self._sends.send(message))
+            return self.reply_of(message.partition, message.key, await self._sends.send(message))
         finally:
-            self._send_ended()
+            self.send_ended()
 
     async def stream(self, request: app_pb2.SendRequest, context: grpc.aio.ServicerContext) -> None:
         """Route one message and write the chunks of its reply."""
-        message, _ = self._accept(request, context)
+        message = self.accept(request, context)
         del request
         self._sending += 1
         try:
@@ -87,22 +86,11 @@ class RouterService:
                     for payload in chunks:
                         await context.write(app_pb2.Chunk(payload=payload))
         finally:
-            self._send_ended()
+            self.send_ended()
 
-    def submit(
-        self,
-        request: app_pb2.SendRequest,
-        context: grpc.aio.ServicerContext,
-        on_done: Callable[[app_pb2.SendReply | Failure], None],
-    ) -> int:
-        """Route one message like `send`, and return its id for `cancel`. Raises PartiError."""
-        message, reply_to = self._accept(request, context)
-
-        def done(outcome: Outcome | Failure) -> None:
-            on_done(outcome if isinstance(outcome, Failure) else reply_to(outcome))
-            self._send_ended()
-
-        message_id = self._sends.submit(message, done)
+    def submit(self, message: SendRequest, on_done: Callable[[Outcome | Failure], None]) -> int:
+        """Route one message and return its id for `cancel`; `on_done` must call `send_ended`."""
+        message_id = self._sends.submit(message, on_done)
         self._sending += 1
         return message_id
 
@@ -110,7 +98,7 @@ class RouterService:
         """Drop a submitted message; return False if it has already been answered."""
         pending = self._sends.cancel(message_id)
         if pending:
-            self._send_ended()
+            self.send_ended()
         return pending
 
     async def send_stream(self, context: grpc.aio.ServicerContext) -> None:
@@ -175,31 +163,22 @@ class RouterService:
             self._watchers -= 1
             watch.close()
 
-    def _accept(
+    def accept(
         self, request: app_pb2.SendRequest, context: grpc.aio.ServicerContext
-    ) -> tuple[SendRequest, Callable[[Outcome], app_pb2.SendReply]]:
-        """Return the message to route and a function that builds its reply. Raises PartiError."""
+    ) -> SendRequest:
+        """Return the message to route. Raises PartiError."""
         table = table_of(self._sidecar)
-        partition, key = target_partition(request, table), request.key
-        message = SendRequest(
-            partition=BY_KEY if key else partition,
-            key=key,
-            payload=request.payload,
-            timeout_ms=timeout_ms_of(context.time_remaining()),
-            headers=headers_of(request.headers, context, self._limits.headers_bytes_max),
-            idempotent=request.idempotent,
-            fullness=context.fullness() if isinstance(context, Call) else 0.0,
-        )
+        message = message_of(request, context, table, self._limits.headers_bytes_max)
         self._require_staying()
+        return message
 
-        def reply_to(outcome: Outcome) -> app_pb2.SendReply:
-            # A split may have moved the key meanwhile.
-            served = table.partition_of(key, outcome.epoch) if key else partition
-            return app_pb2.SendReply(payload=outcome.payload, partition=served, epoch=outcome.epoch)
+    def reply_of(self, partition: int, key: bytes, outcome: Outcome) -> app_pb2.SendReply:
+        """Return the reply to a message. A split may have moved its key meanwhile."""
+        served = self._sends.partition_of(key, outcome.epoch) if key else partition
+        return app_pb2.SendReply(payload=outcome.payload, partition=served, epoch=outcome.epoch)
 
-        return message, reply_to
-
-    def _send_ended(self) -> None:
+    def send_ended(self) -> None:
+        """Note that a unary call has its answer."""
         self._sending -= 1
         self._check_left()
 

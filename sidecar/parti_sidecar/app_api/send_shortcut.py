@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from functools import partial
 
 from parti_common.logs import event
 from parti_proto import app_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_sidecar.app_api.router_service import RouterService
+from parti_sidecar.app_api.unary_sends import Outcome
 from parti_sidecar.rpc.grpc_streams import decoded
 from parti_sidecar.rpc.http2_call import Call
 from parti_sidecar.rpc.meter import RpcMeter
@@ -32,32 +32,52 @@ class SendShortcut:
         self._meter = meter
 
     def __call__(self, data: bytes, call: Call) -> None:
-        started = self._meter.begin(_RPC)
-        answer = partial(self._answer, call, started)
+        send = _Send(self._router, self._meter, call)
         try:
-            message_id = self._router.submit(decoded(app_pb2.SendRequest, data), call, answer)
+            send.submit(decoded(app_pb2.SendRequest, data))
         except PartiError as error:
-            answer(error.failure)
+            send.fail(error.failure)
         except Exception as bug:  # noqa: BLE001  # logged with its traceback
             self._meter.bugs += 1
             event(log, "rpc handler failed", level=logging.ERROR, error=bug, rpc=_RPC)
-            answer(Failure(Reason.INTERNAL, Executed.UNKNOWN, INTERNAL_TEXT))
-        else:
-            call.on_cancel = partial(self._cancel_soon, message_id, started)
+            send.fail(Failure(Reason.INTERNAL, Executed.UNKNOWN, INTERNAL_TEXT))
 
-    def _answer(self, call: Call, started: float, result: app_pb2.SendReply | Failure) -> None:
-        if isinstance(result, Failure):
-            code, text, details = status_of(result)
-            call.fail(code.value[0], text, details)
-            self._meter.finish(_RPC, started, result.reason.name)
-        else:
-            call.reply(result.SerializeToString())
-            self._meter.finish(_RPC, started)
 
-    def _cancel_soon(self, message_id: int, started: float) -> None:
+class _Send:
+    """One call."""
+
+    def __init__(self, router: RouterService, meter: RpcMeter, call: Call) -> None:
+        self._router = router
+        self._meter = meter
+        self._call = call
+        self._started = meter.begin(_RPC)
+        self._id = self._partition = 0
+        self._key = b""
+
+    def submit(self, request: app_pb2.SendRequest) -> None:
+        message = self._router.accept(request, self._call)
+        self._partition, self._key = message.partition, message.key
+        self._id = self._router.submit(message, self._done)
+        self._call.on_cancel = self._cancel_soon
+
+    def fail(self, failure: Failure) -> None:
+        code, text, details = status_of(failure)
+        self._call.fail(code.value[0], text, details)
+        self._meter.finish(_RPC, self._started, failure.reason.name)
+
+    def _done(self, outcome: Outcome | Failure) -> None:
+        if isinstance(outcome, Outcome):
+            reply = self._router.reply_of(self._partition, self._key, outcome)
+            self._call.reply(reply.SerializeToString())
+            self._meter.finish(_RPC, self._started)
+        else:
+            self.fail(outcome)
+        self._router.send_ended()
+
+    def _cancel_soon(self) -> None:
         """Cancel in the next loop iteration, when the message's batch has reached the router."""
-        asyncio.get_running_loop().call_soon(self._cancel, message_id, started)
+        asyncio.get_running_loop().call_soon(self._cancel)
 
-    def _cancel(self, message_id: int, started: float) -> None:
-        if self._router.cancel(message_id):
-            self._meter.finish(_RPC, started, "CANCELLED")
+    def _cancel(self) -> None:
+        if self._router.cancel(self._id):
+            self._meter.finish(_RPC, self._started, "CANCELLED")

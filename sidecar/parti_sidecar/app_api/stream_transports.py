@@ -1,7 +1,7 @@
-"""The two transports of application streams: a gRPC call and a plain socket.
+"""The interfaces of application streams, and their transport over a plain socket.
 
 An `AppStream` holds a stream's logic: frames in, frames out. It uses a `Wire` to signal output, end
-the stream or pause reading, and does not know which transport is behind it.
+the stream or pause reading, and does not know whether a socket or `GrpcWire` is behind it.
 """
 
 from __future__ import annotations
@@ -10,18 +10,15 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol, runtime_checkable
 
-import grpc.aio
 import msgspec
 from google.protobuf.message import Message
-from msgspec.structs import replace
 
-from parti_common.streams.frame_stream import PING_AFTER_MS, WRITE_STALL_MS, FrameStream
+from parti_common.streams.frame_stream import PING_AFTER_MS, FrameStream
 from parti_common.streams.packed import is_packed
 from parti_proto import app_pb2, kv_pb2, stream_pb2
-from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError
+from parti_shard.errors import Failure, MalformedFrameError, PartiError
 from parti_shard.limits import RouterLimits
-from parti_sidecar.rpc.grpc_streams import StreamWriter, decoded, read_frame, run_stream
-from parti_sidecar.rpc.http2_call import Call
+from parti_sidecar.rpc.grpc_streams import decoded
 from parti_sidecar.rpc.socket_errors import TO_APPLICATIONS
 
 # How long a half-closed stream may still deliver answers: a little longer than the longest message
@@ -93,62 +90,6 @@ class PackedStream(Protocol):
     def take_bytes(self) -> bytes | None:
         """Return the next frame to send, packed if possible, or None if there is none now."""
         ...
-
-
-class GrpcWire:
-    """Carries the frames of an application stream over a gRPC call."""
-
-    def __init__(self, context: grpc.aio.ServicerContext) -> None:
-        self._context = context
-        self._stream: AppStream | None = None
-        stall_ms = context.stall_ms if isinstance(context, Call) else WRITE_STALL_MS
-        self._writer: StreamWriter[Message] = StreamWriter(
-            context.write, self._take, stall_ms=stall_ms
-        )
-        self._failure: Failure | None = None
-        self._served = False
-        self._listening = asyncio.Event()
-        self._listening.set()
-
-    def wake(self) -> None:
-        self._writer.wake()
-
-    def finish(self, failure: Failure | None = None) -> None:
-        self._failure = failure
-        self._writer.end()
-
-    def hold(self) -> None:
-        self._listening.clear()
-
-    def resume(self) -> None:
-        self._listening.set()
-
-    async def run(self, stream: AppStream) -> None:
-        """Run the stream until it ends. Raises PartiError if it ends with a failure."""
-        self._stream = stream
-        try:
-            await run_stream(self._read(stream), self._writer, linger_ms=HALF_CLOSED_MS)
-        except PartiError as error:
-            failure = error.failure
-            if self._served and failure.executed is Executed.NO:
-                # Frames before the bad one may have been executed.
-                raise PartiError(replace(failure, executed=Executed.UNKNOWN)) from error
-            raise
-        finally:
-            stream.close()
-        if self._failure is not None:
-            raise PartiError(self._failure)
-
-    async def _read(self, stream: AppStream) -> None:
-        while (frame := await read_frame(self._context)) is not None:
-            stream.received(frame)
-            self._served = stream.executes
-            await self._listening.wait()
-        stream.half_closed()
-
-    def _take(self) -> Message | None:
-        assert self._stream is not None
-        return self._stream.take()
 
 
 class SocketWire:

@@ -13,8 +13,9 @@ from parti_proto import app_pb2
 from parti_shard.errors import MalformedFrameError, PartiError, Reason, refuse
 from parti_shard.limits import PROTOCOL_VERSION, RouterLimits
 from parti_shard.owner.memory import FORMAT_CHARACTERS_MAX, is_format
+from parti_sidecar.app_api.grpc_wire import GrpcWire
 from parti_sidecar.app_api.router_service import make_welcome
-from parti_sidecar.app_api.stream_transports import GrpcWire, Wire
+from parti_sidecar.app_api.stream_transports import Wire
 from parti_sidecar.app_api.worker_stream import AttachedWorker
 from parti_sidecar.rpc.grpc_streams import first_frame
 from parti_sidecar.rpc.meter import RpcMeter

@@ -17,7 +17,8 @@ from parti_proto import kv_pb2
 from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.kv.access import TIMEOUT_MS
 from parti_shard.protocol.kv_frames import KEEP_SESSIONS_MAX
-from parti_sidecar.app_api.stream_transports import GrpcWire, Wire
+from parti_sidecar.app_api.grpc_wire import GrpcWire
+from parti_sidecar.app_api.stream_transports import Wire
 from parti_sidecar.kv_api.calls import KvCalls, Write, Written, checked_key, malformed
 from parti_sidecar.kv_api.messages import (
     get_reply,

@@ -29,7 +29,8 @@ from parti_http2.requests import request_head
 from parti_proto import peer_pb2
 from parti_shard.errors import PartiError
 from parti_shard.levels import FIRST_LEVEL
-from parti_sidecar.rpc.http2_client import CallOwner, run_call
+from parti_sidecar.rpc.dialled_call import CallOwner
+from parti_sidecar.rpc.http2_client import run_call
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS
 from parti_sidecar.rpc.status import failure_of
 from parti_sidecar.running.locating import Locator

@@ -216,7 +216,6 @@ class SnapshotSender:
             await asyncio.sleep(free_at - loop.time())
 
         writer = StreamWriter(paced_write, lambda: next(chunks, None))
-        writer.end()
         await writer.run()
         try:
             await call.done_writing()

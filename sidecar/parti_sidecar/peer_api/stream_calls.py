@@ -20,7 +20,7 @@ from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError, Reason
 from parti_sidecar.peer_api.dialling import HELLO_KEY, STREAM_LIMITS, STREAM_PATHS
 from parti_sidecar.peer_api.inbound_streams import RPC_OF_KIND, Members
-from parti_sidecar.rpc.http2_client import GREETING_KEY
+from parti_sidecar.rpc.dialled_call import GREETING_KEY
 from parti_sidecar.rpc.http2_server import AcceptedConnection, Http2Server
 from parti_sidecar.rpc.message_stream import MessageStream
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS
@@ -65,8 +65,8 @@ class _MemberCall(MessageStream):
         if self._inbound is None:
             try:
                 self._accept()
-            except StatusError as error:
-                self.end(MalformedFrameError(error.text))
+            except StatusError as invalid:
+                self.end(MalformedFrameError(invalid.text))
             except Exception as error:  # noqa: BLE001  # reported in the status
                 self.end(error)
         super().received(data, ended=ended)

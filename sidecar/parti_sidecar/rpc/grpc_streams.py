@@ -1,11 +1,7 @@
 """Reads and writes frames on a gRPC stream, with at most one read and one write in flight.
 
-The writer pulls frames until none is left and then waits for `wake`, which is free while it is
-busy. Everything queued goes out as one frame, so batches form under load without added delay.
-
 A write has no timeout of its own, because cancelling it would end the whole call. A watchdog
-detects stalls and fails the stream instead. When a stream ends, a write in flight gets time to
-finish: gRPC continues it even if it is cancelled, and cannot send the status until then.
+detects stalls and fails the stream instead.
 
 A frozen, a killed and a finished peer all end a stream alike, so reasons must be sent in frames.
 """
@@ -13,7 +9,7 @@ A frozen, a killed and a finished peer all end a stream alike, so reasons must b
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from typing import Any, Generic, TypeVar
 
 import grpc
@@ -24,7 +20,6 @@ from parti_common.streams.frame_stream import WRITE_STALL_MS
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError, Reason
 
 FIRST_FRAME_MS = 5_000  # deadline for a stream's first frame, which identifies it
-LAST_WRITE_MS = 1_000  # how long a write in flight may delay the end of a stream
 
 _UNDECODABLE = "the bytes cannot be decoded as a message of this call"
 
@@ -40,7 +35,7 @@ class StreamBrokenError(PartiError):
 
 
 class StreamWriter(Generic[Frame]):
-    """The write loop of one stream. `take` returns the next frame, or None if there is none now."""
+    """The write loop of one stream. `take` returns the next frame, or None after the last."""
 
     def __init__(
         self,
@@ -52,33 +47,11 @@ class StreamWriter(Generic[Frame]):
         self._write = write
         self._take = take
         self._stall_s = stall_ms / 1000
-        self._idle: asyncio.Future[None] | None = None
-        self._ending = False
-        self._halted = False
-        self._writing = False
         self._stalled = False
         self._frames = 0
 
-    def wake(self) -> None:
-        """Notify the writer that there may be frames to send."""
-        idle = self._idle
-        if idle is not None:
-            self._idle = None
-            if not idle.done():
-                idle.set_result(None)
-
-    def end(self) -> None:
-        """Make `run` return once all pending frames are written."""
-        self._ending = True
-        self.wake()
-
-    def halt(self) -> None:
-        """Make `run` return after the current write, dropping pending frames."""
-        self._halted = True
-        self.wake()
-
     async def run(self) -> None:
-        """Write until `end` or `halt`. Raises StreamBrokenError when a write fails or stalls."""
+        """Write all frames. Raises StreamBrokenError when a write fails or stalls."""
         task = asyncio.current_task()
         assert task is not None
         watch = asyncio.get_running_loop().create_task(self._watch(task))
@@ -92,60 +65,25 @@ class StreamWriter(Generic[Frame]):
             watch.cancel()
 
     async def _pump(self) -> None:
-        loop = asyncio.get_running_loop()
-        while not self._halted:
-            frame = self._take()
-            if frame is not None:
-                self._writing = True
-                try:
-                    await self._write(frame)
-                except Exception as error:
-                    # gRPC raises private exception classes here.
-                    raise StreamBrokenError("the stream is closed") from error
-                self._writing = False
-                self._frames += 1
-            elif self._ending:
-                return
-            else:
-                self._idle = loop.create_future()
-                await self._idle
+        while (frame := self._take()) is not None:
+            try:
+                await self._write(frame)
+            except Exception as error:
+                # gRPC raises private exception classes here.
+                raise StreamBrokenError("the stream is closed") from error
+            self._frames += 1
 
     async def _watch(self, task: asyncio.Task[Any]) -> None:
         """Cancel the write loop if one write lasts a whole stall period; costs nothing per
         frame.
         """
         while True:
-            before = self._frames if self._writing else -1
+            before = self._frames
             await asyncio.sleep(self._stall_s)
-            if self._writing and self._frames == before:
+            if self._frames == before:
                 self._stalled = True
                 task.cancel()
                 return
-
-
-async def run_stream(
-    read: Coroutine[Any, Any, None], writer: StreamWriter[Frame], *, linger_ms: int = 0
-) -> None:
-    """Run the reader and the writer until one ends, then stop the other.
-
-    After the reader ends cleanly, the writer may continue for `linger_ms`. An exception from either
-    is raised.
-    """
-    reading = asyncio.create_task(read)
-    writing = asyncio.create_task(writer.run())
-    tasks = (reading, writing)
-    try:
-        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        if linger_ms and reading.done() and reading.exception() is None:
-            await asyncio.wait({writing}, timeout=linger_ms / 1000)
-    finally:
-        writer.halt()
-        await asyncio.wait({writing}, timeout=LAST_WRITE_MS / 1000)
-        await stop_tasks(tasks)
-    for task in tasks:
-        error = None if task.cancelled() else task.exception()
-        if error is not None:
-            raise error
 
 
 async def stop_tasks(tasks: tuple[asyncio.Task[Any], ...]) -> None:

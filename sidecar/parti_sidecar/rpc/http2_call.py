@@ -2,7 +2,8 @@
 
 A `Call` offers the methods of `grpc.aio.ServicerContext` that the handlers use, so the same
 handlers run on both servers. As with grpcio, a handler's task is cancelled when its client cancels
-or its deadline passes. A method with a `Shortcut` answers small requests without a task.
+or its deadline passes. A method with a `Shortcut` answers small requests without a task,
+and a stream's handler can `listen`, to exchange its messages in callbacks.
 
 The handlers of ordered methods get the requests of one connection in the order in which they became
 complete. The event loop runs tasks in the order in which they became ready, so such a task becomes
@@ -12,29 +13,33 @@ ready when its request does, and a shortcut is not taken while a task has yet to
 from __future__ import annotations
 
 import asyncio
-import inspect
 import logging
-from collections.abc import AsyncIterator, Callable, Iterable
-from typing import Any, NoReturn, Protocol
+from collections.abc import Callable, Iterable
+from typing import Any, NamedTuple, NoReturn, Protocol
 
 import grpc
 import grpc.aio
-import msgspec
 
 from parti_common.logs import event
 from parti_common.net.credentials import Caller
 from parti_common.net.grpc_transport import MESSAGE_BYTES_MAX
 from parti_http2 import statuses
+from parti_http2.connection import Connection
 from parti_http2.errors import StatusError
-from parti_http2.messages import ByteBudget, Inbox, prefixed
+from parti_http2.messages import ByteBudget, Inbox, send_message
 from parti_http2.requests import Request
-from parti_http2.server import ServerConnection
 from parti_http2.statuses import response_head, timeout_ns, trailers
 from parti_http2.stream import Stream
 from parti_sidecar.rpc.budget import SMALL_BYTES_MAX
+from parti_sidecar.rpc.method_handlers import run_handler
 from parti_sidecar.rpc.status import INTERNAL_TEXT
 
 log = logging.getLogger(__name__)
+
+# A stream in callbacks gets a wide window with its first large message, so that later ones need no
+# round trip. A granted window cannot be taken back, so only their number can bound the memory.
+WIDE_WINDOW_BYTES = 2 << 20
+WIDE_STREAMS_MAX = 8  # of a server; further ones keep `read_ahead_bytes` until one of these ends
 
 _HEAD = response_head(200)
 _OK = trailers(statuses.OK)
@@ -43,7 +48,7 @@ _OK = trailers(statuses.OK)
 Shortcut = Callable[[bytes, "Call"], None]
 
 
-class Method(msgspec.Struct, frozen=True):
+class Method(NamedTuple):
     """The handlers of one path."""
 
     handler: grpc.RpcMethodHandler
@@ -55,14 +60,19 @@ class Carrier(Protocol):
     """The connection that carries a call."""
 
     loop: asyncio.AbstractEventLoop
-    connection: ServerConnection
+    connection: Connection
     budget: ByteBudget
     name: str
     caller: Caller | None
     unread: set[int]  # the streams of ordered calls whose complete request awaits its handler
+    wide_calls: set[Call]  # the calls of the whole server that have a wide window
 
     def flush_soon(self) -> None:
         """Write the connection's output in the next loop iteration."""
+        ...
+
+    def write(self) -> None:
+        """Write the connection's output now."""
         ...
 
     def forget(self, stream: Stream) -> None:
@@ -97,6 +107,9 @@ class Call:
         self._status, self._status_text = statuses.OK, ""
         self._readable: asyncio.Future[None] | None = None
         self._sent: asyncio.Future[None] | None = None
+        self._on_readable: Callable[[], None] | None = None
+        self._on_writable: Callable[[], None] | None = None
+        self._fed_bytes = 0
 
     # -- called by the connection
 
@@ -104,6 +117,12 @@ class Call:
         """Handle request data, and start the handler as soon as it can run."""
         inbox = self._inbox
         inbox.feed(data, ended=ended)
+        self._fed_bytes += len(data)
+        if self._on_readable is not None:
+            # The messages of one socket read are handled together, after its last data.
+            if self._fed_bytes == self._stream.received_bytes and not self._stream.closed:
+                self._on_readable()
+            return
         if self._stream.closed and not self._started:
             # The client cancelled the call in the same socket read; that event is handled next.
             return
@@ -122,8 +141,10 @@ class Call:
             self._carrier.unread.add(self._stream.id)
 
     def data_sent(self) -> None:
-        """Resume the handler that waits in `write`."""
+        """Resume the handler that waits to write."""
         _wake(self._sent)
+        if self._on_writable is not None:
+            self._on_writable()
 
     def cancel(self) -> None:
         """Stop the handler, because the stream was reset or the server has sent a status."""
@@ -147,6 +168,51 @@ class Call:
     def has_message(self) -> bool:
         """Return whether the next `read` finds a complete message, and so does not wait."""
         return self._inbox.has_message()
+
+    # -- called by handlers of streams that work in callbacks
+
+    def listen(self, on_readable: Callable[[], None], on_writable: Callable[[], None]) -> None:
+        """Report when `read_now` and `write_now` may succeed."""
+        self._on_readable, self._on_writable = on_readable, on_writable
+
+    def read_now(self) -> Any:
+        """Return the next request message, or None if there is none now."""
+        if self._over:
+            return None
+        try:
+            message = self._inbox.next_message()
+        except StatusError as error:
+            self.interrupt(error.status, error.text)
+            return None
+        if self._connection.needs_flush():  # reading has opened a window
+            self._carrier.flush_soon()
+        if message is None:
+            return None
+        if len(message) > SMALL_BYTES_MAX:
+            self._widen()
+        return self._handler.request_deserializer(message)
+
+    def half_closed(self) -> bool:
+        """Return whether the call goes on, and no more request data will arrive."""
+        return self._inbox.ended and not self._over
+
+    def writable(self) -> bool:
+        """Return whether flow control and the socket have accepted all earlier messages."""
+        stream = self._stream
+        return not (self._over or stream.unsent or stream.closed)
+
+    def write_now(self, message: object) -> None:
+        """Send a message in this loop iteration."""
+        self._serialize_and_send(message)
+        self._carrier.write()
+
+    def _widen(self) -> None:
+        wide_calls = self._carrier.wide_calls
+        if len(wide_calls) < WIDE_STREAMS_MAX:
+            wide_calls.add(self)
+            self._inbox.read_ahead_bytes = WIDE_WINDOW_BYTES
+        elif self not in wide_calls:
+            self._connection.count("wide_streams")
 
     # -- called by shortcuts
 
@@ -210,13 +276,9 @@ class Call:
 
     async def write(self, message: object) -> None:
         """Send a message, and wait until flow control and the socket have accepted it."""
-        data = self._handler.response_serializer(message)
-        del message
-        if len(data) > MESSAGE_BYTES_MAX:
-            text = f"sent message larger than max ({len(data)} vs. {MESSAGE_BYTES_MAX})"
-            self.interrupt(statuses.RESOURCE_EXHAUSTED, text)
-        self._send(data)
-        del data
+        self._serialize_and_send(message)
+        message = None  # free it during the wait
+        self._carrier.flush_soon()
         while self._stream.unsent and not self._over:
             self._sent = self._carrier.loop.create_future()
             await self._sent
@@ -258,7 +320,7 @@ class Call:
         # While a handler runs, it decides how long to wait for its reader: a watch has no limit.
         self._stream.slow_reader_allowed = True
         loop = self._carrier.loop
-        task = loop.create_task(self._run())
+        task = loop.create_task(run_handler(self._handler, self, self._handler_ended))
         self._carrier.track(task)
         self.on_cancel = task.cancel
         if self._deadline_s is not None:
@@ -266,40 +328,24 @@ class Call:
             timer = loop.call_at(self._deadline_s, self.interrupt, status, "Deadline Exceeded")
             task.add_done_callback(lambda _: timer.cancel())
 
-    async def _run(self) -> None:
-        try:
-            await self._respond()
-            self._finish(trailers(self._status, self._status_text) if self._status else _OK)
-        except grpc.aio.AbortError:
-            pass
-        except asyncio.CancelledError:
+    def _handler_ended(self, error: BaseException | None) -> None:
+        if isinstance(error, asyncio.CancelledError):
             self.fail(statuses.UNAVAILABLE, "the server has cancelled the call")
-        except Exception as bug:  # noqa: BLE001  # logged with its traceback
-            if self._status:
-                self.fail(self._status, self._status_text)
-                return
+        elif self._status:
+            self.fail(self._status, self._status_text)
+        elif error is None:
+            self._finish(_OK)
+        elif not isinstance(error, grpc.aio.AbortError):
             path = self._request.path.decode()
-            event(log, "rpc handler failed", level=logging.ERROR, error=bug, rpc=path)
+            event(log, "rpc handler failed", level=logging.ERROR, error=error, rpc=path)
             self.fail(statuses.UNKNOWN, INTERNAL_TEXT)
 
-    async def _respond(self) -> None:
-        handler = self._handler
-        if handler.request_streaming:
-            running = (handler.stream_unary or handler.stream_stream)(self._requests(), self)
-        else:
-            behaviour = handler.unary_unary or handler.unary_stream
-            running = behaviour(await self.read(required=True), self)
-        if inspect.isasyncgen(running):
-            async for message in running:
-                await self.write(message)
-        elif handler.response_streaming:
-            await running
-        else:
-            await self.write(await running)
-
-    async def _requests(self) -> AsyncIterator[Any]:
-        while (message := await self.read()) is not grpc.aio.EOF:
-            yield message
+    def _serialize_and_send(self, message: object) -> None:
+        data: bytes = self._handler.response_serializer(message)
+        if len(data) > MESSAGE_BYTES_MAX:
+            text = f"sent message larger than max ({len(data)} vs. {MESSAGE_BYTES_MAX})"
+            self.interrupt(statuses.RESOURCE_EXHAUSTED, text)
+        self._send(data)
 
     def _send(self, message: bytes) -> None:
         if self._over:
@@ -307,8 +353,7 @@ class Call:
         if not self._head_sent:
             self._head_sent = True
             self._connection.send_headers(self._stream, _HEAD)
-        self._connection.send_data(self._stream, prefixed(message))
-        self._carrier.flush_soon()
+        send_message(self._connection, self._stream, message)
 
     def _finish(self, block: bytes) -> None:
         if not self._over:
@@ -317,7 +362,9 @@ class Call:
 
     def _forget(self) -> None:
         self._over = True
-        self.on_cancel = None
+        if self._on_readable is not None:
+            self._carrier.wide_calls.discard(self)
+        self.on_cancel = self._on_readable = self._on_writable = None
         self._request_read()
         self._inbox.close()
         self._carrier.forget(self._stream)

@@ -40,7 +40,8 @@ class Http2Protocol(asyncio.Protocol, ABC):
         self._dispatch()
         if self._pings:
             self._complete_pings()
-        if connection.needs_flush():
+        # A stream's write may have sent the waiting data of another, which is an event.
+        if connection.needs_flush() or connection.has_events():
             self.flush_soon()
 
     def eof_received(self) -> None:

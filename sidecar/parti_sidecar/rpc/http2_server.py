@@ -1,7 +1,7 @@
 """A gRPC server in event-loop callbacks: the driver of `parti_http2`.
 
 `Http2Server` has the methods of `grpc.aio.Server` that the sidecar uses, and runs the same method
-handlers. A connection writes at most once per loop iteration, so replies share system calls. For
+handlers. Unary replies are written once per loop iteration, so that they share system calls. For
 TLS, a listener in front authenticates each connection and passes it to `admit`.
 """
 
@@ -14,10 +14,9 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import grpc
-import msgspec
 
 from parti_common.net.addresses import join_address, split_address
 from parti_common.net.credentials import Caller
@@ -33,6 +32,7 @@ from parti_http2.stream import DataReceived, DataSent, Event, RequestReceived, S
 from parti_sidecar.rpc.http2_call import Call, Method, Shortcut
 from parti_sidecar.rpc.http2_protocol import Http2Protocol
 
+TICK_S = TICK_MS / 1000
 ACCEPT_BACKLOG = 1_024
 LINGER_MS = 1_000  # at a stop, the time for the last frames to arrive and the client to close
 
@@ -60,11 +60,11 @@ class Receiver(Protocol):
 OpenStream = Callable[["AcceptedConnection", Stream, Request], Receiver]
 
 
-class _CallDetails(msgspec.Struct, frozen=True):
+class _CallDetails(NamedTuple):
     """The `grpc.HandlerCallDetails` with which a path is looked up."""
 
     method: str
-    invocation_metadata: tuple[()] = ()
+    invocation_metadata: tuple[str, ...] = ()
 
 
 class Http2Server:
@@ -77,6 +77,7 @@ class Http2Server:
         self.limits_reached = limits_reached
         self.connections_max = connections_max
         self.tasks: set[asyncio.Task[None]] = set()
+        self.wide_calls: set[Call] = set()
         self.numbers = itertools.count(1)
         self.streams: dict[bytes, OpenStream] = {}
         self._admitted: set[AcceptedConnection] = set()
@@ -142,7 +143,7 @@ class Http2Server:
         """Close the ports and give running calls the grace period; lasting streams continue."""
         await self._close_ports()
         for client in self._clients():
-            client.connection.shut_down()
+            client.shut_down()
             client.flush()
         if closing := [client.closed for client in self._clients() if not client.lasting_streams]:
             await asyncio.wait(closing, timeout=grace_s)
@@ -199,7 +200,7 @@ class Http2Server:
             await asyncio.wait(closing, timeout=limit_s)
 
     def _tick(self) -> None:
-        self._timer = asyncio.get_running_loop().call_later(TICK_MS / 1000, self._tick)
+        self._timer = asyncio.get_running_loop().call_later(TICK_S, self._tick)
         for client in self._clients():
             client.tick()
 
@@ -207,14 +208,15 @@ class Http2Server:
 class AcceptedConnection(Http2Protocol):
     """One accepted connection; the `Carrier` of its calls."""
 
-    connection: ServerConnection
-
     def __init__(
         self, server: Http2Server, clients: set[AcceptedConnection], caller: Caller | None = None
     ) -> None:
-        super().__init__(ServerConnection(server.limits, server.limits_reached))
+        connection = ServerConnection(server.limits, server.limits_reached)
+        super().__init__(connection)
+        self.shut_down = connection.shut_down
         self.calls: dict[int, Receiver] = {}
         self.unread: set[int] = set()
+        self.wide_calls = server.wide_calls
         self.caller = caller
         self.name = f"connection:{next(server.numbers)}"
         # Streams that their service limits and ends. A connection with one does not count against

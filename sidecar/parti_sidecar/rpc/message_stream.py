@@ -114,10 +114,10 @@ class MessageStream(ABC):
         try:
             while self._open and (message := inbox.next_message()) is not None:
                 self._handle(message)
-        except StatusError as error:
-            too_large = error.status == statuses.RESOURCE_EXHAUSTED
-            failure = Failure(Reason.PAYLOAD_TOO_LARGE, message=error.text)
-            self.end(PartiError(failure) if too_large else MalformedFrameError(error.text))
+        except StatusError as invalid:
+            too_large = invalid.status == statuses.RESOURCE_EXHAUSTED
+            failure = Failure(Reason.PAYLOAD_TOO_LARGE, message=invalid.text)
+            self.end(PartiError(failure) if too_large else MalformedFrameError(invalid.text))
         except Exception as error:  # noqa: BLE001  # reported through `_ended`
             self.end(error)
 

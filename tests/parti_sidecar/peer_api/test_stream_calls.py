@@ -27,7 +27,7 @@ from parti_sidecar.peer_api import inbound_streams
 from parti_sidecar.peer_api.dialling import HELLO_KEY, STREAM_LIMITS
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.process.grpc_servers import ApiSettings
-from parti_sidecar.rpc import http2_client, http2_server
+from parti_sidecar.rpc import dialled_call, http2_client, http2_server
 from parti_sidecar.rpc.http2_client import run_call
 from parti_sidecar.rpc.status import INTERNAL_TEXT, abort
 from parti_sidecar.tls.listeners import TlsListeners
@@ -86,7 +86,7 @@ class Rig:
 
 @pytest.fixture
 async def start(monkeypatch):
-    monkeypatch.setattr(http2_server, "TICK_MS", 3_600_000)
+    monkeypatch.setattr(http2_server, "TICK_S", 3_600.0)
     async with contextlib.AsyncExitStack() as stack:
 
         async def started(**settings):
@@ -292,7 +292,7 @@ async def test_the_client_exchanges_messages_and_a_failure_with_grpcios_server()
     failure, sent = Failure(Reason.NO_LEADER, Executed.NO, "ä %"), [b"", bytes(3 << 20), b"last"]
 
     async def echo(requests, context):
-        await context.send_initial_metadata([(http2_client.GREETING_KEY, b"\xffhello")])
+        await context.send_initial_metadata([(dialled_call.GREETING_KEY, b"\xffhello")])
         async for message in requests:
             await context.write(message)
             if message == b"last":
@@ -394,7 +394,7 @@ async def test_the_client_gives_up_a_server_that_does_not_accept_in_time():
 
 
 async def test_the_client_gives_up_a_frozen_server_after_seven_ticks(monkeypatch):
-    monkeypatch.setattr(http2_client, "TICK_MS", 3_600_000)
+    monkeypatch.setattr(dialled_call, "TICK_S", 3_600.0)
     owner = Owner()
     async with scripted_server(ACCEPTED) as port:
         running = asyncio.ensure_future(owner.run(port))
@@ -408,8 +408,8 @@ async def test_the_client_gives_up_a_frozen_server_after_seven_ticks(monkeypatch
 async def test_the_client_stops_pulling_and_gives_up_a_server_that_talks_but_does_not_read(
     monkeypatch,
 ):
-    monkeypatch.setattr(http2_client, "TICK_MS", 3_600_000)
-    monkeypatch.setattr(http2_client, "tune", lambda *_: None)  # the kernel would give up first
+    monkeypatch.setattr(dialled_call, "TICK_S", 3_600.0)
+    monkeypatch.setattr(dialled_call, "tune", lambda *_: None)  # the kernel would give up first
     wide = frame(frames.SETTINGS, 0, 0, frames.setting(frames.INITIAL_WINDOW_SIZE, 1 << 30))
     wide += frame(frames.WINDOW_UPDATE, 0, 0, frames.u32(1 << 30))
     owner = Owner(*[bytes(100_000)] * 1_000)

@@ -93,7 +93,7 @@ async def test_only_the_peer_server_tolerates_late_ping_answers(
     options = [(name, quick.get(name, value)) for name, value in grpc_transport._SERVER]
     monkeypatch.setattr(grpc_transport, "_SERVER", options)
     monkeypatch.setattr(grpc_transport, "KEEPALIVE_TIMEOUT_MS", 200)
-    monkeypatch.setattr(http2_server, "TICK_MS", 20)  # each tick still counts as a second
+    monkeypatch.setattr(http2_server, "TICK_S", 0.02)  # each tick still counts as a second
     cluster = FakeCluster()
     await cluster.start(ApiSettings(peer_server=GrpcServer.GRPCIO))
     bound = cluster.nodes[0].bound

@@ -108,7 +108,7 @@ class Rig:
 
 @pytest.fixture
 async def start(monkeypatch):
-    monkeypatch.setattr(http2_server, "TICK_MS", 3_600_000)
+    monkeypatch.setattr(http2_server, "TICK_S", 3_600.0)
     async with contextlib.AsyncExitStack() as stack:
 
         async def started(**settings):

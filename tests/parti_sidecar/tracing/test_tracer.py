@@ -11,7 +11,7 @@ import pytest
 from parti_proto.app_pb2 import Headers
 from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason
 from parti_shard.messages.batches import SendBatch, WorkerInput, WorkerResults
-from parti_sidecar.app_api.call_headers import headers_of
+from parti_sidecar.app_api.call_messages import headers_of
 from parti_sidecar.metrics.meters import SpanCounts
 from parti_sidecar.tracing import tracer
 from parti_sidecar.tracing.otlp import Span

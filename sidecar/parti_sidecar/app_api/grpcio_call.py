@@ -1,0 +1,93 @@
+"""Gives a call of grpcio's server the callback methods of the built-in server's `Call`.
+
+At most one read and one write are in flight. A read begins only when `read_now` finds no frame, so
+a stream that is not read leaves its frames to gRPC's flow control.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import grpc.aio
+
+from parti_common.streams.frame_stream import WRITE_STALL_MS
+from parti_sidecar.rpc.grpc_streams import StreamBrokenError
+
+LAST_WRITE_MS = 1_000  # how long a write in flight may delay the end of a stream
+
+
+class GrpcioCall:
+    """One bidirectional call. `on_error` is called when a read or a write fails."""
+
+    def __init__(
+        self, context: grpc.aio.ServicerContext, on_error: Callable[[Exception], None]
+    ) -> None:
+        self.stall_ms = WRITE_STALL_MS
+        self._context = context
+        self._on_error = on_error
+        self._on_readable: Callable[[], None]
+        self._on_writable: Callable[[], None]
+        self._reading: asyncio.Task[None] | None = None
+        self._writing: asyncio.Task[None] | None = None
+        self._received: Any = None  # a frame, EOF or None
+
+    def listen(self, on_readable: Callable[[], None], on_writable: Callable[[], None]) -> None:
+        """Report when `read_now` and `write_now` may succeed."""
+        self._on_readable, self._on_writable = on_readable, on_writable
+
+    def read_now(self) -> Any:
+        """Return the next request message, or None if there is none now."""
+        if self.half_closed():
+            return None
+        frame, self._received = self._received, None
+        if frame is None and self._reading is None:
+            self._reading = asyncio.create_task(self._read())
+        return frame
+
+    def half_closed(self) -> bool:
+        """Return whether no more messages will arrive."""
+        return self._received is grpc.aio.EOF
+
+    def writable(self) -> bool:
+        """Return whether gRPC has accepted all earlier messages."""
+        return self._writing is None
+
+    def write_now(self, message: object) -> None:
+        """Begin to send a message."""
+        self._writing = asyncio.create_task(self._write(message))
+
+    async def close_after(self, running: Awaitable[None]) -> None:
+        """Wait for the stream's end, stop reading, and wait for the write in flight.
+
+        gRPC continues a write even if it is cancelled, and cannot send the status until then.
+        """
+        try:
+            await running
+        finally:
+            if self._reading is not None:
+                self._reading.cancel()
+            if (writing := self._writing) is not None:
+                try:
+                    await asyncio.wait({writing}, timeout=LAST_WRITE_MS / 1000)
+                finally:
+                    writing.cancel()
+
+    async def _read(self) -> None:
+        try:
+            self._received = await self._context.read()
+        except Exception as error:  # noqa: BLE001  # the handler raises it
+            self._on_error(error)
+        else:
+            self._reading = None
+            self._on_readable()
+
+    async def _write(self, message: object) -> None:
+        try:
+            await self._context.write(message)
+        except Exception:  # noqa: BLE001  # gRPC raises private exception classes here
+            self._on_error(StreamBrokenError("the stream is closed"))
+        else:
+            self._writing = None
+            self._on_writable()

@@ -1,0 +1,137 @@
+"""The callbacks of the call that `http2_client.run_call` makes, and of its connection."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from parti_common.streams.dialled_stream import StreamOwner
+from parti_common.streams.sockets import tune
+from parti_http2.client import ClientConnection
+from parti_http2.errors import StatusError
+from parti_http2.limits import TICK_MS, Limits
+from parti_http2.responses import Response
+from parti_http2.statuses import binary_value
+from parti_http2.stream import DataReceived, DataSent, Event, ResponseEnded, ResponseReceived
+from parti_shard.errors import MalformedFrameError, PartiError
+from parti_sidecar.rpc.grpc_streams import StreamBrokenError
+from parti_sidecar.rpc.http2_protocol import Http2Protocol
+from parti_sidecar.rpc.message_stream import Duplex, MessageStream
+from parti_sidecar.rpc.status import failure_of_response
+
+TICK_S = TICK_MS / 1000
+GREETING_KEY = "parti-accepted-bin"  # optional response metadata: the server's greeting
+
+
+CallOwner = StreamOwner[Duplex]
+
+
+class _Socket(Http2Protocol):
+    """The connection of one call."""
+
+    def __init__(
+        self,
+        connection: ClientConnection,
+        handle: Callable[[Event], None],
+        wake: Callable[[], None],
+    ) -> None:
+        super().__init__(connection)
+        self.connected = False
+        self._handle_event = handle
+        self._wake = wake
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        self.connected = True
+        limits = self.connection.limits
+        tune(self.transport, limits.silence_ms_max - limits.ping_after_ms)
+        self.loop.call_later(TICK_S, self._tick)
+        self.flush()
+
+    def _tick(self) -> None:
+        if not self._closing and not self.transport.is_closing():
+            self.loop.call_later(TICK_S, self._tick)
+            self.tick()
+
+    def _handle(self, event: Event) -> None:
+        self._handle_event(event)
+
+    def _writable_again(self) -> None:
+        self._wake()
+
+    def _hang_up(self) -> None:
+        """Close the socket; abort it after a failure, because TLS would wait for the server."""
+        if self.connection.close_reason:
+            self.abort()
+        else:
+            self.transport.close()
+
+
+class DialledCall(MessageStream):
+    """The client's end of the call."""
+
+    def __init__(self, owner: CallOwner, head: bytes, limits: Limits) -> None:
+        connection = ClientConnection(limits, {})
+        stream = connection.open_stream(head)
+        assert stream is not None, "the connection is new"
+        self.socket = _Socket(connection, self._event, self.wake)
+        super().__init__(self.socket, stream)
+        self.closed = self.socket.closed
+        self.answered = asyncio.Event()  # the call was accepted or has ended
+        self.outcome: asyncio.Future[Exception] = self.socket.loop.create_future()
+        self._owner = owner
+        self._accepted = self.finishing = False
+
+    def finish(self) -> None:
+        """Half-close; the connection stays open until the server has read everything."""
+        if self._open:
+            self.finishing = True
+            self.socket.connection.end(self._stream)
+            self.socket.flush_soon()
+        self.end(None)
+
+    def _event(self, event: Event) -> None:
+        if isinstance(event, DataReceived):
+            self.received(event.data, ended=event.ended)
+        elif isinstance(event, DataSent):
+            self.data_sent()
+        elif isinstance(event, ResponseReceived):
+            self._accept(event.response)
+        elif isinstance(event, ResponseEnded):
+            self.end(PartiError(failure_of_response(event.response)))
+            self.socket.loop.call_soon(self.socket.close, "")
+        else:
+            self.cancel()
+
+    def _accept(self, response: Response) -> None:
+        """Pass the stream to the owner, unless the response is not gRPC."""
+        if self._over:
+            return
+        if not response.is_grpc():
+            self.end(PartiError(failure_of_response(response)))
+            return
+        try:
+            greeting = binary_value(response.fields, GREETING_KEY.encode())
+            self._open = self._accepted = True
+            self.answered.set()
+            self._owner.opened(self, greeting)
+        except StatusError as invalid:
+            self.end(MalformedFrameError(invalid.text))
+        except Exception as error:  # noqa: BLE001  # `run_call` raises it
+            self.end(error)
+        self.received(b"", ended=False)  # opens the stream's window
+
+    def _take(self) -> bytes | None:
+        return self._owner.take()
+
+    def _handle(self, message: bytes) -> None:
+        self._owner.received(message)
+
+    def _ended(self, error: Exception | None) -> None:
+        if self._accepted:
+            try:
+                self._owner.closed()
+            except Exception as bug:  # noqa: BLE001  # `run_call` raises it
+                error = bug
+        self.outcome.set_result(error or StreamBrokenError("the other side ended the stream"))
+        self.answered.set()
