@@ -136,6 +136,7 @@ func (c *Client) stream(ctx context.Context, what call, yield func(rawEvent) boo
 	}
 	deadline, after, doubt := time.Now().Add(timeLeft(ctx, callTimeout)), what.after, false
 	var backoff reconnects
+	var died deaths
 	for {
 		first := after == ""
 		if r.header.Del("Last-Event-Id"); !first {
@@ -149,12 +150,16 @@ func (c *Client) stream(ctx context.Context, what call, yield func(rawEvent) boo
 		if !errors.As(err, &failure) {
 			return err
 		}
+		if fatal := died.count(err, callDeathsMax); fatal != nil {
+			return fatal
+		}
+		shed := failure.Reason == "DEADLINE_EXCEEDED" && failure.Executed == ExecutedNo
 		if doubt && failure.Executed == ExecutedNo {
 			failure.Executed, failure.Message = ExecutedUnknown, "the stream was interrupted; then: "+failure.Message
 		}
 		pause := backoff.pause(err)
 		doubt, r.timeout = failure.Executed != ExecutedNo, time.Until(deadline)-pause
-		if !what.resume || !isInterruption(err) || r.timeout <= 0 {
+		if !what.resume || shed || !isInterruption(err) || r.timeout <= 0 {
 			return err
 		}
 		_ = sleep(ctx, pause) // the next request reports an ended context
@@ -164,9 +169,13 @@ func (c *Client) stream(ctx context.Context, what call, yield func(rawEvent) boo
 // subscribe follows a subscription behind the event with the id last, also across moves.
 func (c *Client) subscribe(ctx context.Context, r request, last string, yield func(rawEvent) bool) error {
 	var backoff reconnects
+	var died deaths
 	for {
-		first := true
+		first, began := true, time.Time{}
 		err := c.eachChunk(ctx, r, func(e rawEvent) bool {
+			if first {
+				began = time.Now()
+			}
 			// A new subscription begins with the current result, which is new unless its id is the last
 			// one. The id includes the state's revision; a sidecar of 0.3 sends none.
 			e.ID = cmp.Or(e.ID, string(e.Value))
@@ -176,6 +185,9 @@ func (c *Client) subscribe(ctx context.Context, r request, last string, yield fu
 		})
 		if first || !isInterruption(err) {
 			return err
+		}
+		if fatal := died.countEarly(err, time.Since(began)); fatal != nil {
+			return fatal
 		}
 		_ = sleep(ctx, backoff.pause(err)) // the next request reports an ended context
 	}

@@ -43,6 +43,7 @@ type Error struct {
 	// CallID is the id under which an entity call can be repeated without a second effect.
 	CallID string `json:"-"`
 	cause  error
+	died   bool // a stream has ended because its worker's process did
 }
 
 func (e *Error) Error() string {

@@ -88,8 +88,13 @@ func (e *events) next() (got event, err error) {
 		case field == "data":
 			got.data = []byte(value)
 		case text == "\n" && got.name == "error":
-			if failure := new(Error); json.Unmarshal(got.data, failure) == nil && failure.Reason != "" {
-				return got, failure
+			var failure struct {
+				Error
+				Died bool `json:"worker_died"`
+			}
+			if json.Unmarshal(got.data, &failure) == nil && failure.Reason != "" {
+				failure.died = failure.Died
+				return got, &failure.Error
 			}
 			return got, decodeEntityError(got.data)
 		case text == "\n" && got.data != nil:

@@ -159,3 +159,21 @@ func TestAnInterruptedStreamIsUnknownWithoutEventsAndAfterARefusal(t *testing.T)
 	collect(spell.Call(t.Context(), client, "a", ""), 9).fails(t, "WORKER_LOST (executed: UNKNOWN)")
 	collect(spell.Events(t.Context(), client, "a", "", ""), 9).fails(t, "NOT_FOUND (executed: UNKNOWN)")
 }
+
+const workerDied = "event: error\ndata: {\"reason\":\"WORKER_LOST\",\"executed\":\"UNKNOWN\",\"worker_died\":true}\n\n"
+
+func TestASubscriptionEndsWithItsThirdWorkerAndMovesDoNotCount(t *testing.T) {
+	t.Parallel()
+	const one = "data: {\"chunk\":1}\n\n"
+	died, moved := answer(one+workerDied), answer(one+workerLost)
+	client, seen := scripted(t, died, moved, died, died, died)
+	collect(counts.Call(t.Context(), client, "a", none{}), 9).fails(t, "HANDLER_FAILED (executed: UNKNOWN): 3 workers died")
+	equal(t, len(seen), 4)
+}
+
+func TestEventsAreNotResumedAfterASecondDeathOrAfterShedding(t *testing.T) {
+	client, seen := scripted(t, answer(letter("a", "")+workerDied), answer(workerLost), answer(workerDied), refuse("DEADLINE_EXCEEDED"))
+	collect(spell.Events(t.Context(), client, "a", "", ""), 9).fails(t, "HANDLER_FAILED (executed: UNKNOWN): 2 workers died")
+	collect(spell.Events(t.Context(), client, "a", "", ""), 9).fails(t, "DEADLINE_EXCEEDED (executed: NO)")
+	equal(t, len(seen), 4)
+}

@@ -1,6 +1,7 @@
 /** The client of a sidecar's HTTP API. */
 
 import { type Call, Caller, type Event, invocations } from "./caller.js";
+import { Deaths } from "./deaths.js";
 import type { CallOptions, Calls, Kind } from "./entity.js";
 import { PartiError } from "./errors.js";
 import { follow, readEvents, Reconnects } from "./events.js";
@@ -124,7 +125,7 @@ export class Client extends Caller {
   protected async *performStream(call: Call): AsyncGenerator<Event<unknown>, void> {
     const deadline = performance.now() + call.timeoutMs;
     let [{ after, timeoutMs }, interrupted] = [call, false];
-    const reconnects = new Reconnects();
+    const [reconnects, deaths] = [new Reconnects(), new Deaths()];
     for (;;) {
       let first = !after;
       try {
@@ -134,9 +135,10 @@ export class Client extends Caller {
         }
         return;
       } catch (error) {
+        deaths.count(error);
         const pauseMs = reconnects.pauseMs(error);
         timeoutMs = deadline - performance.now() - pauseMs;
-        if (call.after === undefined || !isInterruption(error) || timeoutMs <= 0) {
+        if (call.after === undefined || !isInterruption(error) || isShed(error) || timeoutMs <= 0) {
           if (!interrupted || !(error instanceof PartiError) || error.executed !== "no")
             throw error;
           const text = `the stream was interrupted; then: ${error.message}`;
@@ -158,11 +160,12 @@ export class Client extends Caller {
   /** @internal Subscribes again after a move and after each timeout, if there was a result. */
   protected async *performWatch(call: Call): AsyncGenerator<Event<unknown>, void> {
     let last = call.after;
-    const reconnects = new Reconnects();
+    const [reconnects, deaths] = [new Reconnects(), new Deaths()];
     for (;;) {
-      let answered = false;
+      let [answered, beganAt] = [false, 0];
       try {
         for await (const { data, id = JSON.stringify(data) } of this.#events(call)) {
+          if (!answered) beganAt = performance.now();
           // Each subscription begins with the latest result. Its id changes with the state, also
           // if the result does not; older sidecars send no id.
           const value = data.undefined && call.keepsUndefined ? undefined : data.chunk;
@@ -172,6 +175,7 @@ export class Client extends Caller {
         return;
       } catch (error) {
         if (!answered || !isInterruption(error)) throw error;
+        deaths.countEarly(error, performance.now() - beganAt);
         await pause(reconnects.pauseMs(error), call.signal);
       }
     }
@@ -208,6 +212,12 @@ export function call<Methods>(
 function isInterruption(error: unknown): boolean {
   const lost = error instanceof PartiError && /^(OWNER|WORKER)_LOST$/.test(error.reason);
   return lost || isTransient(error);
+}
+
+/** Returns whether a call was refused for lack of time. A repeat would have even less. */
+function isShed(error: unknown): boolean {
+  const { reason, executed } = error as PartiError;
+  return reason === "DEADLINE_EXCEEDED" && executed === "no";
 }
 
 function callRequest(call: Call): Request {

@@ -2,6 +2,7 @@
 
 import { Agent, type IncomingMessage, request as httpRequest } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
+import { WorkerDied } from "./deaths.js";
 import { EntityError, type Executed, PartiError } from "./errors.js";
 import { CONNECTIONS_MAX, Pool, REFUSED } from "./pool.js";
 import { type Bytes, checkParsed, parseExactly, toBytes } from "./values.js";
@@ -211,7 +212,8 @@ export function errorOf(fields: object): EntityError | PartiError {
   if (error !== undefined) return new EntityError(error, ...args);
   const { reason = "INTERNAL", executed, message } = fields as Record<string, string | undefined>;
   const known = executed === "NO" ? "no" : executed === "YES" ? "yes" : "unknown";
-  return new PartiError(message || reason, reason, known);
+  const Failure = "worker_died" in fields && fields.worker_died ? WorkerDied : PartiError;
+  return new Failure(message || reason, reason, known);
 }
 
 /** Percent-encodes text or bytes. */

@@ -189,3 +189,28 @@ test("an interrupted stream is unknown without events, after a refusal and at it
   await assert.rejects(collect(events(spell())), { reason: "NOT_FOUND", executed: "unknown" });
   await assert.rejects(collect(events(spell(300))), { reason: "WORKER_LOST", executed: "unknown" });
 });
+
+const DIED = LOST.replace("}", ',"worker_died":true}');
+const FATAL = { reason: "HANDLER_FAILED", executed: "unknown" };
+
+test("only three early deaths in a row end a subscription", async (t) => {
+  let now = 0;
+  t.mock.method(performance, "now", () => now);
+  const ids = ["a", "b", "late", "c", "moved", "d", "e", "never"];
+  const steps = ids.map((id) => answer(event(id) + (id === "moved" ? LOST : DIED)));
+  const { client, seen } = await scripted(t, ...steps);
+  await assert.rejects(async () => {
+    for await (const id of client.entity(Probe, "a").counts())
+      now += String(id) === "late" ? 60_000 : 2000;
+  }, FATAL);
+  assert.equal(seen.length, 7);
+});
+
+test("events are not resumed after a second death, or after shedding", async (t) => {
+  const steps = [answer(event("a") + DIED), answer(LOST), answer(DIED)];
+  const { client, seen } = await scripted(t, ...steps, refuse("DEADLINE_EXCEEDED"));
+  const spell = () => collect(events(client.entity(Probe, "a").spell("")));
+  await assert.rejects(spell(), FATAL);
+  await assert.rejects(spell(), { reason: "DEADLINE_EXCEEDED", executed: "no" });
+  assert.equal(seen.length, 4);
+});

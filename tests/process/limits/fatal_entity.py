@@ -1,4 +1,4 @@
-"""An entity worker whose methods end its process. Its argument is the folder of its database."""
+"""An entity worker whose methods hang or crash. Its argument is the folder of its database."""
 
 import asyncio
 import os
@@ -17,6 +17,9 @@ class Fatal(parti.Entity):
 
     async def crash(self) -> None:
         os._exit(70)
+
+    async def hang(self) -> None:
+        await asyncio.Event().wait()
 
     @parti.shared
     async def follow(self, *, crash: bool) -> AsyncIterator[int]:

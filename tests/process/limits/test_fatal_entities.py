@@ -1,13 +1,16 @@
-"""An entity's method that ends its Python worker is not repeated for ever, and is reported."""
+"""An entity's method that hangs or ends its Python worker stays local, and is reported."""
 
 from __future__ import annotations
 
+import asyncio
+import json
 from contextlib import suppress
 
+import aiohttp
 import pytest
 
 import parti
-from tests.process.harness import eventually, running_cluster
+from tests.process.harness import PARTITIONS, eventually, running_cluster
 from tests.process.limits.fatal_entity import Fatal
 from tests.released.programs import TODAY
 
@@ -59,3 +62,32 @@ async def test_a_fatal_subscription_ends_only_three_of_four_workers(tmp_path):
             _ = [count async for count in entity.follow(crash=True)]
         assert await entity.add() == 1
         assert await workers_lost(harness) == 3
+
+
+async def test_http_callers_leave_room_beside_a_stuck_entity_and_learn_of_a_death(tmp_path):
+    assert parti.partition_of("a", PARTITIONS) != parti.partition_of("c", PARTITIONS)
+    crowded, events = {"Parti-Crowded": "1"}, {"Accept": "text/event-stream"}
+    async with cluster_of(tmp_path, 1) as harness, aiohttp.ClientSession() as session:
+
+        async def post(method, key, headers=None, timeout_ms=600_000, **arguments):
+            url = f"http://{harness.cluster.addresses('m1').http}/v1/entities/Fatal/{method}"
+            query = {"key": key, "timeout_ms": timeout_ms}
+            async with (
+                asyncio.timeout(30),
+                session.post(url, params=query, headers=headers, json=arguments) as answer,
+            ):
+                return answer.headers.get("parti-reason"), await answer.text()
+
+        async def is_refused():
+            return (await post("add", "a", crowded, 300))[0] == "OVERLOADED"
+
+        await post("add", "a")
+        stuck = asyncio.ensure_future(post("hang", "a"))
+        await eventually(is_refused, "the entity counts as slow")
+        for headers in (crowded, crowded | events):
+            assert (await post("add", "a", headers))[0] == "OVERLOADED"
+            assert (await post("add", "c", headers))[0] is None
+        stuck.cancel()
+        _, text = await post("follow", "c", events, crash=True)
+        assert json.loads(text.rpartition("data:")[2])["worker_died"] is True
+        await harness.kill("m1")

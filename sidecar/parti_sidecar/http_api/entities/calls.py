@@ -50,7 +50,8 @@ class EntityCalls:
         if call is None:
             return _wrong_path()
         after = request.headers.get("last-event-id", "")
-        return stream_call(call, after, self._sends[call.envelope.depth], self._has_given_up)
+        sent = SentCall(call, request.fullness)
+        return stream_call(sent, after, self._sends[call.envelope.depth], self._has_given_up)
 
     def _has_given_up(self) -> bool:
         return self._given_up

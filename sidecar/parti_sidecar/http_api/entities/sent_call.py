@@ -19,13 +19,14 @@ from parti_sidecar.http_api.entities.requests import ID_HEADER, EntityCall
 class SentCall:
     """A call that is sent until it is answered."""
 
-    def __init__(self, call: EntityCall, fullness: float = 0.0) -> None:
+    def __init__(self, call: EntityCall, fullness: float) -> None:
         self._fullness = fullness
         self._call = call
         self._payload = msgspec.json.encode(call.envelope)
         self._now = asyncio.get_running_loop().time
         self.other_arguments = False  # as the worker's answer says
-        self.attempts = Attempts(self._now(), call.timeout_ms / 1000)
+        self.timeout_s = call.timeout_ms / 1000
+        self.attempts = Attempts(self._now(), self.timeout_s)
 
     def message(self) -> SendRequest:
         """Return the message of the next attempt."""

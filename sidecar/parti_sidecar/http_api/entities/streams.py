@@ -12,6 +12,7 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from typing import Final
 
+import msgspec
 from msgspec import Raw
 
 from parti_common.entities.event_ids import Event, EventIds
@@ -21,7 +22,6 @@ from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_sidecar.app_api.reply_stream import ReplyStream
 from parti_sidecar.app_api.unary_sends import Outcome, UnarySends
 from parti_sidecar.http_api.entities import outcomes
-from parti_sidecar.http_api.entities.requests import EntityCall
 from parti_sidecar.http_api.entities.sent_call import SentCall
 
 _NO_LINE_BREAKS: Final = bytes.maketrans(b"\r\n", b"  ")  # JSON has them only between tokens
@@ -29,10 +29,10 @@ _MOVED: Final = Failure(Reason.WORKER_LOST, Executed.UNKNOWN, "the entity moved:
 
 
 async def stream_call(
-    call: EntityCall, after: str, sends: UnarySends, has_given_up: Callable[[], bool]
+    sent: SentCall, after: str, sends: UnarySends, has_given_up: Callable[[], bool]
 ) -> Pieces:
     """Yield the response of a streamed call, and its events behind the one with the id `after`."""
-    sent, begun = SentCall(call), False
+    begun = False
     while True:
         problem = None
         async with aclosing(_attempt(sends, sent, after)) as results:
@@ -42,7 +42,7 @@ async def stream_call(
                     break
                 if not begun:
                     begun = True
-                    yield sent.with_id(events.opening(call.timeout_ms / 1000))
+                    yield sent.with_id(events.opening(sent.timeout_s))
                 yield result
         if problem is None or begun:
             break
@@ -100,7 +100,11 @@ def _error_event(problem: outcomes.Answer | Failure, sent: SentCall) -> bytes:
         refused = problem.refused is not None
     if refused:
         sent.attempts.doubt = "the stream was interrupted"
-    return events.event(_one_line(sent.response_for(problem).body.strip()), "error")
+    body = sent.response_for(problem).body
+    if isinstance(problem, Failure) and problem.worker_died:
+        # Only the client can count deaths, because it resumes the stream with new requests.
+        return events.event(msgspec.json.decode(body) | {"worker_died": True}, "error")
+    return events.event(_one_line(body.strip()), "error")
 
 
 def _one_line(json: bytes) -> Raw:
