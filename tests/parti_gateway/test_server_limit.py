@@ -7,9 +7,10 @@ import pytest
 from parti_common.formats.gateway_routes import routes_from_flags, routes_to_json
 from parti_gateway import control
 from parti_gateway.owner import server_limit
-from tests.parti_gateway.grpc_rig import ADD, TENANT, ending, grpc_rig
+from tests.parti_gateway.grpc_rig import ADD, CANCEL, REFUSED_STREAM, TENANT, ending, grpc_rig
 from tests.parti_gateway.rig import running_rig
 from tests.parti_gateway.test_key_limit import LAST, OVERLOADED, until_open
+from tests.support.raw_http2 import RESPONSE
 
 pytestmark = pytest.mark.usefixtures("connections_end")
 
@@ -116,3 +117,83 @@ async def test_calls_wait_until_shortly_before_their_deadline():
         running.answer()
         (await rig.arrival(rig.server)).answer()
         assert (await patient.over()).status == 0
+
+
+async def waiting_call(rig, tenant="bob"):
+    """Return a call that has reached the owner's queue."""
+    queue = rig.owner.gateway.owner.server_limit.queue
+    before, call = len(queue.waiting), rig.client.call(ADD, ("x-tenant", tenant))
+    await rig.until(lambda: len(queue.waiting) > before)
+    return call
+
+
+async def test_a_call_holds_its_place_until_its_first_reply():
+    async with grpc_rig(requests_max=1) as rig:
+        call, running = await rig.begun()
+        running.headers(*RESPONSE)
+        await rig.client.until(lambda: call.fields)
+        waiting = await waiting_call(rig)
+        assert not rig.owner.gateway.take_report().server_has_answered
+        running.write(bytes(5))
+        (await rig.arrival(rig.server)).answer()
+        assert (await waiting.over()).status == 0
+        assert rig.owner.gateway.take_report().server_has_answered
+
+
+@pytest.mark.parametrize(
+    "end",
+    [
+        lambda call, _: call.cancel(CANCEL),
+        lambda _, running: running.cancel(CANCEL),
+        lambda _, running: running.cancel(REFUSED_STREAM),
+        lambda _, running: running.headers(*RESPONSE, ("grpc-status", "5"), end=True),
+    ],
+    ids=["cancelled", "reset", "unprocessed", "error"],
+)
+async def test_a_call_that_ends_without_a_reply_frees_its_place(end):
+    async with grpc_rig(requests_max=1) as rig:
+        ends = await rig.begun()
+        waiting = await waiting_call(rig)
+        end(*ends)
+        (await rig.arrival(rig.server)).answer()
+        assert (await waiting.over()).status == 0
+
+
+async def test_the_keys_of_calls_take_turns_and_a_cancelled_call_never_starts():
+    async with grpc_rig(requests_max=1) as rig:
+        _, running = await rig.begun()
+        cancelled, *calls = [await waiting_call(rig, key) for key in "xaaabbc"]
+        cancelled.cancel(CANCEL)
+        await until_open(rig, 7)
+        for key in "abcaba":
+            running.answer()
+            running = await rig.arrival(rig.server)
+            assert running.fields["parti-key"] == key
+        running.answer()
+        assert [(await each.over()).status for each in calls] == [0] * 6
+        await rig.settled()
+        assert not rig.owner.gateway.owner.server_limit.queue.started
+
+
+async def test_a_waiting_call_runs_only_at_the_next_owner():
+    async with grpc_rig(requests_max=1) as rig:
+        await rig.begun()
+        waiting = await waiting_call(rig)
+        rig.revoke(within_ms=0)
+        rig.grant(rig.origin)
+        (await rig.arrival(await rig.accept())).answer()
+        assert (await waiting.over()).status == 0
+        assert len(rig.server.streams) == 1
+
+
+async def test_the_timeout_of_calls_without_a_deadline_is_learned_from_cancellations():
+    async with grpc_rig(requests_max=1) as rig:
+        await rig.begun()
+        leaving = [await waiting_call(rig) for _ in range(server_limit.HANGUPS)]
+        await rig.advance(1_000)
+        waiting = await waiting_call(rig)
+        for each in leaving:
+            each.cancel(CANCEL)
+        await until_open(rig, 2)
+        await rig.advance(950)
+        assert (await ending(waiting))[1] == "no"

@@ -10,8 +10,10 @@ from unittest.mock import AsyncMock
 import pytest
 
 from parti_http1.connection import Response
+from parti_http1.dialling import Endpoint
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.gateway import server
+from parti_sidecar.gateway.grpc_health import GrpcHealthCheck
 from tests.parti_operator.virtual_time import run_virtual
 
 
@@ -49,3 +51,10 @@ def test_a_timeout_does_not_count_while_the_server_answers_clients(status, check
     local.health.probe = AsyncMock(side_effect=probe)
     run_virtual(local.wait_until_unhealthy())
     assert local.health.probe.call_count == checks
+
+
+async def test_a_grpc_check_without_an_answer_counts_as_a_timeout() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        path = "/grpc.health.v1.Health/Check"
+        check = GrpcHealthCheck(Endpoint(*silent.getsockname()), path, 0.2, "", "")
+        assert isinstance((await check.probe()).error, TimeoutError)
