@@ -71,10 +71,12 @@ class RouterLimits(msgspec.Struct, frozen=True):
     # Origin: buffer space for unread answers, per stream and in total.
     answers_bytes_per_client: int = 64 << 20
     answers_bytes_max: int = 64 << 20
+    # Further space that all clients share, when slow partitions fill theirs; see `origin/pace.py`.
+    answers_spare_bytes: int = 64 << 20
     first_window: int = 64  # messages that a client may have in flight before its first answer
     # If the first answer takes longer than this, the client may exceed `first_window`.
     first_answer_ms: int = 500
-    # Per stream, at the origin and the owner. Further answers are replaced by an error.
+    # Per stream, at the origin and the owner, without the spare space. An error replaces the rest.
     answers_unread_bytes_max: int = 64 << 20
     # Origin: messages of one partition at its owner; twice as many while keys pass a busy key.
     partition_window: int = 256

@@ -187,14 +187,14 @@ class Client:
 class Cluster:
     """Sends each message at its time. `moves` are (second, partition), between members 1 and 2."""
 
-    def __init__(self, messages, concurrency, credits_, moves):
+    def __init__(self, messages, concurrency, credits_, moves, worker=Worker):
         self.messages = sorted(messages, key=lambda message: message.sent_s)
         self.moves = deque(sorted(moves))
         self.now_ms, self.starts = 0, count(1)
         self.table = FakeTable(PARTITIONS)
         self.routers = {me: Router(me, self.table, LIMITS) for me in MEMBERS}
         self.links = [(a, b) for a in MEMBERS for b in MEMBERS if a != b]
-        self.workers = [Worker(self, each, concurrency, credits_) for each in self.routers.values()]
+        self.workers = [worker(self, each, concurrency, credits_) for each in self.routers.values()]
         names = sorted({message.client for message in messages})
         self.clients = {
             (me, name): Client(self, self.routers[me], stream, reads="deaf" not in name)

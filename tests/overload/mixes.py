@@ -36,7 +36,6 @@ class Mix:
     def __init__(self, seed, concurrency):
         self.rng = random.Random(seed)
         self.concurrency, self.credits = concurrency, 1_024
-        self.reply_bytes = len(LARGE)
         self.unused = {me: list(range(me - 1, PARTITIONS, 3)) for me in (1, 2, 3)}
         self.calls, self.bystanders, self.checks, self.moves, self.movable = [], [], [], [], []
         for member in (1, 2, 1, 2):
@@ -138,7 +137,7 @@ def slow_reader(mix):
 
 def large_replies(mix):
     """Large replies leave room for few messages, which calls to a stuck partition would take."""
-    mix.add_bystander(KEYS[mix.partition()][0], reply=LARGE[: mix.reply_bytes])
+    mix.add_bystander(KEYS[mix.partition()][0], reply=LARGE)
     mix.add(KEYS[mix.partition()][:1], mix.steadily(300, 3), 4, FOR_EVER_S)
 
 
@@ -164,11 +163,6 @@ def generated(seed):
     rng = random.Random(seed)
     mix = Mix(seed, rng.choice(("partition", "key")))
     chosen = sorted(rng.sample(SITUATIONS, rng.randint(2, 4)), key=SITUATIONS.index)
-    # A known limit of G6: the reserve for replies must hold one of each slow partition.
-    if slow_reader in chosen:
-        mix.reply_bytes = 1 << 10
-    elif {stuck_handlers, long_calls, slow_member} & set(chosen):
-        mix.reply_bytes = 64 << 10
     for situation in chosen:
         situation(mix)
     return mix, [situation.__name__ for situation in chosen]

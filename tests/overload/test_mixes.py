@@ -43,7 +43,6 @@ def test_one_situation_harms_no_bystander(situation, concurrency):
     mix.run()
 
 
-@pytest.mark.xfail(reason="a documented limit of G6", raises=AssertionError, strict=True)
 def test_replies_of_1_mib_leave_room_beside_32_stuck_partitions():
     mix = Mix(18, "partition")
     mixes.stuck_handlers(mix)

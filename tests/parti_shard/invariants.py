@@ -51,6 +51,9 @@ def _check_origin(origin: Origin, core: Core, now_ms: int) -> None:
         if client.held is not None:
             sent = len(client.in_flight) - client.held.queue.count - client.streaming
             assert sent == len(client.held.sent) == sum(client.held.queue.running.values())
+            assert client.spare_bytes >= client.held.spare_bytes
+            assert client.held.spare_bytes == sum(client.held.in_spare.values())
+    assert sum(x.spare_bytes for x in origin.clients.values()) <= core.limits.answers_spare_bytes
     _check_lanes(origin, core)
 
 

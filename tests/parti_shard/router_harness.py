@@ -52,6 +52,7 @@ LIMITS = RouterLimits(
     first_answer_ms=200,
     answers_bytes_per_client=80,
     answers_bytes_max=120,
+    answers_spare_bytes=40,
 )
 KEYS = [b"key %d" % n for n in range(12)]
 KEYS_OF = [

@@ -69,7 +69,7 @@ class Arrival:
         self.headers = b""
         self.deadline_ms = now_ms + timeout_ms
         self.half_time_ms = now_ms + timeout_ms // 2  # midway from its arrival to its deadline
-        self.waited_long = False  # it was delivered after `half_time_ms`
+        self.waited_long = False  # it was passed on after `half_time_ms`
         self.ping = False
         self.flow: Flow | None = None
         self.size_bytes = len(payload) + len(key)

@@ -25,8 +25,8 @@ SHED_KEPT_MS: Final = 10_000
 class Cutoff:
     """Decides when the queue of one partition refuses messages that have used half of their time.
 
-    It begins only when such a message was passed on and missed its deadline, so a backlog that fits
-    its deadlines is served whole. It ends one timeout after its last refusal.
+    It begins only when such a message was passed on and then missed its deadline or was shed, so a
+    backlog that fits its deadlines is served whole. It ends one timeout after its last refusal.
     """
 
     __slots__ = ("_needed_ms", "_until_ms")
@@ -36,7 +36,7 @@ class Cutoff:
         self._until_ms = 0
 
     def missed(self, item: Arrival, now_ms: int) -> None:
-        """Note that a message which had waited here for half of its time missed its deadline."""
+        """Note that a message which had waited here for half of its time got no timely answer."""
         earlier_ms = self._needed_ms if now_ms < self._until_ms else 0
         self._needed_ms = max(earlier_ms, item.deadline_ms - item.half_time_ms)
         self._until_ms = now_ms + 2 * self._needed_ms

@@ -44,9 +44,6 @@ _TWO_WORKERS_DIED: Final = Failure(
     Executed.UNKNOWN,
     "two workers died while they held this call, so it is not sent again",
 )
-# A backlog's message is not sent in the last tenth of its time, up to this long. It would wait at
-# the owner too, whose refusal would come too late to make its outcome certain.
-_LAST_MS_MAX: Final = 250
 
 
 class Dispatch:
@@ -85,7 +82,7 @@ class Dispatch:
             return
         while lane.parked and lane.unsettled < lane.window:
             message = self.parking.pop(lane, now_ms)
-            if now_ms < message.half_time_ms or not self._sheds(link, message, now_ms):
+            if now_ms < message.half_time_ms or not self._sheds(message, now_ms):
                 self.queue(lane, link, message)
         if not lane.parked and not lane.probing:
             lane.link = link
@@ -95,20 +92,22 @@ class Dispatch:
     ) -> None:
         while (message := by_key.take(lane.key_limit())) is not None:
             self.parking.unpark(lane, message, now_ms)
-            if now_ms < message.half_time_ms or not self._sheds(link, message, now_ms):
+            if now_ms < message.half_time_ms or not self._sheds(message, now_ms):
                 self.queue(lane, link, message)
 
-    def _sheds(self, link: OwnerLink, message: Outgoing, now_ms: int) -> bool:
+    def _sheds(self, message: Outgoing, now_ms: int) -> bool:
         """Refuse a message that has waited long, if others fill its place; return whether so."""
         lane = message.lane
         if lane.probing or lane.unsettled + lane.waiting() < lane.window:
             return False
-        last_ms = min((message.deadline_ms - message.entered_ms()) // 10, _LAST_MS_MAX)
-        if not lane.cutoff.refuses(message, now_ms) and message.deadline_ms - now_ms > last_ms:
-            return False
-        self._core.count_shed(message, link.member, now_ms)
+        if is_too_late := message.is_too_late(now_ms):
+            self.shed(message, now_ms)
+        return is_too_late
+
+    def shed(self, message: Outgoing, now_ms: int) -> None:
+        """Refuse a message that has left its queue with too little time."""
+        self._core.count_shed(message, self._core.table.owner[message.lane.partition], now_ms)
         self._outcomes.fail(message, SHED)
-        return True
 
     def _review_keys(self, now_ms: int) -> None:
         """Separate the keys of lanes that have a backlog, and join them when it is gone.
@@ -147,9 +146,7 @@ class Dispatch:
         if message.state == PARKED and self._is_busy(lane):
             self._core.count_shed(message, self._core.table.owner[lane.partition], now_ms)
         elif message.state == SENT and not message.has_relayed():
-            sent_ms = message.entered_ms() - message.parked_ms
-            if sent_ms >= message.half_time_ms:
-                lane.cutoff.missed(message, now_ms)
+            message.missed(now_ms)
 
     def queue(self, lane: Lane, link: OwnerLink, message: Outgoing) -> None:
         message.epoch = lane.epoch

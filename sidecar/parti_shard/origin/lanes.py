@@ -36,6 +36,10 @@ WAITING: Final = 4  # held back because its client has no room for more answers
 # the result arrives.
 DONE: Final = 3
 
+# A backlog's message is not sent in the last tenth of its time, up to this long. It would wait at
+# the owner too, whose refusal would come too late to make its outcome certain.
+_LAST_MS_MAX: Final = 250
+
 
 class Outgoing(Arrival):
     """A message at its origin. `seq` increases over all messages and defines the order of G4."""
@@ -97,6 +101,16 @@ class Outgoing(Arrival):
         """Return when the message entered this sidecar."""
         return 2 * self.half_time_ms - self.deadline_ms
 
+    def is_too_late(self, now_ms: int) -> bool:
+        """Decide on a message that has waited for half of its time, and has others behind it."""
+        last_ms = min((self.deadline_ms - self.entered_ms()) // 10, _LAST_MS_MAX)
+        return self.lane.cutoff.refuses(self, now_ms) or self.deadline_ms - now_ms <= last_ms
+
+    def missed(self, now_ms: int) -> None:
+        """Note that this sent message timed out or was shed, if it had waited here for long."""
+        if self.waited_long or self.entered_ms() - self.parked_ms >= self.half_time_ms:
+            self.lane.cutoff.missed(self, now_ms)
+
     def has_relayed(self) -> bool:
         """Return whether a chunk of this message's streamed reply was passed to the client."""
         return self.flow is not None and self.flow.relayed
@@ -122,7 +136,7 @@ class Outgoing(Arrival):
 class HeldBack:
     """The messages of a client that lacks room for answers, by partition; see `pace.py`."""
 
-    __slots__ = ("in_reserve", "modulus", "queue", "sent", "since_ms")
+    __slots__ = ("in_reserve", "in_spare", "modulus", "queue", "sent", "since_ms", "spare_bytes")
 
     def __init__(self, modulus: int, now_ms: int) -> None:
         self.modulus = modulus  # a partition's number modulo this is the same after a split
@@ -131,6 +145,9 @@ class HeldBack:
         # The client ids of the messages that await an answer, and of those that use the reserve.
         self.sent: set[int] = set()
         self.in_reserve: set[int] = set()
+        # The estimated answer sizes of those that use the spare space, and their sum.
+        self.in_spare: dict[int, int] = {}
+        self.spare_bytes = 0
 
     def started(self, message: Outgoing) -> None:
         self.sent.add(message.client_id)
@@ -141,6 +158,7 @@ class HeldBack:
         if message.client_id in self.sent:
             self.sent.remove(message.client_id)
             self.in_reserve.discard(message.client_id)
+            self.spare_bytes -= self.in_spare.pop(message.client_id, 0)
             self.queue.ended(message.partition % self.modulus)
 
 
@@ -156,6 +174,7 @@ class ClientStream:
         "outbox",
         "slow_keys",
         "slow_keys_until_ms",
+        "spare_bytes",
         "streaming",
         "window",
     )
@@ -171,6 +190,7 @@ class ClientStream:
         self.window = window  # limit on sent messages until the answer size is known
         self.streaming = 0  # messages in flight that have received a chunk
         self.answer_bytes = 0  # estimated size of an answer; 0 if unknown
+        self.spare_bytes = 0  # its part of the spare space, for awaited and unread answers
 
     def answers_taken(self, count: int, size_bytes: int) -> None:
         """Update the estimated answer size. It rises at once and decays slowly."""

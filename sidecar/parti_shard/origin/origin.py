@@ -128,7 +128,9 @@ class Origin:
 
     def _send_held(self, client: ClientStream, now_ms: int) -> None:
         """Send held-back messages that now fit. They are ordered after all messages sent so far."""
-        messages = self.pace.take(client)
+        messages, late = self.pace.take(client, now_ms)
+        for message in late:
+            self.dispatch.shed(message, now_ms)
         for message in messages:
             message.seq, message.state = self.ingress.next_seq(), QUEUED
         if self._core.table.splits.born:
@@ -223,7 +225,7 @@ class Origin:
             outbox = client.outbox
             if not outbox.ids:
                 dirty[client.destination] = None
-            if outbox.size_bytes > unread_max:
+            if outbox.size_bytes - client.spare_bytes > unread_max:
                 self._drop(client, message.client_id, epoch, payload)
                 continue
             outbox.ids.append(message.client_id)
@@ -265,7 +267,8 @@ class Origin:
         self._outcomes.finish(message)
         self._core.stats.succeeded += 1
         client = message.client
-        if client.outbox.size_bytes > self._core.limits.answers_unread_bytes_max:
+        unread_bytes = client.outbox.size_bytes - client.spare_bytes
+        if unread_bytes > self._core.limits.answers_unread_bytes_max:
             self._drop(client, message.client_id, epoch, payload)
         else:
             client.outbox.succeed(message.client_id, epoch, payload)
@@ -281,6 +284,8 @@ class Origin:
         lost = failure.executed is Executed.UNKNOWN and failure.reason in LOST
         if refused and WORKER_REFUSES in failure.message:
             self._worker_refusals[message.lane.partition] = failure.message, now_ms
+        if failure.reason is Reason.DEADLINE_EXCEEDED and failure.executed is Executed.NO:
+            message.missed(now_ms)
         if failure.worker_died:
             self._crashes.worker_died(message, now_ms)
         if refused or lost:

@@ -11,6 +11,10 @@ be slow. Clients that do not read share the buffer so that some remains for the 
 The last quarter of a client's room is a reserve for partitions that use little of it, so that slow
 partitions cannot take it all (G6). The reserve remains when a large answer raises the estimate, and
 the messages that are already sent exceed the room.
+
+With large answers, a few slow partitions fill the reserve too. A client that reads may then borrow
+from the sidecar's spare space, for one or two messages of each partition. It keeps that space until
+it has read the answers, so none is dropped if all of them arrive at once.
 """
 
 from __future__ import annotations
@@ -28,12 +32,13 @@ _PARTITION_SHARE: Final = 32  # a partition may use 1/32 of what is free in the 
 class Pace:
     """Flow control for clients. `held` has the clients that are short of room."""
 
-    __slots__ = ("_core", "_room_bytes", "held")
+    __slots__ = ("_core", "_room_bytes", "_spare_bytes", "held")
 
     def __init__(self, core: Core) -> None:
         self._core = core
         # The buffer of each client, given what all clients had left unread at the last tick.
         self._room_bytes = min(core.limits.answers_bytes_per_client, core.limits.answers_bytes_max)
+        self._spare_bytes = core.limits.answers_spare_bytes  # what no client has borrowed
         self.held: dict[ClientStream, HeldBack] = {}
 
     def has_room(self, client: ClientStream) -> bool:
@@ -68,26 +73,52 @@ class Pace:
         for message in messages:
             held.queue.add(message.partition % held.modulus, message)
 
-    def take(self, client: ClientStream) -> list[Outgoing]:
-        """Remove and return the held-back messages that may be sent now."""
+    def take(self, client: ClientStream, now_ms: int) -> tuple[list[Outgoing], list[Outgoing]]:
+        """Remove and return the held-back messages that may be sent now, and those to shed."""
         held, room = self.held[client], self._room(client)
         reserve = room // 4
         messages: list[Outgoing] = []
+        late: list[Outgoing] = []
         if not held.queue.count and not held.sent:
             self._release(client)
+        self._spare_bytes += _return_spare(client)
         while held.queue.count:
-            in_reserve = len(held.sent) - len(held.in_reserve) >= room - reserve
+            is_full = len(held.sent) - len(held.in_reserve) - len(held.in_spare) >= room - reserve
             free = reserve - len(held.in_reserve)
-            if not in_reserve and not held.queue.ready:
+            if not is_full and not held.queue.ready:
                 held.queue.reconsider()
-            message = held.queue.take(-(-free // _PARTITION_SHARE) if in_reserve else room)
+            share = -(-free // _PARTITION_SHARE)
+            message = held.queue.take(max(share, self._spare_share(client)) if is_full else room)
             if message is None:
                 break
+            if message.half_time_ms <= now_ms and self._is_too_late(held, message, now_ms):
+                late.append(message)
+                continue
             held.started(message)
-            if in_reserve:
+            if is_full and free > 0:
                 held.in_reserve.add(message.client_id)
+            elif is_full:
+                self._lend(client, held, message)
             messages.append(message)
-        return messages
+        return messages, late
+
+    def _is_too_late(self, held: HeldBack, message: Outgoing, now_ms: int) -> bool:
+        """Return whether to refuse a message that has waited long, in favor of later ones (G8)."""
+        message.waited_long = True
+        has_later = message.partition % held.modulus in held.queue.queues
+        return has_later and message.is_too_late(now_ms)
+
+    def _spare_share(self, client: ClientStream) -> int:
+        """Return how many messages the spare space allows a partition. Two keep a handler busy."""
+        if not client.outbox.size_bytes < client.answer_bytes <= self._spare_bytes:
+            return 0
+        return 2 if 2 * self._spare_bytes > self._core.limits.answers_spare_bytes else 1
+
+    def _lend(self, client: ClientStream, held: HeldBack, message: Outgoing) -> None:
+        size_bytes = held.in_spare[message.client_id] = client.answer_bytes
+        held.spare_bytes += size_bytes
+        client.spare_bytes += size_bytes
+        self._spare_bytes -= size_bytes
 
     def _release(self, client: ClientStream) -> None:
         client.held = None
@@ -101,7 +132,11 @@ class Pace:
     def tick(self, clients: Iterable[ClientStream], now_ms: int) -> None:
         """Recount the unread bytes, and double the window of clients that have waited long."""
         limits = self._core.limits
-        free_bytes = limits.answers_bytes_max - sum(client.outbox.size_bytes for client in clients)
+        free_bytes, self._spare_bytes = limits.answers_bytes_max, limits.answers_spare_bytes
+        for client in clients:
+            _return_spare(client)
+            free_bytes -= client.outbox.size_bytes
+            self._spare_bytes -= client.spare_bytes
         free_bytes = max(free_bytes, limits.answers_bytes_max // _CLIENT_SHARE_MIN)
         self._room_bytes = min(limits.answers_bytes_per_client, free_bytes)
         for client, held in list(self.held.items()):
@@ -110,3 +145,11 @@ class Pace:
                 self._release(client)
             elif not client.answer_bytes and now_ms - held.since_ms >= limits.first_answer_ms:
                 client.window *= 2
+
+
+def _return_spare(client: ClientStream) -> int:
+    """Take from a client the spare space that it no longer needs, and return its size."""
+    awaited_bytes = 0 if client.held is None else client.held.spare_bytes
+    unused_bytes = max(0, client.spare_bytes - awaited_bytes - client.outbox.size_bytes)
+    client.spare_bytes -= unused_bytes
+    return unused_bytes

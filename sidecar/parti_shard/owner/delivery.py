@@ -59,6 +59,8 @@ class Delivery:
         # An origin's clients share its stream, so small answers pass when large ones have filled it
         # (G6). Their number is limited, so they at most double its size.
         self._small_bytes = core.limits.answers_unread_bytes_max // core.limits.answers_unread_max
+        # All that one client may await can come from this owner.
+        self._unread_max = core.limits.answers_unread_bytes_max + core.limits.answers_spare_bytes
 
     def admit(self, worker: Worker, now_ms: int) -> ForwardBatch | None:
         """Return a frame of the messages that pass the gate now; None if there are none."""
@@ -202,7 +204,7 @@ class Delivery:
             self._streams.relay(worker, results.chunks)
         failures, payload_max = results.failures, self._core.limits.payload_bytes_max
         delivered, intake, dirty = worker.delivered, self._intake, self._core.dirty
-        holdings, unread_max = intake.holdings, self._core.limits.answers_unread_bytes_max
+        holdings, unread_max = intake.holdings, self._unread_max
         for position, (item_id, payload) in enumerate(
             zip(results.ids, results.payloads, strict=True)
         ):
@@ -256,6 +258,9 @@ class Delivery:
         if failure is not None and failure.executed is Executed.NO:
             if failure.reason is Reason.DEADLINE_EXCEEDED:
                 self._core.count_shed(item, self._core.me, now_ms)
+                # Otherwise the worker gets later ones so late that even its refusals time out.
+                if item.waited_long:
+                    holding.cutoff.missed(item, now_ms)
         elif item.waited_long and item.deadline_ms <= now_ms:
             holding.cutoff.missed(item, now_ms)
 

@@ -2,12 +2,26 @@
 
 from __future__ import annotations
 
+import pytest
+
+from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import StreamId
 from parti_shard.limits import RouterLimits
 from parti_shard.messages.batches import WorkerInput, WorkerResults
-from tests.parti_shard.router_fakes import Bench, forward, linked, ok, payloads, send, serving
+from tests.parti_shard.router_fakes import (
+    OTHER,
+    Bench,
+    forward,
+    linked,
+    make_bench,
+    ok,
+    payloads,
+    send,
+    serving,
+)
 
-SECOND = StreamId(70)
+FIRST, SECOND = StreamId(7), StreamId(70)
+LARGE = b"x" * 50
 FIVE = (b"1", b"2", b"3", b"4", b"5")
 
 
@@ -103,8 +117,59 @@ def test_an_answer_without_room_is_dropped_and_reported_as_executed() -> None:
 
 
 def test_an_owner_bounds_the_answers_for_an_origin_that_does_not_read() -> None:
-    bench = serving(RouterLimits(answers_unread_bytes_max=60))
+    bench = serving(RouterLimits(answers_unread_bytes_max=30, answers_spare_bytes=30))
     bench.arrive(forward(b"1", b"2", b"3", epoch=1, first=1))
     ids = [item_id for item_id, _ in bench.delivered()]
     bench.worker_sends(WorkerInput(results=WorkerResults(ids, [b"x" * 50] * 3)))
     assert bench.answers() == {1: "ok@1", 2: "ok@1", 3: "OVERLOADED/YES"}
+
+
+def with_large_answers() -> Bench:
+    """Two clients have room for two answers each, and share spare space for four."""
+    room = {"answers_bytes_per_client": 100, "answers_unread_bytes_max": 100}
+    bench = make_bench(RouterLimits(answers_spare_bytes=200, **room), partitions=16)
+    for partition in range(16):
+        bench.grant(partition, OTHER)
+    bench.router.peer_up(OTHER, bench.now_ms)
+    bench.router.open_client(SECOND)
+    for client in (FIRST, SECOND):
+        bench.results(ok(*sent_of(bench, client, range(1)), payload=LARGE))
+        bench.router.take_client(client)
+    return bench
+
+
+def sent_of(bench: Bench, client: StreamId, partitions: range) -> list[int]:
+    """Send a message to each partition, and return the ids of those that go to their owner."""
+    for partition in partitions:
+        bench.send(send(b"", partition=partition, first=partition + 1), client)
+    return [item_id for item_id, _ in bench.forwarded()]
+
+
+@pytest.mark.parametrize("first_fails", [False, True])
+def test_answers_in_the_spare_space_are_kept_and_occupy_it_until_they_are_read(first_fails) -> None:
+    bench = with_large_answers()
+    answers = ok(*sent_of(bench, FIRST, range(1, 7)), payload=LARGE)
+    assert len(answers.ids) == 6
+    assert len(sent_of(bench, SECOND, range(1, 16))) == 2
+    if first_fails:
+        answers.failures[0] = Failure(Reason.HANDLER_FAILED, Executed.YES)
+    bench.results(answers)
+    bench.tick()
+    assert not bench.forwarded()
+    assert list(bench.outcomes().values())[1:] == ["ok@1"] * 5
+    bench.tick()
+    assert len(bench.forwarded()) == 4
+
+
+def test_a_client_that_does_not_read_gets_no_spare_space() -> None:
+    bench = with_large_answers()
+    bench.results(ok(*sent_of(bench, FIRST, range(1, 3)), payload=LARGE))
+    assert not sent_of(bench, FIRST, range(3, 16))
+
+
+def test_a_closed_client_returns_its_spare_space() -> None:
+    bench = with_large_answers()
+    assert len(sent_of(bench, FIRST, range(1, 16))) == 6
+    bench.router.close_client(FIRST, bench.now_ms)
+    bench.tick()
+    assert len(sent_of(bench, SECOND, range(1, 16))) == 6
