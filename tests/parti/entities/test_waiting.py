@@ -10,6 +10,7 @@ import pytest
 import parti
 from parti._values import boottime_ms
 from parti.entities import _limits as limits
+from parti.entities._runtime import turn_lock
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import GATES, Log
 from tests.parti.entities.tapped import Tapped
@@ -68,6 +69,21 @@ async def test_a_call_that_has_run_is_not_rejected_as_busy(
     GATES["g"].open.set()
     await slow
     assert repeat.payload == b'{"ok":1}'
+
+
+async def test_a_call_that_has_run_is_not_shed(
+    box: Sandbox, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    call = '{"call": "Log.add", "id": 7}'
+    await box.client.send(key="a", payload=call)
+    monkeypatch.setattr(turn_lock, "give_up_ms", lambda _: 0)
+    slow = ensure_future(box.entity(Log, "a").add_slowly("g"))
+    await GATES["g"].reached.wait()
+    with pytest.raises(parti.NotExecuted, match="overloaded"):
+        await box.entity(Log, "a").add()
+    assert (await box.client.send(key="a", payload=call)).payload == b'{"ok":1}'
+    GATES["g"].open.set()
+    await slow
 
 
 async def test_a_call_that_expires_behind_a_stuck_turn_frees_its_place(box: Sandbox) -> None:

@@ -159,3 +159,17 @@ def test_an_overdue_handler_is_reported_once_and_listed_until_it_ends():
     bench.worker_sends(worker_ok(1, 2))
     bench.tick(1_000)
     assert bench.router.stats.handlers_overdue == 0
+
+
+@pytest.mark.parametrize("limit", ["partition_window", "first_window"], ids=["parked", "held back"])
+def test_an_origin_sheds_its_old_backlog_once_the_owner_has_shed_a_message_of_it(limit):
+    bench = one_remote_partition(first_answer_ms=60_000, **{limit: 1})
+    bench.send(send(b"1", b"2", b"3", b"4", timeout_ms=1_000))
+    shed = Failure(Reason.DEADLINE_EXCEEDED, Executed.NO)
+    bench.forwarded()
+    bench.tick(600)
+    bench.results(failed(1, failure=shed))
+    assert payloads(bench.forwarded()) == [b"2"], "the first one had not waited here"
+    bench.results(failed(2, failure=shed))
+    assert payloads(bench.forwarded()) == [b"4"], "the last one displaces no other"
+    assert bench.outcomes()[3] == "DEADLINE_EXCEEDED/NO"
