@@ -21,6 +21,7 @@ from google.protobuf.message import Message
 
 from parti_common.net.error_details import error_detail, reason_name
 from parti_common.net.grpc_transport import Purpose, open_channel
+from parti_common.net.unary_calls import call_unary
 from parti_operator.actions import (
     Bootstrap,
     DeclareItems,
@@ -204,19 +205,13 @@ class GrpcSidecars:
         like: str = "",
     ) -> Reply:
         """Make one unary call. If `like` is given, use the TLS identity of that address."""
-        identity = self._identify(like or address)
+        identity, path = self._identify(like or address), f"/parti.v1.Admin/{method}"
         async with self._room, open_channel(address, Purpose.CALLS, identity) as channel:
-            call: Any = channel.unary_unary(
-                f"/parti.v1.Admin/{method}",
-                request_serializer=type(request).SerializeToString,
-                response_deserializer=reply.FromString,
-            )
             try:
-                answer: Reply = await call(request, timeout=timeout_ms / 1000)
+                return await call_unary(channel, path, request, reply, timeout_ms / 1000)
             except grpc.aio.AioRpcError as error:
                 self._meter(method, error.code().name)
                 raise _refusal(method, error) from error
-        return answer
 
 
 def _refusal(method: str, error: grpc.aio.AioRpcError) -> SidecarError:

@@ -28,6 +28,7 @@ from parti_common.net.backoff import Backoff, Schedule
 from parti_common.net.connecting import connect
 from parti_common.net.credentials import Credentials
 from parti_common.net.grpc_transport import Purpose, open_channel
+from parti_common.net.unary_calls import call_unary
 from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
 from parti_shard.ids import NO_MEMBER, MemberId
@@ -256,13 +257,10 @@ async def ask(
     """Send one join request. Raises PartiError, with `executed` NO if nothing listens there."""
     async with open_channel(address, Purpose.CALLS, credentials) as channel:
         await _connect(channel, address)
-        call = channel.unary_unary(
-            JOIN_METHOD,
-            request_serializer=peer_pb2.JoinRequest.SerializeToString,
-            response_deserializer=peer_pb2.JoinReply.FromString,
-        )
         try:
-            reply = await call(request, timeout=ASK_TIMEOUT_S)
+            reply = await call_unary(
+                channel, JOIN_METHOD, request, peer_pb2.JoinReply, ASK_TIMEOUT_S
+            )
         except grpc.aio.AioRpcError as error:
             raise PartiError(failure_of(error)) from error
     peers = {MemberId(peer.member_id): peer.address for peer in reply.peers}

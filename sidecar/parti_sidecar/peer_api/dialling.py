@@ -22,6 +22,7 @@ from parti_common.net.grpc_transport import (
     Purpose,
     open_channel,
 )
+from parti_common.net.unary_calls import call_unary
 from parti_common.streams.dialled_stream import DialledStream
 from parti_common.streams.sockets import Make, dial
 from parti_http2.limits import Limits
@@ -120,13 +121,9 @@ async def ask_port(
 ) -> peer_pb2.StreamPortReply:
     """Call `Peer.StreamPort` to get a member's stream port. Raises PartiError."""
     async with open_channel(address, Purpose.CALLS, credentials) as channel:
-        ask = channel.unary_unary(
-            STREAM_PORT_METHOD,
-            request_serializer=peer_pb2.StreamPortRequest.SerializeToString,
-            response_deserializer=peer_pb2.StreamPortReply.FromString,
-        )
         try:
-            reply: peer_pb2.StreamPortReply = await ask(request, timeout=timeout_s)
+            return await call_unary(
+                channel, STREAM_PORT_METHOD, request, peer_pb2.StreamPortReply, timeout_s
+            )
         except grpc.aio.AioRpcError as error:
             raise PartiError(failure_of(error)) from error
-    return reply

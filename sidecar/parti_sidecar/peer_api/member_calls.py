@@ -9,6 +9,7 @@ import grpc.aio
 from google.protobuf.message import Message
 
 from parti_common.net.grpc_transport import Purpose, open_channel
+from parti_common.net.unary_calls import call_unary
 from parti_proto import admin_pb2
 from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.ids import MemberId
@@ -41,16 +42,10 @@ async def call_member(
     if not address:
         refuse(Reason.UNKNOWN_MEMBER, "the member's address is not known here")
     async with open_channel(address, Purpose.CALLS, sidecar.credentials) as channel:
-        call = channel.unary_unary(
-            method,
-            request_serializer=type(request).SerializeToString,
-            response_deserializer=reply.FromString,
-        )
         try:
-            answer: Reply = await call(request, timeout=timeout_s, metadata=metadata)
+            return await call_unary(channel, method, request, reply, timeout_s, metadata)
         except grpc.aio.AioRpcError as error:
             raise PartiError(failure_of(error)) from error
-    return answer
 
 
 async def status_at(

@@ -16,10 +16,12 @@ from weakref import WeakValueDictionary
 
 import google_crc32c
 import grpc.aio
+from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 
 from parti_common.logs import event
 from parti_common.net.grpc_transport import Purpose, open_channel
+from parti_common.net.unary_calls import call_unary
 from parti_proto import peer_pb2
 from parti_shard.errors import MalformedFrameError, PartiError, Reason, refuse
 from parti_shard.ids import MemberId, PartitionId
@@ -161,11 +163,8 @@ class MoveCalls:
 
 async def _call(channel: grpc.aio.Channel, method: str, request: Message, timeout_s: float) -> None:
     """Make a unary call whose reply is empty. Raises PartiError if it fails."""
-    call = channel.unary_unary(
-        method, request_serializer=type(request).SerializeToString, response_deserializer=bytes
-    )
     try:
-        await call(request, timeout=timeout_s)
+        await call_unary(channel, method, request, Empty, timeout_s)
     except grpc.aio.AioRpcError as error:
         raise PartiError(failure_of(error)) from error
 

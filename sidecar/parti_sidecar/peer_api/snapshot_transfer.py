@@ -20,6 +20,7 @@ import msgspec
 from parti_common.logs import event
 from parti_common.net.backoff import Schedule
 from parti_common.net.grpc_transport import Purpose, open_channel
+from parti_common.net.unary_calls import call_unary
 from parti_proto import peer_pb2
 from parti_raft.codec import decode_message
 from parti_shard.errors import MalformedFrameError, PartiError, Reason, refuse
@@ -164,11 +165,6 @@ class SnapshotSender:
                 call.cancel()
 
     async def _ask_offset(self, channel: grpc.aio.Channel, key: SnapshotKey) -> int:
-        ask = channel.unary_unary(
-            OFFSET_METHOD,
-            request_serializer=peer_pb2.SnapshotOffsetRequest.SerializeToString,
-            response_deserializer=peer_pb2.SnapshotOffsetReply.FromString,
-        )
         request = peer_pb2.SnapshotOffsetRequest(
             handshake=self._local.handshake(self._to),
             index=key.index,
@@ -177,7 +173,13 @@ class SnapshotSender:
             crc32c=key.crc32c,
         )
         try:
-            reply = await ask(request, timeout=OFFSET_TIMEOUT_MS / 1000)
+            reply = await call_unary(
+                channel,
+                OFFSET_METHOD,
+                request,
+                peer_pb2.SnapshotOffsetReply,
+                OFFSET_TIMEOUT_MS / 1000,
+            )
         except grpc.aio.AioRpcError as error:
             raise PartiError(failure_of(error)) from error
         self._sidecar.peer_answered(self._to, reply.level or FIRST_LEVEL)
