@@ -107,10 +107,6 @@ class Connection(ABC):
         events, self._events = self._events, []
         return events
 
-    def has_events(self) -> bool:
-        """Return whether `take_events` would return any."""
-        return len(self._events) > 0
-
     def finished(self) -> bool:
         """Return whether the socket is to be closed once the output has been written."""
         return self.closed

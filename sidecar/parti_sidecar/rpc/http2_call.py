@@ -184,7 +184,9 @@ class Call:
         except StatusError as error:
             self.interrupt(error.status, error.text)
             return None
-        if self._connection.needs_flush():  # reading has opened a window
+        # Reading may have opened a window. And a reply by `write_now` would send the waiting data
+        # of other streams, which learn of that only in a flush.
+        if self._connection.needs_flush():
             self._carrier.flush_soon()
         if message is None:
             return None

@@ -40,8 +40,7 @@ class Http2Protocol(asyncio.Protocol, ABC):
         self._dispatch()
         if self._pings:
             self._complete_pings()
-        # A stream's write may have sent the waiting data of another, which is an event.
-        if connection.needs_flush() or connection.has_events():
+        if connection.needs_flush():
             self.flush_soon()
 
     def eof_received(self) -> None:
