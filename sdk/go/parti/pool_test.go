@@ -142,3 +142,11 @@ func TestAReadOfALogDoesNotWaitForThePoolOfCalls(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// The sidecar refuses nothing in a burst's first second, so only the pool can leave room for others.
+func TestABurstToOneKeyTakesHalfOfTheConnections(t *testing.T) {
+	s := offer(t, time.Second, connectionsMax, 0, func(int) string { return "busy" })
+	if s.most != connectionsMax/2 {
+		t.Errorf("%d requests ran at once", s.most)
+	}
+}

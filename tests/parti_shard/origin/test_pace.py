@@ -173,3 +173,18 @@ def test_a_closed_client_returns_its_spare_space() -> None:
     bench.router.close_client(FIRST, bench.now_ms)
     bench.tick()
     assert len(sent_of(bench, SECOND, range(1, 16))) == 6
+
+
+def test_answers_of_1_mib_leave_room_beside_50_stuck_partitions_that_then_answer_at_once() -> None:
+    bench, large = make_bench(partitions=51), bytes(1 << 20)
+    for partition in range(51):
+        bench.grant(partition, OTHER)
+    bench.router.peer_up(OTHER, bench.now_ms)
+    bench.results(ok(*sent_of(bench, FIRST, range(1)), payload=large))
+    bench.outcomes()
+    for partition in range(1, 51):
+        bench.send(send(*[b""] * 60, partition=partition, first=100 * partition))
+    stuck = [item_id for item_id, _ in bench.forwarded()]
+    assert len(sent_of(bench, FIRST, range(1))) == 1
+    bench.results(ok(*stuck, payload=large))
+    assert not bench.router.stats.limits_hit
