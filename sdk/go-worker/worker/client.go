@@ -6,6 +6,7 @@ import (
 	"io"
 	"iter"
 	"maps"
+	"sync"
 	"time"
 
 	pb "github.com/parti-dev/parti/sdk/go-worker/partiv1"
@@ -63,13 +64,23 @@ func (c *Client) Send(ctx context.Context, m Outgoing) (Reply, error) {
 	}
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
+	// The data is copied, because a frame may still be written after its caller has given up.
+	data := copies.Get().(*[]byte)
+	*data = append((*data)[:0], m.Data...)
+	request.Payload = *data
 	var reply Reply
 	err := retrying(ctx, &m.Idempotent, func() (failed *failure) {
 		reply, failed = c.sender.send(ctx, request)
 		return failed
 	})
+	if err == nil && cap(*data) <= 2*len(*data) { // it was written, and pins no memory of a larger one
+		copies.Put(data)
+	}
 	return reply, err
 }
+
+// copies holds buffers for the data of messages, which spares large ones most garbage collections.
+var copies = sync.Pool{New: func() any { return new([]byte) }}
 
 // Stream sends a message and yields the chunks of its reply; an error is the last element. Leaving
 // the loop cancels the handler. The deadline applies to the whole stream. After its first chunk, a
@@ -189,8 +200,7 @@ func (deadlineError) Unwrap() error { return context.DeadlineExceeded }
 
 // requestOf validates a message, and adds the chain of the handler that sends it.
 func (c *Client) requestOf(ctx context.Context, m Outgoing) (*pb.SendRequest, *failure) {
-	// The data is copied, because a frame may still be written after its caller has given up.
-	request := &pb.SendRequest{Payload: append([]byte(nil), m.Data...), Idempotent: m.Idempotent}
+	request := &pb.SendRequest{Payload: m.Data, Idempotent: m.Idempotent}
 	switch {
 	case m.Partition == nil && m.Key == "":
 		return nil, notExecuted(pb.Reason_REASON_EMPTY_KEY, "a message needs a Key or a Partition")
