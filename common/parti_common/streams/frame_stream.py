@@ -19,12 +19,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from typing import Protocol, cast
+from typing import Final, Protocol, cast
 
 from google.protobuf.message import DecodeError
 
 from parti_common.streams.errors import BadFrameError, Side, WireError, broken
-from parti_common.streams.framing import FrameKind, FrameSplitter, framed
+from parti_common.streams.framing import FrameKind, FrameSplitter, frame_header, framed
+from parti_common.streams.large_blocks import reuse_large_blocks
 from parti_common.streams.sockets import tune
 from parti_proto import errors_pb2
 
@@ -32,6 +33,8 @@ CHECK_EVERY_MS = 1_000
 PING_AFTER_MS = 5_000  # a ping is sent after this much silence from the peer
 WRITE_STALL_MS = 10_000  # fail if the peer reads nothing for this long
 LINGER_MS = 1_000  # time for the END frame to arrive and the peer to close
+_LARGE_BYTES: Final = 64 << 10
+_COPIED_BYTES_MAX: Final = 512 << 10  # a larger body is written apart from its header
 
 
 class StreamUser(Protocol):
@@ -176,6 +179,8 @@ class FrameStream(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._heard, self._sent_last = True, False
+        if len(data) >= _LARGE_BYTES:
+            reuse_large_blocks()
         if not self._over:
             self._frames = self._splitter.feed(data)
             self._dispatch_all()
@@ -262,9 +267,18 @@ class FrameStream(asyncio.Protocol):
                     self._ask_if_read()
                     return
                 sent_last = True
-                transport.write(framed(FrameKind.DATA, body))
+                self._write_data(transport, body)
         except Exception as error:  # noqa: BLE001  # reported through `ended`
             self._fail(error)
+
+    def _write_data(self, transport: asyncio.Transport, body: bytes) -> None:
+        if len(body) >= _LARGE_BYTES:
+            reuse_large_blocks()
+        if len(body) <= _COPIED_BYTES_MAX:
+            transport.write(framed(FrameKind.DATA, body))
+        else:  # asyncio's `writelines` does not call `pause_writing` in every version
+            transport.write(frame_header(FrameKind.DATA, body))
+            transport.write(body)
 
     def _ask_if_read(self) -> None:
         if self._read is not None and not self._read_at_pong:

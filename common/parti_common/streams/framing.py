@@ -1,8 +1,8 @@
 """The wire format of frames: length, kind, body. `stream.proto` specifies it.
 
 The length is checked against a limit first, so that garbage is neither waited for nor buffered.
-Frames that arrive whole, nearly all, are sliced out without buffering; a partial frame is parsed
-again only once it is complete.
+Frames that arrive whole, nearly all, are sliced out without buffering; the pieces of any other
+are joined once it is complete.
 """
 
 from __future__ import annotations
@@ -10,11 +10,13 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator
 from enum import IntEnum
+from typing import Final
 
 from parti_common.streams.errors import BadFrameError, FrameTooLargeError
 
-_HEADER = struct.Struct(">IB")
-HEADER_BYTES = _HEADER.size
+HEADER_BYTES: Final = 5
+_pack_header: Final = struct.Struct(">IB").pack
+_PIECE_BYTES_MIN: Final = 1 << 10  # smaller pieces are merged, which bounds their overhead
 
 
 class FrameKind(IntEnum):
@@ -29,12 +31,17 @@ class FrameKind(IntEnum):
     DONE = 7
 
 
-_KINDS = {int(kind): kind for kind in FrameKind}
+_KINDS: Final = {int(kind): kind for kind in FrameKind}
+
+
+def frame_header(kind: FrameKind, body: bytes) -> bytes:
+    """Return the bytes that precede a frame's body."""
+    return _pack_header(len(body), kind)
 
 
 def framed(kind: FrameKind, body: bytes = b"") -> bytes:
     """Return the encoded frame."""
-    return _HEADER.pack(len(body), kind) + body
+    return frame_header(kind, body) + body
 
 
 class FrameSplitter:
@@ -42,8 +49,11 @@ class FrameSplitter:
 
     def __init__(self, bytes_max: int) -> None:
         self.bytes_max = bytes_max
-        self._rest = bytearray()
-        self._wanted_bytes = 0  # do not parse `_rest` again until it has this length
+        self._rest = b""  # an incomplete header
+        # The frame whose body is incomplete:
+        self._kind = FrameKind.DATA
+        self._pieces: list[bytes] = []
+        self._missing_bytes = 0
 
     def feed(self, data: bytes) -> Iterator[tuple[FrameKind, bytes]]:
         """Yield the frames that `data` completes. Exhaust the iterator before feeding more.
@@ -51,26 +61,36 @@ class FrameSplitter:
         Raises FrameTooLargeError and BadFrameError.
         """
         if self._rest:
-            self._rest += data
-            if len(self._rest) < self._wanted_bytes:
-                return
-            data = bytes(self._rest)
-            self._rest.clear()
+            data, self._rest = self._rest + data, b""
         at, end = 0, len(data)
-        self._wanted_bytes = HEADER_BYTES
+        if self._missing_bytes:
+            at = min(self._missing_bytes, end)
+            self._add_piece(data if at == end else data[:at])
+            if self._missing_bytes:
+                return
+            body, self._pieces = b"".join(self._pieces), []
+            yield self._kind, body
         while end - at >= HEADER_BYTES:
             size_bytes, kind = self._header(data, at)
             body_at = at + HEADER_BYTES
-            if end - body_at < size_bytes:
-                self._wanted_bytes = HEADER_BYTES + size_bytes
-                break
             at = body_at + size_bytes
+            if at > end:
+                self._kind, self._pieces, self._missing_bytes = kind, [data[body_at:]], at - end
+                return
             yield kind, data[body_at:at]
         if at < end:
-            self._rest += memoryview(data)[at:]
+            self._rest = data[at:]
+
+    def _add_piece(self, piece: bytes) -> None:
+        self._missing_bytes -= len(piece)
+        if len(self._pieces[-1]) < _PIECE_BYTES_MIN:
+            self._pieces[-1] += piece
+        else:
+            self._pieces.append(piece)
 
     def _header(self, data: bytes, at: int) -> tuple[int, FrameKind]:
-        size_bytes, number = _HEADER.unpack_from(data, at)
+        size_bytes = data[at] << 24 | data[at + 1] << 16 | data[at + 2] << 8 | data[at + 3]
+        number = data[at + 4]
         if size_bytes > self.bytes_max:
             raise FrameTooLargeError(size_bytes, self.bytes_max)
         kind = _KINDS.get(number)

@@ -20,6 +20,7 @@ _TAG: Final = 14 << 3 | 2  # field 14, length-delimited
 _VARINT_BYTES_MAX: Final = 5
 _LOW_BITS: Final = 0x7F  # of a byte of a varint
 _MORE: Final = 0x80
+_COPIED_BYTES_MAX: Final = 4 << 10  # up to this size, a copy is cheaper than a view
 _encode: Final = msgspec.msgpack.Encoder().encode
 _as_tuple: Final = msgspec.structs.astuple
 
@@ -61,8 +62,9 @@ def _unpack(decode: Any, body: bytes) -> Any:
         if byte < _MORE:
             if size != end - at - 1:
                 break
+            data = body[at + 1 :] if end <= _COPIED_BYTES_MAX else memoryview(body)[at + 1 :]
             try:
-                return _as_tuple(decode(memoryview(body)[at + 1 :]))
+                return _as_tuple(decode(data))
             except msgspec.DecodeError as error:
                 raise BadFrameError(f"a packed frame cannot be decoded: {error}") from None
     raise BadFrameError(f"a packed frame of {end} bytes declares a length of {size}")

@@ -14,10 +14,11 @@ from typing import Any, TypeVar
 
 import uvloop
 
+from parti_common.streams.large_blocks import reuse_large_blocks
+
 Result = TypeVar("Result")
 
 _GC_THRESHOLDS = (50_000, 20, 100)
-_REUSED_BLOCK_BYTES = 8 << 20
 
 
 def run(main: Coroutine[Any, Any, None]) -> None:
@@ -33,9 +34,7 @@ def settle_memory() -> None:
     gc.collect()
     gc.freeze()
     gc.set_threshold(*_GC_THRESHOLDS)
-    # Once glibc has freed a block of this size, it keeps up to twice as much free memory for reuse.
-    # Otherwise it returns the copies of each large message to the kernel, and faults them in again.
-    bytes(_REUSED_BLOCK_BYTES)
+    reuse_large_blocks()
 
 
 class TaskFailedError(Exception):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import socket
 from dataclasses import replace
 
@@ -388,3 +389,14 @@ async def test_the_end_of_a_served_stream_never_claims_not_executed() -> None:
         user.stream.end(PartiError(Failure(Reason.OVERLOADED, Executed.NO)))
         said = errors_pb2.ErrorDetail.FromString((await raw.read())[1])
         assert (said.executed, said.not_executed) == (errors_pb2.EXECUTED_UNKNOWN, False)
+
+
+@pytest.mark.parametrize("size_bytes", [1_000, 512 << 10, (512 << 10) + 1, 3 << 20])
+async def test_a_frame_arrives_whole_and_only_a_large_one_changes_the_allocator(size_bytes):
+    body = random.Random(1).randbytes(size_bytes)
+    frame_stream.reuse_large_blocks.cache_clear()
+    async with pair() as (one, two):
+        one.send(body)
+        await until(lambda: two.bodies, "the frame")
+    assert two.bodies == [body]
+    assert frame_stream.reuse_large_blocks.cache_info().misses == (size_bytes > 1_000)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import sys
 from itertools import pairwise
 
 import pytest
@@ -78,4 +79,11 @@ def test_a_long_frame_in_small_pieces_is_reassembled() -> None:
     data = framed(FrameKind.DATA, body)
     taken = [each for at in range(0, len(data), 16) for each in splitter.feed(data[at : at + 16])]
     assert taken == [(FrameKind.DATA, body)]
-    assert not splitter._rest
+    assert not splitter._pieces
+
+
+def test_a_frame_that_trickles_in_takes_little_more_memory_than_its_size() -> None:
+    data, splitter = framed(FrameKind.DATA, bytes(50_000)), FrameSplitter(50_000)
+    for at in range(0, len(data) - 2, 2):
+        assert not list(splitter.feed(data[at : at + 2]))
+    assert sum(map(sys.getsizeof, splitter._pieces)) < 55_000
