@@ -97,10 +97,12 @@ class LeaseHolder:
         self._answered.clear()
 
     def renewal_due(self, now_ms: int) -> bool:
-        if self.session == NO_SESSION:
-            return False
+        return self.session != NO_SESSION and now_ms >= self.renewal_at_ms()
+
+    def renewal_at_ms(self) -> int:
+        """Return the time from which the open session's next renewal is due."""
         last_ms = self._sent_last_ms
-        return last_ms is None or now_ms - last_ms >= self._times.renew_every_ms
+        return 0 if last_ms is None else last_ms + self._times.renew_every_ms
 
     def sent(self, now_ms: int) -> int:
         """Record a renewal that is sent at `now_ms` or later; return its sequence number."""

@@ -158,6 +158,12 @@ class OwnSession:
             or self.holder.renewal_due(now_ms)
         )
 
+    def quiet_until_ms(self, *, worker_ready: bool) -> int:
+        """Return a time before which no renewal is due, unless the session gets new input."""
+        if self._renew_from_ms is not None or self._reported != (worker_ready, self.draining):
+            return 0
+        return self.holder.renewal_at_ms()
+
     def _close_is_due(self, table: Table, now_ms: int) -> bool:
         """Return whether the session should end now and owns no partitions.
 

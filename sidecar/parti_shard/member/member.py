@@ -238,6 +238,8 @@ class Member:
 
     def collect_router_reports(self, now_ms: int) -> bool:
         """Pass the router's releases to the session; return whether a renewal is due now."""
+        if self.router.is_quiet(now_ms):  # true for nearly every frame
+            return False
         self._collect_releases()
         due = self.session.renewal_due(now_ms, worker_ready=self.router.worker_ready)
         return due and self._recipient(now_ms) != NO_MEMBER
@@ -260,6 +262,7 @@ class Member:
                 break
         else:
             raise AssertionError("a poll does not end")
+        self.router.polled(self.session.quiet_until_ms(worker_ready=self.router.worker_ready))
         effects, self._effects = self._effects, Effects()
         effects.level = max(effects.level, self.table.level)
         self._collect_store_effects(effects)

@@ -61,6 +61,8 @@ class Router:
         # The item sets that the newest worker serves; None if unknown.
         self.worker_item_sets: frozenset[str] | None = None
         self.observers: list[Observer] = []
+        self._quiet_until_ms = 0
+        self._was_ready = False  # `worker_ready` at the member's last poll
 
     def take_dirty(self) -> list[Destination]:
         """Return the destinations with new output, in order; replays depend on that order."""
@@ -280,6 +282,16 @@ class Router:
         self.warm.call_ended(call, now_ms, ok=ok)
         self._owner.advance_moves(now_ms)
         self._run_local(now_ms)
+
+    def polled(self, quiet_until_ms: int) -> None:
+        """Note that the member has seen all reports, and renews its lease at this time or later."""
+        self._quiet_until_ms, self._was_ready = quiet_until_ms, self._owner.worker_ready
+
+    def is_quiet(self, now_ms: int) -> bool:
+        """Return whether neither the time nor a report calls for a renewal since `polled`."""
+        owner = self._owner
+        unchanged = not owner.released and owner.worker_ready == self._was_ready
+        return unchanged and now_ms < self._quiet_until_ms
 
     def take_released(self) -> list[tuple[PartitionId, Epoch]]:
         """Return the epochs released since the last call; nothing more is admitted under them.

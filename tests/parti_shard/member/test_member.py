@@ -10,13 +10,16 @@ from parti_raft.types import LogIndex, Message, MessageType, Term
 from parti_shard.errors import Executed, MalformedFrameError, Reason
 from parti_shard.ids import NO_MEMBER, NO_SESSION, MemberId
 from parti_shard.leases.lease import holder_term_ms, keeper_term_ms
-from parti_shard.leases.own_session import REQUEST_AGAIN_MS
+from parti_shard.leases.own_session import REFUSED_AGAIN_MS, REQUEST_AGAIN_MS
+from parti_shard.messages.batches import WorkerInput
 from parti_shard.protocol.member_frames import (
     Frame,
     Propose,
     Proposed,
     Renew,
     RenewAck,
+    RenewRefusal,
+    RenewRefused,
     encode_frame,
 )
 from parti_shard.state_machine.commands import (
@@ -67,6 +70,35 @@ def test_sessions_open_as_soon_as_there_is_a_leader() -> None:
     assert harness.wait(lambda: all(map(harness.session, (B, C)))) <= 2 * TICK_MS
     assert harness.wait(harness.settled) <= 6 * HOP_MS
     assert {harness.session(member) for member in (A, B, C)} == {1, 2, 3}
+
+
+def test_a_frame_between_two_ticks_notices_the_time_of_a_renewal() -> None:
+    harness = settled(A)
+    member, now_ms = harness.up(A), harness.clock(A)
+    times_ms = range(now_ms, now_ms + 2 * RENEW_EVERY_MS)
+    due = [member.session.renewal_due(each, worker_ready=True) for each in times_ms]
+    assert set(due) == {False, True}
+    assert [member.collect_router_reports(each) for each in times_ms] == due
+    assert [not member.router.is_quiet(each) for each in times_ms] == due
+
+
+@pytest.mark.parametrize("report", ["closing", "release", "refusal"])
+def test_a_frame_between_two_ticks_notices_an_early_renewal(report: str) -> None:
+    harness = settled(A)
+    member, now_ms = harness.up(A), harness.clock(A)
+    member.session.leader_changed()
+    member.poll(now_ms)  # it renews, so the next regular renewal is far away
+    assert not member.collect_router_reports(now_ms + REFUSED_AGAIN_MS)
+    if report == "closing":
+        member.router.worker_input(harness.nodes[A].worker, WorkerInput(closing=True), now_ms)
+    elif report == "release":
+        member.router._owner.released.append((0, member.table.epoch[0]))
+    else:
+        member.session.answered(
+            RenewRefused(1, harness.session(A), RenewRefusal.NOT_LEADER), now_ms
+        )
+        member.poll(now_ms)
+    assert member.collect_router_reports(now_ms + REFUSED_AGAIN_MS)
 
 
 def test_a_single_member_serves_everything() -> None:
