@@ -5,6 +5,8 @@ reference. An empty `keys`, `timeouts_ms` or `epochs` list means the default for
 are remaining milliseconds at the moment the batch is made.
 """
 
+# ruff: noqa: FBT001, FBT002, PLR0913, PLR0917 - a constructor takes the fields of its frame
+
 from __future__ import annotations
 
 from collections.abc import Sequence
@@ -25,63 +27,122 @@ class Chunks:
     interruptible: Sequence[int] = ()  # streams that the worker ends at once in a move
 
 
-@dataclass(slots=True)
-class SendBatch:
+class Batch:  # noqa: PLW1641 - mutable
+    """Gives frames equality and a text. Unlike a dataclass's, their constructors get compiled."""
+
+    def fields(self) -> dict[str, object]:
+        """Return the fields by name."""
+        names = [name for name in dir(self) if name != "fields" and not name.startswith("_")]
+        return {name: getattr(self, name) for name in names}
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Batch) and self.fields() == other.fields()
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({self.fields()})"
+
+
+class SendBatch(Batch):
     """Messages from a client stream (partition BY_KEY: route by key)."""
 
-    ids: list[int]
-    partitions: list[int]
-    keys: list[bytes]
-    payloads: list[bytes]
-    timeouts_ms: list[int]
-    idempotent_at: list[int] = field(default_factory=list)
-    headers: dict[int, bytes] = field(default_factory=dict)  # position -> serialized Headers
-    # Position -> {partition that waits for its reply: error text if it is addressed to that one}.
-    waiting: dict[int, dict[int, str]] = field(default_factory=dict)
-    ping_at: list[int] = field(default_factory=list)
-    stream_at: list[int] = field(default_factory=list)  # positions that ask for a streamed reply
-    windows: dict[int, int] = field(default_factory=dict)  # id -> bytes returned, or CANCEL
-    # Id -> the used share, up to 1, of a limit that the message occupies outside the router.
-    fullness: dict[int, float] | None = None
+    def __init__(
+        self,
+        ids: list[int],
+        partitions: list[int],
+        keys: list[bytes],
+        payloads: list[bytes],
+        timeouts_ms: list[int],
+        idempotent_at: list[int] | None = None,
+        headers: dict[int, bytes] | None = None,
+        waiting: dict[int, dict[int, str]] | None = None,
+        ping_at: list[int] | None = None,
+        stream_at: list[int] | None = None,
+        windows: dict[int, int] | None = None,
+        fullness: dict[int, float] | None = None,
+    ) -> None:
+        self.ids = ids
+        self.partitions = partitions
+        self.keys = keys
+        self.payloads = payloads
+        self.timeouts_ms = timeouts_ms
+        self.idempotent_at = [] if idempotent_at is None else idempotent_at
+        self.headers = {} if headers is None else headers  # position -> serialized Headers
+        # Position -> {partition that waits for its reply: error text if it is sent to that one}.
+
+        self.waiting = {} if waiting is None else waiting
+        self.ping_at = [] if ping_at is None else ping_at
+        # Positions that ask for a streamed reply.
+        self.stream_at = [] if stream_at is None else stream_at
+        self.windows = {} if windows is None else windows  # id -> bytes returned, or CANCEL
+        # Id -> the used share, up to 1, of a limit that the message occupies outside the router.
+        self.fullness = fullness
 
 
-@dataclass(slots=True)
-class ForwardBatch:
+class ForwardBatch(Batch):
     """Messages from an origin to an owner, ids rising within the stream."""
 
-    ids: list[int]
-    partitions: list[int]
-    epochs: list[int]
-    keys: list[bytes]
-    payloads: list[bytes]
-    timeouts_ms: list[int]
-    headers: dict[int, bytes] = field(default_factory=dict)
-    ping_at: list[int] = field(default_factory=list)
-    stream_at: list[int] = field(default_factory=list)
-    windows: dict[int, int] = field(default_factory=dict)
+    def __init__(
+        self,
+        ids: list[int],
+        partitions: list[int],
+        epochs: list[int],
+        keys: list[bytes],
+        payloads: list[bytes],
+        timeouts_ms: list[int],
+        headers: dict[int, bytes] | None = None,
+        ping_at: list[int] | None = None,
+        stream_at: list[int] | None = None,
+        windows: dict[int, int] | None = None,
+    ) -> None:
+        self.ids = ids
+        self.partitions = partitions
+        self.epochs = epochs
+        self.keys = keys
+        self.payloads = payloads
+        self.timeouts_ms = timeouts_ms
+        self.headers = {} if headers is None else headers
+        self.ping_at = [] if ping_at is None else ping_at
+        self.stream_at = [] if stream_at is None else stream_at
+        self.windows = {} if windows is None else windows
 
 
-@dataclass(slots=True)
-class ResultBatch:
+class ResultBatch(Batch):
     """Outcomes, to a client or from an owner to an origin. Items not in `failures` succeeded."""
 
-    ids: list[int]
-    epochs: list[int]
-    payloads: list[bytes]
-    failures: dict[int, Failure] = field(default_factory=dict)  # position -> failure
-    chunks: Chunks | None = None
-    key_order: bool | None = None  # from an owner: as its worker announced it; None: unchanged
+    def __init__(
+        self,
+        ids: list[int],
+        epochs: list[int],
+        payloads: list[bytes],
+        failures: dict[int, Failure] | None = None,
+        chunks: Chunks | None = None,
+        key_order: bool | None = None,
+    ) -> None:
+        self.ids = ids
+        self.epochs = epochs
+        self.payloads = payloads
+        self.failures = {} if failures is None else failures  # position -> failure
+        self.chunks = chunks
+        self.key_order = key_order  # from an owner: as its worker announced it; None: unchanged
 
 
-@dataclass(slots=True)
-class WorkerResults:
+class WorkerResults(Batch):
     """Outcomes from a worker. Items not in `failures` succeeded."""
 
-    ids: list[int]
-    payloads: list[bytes]
-    failures: dict[int, Failure] = field(default_factory=dict)
-    by_sidecar: bool = False  # the sidecar created the failures, so they are passed on unchanged
-    chunks: Chunks | None = None
+    def __init__(
+        self,
+        ids: list[int],
+        payloads: list[bytes],
+        failures: dict[int, Failure] | None = None,
+        by_sidecar: bool = False,
+        chunks: Chunks | None = None,
+    ) -> None:
+        self.ids = ids
+        self.payloads = payloads
+        self.failures = {} if failures is None else failures
+        # The sidecar created the failures, so they are passed on unchanged.
+        self.by_sidecar = by_sidecar
+        self.chunks = chunks
 
 
 @dataclass(slots=True)
@@ -107,38 +168,66 @@ class WorkerLoad:
     messages: list[int] = field(default_factory=list)
 
 
-@dataclass(slots=True)
-class WorkerInput:
+class WorkerInput(Batch):
     """One frame from a worker. Its fields are processed in declaration order."""
 
-    started: list[tuple[int, int]] = field(default_factory=list)  # (partition, epoch)
-    results: WorkerResults | None = None
-    released: list[tuple[int, int]] = field(default_factory=list)
-    closing: bool = False
-    # The error of each partition that the worker failed to start.
-    errors: dict[int, str] = field(default_factory=dict)
-    memory: Sequence[MemoryPiece] = ()  # processed before `released`
-    prepared: Sequence[int] = ()
-    closing_within_ms: int = 0  # with `closing`: the time until the worker exits; 0 if unknown
-    busy: frozenset[int] | None = None  # replaces the set of busy partitions; None: unchanged
-    load: WorkerLoad | None = None
+    def __init__(
+        self,
+        started: list[tuple[int, int]] | None = None,
+        results: WorkerResults | None = None,
+        released: list[tuple[int, int]] | None = None,
+        closing: bool = False,
+        errors: dict[int, str] | None = None,
+        memory: Sequence[MemoryPiece] = (),
+        prepared: Sequence[int] = (),
+        closing_within_ms: int = 0,
+        busy: frozenset[int] | None = None,
+        load: WorkerLoad | None = None,
+    ) -> None:
+        self.started = [] if started is None else started  # (partition, epoch)
+        self.results = results
+        self.released = [] if released is None else released
+        self.closing = closing
+        # The error of each partition that the worker failed to start.
+        self.errors = {} if errors is None else errors
+        self.memory = memory  # processed before `released`
+        self.prepared = prepared
+        # With `closing`: the time until the worker exits; 0 if unknown.
+        self.closing_within_ms = closing_within_ms
+        self.busy = busy  # replaces the set of busy partitions; None: unchanged
+        self.load = load
 
 
-@dataclass(slots=True)
-class WorkerOutput:
+class WorkerOutput(Batch):
     """One frame to a worker. Its fields are processed in declaration order."""
 
-    lease_until_ms: int = 0  # The end of the lease, on the lease clock; 0 if unchanged.
-    taken_ms: int = 0  # When this frame was created, on the lease clock.
-    assign: list[tuple[int, int]] = field(default_factory=list)
-    deliver: ForwardBatch | None = None
-    cancel: list[tuple[int, int]] = field(default_factory=list)
-    # The partitions that the worker must release: (partition, epoch, ms left to finish).
-    revoke: list[tuple[int, int, int]] = field(default_factory=list)
-    closed: str = ""
-    closed_reason: Reason = Reason.OK
-    memory_follows: Sequence[int] = ()  # the partitions of `assign` that start with memory
-    memory: MemoryPiece | None = None
-    # Partitions to prepare (True), and those whose preparation is to be dropped (False).
-    prepare: Sequence[tuple[int, bool]] = ()
-    windows: dict[int, int] = field(default_factory=dict)  # processed together with `deliver`
+    def __init__(
+        self,
+        lease_until_ms: int = 0,
+        taken_ms: int = 0,
+        assign: list[tuple[int, int]] | None = None,
+        deliver: ForwardBatch | None = None,
+        cancel: list[tuple[int, int]] | None = None,
+        revoke: list[tuple[int, int, int]] | None = None,
+        closed: str = "",
+        closed_reason: Reason = Reason.OK,
+        memory_follows: Sequence[int] = (),
+        memory: MemoryPiece | None = None,
+        prepare: Sequence[tuple[int, bool]] = (),
+        windows: dict[int, int] | None = None,
+    ) -> None:
+        # The end of the lease, on the lease clock; 0 if unchanged.
+        self.lease_until_ms = lease_until_ms
+        self.taken_ms = taken_ms  # When this frame was created, on the lease clock.
+        self.assign = [] if assign is None else assign
+        self.deliver = deliver
+        self.cancel = [] if cancel is None else cancel
+        # The partitions that the worker must release: (partition, epoch, ms left to finish).
+        self.revoke = [] if revoke is None else revoke
+        self.closed = closed
+        self.closed_reason = closed_reason
+        self.memory_follows = memory_follows  # the partitions of `assign` that start with memory
+        self.memory = memory
+        # Partitions to prepare (True), and those whose preparation is to be dropped (False).
+        self.prepare = prepare
+        self.windows = {} if windows is None else windows  # processed together with `deliver`

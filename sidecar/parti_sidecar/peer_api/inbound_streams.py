@@ -10,8 +10,6 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 
-import msgspec
-
 from parti_common.streams.errors import BadFrameError
 from parti_common.streams.packed import is_packed
 from parti_proto import peer_pb2
@@ -51,10 +49,9 @@ _REPLACED = Failure(
 class Members:
     """The `StreamAcceptor` for other members."""
 
-    unnamed = UNNAMED
-    side = TO_MEMBERS
-
     def __init__(self, sidecar: PeerSidecar, meter: RpcMeter) -> None:
+        self.unnamed = UNNAMED
+        self.side = TO_MEMBERS
         self.sidecar = sidecar
         self.meter = meter
         self._newest: dict[tuple[int, MemberId], Duplex] = {}
@@ -85,11 +82,12 @@ class Members:
             del self._newest[kind, member]
 
 
-class MemberHello(msgspec.Struct, frozen=True):
+class MemberHello:
     """The decoded HELLO of a member's stream."""
 
-    members: Members
-    hello: peer_pb2.StreamHello
+    def __init__(self, members: Members, hello: peer_pb2.StreamHello) -> None:
+        self.members = members
+        self.hello = hello
 
     @property
     def rpc(self) -> str:

@@ -51,6 +51,22 @@ class Durations:
         self.sum_seconds += seconds
 
 
+class _Traffic:
+    """The counts of one RPC in one direction."""
+
+    def __init__(self) -> None:
+        self.frames = 0
+        self.messages = 0
+
+
+def _count_frame(by_rpc: dict[str, _Traffic], rpc: str, messages: int) -> None:
+    traffic = by_rpc.get(rpc)
+    if traffic is None:
+        traffic = by_rpc[rpc] = _Traffic()
+    traffic.frames += 1
+    traffic.messages += messages
+
+
 class RpcMeter:
     """The counters of all RPCs this process serves."""
 
@@ -58,8 +74,8 @@ class RpcMeter:
         self.requests: dict[str, int] = Counter()
         self.errors: dict[tuple[str, str], int] = Counter()  # (rpc, reason)
         self.seconds: dict[str, Durations] = defaultdict(Durations)
-        self.messages: dict[tuple[str, str], int] = Counter()  # (rpc, "in" or "out")
-        self.frames: dict[tuple[str, str], int] = Counter()
+        self._in: dict[str, _Traffic] = {}
+        self._out: dict[str, _Traffic] = {}
         # How often the built-in gRPC server reached each limit, by name.
         self.limits_reached: dict[str, int] = Counter()
         self.bugs = 0  # handlers that raised an unexpected exception
@@ -67,6 +83,20 @@ class RpcMeter:
         self.entities: dict[str, int] = {}
         self.due_failing: dict[str, int] = {}  # reminders and tells that keep failing, by kind
         self._database_report = ("", 0.0)  # the problem, and the time at which it expires
+
+    @property
+    def frames(self) -> dict[tuple[str, str], int]:
+        """The frames so far, by RPC and "in" or "out"."""
+        return Counter({key: each.frames for key, each in self._traffic().items()})
+
+    @property
+    def messages(self) -> dict[tuple[str, str], int]:
+        """The messages in those frames."""
+        return Counter({key: each.messages for key, each in self._traffic().items()})
+
+    def _traffic(self) -> dict[tuple[str, str], _Traffic]:
+        received = {(rpc, "in"): each for rpc, each in self._in.items()}
+        return received | {(rpc, "out"): each for rpc, each in self._out.items()}
 
     @property
     def database_problem(self) -> str:
@@ -99,10 +129,8 @@ class RpcMeter:
 
     def frame_in(self, rpc: str, messages: int) -> None:
         """Count a frame that was received."""
-        self.frames[rpc, "in"] += 1
-        self.messages[rpc, "in"] += messages
+        _count_frame(self._in, rpc, messages)
 
     def frame_out(self, rpc: str, messages: int) -> None:
         """Count a frame that is being sent."""
-        self.frames[rpc, "out"] += 1
-        self.messages[rpc, "out"] += messages
+        _count_frame(self._out, rpc, messages)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 
 from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason
@@ -39,12 +37,16 @@ from tests.parti_shard.router_fakes import (
 QUARTER = bytes(STREAM_WINDOW_BYTES // 4 - CHUNK_OVERHEAD_BYTES)  # a chunk that uses a quarter
 
 
+def changed(batch, **fields):
+    return type(batch)(**batch.fields() | fields)
+
+
 def streamed(first: int = 1, **options) -> SendBatch:
-    return replace(send(b"ask", first=first, **options), stream_at=[0])
+    return changed(send(b"ask", first=first, **options), stream_at=[0])
 
 
 def forwarded_stream(first: int = 1) -> ForwardBatch:
-    return replace(forward(b"ask", epoch=1, first=first), stream_at=[0])
+    return changed(forward(b"ask", epoch=1, first=first), stream_at=[0])
 
 
 def window(client_id: int, size_bytes: int) -> SendBatch:
@@ -195,7 +197,7 @@ def test_a_stream_at_the_gate_is_cancelled_without_running(*, local: bool) -> No
         bench.send(window(1, CANCEL))
     else:
         bench.arrive(forwarded_stream())
-        bench.arrive(replace(forward(b"next", epoch=1, first=2), windows={1: CANCEL}))
+        bench.arrive(changed(forward(b"next", epoch=1, first=2), windows={1: CANCEL}))
         assert bench.answers() == {1: "CANCELLED/NO"}
     assert bench.delivered() == [(1, b"next")]
 

@@ -176,10 +176,10 @@ async def test_frames_that_arrive_together_are_routed_together_and_a_partial_one
     worker, raw, settled = await rig.worker(), await rig.raw(), []
     stream = raw.call("/parti.v1.Router/SendStream", end=False)
     await raw.field(stream, b":status")
-    counts, settle = rig.node.meter.frames, rig.node.sidecar.settle
+    meter, settle = rig.node.meter, rig.node.sidecar.settle
 
     def recording():
-        settled.append(counts["Router.SendStream", "in"])
+        settled.append(meter.frames["Router.SendStream", "in"])
         settle()
 
     rig.node._ticker.cancel()  # it settles too

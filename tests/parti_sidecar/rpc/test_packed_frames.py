@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import random
 from collections.abc import Callable
 from typing import Any
@@ -149,6 +148,6 @@ def test_a_batch_with_any_other_field_is_not_packed(
 ) -> None:
     """This also fails for a new field that packing would lose."""
     assert write(batch) is not None
-    for field in dataclasses.fields(batch):
-        if field.name not in carried.split():
-            assert write(dataclasses.replace(batch, **{field.name: [1]})) is None, field.name
+    for name in batch.fields():
+        if name not in carried.split():
+            assert write(type(batch)(**batch.fields() | {name: [1]})) is None, name
