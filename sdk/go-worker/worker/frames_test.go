@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -390,6 +391,41 @@ func TestABadMessageIsRefusedBeforeItIsSent(t *testing.T) {
 			_, err := client.Send(t.Context(), m)
 			fails(t, err, worker.ErrNotExecuted, reason)
 		}
+	}
+}
+
+func TestAMessageKeepsItsDataAfterItsCallerHasGivenUp(t *testing.T) {
+	s := newSidecar(t)
+	client := s.client(t)
+	stream := s.greet(t)
+	var callers sync.WaitGroup
+	for caller := range 4 {
+		callers.Go(func() {
+			for number := range 200 {
+				key := fmt.Sprintf("%d-%03d", caller, number)
+				data := []byte(strings.Repeat(key, 4000))
+				ctx, cancel := context.WithCancel(t.Context())
+				if number%4 > 0 {
+					time.AfterFunc(time.Duration(number)*time.Microsecond, cancel)
+				}
+				_, _ = client.Send(ctx, worker.Outgoing{Key: key, Data: data})
+				cancel()
+				clear(data)
+			}
+		})
+	}
+	go func() { callers.Wait(); client.Close() }()
+	arrived := 0
+	for frame := range stream.frames {
+		for at, key := range frame.Key {
+			if arrived++; string(frame.Payload[at]) != strings.Repeat(string(key), 4000) {
+				t.Errorf("the data of %s was changed", key)
+			}
+		}
+		_ = stream.Send(&pb.ResultFrame{Id: frame.Id}) // the client may have closed
+	}
+	if arrived < 200 {
+		t.Errorf("only %d messages have arrived", arrived)
 	}
 }
 
