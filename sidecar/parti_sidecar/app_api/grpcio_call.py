@@ -1,7 +1,8 @@
 """Gives a call of grpcio's server the callback methods of the built-in server's `Call`.
 
 At most one read and one write are in flight. A read begins only when `read_now` finds no frame, so
-a stream that is not read leaves its frames to gRPC's flow control.
+a stream that is not read leaves its frames to gRPC's flow control. A task goes on with the next
+read or write if its callback asks for one, which saves a loop iteration.
 """
 
 from __future__ import annotations
@@ -32,6 +33,8 @@ class GrpcioCall:
         self._reading: asyncio.Task[None] | None = None
         self._writing: asyncio.Task[None] | None = None
         self._received: Any = None  # a frame, EOF or None
+        self._wants_frame = False
+        self._unsent: object = None
 
     def listen(self, on_readable: Callable[[], None], on_writable: Callable[[], None]) -> None:
         """Report when `read_now` and `write_now` may succeed."""
@@ -42,7 +45,8 @@ class GrpcioCall:
         if self.half_closed():
             return None
         frame, self._received = self._received, None
-        if frame is None and self._reading is None:
+        self._wants_frame = frame is None
+        if self._wants_frame and self._reading is None:
             self._reading = asyncio.create_task(self._read())
         return frame
 
@@ -52,11 +56,13 @@ class GrpcioCall:
 
     def writable(self) -> bool:
         """Return whether gRPC has accepted all earlier messages."""
-        return self._writing is None
+        return self._unsent is None
 
     def write_now(self, message: object) -> None:
         """Begin to send a message."""
-        self._writing = asyncio.create_task(self._write(message))
+        self._unsent = message
+        if self._writing is None:
+            self._writing = asyncio.create_task(self._write())
 
     async def close_after(self, running: Awaitable[None]) -> None:
         """Wait for the stream's end, stop reading, and wait for the write in flight.
@@ -75,19 +81,23 @@ class GrpcioCall:
                     writing.cancel()
 
     async def _read(self) -> None:
-        try:
-            self._received = await self._context.read()
-        except Exception as error:  # noqa: BLE001  # the handler raises it
-            self._on_error(error)
-        else:
-            self._reading = None
+        while self._wants_frame:
+            try:
+                self._received = await self._context.read()
+            except Exception as error:  # noqa: BLE001  # the handler raises it
+                self._on_error(error)
+                return
+            self._wants_frame = False
             self._on_readable()
+        self._reading = None
 
-    async def _write(self, message: object) -> None:
-        try:
-            await self._context.write(message)
-        except Exception:  # noqa: BLE001  # gRPC raises private exception classes here
-            self._on_error(StreamBrokenError("the stream is closed"))
-        else:
-            self._writing = None
+    async def _write(self) -> None:
+        while self._unsent is not None:
+            try:
+                await self._context.write(self._unsent)
+            except Exception:  # noqa: BLE001  # gRPC raises private exception classes here
+                self._on_error(StreamBrokenError("the stream is closed"))
+                return
+            self._unsent = None
             self._on_writable()
+        self._writing = None
