@@ -24,7 +24,7 @@ from google.protobuf.message_factory import GetMessageClass
 from parti_common.logs import event
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_sidecar.rpc.access import CallerLookup, NotAllowedError, audit, check_access
-from parti_sidecar.rpc.grpc_streams import decoded_or_stand_in, require_decoded
+from parti_sidecar.rpc.grpc_streams import StreamBrokenError, decoded_or_stand_in, require_decoded
 from parti_sidecar.rpc.large_requests import Reader
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.status import INTERNAL_TEXT, abort
@@ -117,6 +117,8 @@ class RpcGuard:
             except PartiError as error:
                 outcome = error.failure.reason.name
                 await _refuse(context, error.failure)
+            except grpc.aio.InternalError:  # grpcio fails a write whose reader has left
+                await _refuse(context, StreamBrokenError("the stream is closed").failure)
             except Exception as bug:  # noqa: BLE001  # logged with its traceback
                 outcome = Reason.INTERNAL.name
                 self.meter.bugs += 1

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from pathlib import Path
 
 import grpc
@@ -18,6 +19,7 @@ from parti_common.net import grpc_transport
 from parti_common.net.grpc_transport import BindError
 from parti_proto import app_pb2, peer_pb2
 from parti_shard.errors import Executed, Reason
+from parti_sidecar.app_api.table_watch import TableWatch
 from parti_sidecar.config.settings import GrpcServer
 from parti_sidecar.process import grpc_servers
 from parti_sidecar.process.grpc_servers import ApiServers, ApiSettings
@@ -148,6 +150,28 @@ async def test_a_bug_is_counted_and_its_text_is_not_sent(
     assert node.meter.bugs == 1
     await until(lambda: node.meter.errors["Peer.StreamPort", "INTERNAL"] == 1)
     assert "secret words" in caplog.text
+
+
+async def test_a_reader_that_leaves_during_a_write_is_no_bug(
+    node: Node, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    waiting = asyncio.Event()
+
+    async def next_event(_watch: TableWatch) -> app_pb2.TableEvent:
+        waiting.set()
+        with suppress(asyncio.CancelledError):  # as if the write had come before the cancellation
+            await asyncio.Event().wait()
+        return app_pb2.TableEvent()
+
+    monkeypatch.setattr(TableWatch, "next_event", next_event)
+    async with Client(node.bound.app) as client:
+        watch = client.open("Router.WatchTable", app_pb2.WatchTableRequest())
+        await until(waiting.is_set)
+        watch.cancel()
+    await until(lambda: bool(node.meter.errors))
+    assert node.meter.errors == {("Router.WatchTable", "CANCELLED"): 1}
+    assert node.meter.bugs == 0
+    assert not [record for record in caplog.records if record.levelname == "ERROR"]
 
 
 async def test_stop_waits_for_the_handlers_and_leaves_no_tasks() -> None:
