@@ -15,6 +15,33 @@ import (
 	"github.com/parti-dev/parti/sdk/go-worker/workertest"
 )
 
+func TestAHandlerMayReuseItsBufferAndKeepItsMessages(t *testing.T) {
+	var buffer []byte
+	kept := make(chan *worker.Message, 200)
+	s := serve(t, 1, worker.Worker{Handle: func(_ context.Context, m *worker.Message) ([]byte, error) {
+		kept <- m
+		buffer = append(buffer[:0], m.Data...)
+		return buffer, nil
+	}})
+	replies := make([]worker.Reply, cap(kept))
+	var sends []<-chan error
+	for number := range replies {
+		sends = append(sends, inBackground(func() (err error) {
+			key := fmt.Sprint(number)
+			replies[number], err = s.Client.Send(t.Context(), worker.Outgoing{Key: key, Data: []byte(key)})
+			return err
+		}))
+	}
+	for _, done := range sends {
+		check(t, receive(t, done))
+	}
+	for number, reply := range replies {
+		equal(t, string(reply.Data), fmt.Sprint(number))
+		m := receive(t, kept)
+		equal(t, string(m.Data), m.Key)
+	}
+}
+
 func TestAFailedHandlerFailsOnlyItsMessage(t *testing.T) {
 	for text, fail := range map[string]func() ([]byte, error){
 		"sold out":       func() ([]byte, error) { return nil, errors.New("sold out") },
