@@ -10,7 +10,8 @@ from tests.manual.pages import DOCS, PAGES, ROOT, product_strings, written
 
 
 def test_the_figures_of_the_readme_are_the_measured_ones() -> None:
-    figure = re.compile(r"\d+\.\d+ to \d+\.\d+")
+    # A range, or a whole row of ratios.
+    figure = re.compile(r"\d+\.\d+ to \d+\.\d+|^\| [\w ]+ \| \d\.\d+ \|.*", re.MULTILINE)
     quoted = set(figure.findall(written(ROOT / "README.md")))
     assert quoted
     assert quoted <= set(figure.findall(written(DOCS / "performance.md")))
