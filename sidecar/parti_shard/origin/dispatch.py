@@ -44,6 +44,7 @@ _TWO_WORKERS_DIED: Final = Failure(
     Executed.UNKNOWN,
     "two workers died while they held this call, so it is not sent again",
 )
+NEW_LINK_MS: Final = 1_000  # enough for a round trip, and less than the default lease
 
 
 class Dispatch:
@@ -268,7 +269,7 @@ class Dispatch:
 
     def link_up(self, member: MemberId, now_ms: int) -> None:
         assert member not in self.links, f"link to {member} is up"
-        self.links[member] = OwnerLink(member)
+        self.links[member] = OwnerLink(member, now_ms + NEW_LINK_MS)
         owner = self._core.table.owner
         waiting = [lane for lane in self.parking.lanes if owner[lane.partition] == member]
         self.refresh_all(waiting, now_ms)
@@ -302,12 +303,15 @@ class Dispatch:
         """Settle messages sent to an owner whose session ended.
 
         After a mere release this is unnecessary, because replies still arrive in order.
+
+        A new link gets time to answer first. A restarted member routes by its old table, so the
+        session may have ended long ago, and the owner's next process is about to refuse them (G7).
         """
         members = self._core.table.members
         for link in list(self.links.values()):
             record = members.get(link.member)
             session = NO_SESSION if record is None else record.session
-            if session != link.session:
+            if session != link.session and now_ms >= link.new_until_ms:
                 link.session = session
                 self._lose_session(link, session, now_ms)
 

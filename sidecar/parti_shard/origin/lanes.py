@@ -205,6 +205,7 @@ class OwnerLink:
         "key_order",
         "last_id",
         "member",
+        "new_until_ms",
         "queue",
         "restarts",
         "session",
@@ -212,8 +213,9 @@ class OwnerLink:
         "windows",
     )
 
-    def __init__(self, member: MemberId) -> None:
+    def __init__(self, member: MemberId, new_until_ms: int = 0) -> None:
         self.member = member
+        self.new_until_ms = new_until_ms  # until then, its handshake shows that the owner is alive
         self.destination = Destination(PEER, member)
         # The session of the partition's owner, as last read from the table.
         self.session: SessionId | None = None

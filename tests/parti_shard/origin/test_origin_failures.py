@@ -7,6 +7,7 @@ import pytest
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import LogIndex, SessionId
 from parti_shard.limits import RouterLimits
+from parti_shard.origin.dispatch import NEW_LINK_MS
 from tests.parti_shard.router_fakes import (
     ME,
     OTHER,
@@ -260,6 +261,7 @@ def test_results_after_the_end_of_a_link_are_late() -> None:
 def test_the_end_of_the_owners_session_settles_what_it_had(idempotent: bool) -> None:  # noqa: FBT001
     bench = linked(RouterLimits(frame_items_max=1))
     bench.router.peer_up(THIRD, bench.now_ms)
+    bench.now_ms += NEW_LINK_MS
     bench.send(send(b"a", b"b", idempotent=idempotent))
     bench.forwarded()
     freed = bench.table.end_session(OTHER)
@@ -273,6 +275,7 @@ def test_the_end_of_the_owners_session_settles_what_it_had(idempotent: bool) -> 
 def test_a_session_that_ends_after_a_graceful_move_settles_too() -> None:
     """The table change no longer names the partition, which is with another by then."""
     bench = linked()
+    bench.now_ms += NEW_LINK_MS
     bench.router.peer_up(THIRD, bench.now_ms)
     bench.send(send(b"a"))
     bench.forwarded()
@@ -297,12 +300,31 @@ def test_after_a_graceful_release_answers_still_come() -> None:
 
 def test_a_new_session_of_the_owner_does_not_answer_for_the_old_one() -> None:
     bench = linked()
+    bench.now_ms += NEW_LINK_MS
     bench.send(send(b"a"))
     bench.forwarded()
     freed = bench.table.end_session(OTHER)
     bench.table.members[OTHER].session = SessionId(201)
     bench.changed(*freed)
     assert bench.outcomes() == {1: "OWNER_LOST/UNKNOWN"}
+
+
+@pytest.mark.parametrize("owner", ["refuses", "is silent"])
+def test_a_new_link_gets_time_to_refuse_what_was_sent_by_an_old_table(owner):
+    bench = linked()
+    bench.router.peer_up(THIRD, bench.now_ms)
+    bench.send(send(b"a"))
+    bench.forwarded()
+    bench.changed(*bench.table.end_session(OTHER))
+    bench.grant(0, THIRD)
+    assert bench.outcomes() == {}
+    if owner == "refuses":
+        bench.results(failed(1, failure=refusal(Reason.NOT_OWNER)))
+        assert bench.forwarded(THIRD) == [(1, b"a")]
+    else:
+        bench.now_ms += NEW_LINK_MS
+        bench.router.tick(bench.now_ms)
+        assert bench.outcomes() == {1: "OWNER_LOST/UNKNOWN"}
 
 
 def test_a_message_for_a_partition_that_waits_for_it_is_refused() -> None:
