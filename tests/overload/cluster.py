@@ -35,7 +35,7 @@ LIMITS = RouterLimits()
 
 _RULE = "parti_common.overload"
 Backlog = import_module(_RULE).Backlog if find_spec(_RULE) else None
-_HAS_KEY_ORDER = hasattr(ResultBatch, "key_order")
+_HAS_KEY_ORDER = hasattr(ResultBatch([], [], []), "key_order")
 _SHED = Failure(Reason.DEADLINE_EXCEEDED, Executed.NO, "overloaded")
 _MOVED = Failure(Reason.STALE_EPOCH, Executed.NO, "revoked")
 

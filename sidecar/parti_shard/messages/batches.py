@@ -68,7 +68,6 @@ class SendBatch(Batch):
         self.idempotent_at = [] if idempotent_at is None else idempotent_at
         self.headers = {} if headers is None else headers  # position -> serialized Headers
         # Position -> {partition that waits for its reply: error text if it is sent to that one}.
-
         self.waiting = {} if waiting is None else waiting
         self.ping_at = [] if ping_at is None else ping_at
         # Positions that ask for a streamed reply.
