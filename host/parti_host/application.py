@@ -77,7 +77,7 @@ class Application:
         self._jobs.add(job)
         if job.deadline_s < self._expiry_s:
             self._expire_at(job.deadline_s)
-        (self._suspects if job.losses else self._queue).append(job)
+        (self._suspects if job.losses and not job.ran_before else self._queue).append(job)
         self._schedule_flush()
         try:
             return await job.answer

@@ -114,7 +114,7 @@ class RemoteCode:
         msgpack: bool,  # noqa: ARG002
     ) -> bytes:
         """Run a shared method and return its answer."""
-        return await self._shared(cell, state, target, call, _nested_id(call))
+        return await self._shared(cell, state, target, call)
 
     async def watch(
         self,
@@ -127,23 +127,32 @@ class RemoteCode:
     ) -> AsyncGenerator[bytes, None]:
         """Run the method as a shared one on each state, and yield each answer."""
         call.timeout_s = min(call.timeout_s, self._timeout_s)  # applies to each run
+        ran_before = False
         async for state in states:
-            # With one id for all runs, their calls would get the answers of the first run.
-            reply = await self._shared(cell, state, target, call, _random_id())
+            reply = await self._shared(cell, state, target, call, ran_before=ran_before)
+            ran_before = True
             yield reply
             if not reply.startswith(OK):
                 return
 
     async def _shared(
-        self, cell: Cell, state: bytes, target: Target, call: SharedCall, nested_id: bytes
+        self,
+        cell: Cell,
+        state: bytes,
+        target: Target,
+        call: SharedCall,
+        *,
+        ran_before: bool = False,
     ) -> bytes:
         call.on_first_call()  # the host cannot see whether the method calls other entities
         depth, title = call.call.depth, target.method.title
-        more = b',"id":"%b","depth":%d' % (nested_id, depth)
+        more = b',"id":"%b","depth":%d' % (_nested_id(call), depth)
         # The runtime interrupts the call at its deadline, so the job's own timeout must be later.
         job = _job(cell, state, target, call, self._now_ms(), more, call.timeout_s + 0.05)
         job.rank = 1 + entity_limits.DEPTH_MAX - depth
-        name = b"" if call.call.id == "" else receipt_id(call.key.encode(), call.call)
+        job.ran_before = ran_before
+        named = call.subscription or call.call
+        name = b"" if named.id == "" else receipt_id(call.key.encode(), named)
         line = await self._run(job, cell, title, name, call.logs)
         if line.changes:
             text = "it is shared, and only a turn can change the state or a log, remind or tell"

@@ -86,6 +86,7 @@ class Job:
     losses: int = 0  # how often its call was sent, and the connection ended before the answer
     on_loss: Callable[[int], None] | None = None  # gets `losses` after each increase
     was_lost: bool = False  # one of the losses was of this job, so its method may have run
+    ran_before: bool = False  # its subscription has just had a result, so it need not run alone
     request: Request | None = None
     # Set for a generator turn, which travels alone. It may raise ValueError to fail the turn.
     on_chunk: Callable[[Raw], None] | None = None

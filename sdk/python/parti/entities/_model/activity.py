@@ -110,6 +110,7 @@ class SharedCall:
     call_counts: dict[tuple[str, str], int] = field(default_factory=dict)
     sequences: dict[tuple[str, str], inner_calls.Sequence] = field(default_factory=dict)
     changes: Callable[[], AsyncIterator[None]] | None = None  # set if the method is a generator
+    subscription: Call | None = None  # with the caller's id, which its renewals keep
 
     @property
     def call_id(self) -> str:

@@ -74,7 +74,7 @@ class Generators:
             # Without an id, each run's calls get new ids, and not the answers of an earlier run.
             call = replace(request.call, id="")
             shared = SharedCall(call, cell.id[1], request.message.remaining, lambda: None)
-            shared.given_headers = request.message.headers
+            shared.given_headers, shared.subscription = request.message.headers, request.call
             shared.logs = open_logs(self._common, cell, request.target.kind)
             until_readable = functools.partial(self._admission.until_readable, request)
             states = SavedStates(cell, until_readable, shared.logs)
