@@ -18,7 +18,8 @@ SLOW_ENTITY: Final = "this entity is slow"  # released workers also begin that r
 SLOW_ENTITY_PAUSES: Final = Schedule(2_000, 8_000, jitter=(0.25, 1.0))
 # An attempt with less time is not made: its timeout would turn "not executed" into "unknown".
 ATTEMPT_S_MIN: Final = 0.1
-DEATHS_MAX: Final = 2  # of workers that held the call; it may be what ends them
+# A subscription has no deadline, so it forgets a death, after as long as a kubelet forgets a crash.
+DEATH_KEPT_S: Final = 600.0
 
 _LOST: Final = (errors.REASON_CONNECTION_LOST, errors.REASON_OWNER_LOST, errors.REASON_WORKER_LOST)
 
@@ -53,19 +54,32 @@ def failure_in(busy: str | None, unknown: str | None) -> Failure | None:
 
 
 class Attempts:
-    """The attempts of one call so far. `doubt` describes the last one that may have run."""
+    """The attempts of one call so far. `doubt` describes the last one that may have run.
 
-    __slots__ = ("_backoff", "_deadline_s", "_deaths", "doubt")
+    `died_s` is when a worker last died while it held the call. The second such death makes the
+    call `fatal`: it may be the cause, and is not sent again.
+    """
 
-    def __init__(self, now_s: float, timeout_s: float) -> None:
+    __slots__ = ("_backoff", "_deadline_s", "_timeout_s", "died_s", "doubt", "fatal")
+
+    def __init__(self, now_s: float, timeout_s: float, died_s: float | None = None) -> None:
         self.doubt = ""
-        self._deaths = 0
+        self.died_s = died_s
+        self.fatal = False
+        self._timeout_s = timeout_s
         self._deadline_s = now_s + timeout_s
         self._backoff = Backoff()
 
     def left_s(self, now_s: float) -> float:
         """Return the timeout of an attempt that begins now."""
         return max(0.001, self._deadline_s - now_s)
+
+    def count_death(self, failure: Failed, now_s: float) -> None:
+        """Record the worker's death that this failure reports, if any."""
+        if failure.worker_died:
+            kept_s = max(DEATH_KEPT_S, self._timeout_s)
+            self.fatal = self.died_s is not None and now_s - self.died_s <= kept_s
+            self.died_s = now_s
 
     def pause_after(self, failure: Failed, now_s: float) -> float | None:
         """Return the seconds until the next attempt, or None if this failure ends the call."""
@@ -75,8 +89,8 @@ class Attempts:
             return None
         if not refused:
             self.doubt = _text(failure)
-        self._deaths += failure.worker_died
-        if self._deaths >= DEATHS_MAX:
+        self.count_death(failure, now_s)
+        if self.fatal:
             return None
         pause_s = self._backoff.next_s(PAUSES)
         if failure.message.startswith(SLOW_ENTITY):
@@ -91,7 +105,7 @@ class Attempts:
 
         Only the entity's own answer removes a doubt: a refusal describes the last attempt alone.
         """
-        if self._deaths >= DEATHS_MAX:
+        if self.fatal:
             text = "two workers died while they held this call, so it is not sent again"
             return Failure(errors.REASON_HANDLER_FAILED, errors.EXECUTED_UNKNOWN, text)
         if not self.doubt or last.executed == errors.EXECUTED_UNKNOWN:

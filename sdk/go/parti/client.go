@@ -136,7 +136,6 @@ func (c *Client) stream(ctx context.Context, what call, yield func(rawEvent) boo
 	}
 	deadline, after, doubt := time.Now().Add(timeLeft(ctx, callTimeout)), what.after, false
 	var backoff reconnects
-	var died deaths
 	for {
 		first := after == ""
 		if r.header.Del("Last-Event-Id"); !first {
@@ -149,9 +148,6 @@ func (c *Client) stream(ctx context.Context, what call, yield func(rawEvent) boo
 		var failure *Error
 		if !errors.As(err, &failure) {
 			return err
-		}
-		if fatal := died.count(err, callDeathsMax); fatal != nil {
-			return fatal
 		}
 		shed := failure.Reason == "DEADLINE_EXCEEDED" && failure.Executed == ExecutedNo
 		if doubt && failure.Executed == ExecutedNo {
@@ -169,13 +165,9 @@ func (c *Client) stream(ctx context.Context, what call, yield func(rawEvent) boo
 // subscribe follows a subscription behind the event with the id last, also across moves.
 func (c *Client) subscribe(ctx context.Context, r request, last string, yield func(rawEvent) bool) error {
 	var backoff reconnects
-	var died deaths
 	for {
-		first, began := true, time.Time{}
+		first := true
 		err := c.eachChunk(ctx, r, func(e rawEvent) bool {
-			if first {
-				began = time.Now()
-			}
 			// A new subscription begins with the current result, which is new unless its id is the last
 			// one. The id includes the state's revision; a sidecar of 0.3 sends none.
 			e.ID = cmp.Or(e.ID, string(e.Value))
@@ -186,14 +178,12 @@ func (c *Client) subscribe(ctx context.Context, r request, last string, yield fu
 		if first || !isInterruption(err) {
 			return err
 		}
-		if fatal := died.countEarly(err, time.Since(began)); fatal != nil {
-			return fatal
-		}
 		_ = sleep(ctx, backoff.pause(err)) // the next request reports an ended context
 	}
 }
 
-// eachChunk passes the events of one request of the call route to yield.
+// eachChunk passes the events of one request of the call route to yield. It adds a worker's death
+// to the header for the next request, so that the sidecar ends the call at the second one.
 func (c *Client) eachChunk(ctx context.Context, r request, yield func(rawEvent) bool) error {
 	var unreadable error
 	err := c.transport.each(ctx, r, func(e event) bool {
@@ -204,6 +194,9 @@ func (c *Client) eachChunk(ctx context.Context, r request, yield func(rawEvent) 
 		unreadable = readJSON(e.data, &got)
 		return unreadable == nil && yield(rawEvent{e.id, got.Chunk, got.First})
 	})
+	if failure := new(Error); errors.As(err, &failure) && failure.diedMs != "" {
+		r.header.Set("Parti-Worker-Died-Ms", failure.diedMs)
+	}
 	return cmp.Or(unreadable, err)
 }
 

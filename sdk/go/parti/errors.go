@@ -43,7 +43,7 @@ type Error struct {
 	// CallID is the id under which an entity call can be repeated without a second effect.
 	CallID string `json:"-"`
 	cause  error
-	died   bool // a stream has ended because its worker's process did
+	diedMs string // when a worker last died with this stream
 }
 
 func (e *Error) Error() string {

@@ -90,10 +90,10 @@ func (e *events) next() (got event, err error) {
 		case text == "\n" && got.name == "error":
 			var failure struct {
 				Error
-				Died bool `json:"worker_died"`
+				DiedMs json.Number `json:"worker_died_ms"`
 			}
 			if json.Unmarshal(got.data, &failure) == nil && failure.Reason != "" {
-				failure.died = failure.Died
+				failure.diedMs = failure.DiedMs.String()
 				return got, &failure.Error
 			}
 			return got, decodeEntityError(got.data)

@@ -160,20 +160,26 @@ func TestAnInterruptedStreamIsUnknownWithoutEventsAndAfterARefusal(t *testing.T)
 	collect(spell.Events(t.Context(), client, "a", "", ""), 9).fails(t, "NOT_FOUND (executed: UNKNOWN)")
 }
 
-const workerDied = "event: error\ndata: {\"reason\":\"WORKER_LOST\",\"executed\":\"UNKNOWN\",\"worker_died\":true}\n\n"
+const workerDied = "event: error\ndata: {\"reason\":\"WORKER_LOST\",\"executed\":\"UNKNOWN\",\"worker_died_ms\":1798441200000}\n\n"
+const fatalCall = "event: error\ndata: {\"reason\":\"HANDLER_FAILED\",\"executed\":\"UNKNOWN\"}\n\n"
 
-func TestASubscriptionEndsWithItsThirdWorkerAndMovesDoNotCount(t *testing.T) {
+func TestStreamsTellTheSidecarOfTheirLastDeathAndEndWhenItSaysSo(t *testing.T) {
 	t.Parallel()
 	const one = "data: {\"chunk\":1}\n\n"
-	died, moved := answer(one+workerDied), answer(one+workerLost)
-	client, seen := scripted(t, died, moved, died, died, died)
-	collect(counts.Call(t.Context(), client, "a", none{}), 9).fails(t, "HANDLER_FAILED (executed: UNKNOWN): 3 workers died")
-	equal(t, len(seen), 4)
+	client, seen := scripted(t, answer(one+workerDied), answer(one+workerLost), answer(one+fatalCall),
+		answer(letter("a", "")+workerDied), answer(workerLost), answer(fatalCall))
+	collect(counts.Call(t.Context(), client, "a", none{}), 9).fails(t, "HANDLER_FAILED (executed: UNKNOWN)")
+	collect(spell.Events(t.Context(), client, "a", "", ""), 9).fails(t, "HANDLER_FAILED (executed: UNKNOWN)")
+	var sent []string
+	for range len(seen) {
+		sent = append(sent, (<-seen).Header.Get("Parti-Worker-Died-Ms"))
+	}
+	const at = "1798441200000"
+	equal(t, sent, []string{"", at, at, "", at, at})
 }
 
-func TestEventsAreNotResumedAfterASecondDeathOrAfterShedding(t *testing.T) {
-	client, seen := scripted(t, answer(letter("a", "")+workerDied), answer(workerLost), answer(workerDied), refuse("DEADLINE_EXCEEDED"))
-	collect(spell.Events(t.Context(), client, "a", "", ""), 9).fails(t, "HANDLER_FAILED (executed: UNKNOWN): 2 workers died")
+func TestEventsAreNotResumedAfterShedding(t *testing.T) {
+	client, seen := scripted(t, refuse("DEADLINE_EXCEEDED"))
 	collect(spell.Events(t.Context(), client, "a", "", ""), 9).fails(t, "DEADLINE_EXCEEDED (executed: NO)")
-	equal(t, len(seen), 4)
+	equal(t, len(seen), 1)
 }

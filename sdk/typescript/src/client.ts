@@ -1,7 +1,7 @@
 /** The client of a sidecar's HTTP API. */
 
 import { type Call, Caller, type Event, invocations } from "./caller.js";
-import { Deaths } from "./deaths.js";
+import { deathHeader } from "./deaths.js";
 import type { CallOptions, Calls, Kind } from "./entity.js";
 import { PartiError } from "./errors.js";
 import { follow, readEvents, Reconnects } from "./events.js";
@@ -125,17 +125,18 @@ export class Client extends Caller {
   protected async *performStream(call: Call): AsyncGenerator<Event<unknown>, void> {
     const deadline = performance.now() + call.timeoutMs;
     let [{ after, timeoutMs }, interrupted] = [call, false];
-    const [reconnects, deaths] = [new Reconnects(), new Deaths()];
+    let died: object | undefined;
+    const reconnects = new Reconnects();
     for (;;) {
       let first = !after;
       try {
-        for await (const { id = "", data } of this.#events({ ...call, timeoutMs }, after)) {
+        for await (const { id = "", data } of this.#events({ ...call, timeoutMs }, died, after)) {
           yield { id, value: data.chunk, first: first || data.first === true };
           [first, after] = [false, id];
         }
         return;
       } catch (error) {
-        deaths.count(error);
+        died = deathHeader(error) ?? died;
         const pauseMs = reconnects.pauseMs(error);
         timeoutMs = deadline - performance.now() - pauseMs;
         if (call.after === undefined || !isInterruption(error) || isShed(error) || timeoutMs <= 0) {
@@ -150,22 +151,22 @@ export class Client extends Caller {
     }
   }
 
-  async *#events(call: Call, after?: string): AsyncGenerator<ChunkEvent, void> {
+  async *#events(call: Call, died?: object, after?: string): AsyncGenerator<ChunkEvent, void> {
     const request = callRequest(call);
     const last = after ? { "last-event-id": escape(after, "after") } : undefined;
-    request.headers = { ...request.headers, accept: "text/event-stream", ...last };
+    request.headers = { ...request.headers, accept: "text/event-stream", ...last, ...died };
     yield* readEvents(await this.#transport.open(request), call.signal);
   }
 
   /** @internal Subscribes again after a move and after each timeout, if there was a result. */
   protected async *performWatch(call: Call): AsyncGenerator<Event<unknown>, void> {
     let last = call.after;
-    const [reconnects, deaths] = [new Reconnects(), new Deaths()];
+    let died: object | undefined;
+    const reconnects = new Reconnects();
     for (;;) {
-      let [answered, beganAt] = [false, 0];
+      let answered = false;
       try {
-        for await (const { data, id = JSON.stringify(data) } of this.#events(call)) {
-          if (!answered) beganAt = performance.now();
+        for await (const { data, id = JSON.stringify(data) } of this.#events(call, died)) {
           // Each subscription begins with the latest result. Its id changes with the state, also
           // if the result does not; older sidecars send no id.
           const value = data.undefined && call.keepsUndefined ? undefined : data.chunk;
@@ -175,7 +176,7 @@ export class Client extends Caller {
         return;
       } catch (error) {
         if (!answered || !isInterruption(error)) throw error;
-        deaths.countEarly(error, performance.now() - beganAt);
+        died = deathHeader(error) ?? died;
         await pause(reconnects.pauseMs(error), call.signal);
       }
     }

@@ -212,8 +212,9 @@ export function errorOf(fields: object): EntityError | PartiError {
   if (error !== undefined) return new EntityError(error, ...args);
   const { reason = "INTERNAL", executed, message } = fields as Record<string, string | undefined>;
   const known = executed === "NO" ? "no" : executed === "YES" ? "yes" : "unknown";
-  const Failure = "worker_died" in fields && fields.worker_died ? WorkerDied : PartiError;
-  return new Failure(message || reason, reason, known);
+  const { worker_died_ms: atMs } = fields as { worker_died_ms?: number };
+  if (atMs === undefined) return new PartiError(message || reason, reason, known);
+  return Object.assign(new WorkerDied(message || reason, reason, known), { atMs });
 }
 
 /** Percent-encodes text or bytes. */

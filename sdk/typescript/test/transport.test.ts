@@ -24,10 +24,11 @@ const refuse =
       .end(JSON.stringify({ reason, executed: "NO" }));
 
 async function scripted(t: TestContext, ...steps: Step[]) {
-  const seen: { query: URLSearchParams; lastId: unknown }[] = [];
+  const seen: { query: URLSearchParams; lastId: unknown; diedMs: unknown }[] = [];
   const url = await listen(t, (request, response) => {
     const query = new URL(request.url ?? "", "http://a").searchParams;
-    seen.push({ query, lastId: request.headers["last-event-id"] });
+    const { "last-event-id": lastId, "parti-worker-died-ms": diedMs } = request.headers;
+    seen.push({ query, lastId, diedMs });
     (steps.shift() ?? refuse("INTERNAL"))(response);
   });
   return { client: new Client(url), seen };
@@ -190,27 +191,24 @@ test("an interrupted stream is unknown without events, after a refusal and at it
   await assert.rejects(collect(events(spell(300))), { reason: "WORKER_LOST", executed: "unknown" });
 });
 
-const DIED = LOST.replace("}", ',"worker_died":true}');
-const FATAL = { reason: "HANDLER_FAILED", executed: "unknown" };
-
-test("only three early deaths in a row end a subscription", async (t) => {
-  let now = 0;
-  t.mock.method(performance, "now", () => now);
-  const ids = ["a", "b", "late", "c", "moved", "d", "e", "never"];
-  const steps = ids.map((id) => answer(event(id) + (id === "moved" ? LOST : DIED)));
-  const { client, seen } = await scripted(t, ...steps);
-  await assert.rejects(async () => {
-    for await (const id of client.entity(Probe, "a").counts())
-      now += String(id) === "late" ? 60_000 : 2000;
-  }, FATAL);
-  assert.equal(seen.length, 7);
+test("streams tell the sidecar of their last death, and end when it says so", async (t) => {
+  const at = "1798441200000";
+  const died = LOST.replace("}", `,"worker_died_ms":${at}}`);
+  const ends = [died, LOST, LOST.replace("WORKER_LOST", "HANDLER_FAILED")];
+  const steps = ends.map((end) => answer(event("a") + end));
+  const { client, seen } = await scripted(t, ...steps, ...steps);
+  const fatal = { reason: "HANDLER_FAILED", executed: "unknown" };
+  await assert.rejects(collect(client.entity(Probe, "a").counts()), fatal);
+  await assert.rejects(collect(events(client.entity(Probe, "a").spell(""))), fatal);
+  assert.deepEqual(
+    seen.map(({ diedMs }) => diedMs),
+    [undefined, at, at, undefined, at, at],
+  );
 });
 
-test("events are not resumed after a second death, or after shedding", async (t) => {
-  const steps = [answer(event("a") + DIED), answer(LOST), answer(DIED)];
-  const { client, seen } = await scripted(t, ...steps, refuse("DEADLINE_EXCEEDED"));
-  const spell = () => collect(events(client.entity(Probe, "a").spell("")));
-  await assert.rejects(spell(), FATAL);
-  await assert.rejects(spell(), { reason: "DEADLINE_EXCEEDED", executed: "no" });
-  assert.equal(seen.length, 4);
+test("events are not resumed after shedding", async (t) => {
+  const { client, seen } = await scripted(t, refuse("DEADLINE_EXCEEDED"));
+  const spelled = collect(events(client.entity(Probe, "a").spell("")));
+  await assert.rejects(spelled, { reason: "DEADLINE_EXCEEDED", executed: "no" });
+  assert.equal(seen.length, 1);
 });

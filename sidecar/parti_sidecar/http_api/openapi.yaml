@@ -99,6 +99,12 @@ paths:
             With the same id and arguments, continues an event stream behind this event. If the
             turn ran again with other chunks, they come from the start, and the first has `first`.
           schema: {type: string}
+        - name: Parti-Worker-Died-Ms
+          in: header
+          description: >-
+            The last `worker_died_ms` of this stream's error events. With it, the call ends when a
+            second worker dies. Only a request for an event stream reads it.
+          schema: {type: string}
       requestBody:
         description: The arguments. Python entities also accept an object of named arguments.
         content: {application/json: {schema: {type: [array, object]}}}

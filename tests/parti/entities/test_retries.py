@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from itertools import product
 from types import SimpleNamespace
 
 import pytest
@@ -68,29 +69,34 @@ async def test_a_subscription_that_keeps_being_interrupted_is_logged(monkeypatch
     await asyncio.wait({reading})
 
 
-CRASH, LATE_CRASH, MOVE = (True, 1), (True, 60), (False, 1)
+# Whether the worker confirms the subscription, whether it dies, and after how many seconds.
+CRASH, SLOW_CRASH, RARE_CRASH = (True, True, 1), (True, True, 590), (True, True, 610)
+INSTANT_CRASH, MOVE = (False, True, 0), (True, False, 1)
+CRASHES = (CRASH, SLOW_CRASH, INSTANT_CRASH)
 
 
 @pytest.mark.parametrize(
     ("interruptions", "survives"),
     [
-        ([CRASH] * 2, True),
-        ([CRASH] * 3, False),
-        ([CRASH, MOVE, CRASH, MOVE, CRASH], False),
-        ([CRASH, CRASH, LATE_CRASH] * 3, True),
+        *(([first, MOVE, RARE_CRASH, RARE_CRASH], True) for first in CRASHES),
+        *(
+            ([first, *[MOVE] * moves, second], False)
+            for first, moves, second in product((*CRASHES, RARE_CRASH), (0, 2), CRASHES)
+        ),
         ([MOVE] * 9, True),
     ],
 )
-async def test_only_three_early_crashes_in_a_row_end_a_subscription(
+async def test_only_a_second_crash_within_ten_minutes_ends_a_subscription(
     monkeypatch, interruptions, survives
 ):
     left, lasted_s = list(interruptions), []
 
     async def interrupted(*_):
-        yield b""
         if left:
             error = parti.UnknownOutcome("lost", parti.Reason.WORKER_LOST)
-            error.worker_died, after_s = left.pop(0)
+            confirmed, error.worker_died, after_s = left.pop(0)
+            if confirmed:
+                yield b""
             lasted_s.append(after_s)
             raise error
 
@@ -102,6 +108,6 @@ async def test_only_three_early_crashes_in_a_row_end_a_subscription(
     if survives:
         assert await anext(events, None) is None
     else:
-        with pytest.raises(parti.UnknownOutcome, match=r"3 workers died.*Log\.follow"):
+        with pytest.raises(parti.UnknownOutcome, match="two workers died"):
             await anext(events)
     assert not left

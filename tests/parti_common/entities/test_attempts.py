@@ -65,3 +65,10 @@ def test_a_slow_entity_is_asked_rarely_but_until_near_the_deadline(
     assert times_s[1] >= 0.5
     assert len(times_s) <= most
     assert timeout_s - 1.1 <= times_s[-1] <= timeout_s - ATTEMPT_S_MIN
+
+
+def test_a_call_with_a_long_timeout_never_forgets_a_death():
+    attempts = Attempts(0, 3_600)
+    death = Failure(Reason.WORKER_LOST, Executed.UNKNOWN, "", worker_died=True)
+    assert attempts.pause_after(death, 1) is not None
+    assert attempts.pause_after(death, 3_000) is None

@@ -22,12 +22,11 @@ class Fatal(parti.Entity):
         await asyncio.Event().wait()
 
     @parti.shared
-    async def follow(self, *, crash: bool) -> AsyncIterator[int]:
+    async def follow(self) -> AsyncIterator[int]:
         async for _ in self.changes():
             yield self.count
-            if crash:
-                await asyncio.sleep(0.2)  # lets the chunk leave the process
-                os._exit(70)
+            await asyncio.sleep(0.2)  # lets the chunk leave the process
+            os._exit(70)
 
 
 if __name__ == "__main__":

@@ -27,7 +27,7 @@ async def workers_lost(harness):
     return sum([await harness.metric(member, "parti_workers_lost_total") for member in members])
 
 
-async def test_a_fatal_call_is_counted_and_a_subscription_of_its_entity_survives(tmp_path):
+async def test_a_fatal_call_is_counted_and_its_entity_is_served_again(tmp_path):
     async with (
         cluster_of(tmp_path, 3) as harness,
         parti.Client(harness.cluster.addresses("m1").app) as client,
@@ -39,29 +39,24 @@ async def test_a_fatal_call_is_counted_and_a_subscription_of_its_entity_survives
 
         await eventually(reported, "the counter is 0")
         entity = client.entity(Fatal, "a", timeout=60)
-        async for count in entity.follow(crash=False):
-            if count == 1:
-                break
-            with pytest.raises(parti.UnknownOutcome, match="two workers died"):
-                await entity.crash()
-            assert await harness.metric("m1", "parti_entity_crashes_total") == 1
-            await entity.add()
-        assert (count, await workers_lost(harness)) == (1, 2)
+        with pytest.raises(parti.UnknownOutcome, match="two workers died"):
+            await entity.crash()
+        assert await harness.metric("m1", "parti_entity_crashes_total") == 1
+        assert (await entity.add(), await workers_lost(harness)) == (1, 2)
         log = harness.cluster.files.log("m1", "sidecar").read_text(encoding="utf-8")
         assert "a second worker died with the same call" in log
 
 
-@pytest.mark.long
-async def test_a_fatal_subscription_ends_only_three_of_four_workers(tmp_path):
+async def test_a_fatal_subscription_ends_only_two_of_three_workers(tmp_path):
     async with (
-        cluster_of(tmp_path, 4) as harness,
+        cluster_of(tmp_path, 3) as harness,
         parti.Client(harness.cluster.addresses("m1").app) as client,
     ):
         entity = client.entity(Fatal, "a", timeout=60)
-        with pytest.raises(parti.UnknownOutcome, match="3 workers died"):
-            _ = [count async for count in entity.follow(crash=True)]
+        with pytest.raises(parti.UnknownOutcome, match="two workers died"):
+            _ = [count async for count in entity.follow()]
         assert await entity.add() == 1
-        assert await workers_lost(harness) == 3
+        assert await workers_lost(harness) == 2
 
 
 async def test_http_callers_leave_room_beside_a_stuck_entity_and_learn_of_a_death(tmp_path):
@@ -69,12 +64,12 @@ async def test_http_callers_leave_room_beside_a_stuck_entity_and_learn_of_a_deat
     crowded, events = {"Parti-Crowded": "1"}, {"Accept": "text/event-stream"}
     async with cluster_of(tmp_path, 1) as harness, aiohttp.ClientSession() as session:
 
-        async def post(method, key, headers=None, timeout_ms=600_000, **arguments):
+        async def post(method, key, headers=None, timeout_ms=600_000):
             url = f"http://{harness.cluster.addresses('m1').http}/v1/entities/Fatal/{method}"
             query = {"key": key, "timeout_ms": timeout_ms}
             async with (
                 asyncio.timeout(30),
-                session.post(url, params=query, headers=headers, json=arguments) as answer,
+                session.post(url, params=query, headers=headers, json=[]) as answer,
             ):
                 return answer.headers.get("parti-reason"), await answer.text()
 
@@ -88,6 +83,6 @@ async def test_http_callers_leave_room_beside_a_stuck_entity_and_learn_of_a_deat
             assert (await post("add", "a", headers))[0] == "OVERLOADED"
             assert (await post("add", "c", headers))[0] is None
         stuck.cancel()
-        _, text = await post("follow", "c", events, crash=True)
-        assert json.loads(text.rpartition("data:")[2])["worker_died"] is True
+        _, text = await post("follow", "c", events)
+        assert "worker_died_ms" in json.loads(text.rpartition("data:")[2])
         await harness.kill("m1")

@@ -51,6 +51,8 @@ class EntityCalls:
             return _wrong_path()
         after = request.headers.get("last-event-id", "")
         sent = SentCall(call, request.fullness)
+        if died_ms := request.headers.get("parti-worker-died-ms"):
+            sent.restore_death(queries.number(died_ms, "Parti-Worker-Died-Ms"))
         return stream_call(sent, after, self._sends[call.envelope.depth], self._has_given_up)
 
     def _has_given_up(self) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from urllib.parse import quote
 
 import msgspec
@@ -47,6 +48,16 @@ class SentCall:
                 return None  # repeats would keep one of the last places for requests
             return self.attempts.pause_after(result, self._now())
         return None
+
+    def restore_death(self, died_ms: int) -> None:
+        """Take over the Unix time at which a worker died with an earlier request of this call."""
+        self.attempts.died_s = self._now() - (time.time() - died_ms / 1000)
+
+    def count_death(self, failure: Failure) -> int | None:
+        """Record the failure of a begun stream; return the Unix time of its last death, if any."""
+        self.attempts.count_death(failure, self._now())
+        died_s = self.attempts.died_s
+        return None if died_s is None else round((time.time() - (self._now() - died_s)) * 1000)
 
     def response_for(self, result: outcomes.Answer | Failure) -> HttpResponse:
         """Return the response for the last attempt's result."""

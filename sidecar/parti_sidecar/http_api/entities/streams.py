@@ -94,16 +94,17 @@ def _fields(chunk: Event[outcomes.Answer], after: str) -> dict[str, object]:
 
 def _error_event(problem: outcomes.Answer | Failure, sent: SentCall) -> bytes:
     """Return the last event of a call that has produced a chunk, and so was executed."""
+    died_ms = None
     if isinstance(problem, Failure):
-        refused = problem.executed is Executed.NO
+        refused, died_ms = problem.executed is Executed.NO, sent.count_death(problem)
     else:
         refused = problem.refused is not None
     if refused:
         sent.attempts.doubt = "the stream was interrupted"
     body = sent.response_for(problem).body
-    if isinstance(problem, Failure) and problem.worker_died:
-        # Only the client can count deaths, because it resumes the stream with new requests.
-        return events.event(msgspec.json.decode(body) | {"worker_died": True}, "error")
+    if died_ms is not None:
+        # The client sends this back, because it resumes the stream with a new request.
+        return events.event(msgspec.json.decode(body) | {"worker_died_ms": died_ms}, "error")
     return events.event(_one_line(body.strip()), "error")
 
 

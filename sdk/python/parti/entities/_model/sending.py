@@ -19,7 +19,7 @@ from parti._sending.pending import LOST_ON_THE_WAY
 from parti._values import Reply
 from parti.entities._model.answers import ANSWERS, Answer
 from parti.entities._model.wire import Call, is_msgpack, pack
-from parti_common.entities.attempts import DEATHS_MAX, PAUSES, Attempts, Failed, Failure, failure_in
+from parti_common.entities.attempts import PAUSES, Attempts, Failed, Failure, failure_in
 from parti_common.entities.event_ids import Event, EventIds
 from parti_common.net.backoff import Backoff
 
@@ -27,11 +27,6 @@ logger = logging.getLogger("parti.entities")
 
 Send = Callable[..., Awaitable[Reply]]  # the signature of `Client.send`
 Stream = Callable[..., AsyncIterator[bytes]]  # that of `Client.stream`; the result has `aclose`
-
-# A subscription ends when this many workers in a row die soon after they have confirmed it. That
-# is one more than a fatal call ends, so such a call does not end its partition's subscriptions.
-_EARLY_DEATHS: Final = DEATHS_MAX + 1
-_EARLY_S: Final = 10.0
 
 
 class Transport(Protocol):
@@ -124,13 +119,12 @@ class Caller:
         its workers ends with UnknownOutcome.
         """
         attempts, backoff = Attempts(time.monotonic(), self.timeout_s), Backoff()
-        early_deaths, early_until_s = 0, 0.0
         while True:
             ids, confirmed = EventIds[Received](after, subscription=True), False
             try:
                 async with aclosing(self._open(call, TIMEOUT_MS_MAX / 1000)) as chunks:
                     chunk = await _first(chunks, attempts.left_s(time.monotonic()))
-                    confirmed, early_until_s = chunk == b"", time.monotonic() + _EARLY_S
+                    confirmed = chunk == b""
                     while chunk is not None:
                         for event in _events(ids, _received(chunk)) if chunk else ():
                             yield event
@@ -144,16 +138,16 @@ class Caller:
                     continue
                 if (failure := _interruption(error)) is None:
                     raise
-                is_early = time.monotonic() < early_until_s
-                early_deaths = early_deaths + failure.worker_died if is_early else 0
-                if early_deaths >= _EARLY_DEATHS:
-                    text = f"{early_deaths} workers died soon after {call.call} began on them"
+                attempts.count_death(failure, time.monotonic())
+                if attempts.fatal:
+                    text = attempts.outcome(failure).message
                     raise UnknownOutcome(text, Reason.HANDLER_FAILED) from None
                 if backoff.failures == QUIET_FAILURES_MAX:
                     text = "the subscription %s of %r keeps being interrupted without a result: %s"
                     logger.warning(text, call.call, self.key, error)
             await asyncio.sleep(backoff.next_s(PAUSES))
-            attempts, call.until_ms = Attempts(time.monotonic(), self.timeout_s), self.deadline_ms()
+            attempts = Attempts(time.monotonic(), self.timeout_s, attempts.died_s)
+            call.until_ms = self.deadline_ms()
 
     def _open(self, call: Call, timeout_s: float) -> Any:
         return self.transport.stream(
