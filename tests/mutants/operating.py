@@ -185,7 +185,7 @@ OPERATING: Final = (
         "_step_of_unserving",
         "if useless and _is_dispensable(state, state.member_at(pod.ordinal)):",
         "if useless:",
-        (_ROLLING + "an_unhealthy_pod_is_not_replaced_if_the_quorum_needs_it",),
+        (_ROLLING + "half_of_the_voters_is_no_quorum",),
     ),
     Mutant(
         "evicted-unrecorded",
