@@ -74,6 +74,17 @@ def harness(
             print(found.said(), contents(kubectl), installation.said(), sep="\n")  # noqa: T201
 
 
+@pytest.fixture
+def uncached_dns(cluster: Cluster) -> Iterator[None]:
+    """CoreDNS without its cache, since sidecars before 0.6 find a replaced pod only by its name."""
+    testbed = cluster.nodes()
+    try:
+        testbed.restart_dns(caches=False)
+        yield
+    finally:
+        testbed.restart_dns(caches=True)
+
+
 @pytest.fixture(scope="session")
 def counter_image(
     cluster: Cluster, images: Images, tmp_path_factory: pytest.TempPathFactory

@@ -190,6 +190,7 @@ def test_a_rollback_brings_the_former_sidecars_back(fleet: Fleet, images: Images
         )
 
 
+@pytest.mark.usefixtures("uncached_dns")
 def test_no_message_fails_in_an_upgrade_with_a_sidecar_restarted_at_each_step(
     fleet: Fleet, images: Images
 ) -> None:

@@ -85,7 +85,7 @@ def start_gateway(harness):
         start_client(harness.kubectl, pod)
 
 
-@pytest.mark.usefixtures("database", "traefik")
+@pytest.mark.usefixtures("database", "traefik", "uncached_dns")
 def test_no_request_fails_in_an_upgrade_from_0_3(fleet, images, counter_image, record_property):
     installed, gateway, entities = fleet
     start_gateway(gateway)

@@ -33,7 +33,7 @@ _COREFILE = """.:53 {{
     kubernetes {domain} in-addr.arpa {{
         kubeconfig {settings}/coredns.kubeconfig
         pods verified
-        ttl 30
+        ttl {ttl}
     }}
     {cache}
 }}
@@ -42,8 +42,10 @@ _COREFILE = """.:53 {{
 
 def corefile(settings: Path, *, caches: bool = True) -> str:
     """Return the configuration of CoreDNS."""
-    cache = "cache 30" if caches else ""
-    return _COREFILE.format(hub=HUB_IP, domain=CLUSTER_DOMAIN, settings=settings, cache=cache)
+    cache, ttl = ("cache 30", 30) if caches else ("", 1)  # a client may cache for the TTL too
+    return _COREFILE.format(
+        hub=HUB_IP, domain=CLUSTER_DOMAIN, settings=settings, cache=cache, ttl=ttl
+    )
 
 
 def etcd_arguments() -> list[str]:
