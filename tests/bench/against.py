@@ -28,6 +28,7 @@ from parti_cli.dev.cluster import START_TIMEOUT_S, DevCluster
 from parti_common.streams import framing
 
 ROOT = Path(__file__).resolve().parents[2]
+COMPILE = not str(framing.__file__).endswith(".py")  # the other version, if this one is compiled
 PARTITIONS = 64
 PAYLOAD = bytes(256)
 TRACE = {"traceparent": f"00-{'1' * 32}-{'2' * 16}-00"}
@@ -100,7 +101,7 @@ def checked_out(commit: str, folder: Path) -> dict[str, str]:
     project = tomllib.loads((folder / "pyproject.toml").read_text())
     packages = project["tool"]["hatch"]["build"]["targets"]["wheel"]["packages"]
     paths = [folder, *{(folder / package).parent for package in packages}]
-    if not str(framing.__file__).endswith(".py"):
+    if COMPILE:
         paths.insert(0, folder / "compiled")
         compiling = [sys.executable, "tools/compile_modules.py", "compiled"]
         subprocess.run(compiling, cwd=folder, check=True)

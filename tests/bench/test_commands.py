@@ -16,7 +16,7 @@ from tests.support.layout import ROOT
 BRIEFLY = "--rounds 1 --seconds 0.2"
 # A module, its arguments, smaller values for its constants, and a word of its last figure.
 SHORT_RUNS = [
-    ("against", f"HEAD {BRIEFLY}", "", "put, 1"),
+    ("against", f"HEAD {BRIEFLY}", "COMPILE=False", "put, 1"),
     ("balance", "--check", "", "ok"),
     ("entities.__main__", "primary --seconds 0.1", "", "90 stores, 64 turns"),
     ("feeds", "rate --sources redis --partitions 4 --records 2000", "", "| redis | 4 |"),
