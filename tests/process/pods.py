@@ -171,7 +171,7 @@ async def running_pods(all_pods: Sequence[Pod], *flags: str, lease_ttl_ms: int =
     for pod in all_pods:
         pod.start(*join_flags(all_pods), "--cluster-id", "uid", *flags)
     for pod in all_pods[1:]:  # one that listens but does not answer yet would prevent the bootstrap
-        await pod.wait_state("waiting")
+        await pod.wait_state("waiting", "joining")
     await bootstrap(all_pods[0], lease_ttl_ms=lease_ttl_ms)
     for pod in all_pods:
         await pod.wait_state("ready")
