@@ -15,7 +15,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PYTEST := $(BIN)/python -m pytest --durations=10
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo docs check test test-all test-deps verify unit quick pure smoke process external explore long soak kube kube-deps scenarios testbed kube-up kube-down mutants model fuzz dependencies compiled test-compiled images dist bench format proto clean
+.PHONY: help setup demo docs check test test-all test-deps verify unit quick pure smoke process external explore long networks soak kube kube-deps scenarios testbed kube-up kube-down mutants model fuzz dependencies compiled test-compiled images dist bench format proto clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
@@ -146,6 +146,9 @@ explore: $(STAMP) ## Simulate SEEDS clusters with today's new seeds, and draw ne
 
 long: test-deps ## Long fault scenarios with real processes, which run weekly
 	$(PYTEST) -m long --ignore=tests/kube
+
+networks: test-deps ## The scenarios of `make long` that need root, because they cut networks
+	$(PYTEST) -m long tests/process/networks
 
 MINUTES ?= 60
 soak: compiled ## Move, replace and write for MINUTES, and check that the memory of each process levels off

@@ -43,26 +43,33 @@ jobs:
           python-version: "3.11"
       - run: make ${{ matrix.target }}
 
-  mutants:
+  weekly:
     if: github.event_name == 'workflow_dispatch' || github.event.schedule == '47 4 * * 1'
     runs-on: ubuntu-24.04
     timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [mutants, long, fuzz]
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/toolchains
-      - run: make mutants
+      - run: make ${{ matrix.target }} FUZZ_SECONDS=1200
+        env:
+          PARTI_PROGRAMS_REQUIRED: "1"
+          PARTI_RELEASED_REQUIRED: "1"
 
-  long:
+  weekly-as-root:
     if: github.event_name == 'workflow_dispatch' || github.event.schedule == '47 4 * * 1'
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     strategy:
       fail-fast: false
       matrix:
-        target: [long, scenarios, fuzz]
+        target: [networks, scenarios]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -72,7 +79,7 @@ jobs:
       - name: Run as root, which network namespaces and the testbed need
         run: |
           sudo git config --system --add safe.directory "$PWD"
-          sudo env "PATH=$PATH" PARTI_KUBE_REQUIRED=1 PARTI_RELEASED_REQUIRED=1 make ${{ matrix.target }} FUZZ_SECONDS=1200
+          sudo env "PATH=$PATH" PARTI_KUBE_REQUIRED=1 PARTI_RELEASED_REQUIRED=1 make ${{ matrix.target }}
 
   dependencies:
     if: github.event_name == 'workflow_dispatch' || github.event.schedule == '47 4 * * 1'
