@@ -42,6 +42,8 @@ TEMPLATE_HASH_ANNOTATION: Final = f"{GROUP}/template-hash"
 SIDECAR_IMAGE_ANNOTATION: Final = f"{GROUP}/sidecar-image"
 # The annotation that marks a StatefulSet while an operator upgrade may replace its pods.
 ROLLOUT_SLOT_ANNOTATION: Final = f"{GROUP}/turn"
+# On an outdated PodDisruptionBudget: the StatefulSet's generation for which to evaluate it again.
+REFRESH_ANNOTATION: Final = f"{GROUP}/refresh"
 # On the TLS mode ConfigMap: a copy of the mode that the operator wrote.
 TLS_MODE_ANNOTATION: Final = f"{GROUP}/tls-mode"
 # Set by users on the operator's CA Secret to request a new CA.

@@ -82,20 +82,22 @@ def children(  # noqa: PLR0913 - independent facts of one observation, all by ke
     optional_kinds: Collection[str] = (),
     tls_mode: str = "",
     kept: KeptPorts | None = None,
+    budget_refresh: str = "",
 ) -> list[dict[str, Any]]:
     """Return the children in creation order: the StatefulSet comes after what its pods need.
 
     `claim_size` and `claim_cluster_id` come from the existing claim template. `config_name` names
     the ConfigMap if it is not the cluster's first. `optional_kinds` lists the third-party kinds
     that the API server supports. `tls_mode` is set if members have certificates. The backup CronJob
-    is planned separately. `kept` is set during a rolling update.
+    is planned separately. `kept` is set during a rolling update, and `budget_refresh` while the
+    status of the disruption budget is outdated.
     """
     kept = kept or KeptPorts()
     wanted = [
         config_map(cluster, config_name),
         headless_service(cluster),
         client_service(cluster, kept.derived),
-        disruption_budget(cluster, replicas),
+        disruption_budget(cluster, replicas, budget_refresh),
     ]
     if tls_mode:
         wanted.append(mode_config_map(cluster, tls_mode))

@@ -17,14 +17,18 @@ from parti_operator.children.common import child
 from parti_operator.spec import ClusterSpec
 
 
-def disruption_budget(cluster: ClusterSpec, replicas: int = 0) -> dict[str, Any]:
-    """Build the budget. `replicas` is the number of pods, which a scale-down lowers only later."""
+def disruption_budget(cluster: ClusterSpec, replicas: int = 0, refresh: str = "") -> dict[str, Any]:
+    """Build the budget. `replicas` is the number of pods, which a scale-down lowers only later.
+
+    `refresh` becomes an annotation, because any change makes Kubernetes evaluate the budget again.
+    """
     has_quorum = cluster.voters_for(max(replicas, cluster.replicas)) > 1
     return child(
         cluster.ref,
         kind=("policy/v1", "PodDisruptionBudget"),
         name=cluster.child_names.disruption_budget,
         component="budget",
+        annotations={names.REFRESH_ANNOTATION: refresh} if refresh else None,
         body={
             "spec": {
                 "maxUnavailable": cluster.max_unavailable,

@@ -20,6 +20,7 @@ from tests.kube.scenarios.console import Pasted
 from tests.kube.scenarios.objects import NAME, parti_cluster
 from tests.kube.scenarios.test_bad_release import PORT, template
 from tests.kube.scenarios.test_manual import paste
+from tests.kube.scenarios.test_stops import budget
 from tests.kube.testbed.api import condition
 from tests.parti_operator.kstatus import verdict
 
@@ -106,6 +107,9 @@ def test_beyond_a_quota_a_good_release_reaches_all_pods_and_a_bad_one_costs_one(
     harness.wait("the quota", lambda: harness.kubectl.json("quota", "pods")["status"].get("used"))
     harness.scale(4)
     harness.wait("the refusal", lambda: "exceeded quota" in str(harness.status()), DEADLINE_S)
+    # Any change of a pod makes the budget count the refused one too.
+    harness.kubectl("annotate", "pod", f"{NAME}-0", "changed=yes")
+    harness.wait("the used-up budget", lambda: budget(harness)["expectedPods"] == 4)
 
     def is_rolled_out():
         return ready_versions(harness) == ["three"] * 3 and "roll" not in harness.status()

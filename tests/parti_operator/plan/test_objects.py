@@ -5,6 +5,8 @@ from __future__ import annotations
 from copy import deepcopy
 from typing import Any
 
+import pytest
+
 from parti_operator.actions import ApplyChild, DeleteChild, GrowClaim
 from parti_operator.names import EventReason
 from parti_operator.observed import ChildKey
@@ -41,6 +43,26 @@ def test_an_edited_child_is_repaired_with_an_event() -> None:
         "PodDisruptionBudget"
     ]
     assert [event.reason for event in events] == [EventReason.CHILD_REPAIRED]
+
+
+@pytest.mark.parametrize(
+    "passes",  # the budget's expected pods, the observed generation, and the number of writes
+    [
+        [(3, 1, 0), (3, 2, 0), (2, 2, 0)],
+        [(4, 2, 1), (4, 2, 0), (3, 2, 1), (3, 2, 0)],
+        [(9, 1, 1), (9, 2, 1), (9, 2, 0)],
+    ],
+    ids=["not too many", "refreshed", "first write too early"],
+)
+def test_a_budget_that_expects_too_many_pods_is_written_once_per_generation(passes) -> None:
+    live, key = live_children(state()), ChildKey("PodDisruptionBudget", "orders")
+    for expected, generation, writes in passes:
+        live[key]["status"] = {"expectedPods": expected}
+        live[ChildKey("StatefulSet", "orders")]["status"] = {"observedGeneration": generation}
+        actions, events = planned_children(state(children=live), 3)
+        assert ([action.child["kind"] for action in actions], events) == ([key.kind] * writes, ())
+        for action in actions:
+            live[key]["metadata"]["annotations"] = action.child["metadata"]["annotations"]
 
 
 def test_raising_replicas_has_no_precondition() -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from parti_operator import names
 from parti_operator.actions import ApplyChild, DeleteChild, DeleteClaim, GrowClaim
 from parti_operator.children import (
     CRON_JOB_KIND,
@@ -55,6 +56,7 @@ def plan_children(
         optional_kinds=state.observed.optional_kinds,
         tls_mode=tls_mode,
         kept=_kept_ports(state) if may_have_old_pods(state) else None,
+        budget_refresh=_budget_refresh(state),
     )
     if falls_back:
         pods = with_fallback(pods)
@@ -78,6 +80,22 @@ def plan_children(
             uid = str(live["metadata"]["uid"])
             actions.append(DeleteChild(str(live["apiVersion"]), key.kind, key.name, uid))
     return tuple(actions), tuple(event for event in events if event is not None)
+
+
+def _budget_refresh(state: ClusterState) -> str:
+    """Return the StatefulSet's observed generation if the budget expects too many pods, else "".
+
+    Kubernetes evaluates a budget only when it or a pod changes. A scale-down that removes only
+    pods that were never created changes neither, so the budget would refuse all evictions. The
+    value changes once the controllers have seen the new size, in case the first write was early.
+    """
+    live = state.observed.children
+    budget = live.get(ChildKey("PodDisruptionBudget", state.spec.child_names.disruption_budget), {})
+    expected = (budget.get("status") or {}).get("expectedPods", 0)
+    if expected <= state.have or any(pod.ordinal >= state.have for pod in state.observed.pods):
+        return ""
+    pods = live.get(ChildKey(_STATEFUL_SET, names.stateful_set(state.ref.name)), {})
+    return str((pods.get("status") or {}).get("observedGeneration", ""))
 
 
 def _kept_ports(state: ClusterState) -> KeptPorts:
