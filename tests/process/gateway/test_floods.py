@@ -32,6 +32,7 @@ pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(600)]
 
 OVERLOADED = 503, "OVERLOADED", "no"
 SLOW_STREAMS = 1_500  # their windows hold 375 MiB
+POOL_STACK_BYTES = 4 * (8 << 20)  # of libuv's four threads, which start on first use
 BATCH = 50  # connections that are opened at once
 
 
@@ -41,7 +42,7 @@ async def capped_gateway(folder, *settings, **given):
     raise_limit()  # for the clients, and for the server, which inherits it
     async with gateway_cluster(folder, 1, *PATIENT, *settings, **given) as harness:
         pid = harness.gateway_pid("m1")
-        cap_memory(pid)
+        cap_memory(pid, POOL_STACK_BYTES)
         yield harness
         print(f"the gateway's peak is {peak_bytes(pid) >> 20} MiB")  # noqa: T201 - shown by `-rP`
         assert peak_bytes(pid) < MEMORY_BYTES_MAX

@@ -14,13 +14,14 @@ def peak_bytes(pid: int) -> int:
     return _status_bytes(pid, "VmHWM")
 
 
-def cap_memory(pid: int) -> None:
+def cap_memory(pid: int, later_stack_bytes: int = 0) -> None:
     """Make allocations fail once the process has grown to about MEMORY_BYTES_MAX.
 
     The kernel limits writable mappings, which include untouched thread stacks. So the cap is their
-    current size plus the resident memory that is left.
+    current size plus the resident memory that is left, plus the stacks of threads that start later.
     """
     cap = _status_bytes(pid, "VmData") + MEMORY_BYTES_MAX - _status_bytes(pid, "VmRSS")
+    cap += later_stack_bytes
     resource.prlimit(pid, resource.RLIMIT_DATA, (cap, cap))
 
 
