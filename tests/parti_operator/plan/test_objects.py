@@ -65,6 +65,15 @@ def test_a_budget_that_expects_too_many_pods_is_written_once_per_generation(pass
             live[key]["metadata"]["annotations"] = action.child["metadata"]["annotations"]
 
 
+def test_a_budget_is_not_refreshed_while_a_removed_pod_still_exists() -> None:
+    """The pod's deletion will make Kubernetes evaluate the budget."""
+    live = live_children(state())
+    live[ChildKey("PodDisruptionBudget", "orders")]["status"] = {"expectedPods": 4}
+    live[ChildKey("StatefulSet", "orders")]["status"] = {"observedGeneration": 2}
+    actions, _ = planned_children(state(count=4, have=3, spec={"replicas": 3}, children=live), 3)
+    assert "PodDisruptionBudget" not in [action.child["kind"] for action in actions]
+
+
 def test_raising_replicas_has_no_precondition() -> None:
     ((action,), events) = planned_children(state(children=live_children(state())), 5)
     assert isinstance(action, ApplyChild)
