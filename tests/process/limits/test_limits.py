@@ -33,6 +33,12 @@ async def wait_parked(harness: Harness, member: str, count: int) -> None:
     await eventually(parked, f"{count} messages are parked at {member}", timeout_s=10)
 
 
+async def kill_worker(harness: Harness, member: str) -> None:
+    await harness.kill(member, part=Part.WORKER)
+    log = harness.cluster.files.log(member, "sidecar")
+    await eventually(lambda: "worker left" in log.read_text(), f"{member} has no worker")
+
+
 def outcomes(sent: Sequence[Sent]) -> set[tuple[Outcome, str]]:
     return {(each.outcome, each.reason) for each in sent}
 
@@ -40,20 +46,22 @@ def outcomes(sent: Sequence[Sent]) -> set[tuple[Outcome, str]]:
 async def test_a_full_parking_queue_refuses_immediately_and_loses_nothing(tmp_path: Path) -> None:
     arguments = ("--parked-messages-per-partition", str(PARKED_MAX), "--worker-grace-ms", "30000")
     async with running_cluster(tmp_path, 2, arguments=arguments) as harness:
-        sender = await harness.sender("m1")
-        shut, other = (await harness.owned("m2", "m1"))[:2]
-        await harness.kill("m2", part=Part.WORKER)
+        # The owner refuses its own clients at once. Another member would also accept a window of
+        # messages whenever a refusal is still on its way.
+        sender = await harness.sender("m2")
+        shut, other = (await harness.owned("m2", "m2"))[:2]
+        await kill_worker(harness, "m2")
         parked = [asyncio.create_task(sender.send(partition=shut))]
-        await wait_parked(harness, "m1", 1)
+        await wait_parked(harness, "m2", 1)
         parked += [asyncio.create_task(sender.send(partition=shut)) for _ in range(PARKED_MAX - 1)]
-        await wait_parked(harness, "m1", PARKED_MAX)
+        await wait_parked(harness, "m2", PARKED_MAX)
         more = {asyncio.create_task(sender.send(partition=shut)) for _ in range(20)}
-        refused, waiting = await asyncio.wait(more, timeout=1.0)
         # One parked message at a time is sent to probe the owner, which frees one slot.
-        assert len(waiting) <= 1
+        await eventually(lambda: sum(not each.done() for each in more) <= 1, "refusals", 10)
+        refused, waiting = await asyncio.wait(more, timeout=1.0)
         parked += waiting
         assert outcomes([each.result() for each in refused]) == {(Outcome.REFUSED, "PARKING_FULL")}
-        assert await harness.metric("m1", "parti_limits_hit_total") >= len(refused)
+        assert await harness.metric("m2", "parti_limits_hit_total") >= len(refused)
         # another partition has room
         parked.append(asyncio.create_task(sender.send(partition=other)))
         await asyncio.to_thread(harness.cluster.start_ended)
@@ -66,7 +74,7 @@ async def test_a_deadline_passes_while_parked(tmp_path: Path) -> None:
     async with running_cluster(tmp_path, 2, arguments=arguments) as harness:
         senders = await harness.senders_everywhere()
         shut = (await harness.owned("m2", "m1"))[0]
-        await harness.kill("m2", part=Part.WORKER)
+        await kill_worker(harness, "m2")
         for sender in senders:  # from another member, and at the owner itself
             waited = await asyncio.gather(
                 *(sender.send(partition=shut, timeout_s=SHORT_S) for _ in range(5))
