@@ -1,6 +1,6 @@
 // A stock Hocuspocus server. The gateway sends each document's WebSockets to a single one of them.
 import { readFileSync } from "node:fs";
-import { Server } from "@hocuspocus/server";
+import { IncomingMessage, MessageType, Server } from "@hocuspocus/server";
 import * as Y from "yjs";
 import { load, save } from "./store.mjs";
 
@@ -9,13 +9,24 @@ const FILES = {
   "/edit/editor.js": ["text/javascript", "build/editor.js"],
 };
 const epochs = new WeakMap(); // the epoch under which each open document was loaded
+const unconfirmed = new WeakMap(); // by document, a callback for each edit that awaits a save
 const log = (what, name) => console.log(`${new Date().toISOString()} ${what} ${name}`);
+
+// Returns the Yjs update in a client's message, or null. Sync step 0 only asks for the state.
+function editIn(bytes) {
+  const message = new IncomingMessage(bytes);
+  message.readVarString(); // the document's name
+  const isSync = [MessageType.Sync, MessageType.SyncReply].includes(message.readVarUint());
+  return isSync && message.readVarUint() !== 0 ? message.readVarUint8Array() : null;
+}
 
 // A hook that throws null ends Hocuspocus's handling of the request without an error.
 new Server({
   address: "127.0.0.1",
   port: Number(process.env.PORT),
   quiet: true,
+  debounce: 200,
+  maxDebounce: 500,
   async onRequest({ request, response }) {
     const [type, file] = FILES[request.url] ?? [];
     if (file) response.setHeader("content-type", type).end(readFileSync(new URL(file, import.meta.url)));
@@ -35,13 +46,31 @@ new Server({
   },
   async onLoadDocument({ document, documentName, requestHeaders }) {
     epochs.set(document, requestHeaders["parti-epoch"]);
+    unconfirmed.set(document, []);
     const saved = await load(documentName, epochs.get(document));
     if (saved.length) Y.applyUpdate(document, saved);
     log("opened", documentName);
   },
+  // Hocuspocus confirms an edit when this hook returns. Share the edit at once, but await its save.
+  async beforeHandleMessage({ instance, connection, document, documentName, update }) {
+    const edit = editIn(update);
+    if (!edit) return;
+    Y.applyUpdate(document, edit, connection);
+    const saved = new Promise((confirm) => unconfirmed.get(document).push(confirm));
+    instance.storeDocumentHooks(document, { document, documentName }); // also if nothing was new
+    await saved;
+  },
   async onStoreDocument({ document, documentName }) {
-    const saving = save(documentName, epochs.get(document), Y.encodeStateAsUpdate(document));
-    await saving.catch((error) => log(`not saved (${error.message})`, documentName));
+    const waiting = unconfirmed.get(document).splice(0);
+    if (!waiting.length) return;
+    try {
+      await save(documentName, epochs.get(document), Y.encodeStateAsUpdate(document));
+      for (const confirm of waiting) confirm();
+    } catch (error) {
+      log(`not saved (${error.message})`, documentName);
+      // The clients connect again and send their edits once more.
+      for (const { webSocket } of document.getConnections()) webSocket.close(1011, "not saved");
+    }
   },
   async onDisconnect({ documentName, clientsCount }) {
     if (!clientsCount) log("idle", documentName);

@@ -11,6 +11,8 @@ from datetime import UTC, datetime
 
 import pytest
 
+import parti
+from parti_cli.dev.cluster import Part
 from tests.examples.docs.harness import (
     CuttableDocsHarness,
     docs_cluster,
@@ -25,6 +27,7 @@ from tests.programs import program
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.long, pytest.mark.timeout(600)]
 
+EDIT_INTERVAL_S = 0.5  # of editors.mjs
 NGINX = """
 daemon off; pid nginx.pid; error_log error.log;
 events {{}}
@@ -85,10 +88,16 @@ async def test_a_killed_member_loses_no_edit(tmp_path):
 
 async def test_a_member_that_is_cut_off_closes_before_the_next_owner_opens(tmp_path):
     async with docs_cluster(tmp_path, 3, kind=CuttableDocsHarness) as harness:
-        urls = harness.urls()
+        first, second, third = harness.urls()
+        urls = [first, third]
         async with editing(lambda: urls) as editors:
+            log = harness.server_logs()["m2"]
             harness.cut_off("m2")
-            del urls[1]  # as its readiness probe would
+            # Visitors still reach m2 and edit there, unseen by the editors on the other side.
+            urls[:] = [second]
+            await editors.confirmed_everywhere()
+            await eventually(lambda: "not saved" in log.read_text(), "a save of m2 fails", 60)
+            urls[:] = [first, third]  # as after its readiness probe has failed
             await editors.wait_progress(30)
             harness.network.heal()
             await editors.wait_progress(30)
@@ -98,11 +107,27 @@ async def test_a_member_that_is_cut_off_closes_before_the_next_owner_opens(tmp_p
     assert (result["lost"], twice) == (0, set())
 
 
+async def test_editors_connect_again_after_a_failed_save(tmp_path):
+    async with docs_cluster(tmp_path, 1) as harness, editing(harness.urls) as editors:
+        log = harness.server_logs()["m1"]
+        async with parti.Client(harness.cluster.addresses("m1").app) as client:
+            await client.kv.put("docs/doc-0/epoch", "9" * 20)
+            await eventually(lambda: "not saved" in log.read_text(), "a save fails")
+            await client.kv.delete("docs/doc-0/epoch")
+        await editors.wait_progress()
+        result = await editors.finish()
+    assert result["lost"] == 0
+    assert result["closes"]["1011"]
+
+
 async def test_the_fence_refuses_the_saves_of_a_frozen_member(tmp_path):
     async with docs_cluster(tmp_path, 3) as harness:
         urls = harness.urls()
         async with editing(lambda: urls) as editors:
-            harness.pause("m2")
+            # The server freezes first, so that it finds each editor's next edit when it wakes.
+            harness.pause("m2", Part.WORKER)
+            await asyncio.sleep(2 * EDIT_INTERVAL_S)
+            harness.pause("m2", Part.SIDECAR)
             del urls[1]
             await editors.wait_progress(30)
             harness.resume("m2")
