@@ -50,10 +50,18 @@ async function edit(name, client, seconds) {
   if (await settled(client, seconds)) confirmed.get(name).add(id);
 }
 
+// Type for about half a second, each document at its own pace, so that a fault finds unsaved changes.
+async function type(name, client) {
+  for (let n = 0; n < 10; n++) {
+    client.map.set("typed", n);
+    await sleep(40 + names.indexOf(name));
+  }
+}
+
 async function stay(name) {
   const client = open(name);
   client.socket.on("close", ({ event }) => (closes[event.code] = (closes[event.code] ?? 0) + 1));
-  while (running) await edit(name, client, 60).then(() => sleep(500));
+  while (running) await edit(name, client, 60).then(() => type(name, client));
   await sleep(5_000); // until the last visitor has left
   await settled(client, 60);
   client.socket.removeAllListeners();

@@ -12,7 +12,6 @@ from datetime import UTC, datetime
 import pytest
 
 import parti
-from parti_cli.dev.cluster import Part
 from tests.examples.docs.harness import (
     CuttableDocsHarness,
     docs_cluster,
@@ -27,7 +26,6 @@ from tests.programs import program
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.long, pytest.mark.timeout(600)]
 
-EDIT_INTERVAL_S = 0.5  # of editors.mjs
 NGINX = """
 daemon off; pid nginx.pid; error_log error.log;
 events {{}}
@@ -124,10 +122,7 @@ async def test_the_fence_refuses_the_saves_of_a_frozen_member(tmp_path):
     async with docs_cluster(tmp_path, 3) as harness:
         urls = harness.urls()
         async with editing(lambda: urls) as editors:
-            # The server freezes first, so that it finds each editor's next edit when it wakes.
-            harness.pause("m2", Part.WORKER)
-            await asyncio.sleep(2 * EDIT_INTERVAL_S)
-            harness.pause("m2", Part.SIDECAR)
+            harness.pause("m2")
             del urls[1]
             await editors.wait_progress(30)
             harness.resume("m2")
