@@ -105,12 +105,12 @@ async def test_a_member_that_is_cut_off_closes_before_the_next_owner_opens(tmp_p
     assert (result["lost"], twice) == (0, set())
 
 
-async def test_editors_connect_again_after_a_failed_save(tmp_path):
+async def test_the_fence_refuses_an_old_epoch_and_the_editors_connect_again(tmp_path):
     async with docs_cluster(tmp_path, 1) as harness, editing(harness.urls) as editors:
         log = harness.server_logs()["m1"]
         async with parti.Client(harness.cluster.addresses("m1").app) as client:
             await client.kv.put("docs/doc-0/epoch", "9" * 20)
-            await eventually(lambda: "not saved" in log.read_text(), "a save fails")
+            await eventually(lambda: "not saved (epoch" in log.read_text(), "a save is refused")
             await client.kv.delete("docs/doc-0/epoch")
         await editors.wait_progress()
         result = await editors.finish()
@@ -118,7 +118,7 @@ async def test_editors_connect_again_after_a_failed_save(tmp_path):
     assert result["closes"]["1011"]
 
 
-async def test_the_fence_refuses_the_saves_of_a_frozen_member(tmp_path):
+async def test_a_frozen_member_loses_no_edit_and_its_late_saves_fail(tmp_path):
     async with docs_cluster(tmp_path, 3) as harness:
         urls = harness.urls()
         async with editing(lambda: urls) as editors:
@@ -128,10 +128,11 @@ async def test_the_fence_refuses_the_saves_of_a_frozen_member(tmp_path):
             harness.resume("m2")
             await editors.wait_progress(30)
             result, logs = await editors.finish(), harness.server_logs()
-        refused = logs["m2"].read_text().count("is over")
-        print("freeze:", result, "open twice:", len(open_twice(logs)), "refused saves:", refused)
+        # A late save meets the fence, or times out if the sidecar has not yet reached the leader.
+        failed = logs["m2"].read_text().count("not saved")
+        print("freeze:", result, "open twice:", len(open_twice(logs)), "failed saves:", failed)
     assert result["lost"] == 0
-    assert refused
+    assert failed
 
 
 async def test_a_scale_up_behind_consistent_hashing_opens_documents_twice(tmp_path):
