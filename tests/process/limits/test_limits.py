@@ -56,9 +56,9 @@ async def test_a_full_parking_queue_refuses_immediately_and_loses_nothing(tmp_pa
         parked += [asyncio.create_task(sender.send(partition=shut)) for _ in range(PARKED_MAX - 1)]
         await wait_parked(harness, "m2", PARKED_MAX)
         more = {asyncio.create_task(sender.send(partition=shut)) for _ in range(20)}
-        # One parked message at a time is sent to probe the owner, which frees one slot.
-        await eventually(lambda: sum(not each.done() for each in more) <= 1, "refusals", 10)
         refused, waiting = await asyncio.wait(more, timeout=1.0)
+        # One parked message at a time is sent to probe the owner, which frees one slot.
+        assert len(waiting) <= 1
         parked += waiting
         assert outcomes([each.result() for each in refused]) == {(Outcome.REFUSED, "PARKING_FULL")}
         assert await harness.metric("m2", "parti_limits_hit_total") >= len(refused)
