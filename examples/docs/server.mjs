@@ -12,7 +12,7 @@ const epochs = new WeakMap(); // the epoch under which each open document was lo
 const unconfirmed = new WeakMap(); // by document, a callback for each edit that awaits a save
 const log = (what, name) => console.log(`${new Date().toISOString()} ${what} ${name}`);
 
-// Returns the Yjs update in a client's message, or null. Sync step 0 only asks for the state.
+// Returns the Yjs update in a client's message, or null. SyncStep1, whose code is 0, only asks for the state.
 function editIn(bytes) {
   const message = new IncomingMessage(bytes);
   message.readVarString(); // the document's name
@@ -54,7 +54,7 @@ new Server({
   // Hocuspocus confirms an edit when this hook returns. Share the edit at once, but await its save.
   async beforeHandleMessage({ instance, connection, document, documentName, update }) {
     const edit = editIn(update);
-    if (!edit) return;
+    if (!edit || connection.readOnly) return;
     Y.applyUpdate(document, edit, connection);
     const saved = new Promise((confirm) => unconfirmed.get(document).push(confirm));
     instance.storeDocumentHooks(document, { document, documentName }); // also if nothing was new
@@ -62,7 +62,7 @@ new Server({
   },
   async onStoreDocument({ document, documentName }) {
     const waiting = unconfirmed.get(document).splice(0);
-    if (!waiting.length) return;
+    if (!waiting.length) return; // only clients edit, and an earlier call has handled their edits
     try {
       await save(documentName, epochs.get(document), Y.encodeStateAsUpdate(document));
       for (const confirm of waiting) confirm();

@@ -93,7 +93,7 @@ async def test_a_member_that_is_cut_off_closes_before_the_next_owner_opens(tmp_p
             harness.cut_off("m2")
             # Visitors still reach m2 and edit there, unseen by the editors on the other side.
             urls[:] = [second]
-            await editors.confirmed_everywhere()
+            await editors.confirmed_everywhere()  # passes on the URLs
             await eventually(lambda: "not saved" in log.read_text(), "a save of m2 fails", 60)
             urls[:] = [first, third]  # as after its readiness probe has failed
             await editors.wait_progress(30)
@@ -118,7 +118,7 @@ async def test_the_fence_refuses_an_old_epoch_and_the_editors_connect_again(tmp_
     assert result["closes"]["1011"]
 
 
-async def test_a_frozen_member_loses_no_edit_and_its_late_saves_fail(tmp_path):
+async def test_a_frozen_member_loses_no_edit(tmp_path):
     async with docs_cluster(tmp_path, 3) as harness:
         urls = harness.urls()
         async with editing(lambda: urls) as editors:
@@ -132,7 +132,7 @@ async def test_a_frozen_member_loses_no_edit_and_its_late_saves_fail(tmp_path):
         failed = logs["m2"].read_text().count("not saved")
         print("freeze:", result, "open twice:", len(open_twice(logs)), "failed saves:", failed)
     assert result["lost"] == 0
-    assert failed
+    assert failed, "the frozen server had no stale document to save"
 
 
 async def test_a_scale_up_behind_consistent_hashing_opens_documents_twice(tmp_path):
