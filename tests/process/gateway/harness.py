@@ -117,15 +117,6 @@ class GatewayHarness(PatientHarness):
 
         await eventually(has_risen, f"{name} is at least {at_least} at {member}")
 
-    async def wait_log(self, member: str, *words: str) -> None:
-        """Wait for a line with all these words in the member's log."""
-
-        async def is_logged() -> bool:
-            lines = self.cluster.files.log(member, "sidecar").read_text().splitlines()
-            return any(all(word in line for word in words) for line in lines)
-
-        await eventually(is_logged, f"{member} has logged {words}")
-
     async def restart_sidecar(self, member: str) -> None:
         """Stop the member's sidecar and start it again, while its server keeps running."""
         sidecar, server = self.cluster.member(member).sidecar, self.cluster.member(member).worker

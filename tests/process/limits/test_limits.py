@@ -33,12 +33,6 @@ async def wait_parked(harness: Harness, member: str, count: int) -> None:
     await eventually(parked, f"{count} messages are parked at {member}", timeout_s=10)
 
 
-async def kill_worker(harness: Harness, member: str) -> None:
-    await harness.kill(member, part=Part.WORKER)
-    log = harness.cluster.files.log(member, "sidecar")
-    await eventually(lambda: "worker left" in log.read_text(), f"{member} has no worker")
-
-
 def outcomes(sent: Sequence[Sent]) -> set[tuple[Outcome, str]]:
     return {(each.outcome, each.reason) for each in sent}
 
@@ -50,7 +44,8 @@ async def test_a_full_parking_queue_refuses_immediately_and_loses_nothing(tmp_pa
         # messages whenever a refusal is still on its way.
         sender = await harness.sender("m2")
         shut, other = (await harness.owned("m2", "m2"))[:2]
-        await kill_worker(harness, "m2")
+        await harness.kill("m2", part=Part.WORKER)
+        await harness.wait_log("m2", "worker left")
         parked = [asyncio.create_task(sender.send(partition=shut))]
         await wait_parked(harness, "m2", 1)
         parked += [asyncio.create_task(sender.send(partition=shut)) for _ in range(PARKED_MAX - 1)]
@@ -74,7 +69,8 @@ async def test_a_deadline_passes_while_parked(tmp_path: Path) -> None:
     async with running_cluster(tmp_path, 2, arguments=arguments) as harness:
         senders = await harness.senders_everywhere()
         shut = (await harness.owned("m2", "m1"))[0]
-        await kill_worker(harness, "m2")
+        await harness.kill("m2", part=Part.WORKER)
+        await harness.wait_log("m2", "worker left")
         for sender in senders:  # from another member, and at the owner itself
             waited = await asyncio.gather(
                 *(sender.send(partition=shut, timeout_s=SHORT_S) for _ in range(5))
