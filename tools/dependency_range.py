@@ -20,13 +20,13 @@ ROOT = Path(__file__).resolve().parent.parent
 AGES = {"oldest": "lowest-direct", "newest": "highest"}
 TIMEOUT_S = 600
 CLIENTS = ("nats", "redis", "kafka", "postgres")  # modules of the SDK import these extras
-# The SDK imports `gevent_support` only in a program that has loaded gevent itself.
+# The SDK imports its modules for gevent only in a program that has loaded gevent itself.
 IMPORTS = """
 import importlib, pkgutil, sys
 for name in sys.argv[1:]:
     package = importlib.import_module(name)
     for module in pkgutil.walk_packages(package.__path__, f"{name}."):
-        if not module.name.endswith(("__main__", "gevent_support")):
+        if not module.name.endswith(("__main__", "gevent_support", "gevent_locks")):
             importlib.import_module(module.name)
 """
 VERSIONS = """

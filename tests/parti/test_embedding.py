@@ -152,6 +152,102 @@ async def test_greenlets_share_a_client_and_keep_running_while_one_waits(
     assert await run(GEVENT, by_name, patched, loop) == "done\n"
 
 
+GEVENT_CLIENTS = """
+from gevent import monkey; monkey.patch_all()
+import sys, gevent, parti
+sys.setswitchinterval(1e-5)  # threads are often interrupted while they hold a lock
+
+def use(number):
+    for _ in range(5):
+        with parti.SyncClient() as client:
+            client.kv.get("a")
+            print(client.send(key=str(number), payload="x").payload.decode(), end="")
+
+gevent.joinall([gevent.spawn(use, number) for number in range(8)], raise_error=True)
+"""
+
+
+async def test_greenlets_open_and_close_clients_at_the_same_time(address: str) -> None:
+    """The clients' threads compete for gRPC's lock and for import locks, which are patched."""
+    assert await run(GEVENT_CLIENTS, address) == "x" * 40
+
+
+GEVENT_LOCK = """
+from gevent import monkey; monkey.patch_all()
+import sys, threading, gevent
+from parti._runtime.threads import make_one_shot_event, start_thread
+sys.setswitchinterval(1e-5)
+switch_threads = monkey.get_original("time", "sleep")
+lock, count = getattr(threading, sys.argv[1])(), 0
+
+def add(done, switch):
+    global count
+    for _ in range(100):
+        with lock:
+            before = count
+            switch(1e-4)
+            count = before + 1
+        switch(1e-4)
+    done.set()
+
+users = [(kind, make_one_shot_event()) for kind in sys.argv[2:]]
+for kind, done in users:
+    if kind == "thread":
+        start_thread(lambda done=done: add(done, switch_threads), "test")
+    else:
+        gevent.spawn(add, done, gevent.sleep)
+for _, done in users:
+    done.wait()
+print(count)
+"""
+
+
+@pytest.mark.parametrize("lock", ["Lock", "RLock"])
+@pytest.mark.parametrize(("threads", "greenlets"), [(8, 0), (1, 1), (4, 4)])
+async def test_native_threads_and_greenlets_share_a_patched_lock(
+    address: str, lock: str, threads: int, greenlets: int
+) -> None:
+    users = ["thread"] * threads + ["greenlet"] * greenlets
+    assert int(await run(GEVENT_LOCK, address, lock, *users)) == 100 * len(users)
+
+
+GEVENT_LOCK_ORDER = """
+from gevent import monkey; monkey.patch_all()
+import threading, gevent
+from parti._runtime.threads import start_thread
+lock = threading.Lock()
+
+def in_thread(function):
+    start_thread(lambda: print(function()), "test").join()
+
+in_thread(lock.locked)
+lock.acquire()
+queued = gevent.spawn(lambda: lock.acquire() and lock.release())
+gevent.idle()
+lock.release()
+in_thread(lambda: lock.acquire(timeout=0.01))  # the lock is free, but a greenlet is queued
+queued.join()
+
+in_thread(lock.acquire)
+in_thread(lambda: lock.acquire(blocking=False))
+print(lock.acquire(blocking=False), lock.acquire(timeout=0.01))
+waiting = gevent.spawn(lock.acquire)
+gevent.idle()
+lock.release()
+in_thread(lambda: lock.acquire(blocking=False))  # later greenlets poll, so the queue stays empty
+native_sleep = monkey.get_original("time", "sleep")
+start_thread(lambda: native_sleep(0.1) or lock.release(), "test")  # while the hub is idle
+print(waiting.get(timeout=3600))
+"""
+
+
+async def test_a_patched_lock_keeps_its_waiters_and_timeouts_across_threads(address: str) -> None:
+    printed = (await run(GEVENT_LOCK_ORDER, address)).splitlines()
+    _, before_queued, when_free, when_held, by_greenlet, before_polling, after_release = printed
+    assert (before_queued, when_held, by_greenlet) == ("False", "False", "False False")
+    assert when_free == before_polling == after_release == "True"
+
+
 GEVENT_HUB = """
 from gevent import monkey; monkey.patch_all(thread=False)
 import gevent, parti

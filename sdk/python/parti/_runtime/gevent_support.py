@@ -1,9 +1,8 @@
-"""All of the SDK's adaptations to gevent. Import it only in a process that gevent has patched.
+"""Threads, events and loops for gevent. Import it only in a process that gevent has patched.
 
 gevent turns the standard library's threads into greenlets, which share one native thread. An event
 loop or gRPC's poller would block all of them, so both get native threads, and a greenlet that waits
-for them yields to the others. Patched locks are never shared with a native thread: a greenlet can
-miss their release.
+for them yields to the others. `gevent_locks` lets those threads use patched locks.
 
 Three private names of other libraries are replaced here. If one is missing, a RuntimeError names
 it; carrying on would hang the process.
@@ -26,6 +25,8 @@ import gevent
 import gevent.event
 from gevent import monkey
 from grpc._cython import cygrpc
+
+from parti._runtime import gevent_locks
 
 _native_lock: Any = monkey.get_original("_thread", "allocate_lock")
 _start_native_thread: Any = monkey.get_original("_thread", "start_new_thread")
@@ -55,6 +56,7 @@ class NativeThread:
 
     def start(self) -> None:
         """Start the thread."""
+        gevent_locks.install()
         self._running.acquire()
         _start_native_thread(self._run, ())
 
@@ -69,6 +71,7 @@ class NativeThread:
 
     def _run(self) -> None:
         try:
+            gevent_locks.register_native_thread()
             self._target()
         finally:
             self._running.release()

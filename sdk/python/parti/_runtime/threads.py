@@ -1,6 +1,6 @@
 """Native threads and one-shot events, with or without gevent's monkey patches.
 
-Everything that touches gevent is in `gevent_support`, which is imported only in a patched process.
+The modules that touch gevent are imported only in a patched process.
 """
 
 # ruff: noqa: PLC0415 - importing `gevent_support` imports gevent
