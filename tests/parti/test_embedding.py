@@ -373,6 +373,47 @@ async def test_a_forked_process_can_open_clients_only_if_none_was_open(address: 
     assert parent == "b'still here'"
 
 
+FORK_DURING_SHUTDOWN = """
+import os, sys, threading, time, types
+from pathlib import Path
+sys.modules["uvloop"] = None  # it has named threads too
+import parti
+from parti._runtime import forks
+
+def thread_names():
+    return set(forks._thread_names())
+
+before = thread_names()
+with parti.SyncClient() as client:
+    client.send(key="k")
+    of_grpc = thread_names() - before
+forks._ENDS_WITHIN_S = 30
+
+def sleep(seconds):
+    if thread_names() == before | {name}:  # the fork waits for this thread alone
+        awaited.set()
+    time.sleep(seconds)
+
+forks.time = types.SimpleNamespace(monotonic=time.monotonic, sleep=sleep)
+for name in of_grpc:
+    parti.SyncClient().__enter__().close()
+    awaited = threading.Event()
+    late = threading.Thread(target=awaited.wait, daemon=True)
+    late.start()
+    Path(f"/proc/self/task/{late.native_id}/comm").write_text(name)
+    if not os.fork():
+        os._exit(0)
+    os.wait()
+    assert awaited.is_set(), name
+print(len(of_grpc))
+"""
+
+
+async def test_a_fork_after_closing_waits_for_each_kind_of_grpc_thread(address: str) -> None:
+    """A Python thread takes each name that gRPC really uses, and exits last."""
+    assert int(await run(FORK_DURING_SHUTDOWN, address)) > 0
+
+
 ENDING = """
 import atexit, builtins, sys, threading, parti
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import gc
 import os
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 from weakref import WeakSet
@@ -18,6 +19,7 @@ FORKED: Final = (
     "close them before the fork, or start processes with `spawn`"
 )
 _ENDS_WITHIN_S: Final = 1.0  # longest wait for gRPC's threads to exit after the last channel
+_GRPC_THREADS: Final = ("grpc_", "event_engine", "lifeguard")  # how their names begin
 
 _open: WeakSet[Any] = WeakSet()
 _alive: WeakSet[Any] = WeakSet()  # includes closed channels that are still referenced
@@ -65,13 +67,15 @@ def _wait_for_threads() -> None:
 
 def _grpc_runs() -> bool:
     """Return whether a gRPC thread is running; always False without Linux's /proc."""
-    for name in Path("/proc/self/task").glob("*/comm"):
+    return any(name.startswith(_GRPC_THREADS) for name in _thread_names())
+
+
+def _thread_names() -> Iterator[str]:
+    for path in Path("/proc/self/task").glob("*"):
         try:
-            if name.read_text().startswith("grpc_"):
-                return True
+            yield (path / "comm").read_text().strip()
         except OSError:  # the thread has just exited
             continue
-    return False
 
 
 if hasattr(os, "register_at_fork"):  # Windows cannot fork
