@@ -70,6 +70,42 @@ async def test_greenlets_share_a_client_and_keep_running_while_one_waits(
     assert await run(GEVENT, by_name, patched, loop) == "done\n"
 
 
+GEVENT_COLLECTION = """
+import sys
+from gevent import monkey; monkey.patch_all(thread=sys.argv[1] == "all")
+import gc, os, greenlet
+from parti._runtime.threads import make_one_shot_event, start_thread
+native_sleep = monkey.get_original("time", "sleep")
+may_exit = monkey.get_original("_thread", "allocate_lock")()
+may_exit.acquire()
+
+class Garbage:
+    def __init__(self):
+        self.cycle = self
+        self.hub = greenlet.greenlet()  # like the hub that a patched socket creates
+        self.thread = "/proc/" + os.readlink("/proc/thread-self")
+
+    def __del__(self):
+        may_exit.release()
+        while os.path.exists(self.thread):
+            native_sleep(0.001)
+
+gc.disable()
+made = make_one_shot_event()
+start_thread(lambda: (bool(Garbage()), made.set(), may_exit.acquire()), "test")
+made.wait()
+gc.collect()
+print("alive")
+"""
+
+
+@pytest.mark.parametrize("patched", ["all", "all but threads"])
+async def test_a_native_thread_may_exit_during_a_garbage_collection(
+    address: str, patched: str
+) -> None:
+    assert await run(GEVENT_COLLECTION, address, patched) == "alive\n"
+
+
 GEVENT_CLIENTS = """
 from gevent import monkey; monkey.patch_all()
 import sys, gevent, parti

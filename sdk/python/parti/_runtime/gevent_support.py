@@ -23,6 +23,7 @@ from typing import Any
 
 import gevent
 import gevent.event
+import greenlet
 from gevent import monkey
 from grpc._cython import cygrpc
 
@@ -31,6 +32,10 @@ from parti._runtime import gevent_locks
 _native_lock: Any = monkey.get_original("_thread", "allocate_lock")
 _start_native_thread: Any = monkey.get_original("_thread", "start_new_thread")
 _patching_grpc = _native_lock()
+
+# If a client's thread exits during a garbage collection, this search for leaks frees the thread's
+# main greenlet while its hub still refers to it, and the process crashes.
+greenlet.enable_optional_cleanup(False)
 
 
 def _require(owner: object, name: str, library: str) -> None:
@@ -134,7 +139,7 @@ def native_grpc_threads() -> Iterator[None]:
 
 
 class NativeEventLoop(asyncio.SelectorEventLoop):
-    """An event loop for a native thread, which has no hub for gevent's selector and pools."""
+    """An event loop for a native thread, which runs no hub for gevent's selector and pools."""
 
     def __init__(self) -> None:
         _require(selectors, "PollSelector", "this system's module selectors")
