@@ -239,14 +239,14 @@ class Harness:
         member_id = members[member].member_id
         return [each.partition for each in table if each.owner == member_id]
 
-    async def wait_log(self, member: str, *words: str) -> None:
-        """Wait for a line with all these words in the member's log."""
+    async def wait_log(self, member: str, *texts: str) -> None:
+        """Wait for a line with all these texts in the member's log."""
 
         async def is_logged() -> bool:
             lines = self.cluster.files.log(member, "sidecar").read_text().splitlines()
-            return any(all(word in line for word in words) for line in lines)
+            return any(all(text in line for text in texts) for line in lines)
 
-        await eventually(is_logged, f"{member} has logged {words}")
+        await eventually(is_logged, f"{member} has logged {texts}")
 
     async def wait_member_gone(self, member_id: int, asked: str) -> None:
         """Wait until the member is removed from the cluster."""
