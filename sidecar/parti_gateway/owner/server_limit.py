@@ -14,11 +14,11 @@ from dataclasses import dataclass
 from math import inf
 from typing import Final
 
+from parti_common.slot_queue import SlotQueue, last_start_ms
 from parti_gateway.context import Context
 from parti_gateway.http.refusals import unavailable
 from parti_gateway.limits import WAITING_MAX
 from parti_gateway.owner.ends import OwnerEnd
-from parti_http1.fair_queue import FairQueue, last_start_ms
 
 HANGUPS: Final = 8  # without an answer in between
 TIMEOUT_MS_MIN: Final = 250  # a client that hangs up sooner has not timed out
@@ -39,7 +39,7 @@ class ServerLimit:
 
     def __init__(self, context: Context, start: Callable[[OwnerEnd], None]) -> None:
         self._places = context.settings.requests_max
-        self.queue: FairQueue[OwnerEnd] = FairQueue(self._places, max(1, self._places - 1))
+        self.queue: SlotQueue[OwnerEnd] = SlotQueue(self._places, max(1, self._places - 1))
         self._context = context
         self._start = start
         self._times: dict[OwnerEnd, _Times] = {}

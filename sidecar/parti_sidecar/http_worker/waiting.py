@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from parti_common.overload import Backlog
-from parti_http1.fair_queue import FairQueue, last_start_ms
+from parti_common.slot_queue import SlotQueue, last_start_ms
 from parti_sidecar.config.settings import SidecarConfig, WorkerOrder
 from parti_sidecar.http_worker.calls import Call, OwnedPartition
 
@@ -43,7 +43,7 @@ class WaitingMessages:
         self._places = config.worker_concurrency
         self._by_key = config.worker_order is WorkerOrder.KEY
         self._has_lanes = self._by_key or config.worker_order is WorkerOrder.PARTITION
-        self._queue: FairQueue[Call] = FairQueue(self._places, max(1, self._places // 2))
+        self._queue: SlotQueue[Call] = SlotQueue(self._places, max(1, self._places // 2))
         self._lanes: dict[tuple[OwnedPartition, bytes], _Lane | None] = {}  # None: nothing behind
         self._vacant: list[tuple[OwnedPartition, bytes]] = []  # lanes whose turn has ended
         self._until_ms: dict[Call, float] = {}  # of the messages that have no place yet

@@ -36,7 +36,7 @@ class _Group(Generic[Item]):
         self.waiting: OrderedDict[Item, None] = OrderedDict()
 
 
-class FairQueue(Generic[Item]):
+class SlotQueue(Generic[Item]):
     """The requests that wait for one of `places`, of which one group may hold `share_max`."""
 
     def __init__(self, places: int, share_max: int) -> None:
