@@ -1,8 +1,9 @@
 """Shares a server's places among groups of requests, such as keys. No I/O or clock.
 
-A free place goes to the group that holds the fewest, and equal groups take turns. The last places
-are kept for groups that hold none, so that slow groups cannot stop the others (G6). Under overload,
-a request that would probably end too late is refused in favor of later ones (G8).
+A free place goes to the group that has taken the fewest while its oldest request has waited, and
+equal groups take turns. Older places do not count, or one long poll would starve its group. Some
+places are reserved for groups that hold none, so that slow groups cannot stop the others (G6).
+Under overload, a request that would probably end too late is refused in favor of later ones (G8).
 """
 
 from __future__ import annotations
@@ -28,11 +29,13 @@ def last_start_ms(now_ms: int, deadline_ms: float) -> float:
 
 
 class _Group(Generic[Item]):
-    __slots__ = ("name", "places", "waiting")
+    __slots__ = ("name", "places", "rank", "taken_ms", "waiting")
 
     def __init__(self, name: Hashable) -> None:
         self.name = name
         self.places = 0
+        self.taken_ms: OrderedDict[Item, int] = OrderedDict()  # when it got the places that count
+        self.rank: int | None = None  # their number, while it waits
         self.waiting: OrderedDict[Item, None] = OrderedDict()
 
 
@@ -47,8 +50,9 @@ class SlotQueue(Generic[Item]):
         self._places = places
         self._share_max = share_max
         self._reserved = places // RESERVED_SHARE
+        self._in_reserve: set[Item] = set()
         self._groups: dict[Hashable, _Group[Item]] = {}
-        # The groups with waiting requests, by the number of places that they hold.
+        # The groups with waiting requests, by their rank.
         self._turns: dict[int, OrderedDict[_Group[Item], None]] = {}
 
     def waiting_in(self, name: Hashable) -> int:
@@ -61,52 +65,63 @@ class SlotQueue(Generic[Item]):
         if group is None:
             group = self._groups[name] = _Group(name)
         if not self.waiting and self._fits(group.places, free):
-            group.places += 1
-            self.started[item] = group
+            self._start(item, group, free)
             return True
         self.waiting[item] = group, now_ms, deadline_ms
         group.waiting[item] = None
-        self._enter_turns(group)
+        self._rank(group)
         return False
 
     def take(self, now_ms: int, free: int) -> tuple[Item, bool] | None:
         """Return the next request, and whether it starts or is refused; None if all must wait."""
-        if not self._turns or not self._fits(fewest := min(self._turns), free):
+        if not self._turns or free <= 0 or (group := self._next_group(free)) is None:
             return None
-        group = next(iter(self._turns[fewest]))
         item = next(iter(group.waiting))
         if self._is_too_late(item, now_ms):
             self.remove(item)  # its group keeps the turn
             return item, False
         self._leave_turns(group)
         del self.waiting[item], group.waiting[item]
-        self.started[item] = group
-        group.places += 1
-        self._enter_turns(group)
+        self._start(item, group, free)
+        group.taken_ms[item] = now_ms
+        self._rank(group)
         return item, True
 
     def remove(self, item: Item) -> None:
         """Forget a request, whether it holds a place, waits, or is unknown."""
         if (group := self.started.pop(item, None)) is not None:
-            if group.waiting:
-                self._leave_turns(group)
+            self._leave_turns(group)
+            self._in_reserve.discard(item)
+            group.taken_ms.pop(item, None)
             group.places -= 1
-            self._enter_turns(group)
         elif item in self.waiting:
             group = self.waiting.pop(item)[0]
             del group.waiting[item]
-            if not group.waiting:
-                self._leave_turns(group)
-        if group is not None and not group.places and not group.waiting:
+        else:
+            return
+        self._rank(group)
+        if not group.places and not group.waiting:
             del self._groups[group.name]
 
-    def set_deadline(self, item: Item, deadline_ms: float) -> None:
-        """Change the deadline of a waiting request."""
-        group, since_ms, _ = self.waiting[item]
-        self.waiting[item] = group, since_ms, deadline_ms
+    def _next_group(self, free: int) -> _Group[Item] | None:
+        for rank in sorted(self._turns) if self._has_shared(free) else (0,):
+            for group in self._turns.get(rank, ()):
+                if self._fits(group.places, free):
+                    return group
+        return None
+
+    def _has_shared(self, free: int) -> bool:
+        """Return whether one of the free places is not reserved."""
+        return free > self._reserved - len(self._in_reserve)
 
     def _fits(self, held: int, free: int) -> bool:
-        return held < self._share_max and free > (self._reserved if held else 0)
+        return held < self._share_max and self._has_shared(free) if held else free > 0
+
+    def _start(self, item: Item, group: _Group[Item], free: int) -> None:
+        if not self._has_shared(free):
+            self._in_reserve.add(item)
+        self.started[item] = group
+        group.places += 1
 
     def _is_too_late(self, item: Item, now_ms: int) -> bool:
         _, since_ms, deadline_ms = self.waiting[item]
@@ -116,11 +131,22 @@ class SlotQueue(Generic[Item]):
         usable = min(self._places, self._share_max * len(self._groups))
         return self.backlog.refuses(deadline_ms - now_ms, others, last_left_ms, usable)
 
-    def _enter_turns(self, group: _Group[Item]) -> None:
-        if group.waiting:
-            self._turns.setdefault(group.places, OrderedDict())[group] = None
+    def _rank(self, group: _Group[Item]) -> None:
+        """Put a group among those of its rank. It keeps its turn if the rank is unchanged."""
+        if not group.waiting:
+            self._leave_turns(group)
+            return
+        taken_ms, since_ms = group.taken_ms, self.waiting[next(iter(group.waiting))][1]
+        while taken_ms and next(iter(taken_ms.values())) < since_ms:
+            taken_ms.popitem(last=False)
+        if group.rank != len(taken_ms):
+            self._leave_turns(group)
+            group.rank = len(taken_ms)
+            self._turns.setdefault(group.rank, OrderedDict())[group] = None
 
     def _leave_turns(self, group: _Group[Item]) -> None:
-        del self._turns[group.places][group]
-        if not self._turns[group.places]:
-            del self._turns[group.places]
+        if group.rank is not None:
+            del self._turns[group.rank][group]
+            if not self._turns[group.rank]:
+                del self._turns[group.rank]
+            group.rank = None

@@ -62,8 +62,8 @@ class Served:
 class End:
     def __init__(self, served, call):
         self.served, self.call, self.key = served, call, call.key.encode()
-        self.expires_ms = now_ms() + int(call.timeout_s * 1000) if served.knows_timeouts else 0
-        self.started_ms, self.is_abandoned = 0, False
+        self.expires_ms = now_ms() + int(call.timeout_s * 1000)
+        self.started_ms = 0
 
     def start(self):
         self.started_ms = now_ms()
@@ -74,15 +74,13 @@ class End:
         self.close(REFUSED)
 
     def close(self, outcome):
-        self.is_abandoned = outcome == UNKNOWN
         self.served.end(self.call, outcome)
         self.served.limit.release(self)
 
 
 class Gateway(Served):
-    def __init__(self, places, *, knows_timeouts=True):
+    def __init__(self, places):
         super().__init__(places)
-        self.knows_timeouts = knows_timeouts
         settings = Settings(routes="[]", requests_max=places, wait_ms=60_000)
         self.limit = ServerLimit(Context(settings, now_ms, lambda _notice: None), End.start)
 
@@ -134,7 +132,6 @@ class HttpWorker(Served):
 
 QUEUES = {
     "gateway": Gateway,
-    "gateway without timeouts": lambda places: Gateway(places, knows_timeouts=False),
     "partition order": lambda places: HttpWorker(places, "partition"),
     "key order": lambda places: HttpWorker(places, "key"),
     "no order": lambda places: HttpWorker(places, "none"),
@@ -188,8 +185,29 @@ def test_slow_keys_do_not_delay_the_others(queue, keys, count, work_s):
     assert summary(slow).get(UNKNOWN, 0) <= 2 * 64
 
 
+@pytest.mark.parametrize(("places", "polls"), [(8, 1), (8, 3), (64, 1), (64, 20)])
+@pytest.mark.parametrize("queue", ["gateway", "no order"])
+def test_a_key_with_long_requests_open_gets_its_share_beside_many_keys(queue, places, polls):
+    """Keys 0 and 1 make the same calls, but key 0 also holds places throughout."""
+    others = [key for key in range(10_000) if key % PARTITIONS > 1]
+    crowd = offered(others, 1.3 * (places - polls) / WORK_S, 0.1, 14)
+    long = [Call("0", 0, 16, 15) for _ in range(polls)]
+    polling, other = (offered([key], 2, 3, 13) for key in (0, 1))
+    run_virtual(QUEUES[queue](places).play(long + crowd + polling + other))
+    answered, expected = (sum(call.timely for call in each) for each in (polling, other))
+    assert answered >= expected / 2 >= 2, (summary(polling), summary(other))
+
+
+@pytest.mark.parametrize("queue", ["gateway", "no order"])
+def test_busy_keys_divide_the_places_whatever_their_calls_take(queue):
+    slow = offered([0, 1], 30, 0, 20, lambda _rng: 10, timeout_s=5)
+    fast = offered([2], 200, 0, 20)
+    run_virtual(QUEUES[queue](12).play(slow + fast))
+    assert judge.used_capacity(fast, 12, 5, 20) >= 0.3, summary(fast)
+
+
 def test_impatient_clients_do_not_shorten_the_wait_of_others():
     calls = [Call("1", 0, 30, 1) for _ in range(10)]
     impatient = [Call("1", 2.1, 0.3, 1) for _ in range(20)]
-    run_virtual(Gateway(1, knows_timeouts=False).play(calls + impatient))
+    run_virtual(Gateway(1).play(calls + impatient))
     assert all(call.timely for call in calls), summary(calls)

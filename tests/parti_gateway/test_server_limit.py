@@ -62,18 +62,6 @@ async def test_a_waiting_request_is_refused_before_its_timeout(option, waits_ms)
         assert sum(each.shed for each in reports) == 1
 
 
-async def test_the_timeout_of_clients_is_learned_from_their_hangups():
-    async with running_rig(requests_max=1) as rig:
-        _, *leaving = await queued(rig, "a" * (1 + server_limit.HANGUPS))
-        await rig.advance(1_000)
-        (waiting,) = await queued(rig, "b")
-        for each in leaving:
-            each.close()
-        await until_open(rig, 2)
-        await rig.advance(950)
-        assert (await waiting.read_response()).failure == OVERLOADED
-
-
 async def test_the_end_of_the_queue_is_kept_for_other_keys(monkeypatch):
     monkeypatch.setattr(server_limit, "CROWDED", 4)
     monkeypatch.setattr(server_limit, "WAITING_MAX", 5)
@@ -184,16 +172,3 @@ async def test_a_waiting_call_runs_only_at_the_next_owner():
         (await rig.arrival(await rig.accept())).answer()
         assert (await waiting.over()).status == 0
         assert len(rig.server.streams) == 1
-
-
-async def test_the_timeout_of_calls_without_a_deadline_is_learned_from_cancellations():
-    async with grpc_rig(requests_max=1) as rig:
-        await rig.begun()
-        leaving = [await waiting_call(rig) for _ in range(server_limit.HANGUPS)]
-        await rig.advance(1_000)
-        waiting = await waiting_call(rig)
-        for each in leaving:
-            each.cancel(CANCEL)
-        await until_open(rig, 2)
-        await rig.advance(950)
-        assert (await ending(waiting))[1] == "no"
