@@ -15,7 +15,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PYTEST := $(BIN)/python -m pytest --durations=10
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo docs check test test-all test-deps verify unit quick pure smoke process external explore long networks soak kube kube-deps scenarios testbed kube-up kube-down mutants model fuzz dependencies compiled test-compiled images dist bench format proto clean
+.PHONY: help setup demo docs check test slow test-all test-deps verify unit quick pure smoke process external explore long networks soak kube kube-deps scenarios testbed kube-up kube-down mutants model fuzz dependencies compiled test-compiled images dist bench format proto clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
@@ -56,11 +56,17 @@ check: $(STAMP) ## Lint, types and the tests of the files that differ from SINCE
 	$(BIN)/python tools/check.py $(SINCE)
 	@$(MAKE) --no-print-directory types
 
+ALL_SUITES = $(BIN)/python tools/beside.py "$(MAKE) pure" "$(MAKE) quick smoke"
+# The budget is far above the 0.3 s from which a test is marked, so that a slow machine fails none.
 test: verify ## All checks, and the quicker tests that need only the virtual environment
-	$(BIN)/python tools/beside.py "$(MAKE) pure" "$(MAKE) quick smoke"
+	PARTI_CPU_BUDGET_S=5 SELECTED="and not slow" $(ALL_SUITES)
 
-test-all: ## `make test`, then with compiled modules, external programs and Kubernetes, as root
+slow: $(STAMP) ## The tests of quick, pure and smoke that `make test` leaves out
+	SELECTED="and slow" $(ALL_SUITES)
+
+test-all: ## `make test` and `make slow`, then with compiled modules, external programs and Kubernetes, as root
 	$(MAKE) test
+	$(MAKE) slow
 	$(MAKE) test-compiled
 	$(MAKE) --jobs=1 external model kube
 
@@ -115,10 +121,10 @@ PROCESS = $(shell grep -rl --include='test_*.py' 'pytest\.mark\.process' tests |
 quick pure smoke process: export PARTI_VENV_ONLY := 1
 
 quick: $(STAMP) ## Tests within one process; many wait, so there is one more worker than processors
-	$(PYTEST) -n 3 $(SHARED) -m "not process and not external" --ignore=tests/kube $(PURE:%=--ignore=%)
+	$(PYTEST) -n 3 $(SHARED) -m "not process and not external $(SELECTED)" --ignore=tests/kube $(PURE:%=--ignore=%)
 
 pure: $(STAMP) ## State machines and simulated clusters, in virtual time
-	$(PYTEST) -n 2 $(SHARED) -m "not process and not kube and not external" --timeout 600 $(PURE)
+	$(PYTEST) -n 2 $(SHARED) -m "not process and not kube and not external $(SELECTED)" --timeout 600 $(PURE)
 
 # Some tests of test_limits.py replace compiled constants, so `make test-compiled` skips them.
 SMOKE := tests/process/membership/test_crash.py tests/process/membership/test_graceful.py \
@@ -126,7 +132,7 @@ SMOKE := tests/process/membership/test_crash.py tests/process/membership/test_gr
   tests/process/features/test_kv.py tests/process/features/test_streaming.py \
   tests/process/gateway/test_moves.py tests/process/limits/test_limits.py
 smoke: $(STAMP) ## About thirty of the tests with real sidecar processes
-	$(PYTEST) -n 2 $(SHARED) -m "process and not external" $(SMOKE)
+	$(PYTEST) -n 2 $(SHARED) -m "process and not external $(SELECTED)" $(SMOKE)
 
 process: $(STAMP) ## Tests with real sidecar processes; they need an otherwise idle machine
 	$(PYTEST) -n 2 -m "process and not external" $(PROCESS)

@@ -1,7 +1,7 @@
 """The plugin for running tests on compiled modules: `make test-compiled`.
 
 Compiled code binds its own functions, methods and `Final` values when it is built. A test that
-replaces one of them would prove nothing, so it is skipped here; `make test` runs it.
+replaces one of them would prove nothing, so it is skipped here; `make test` or `make slow` runs it.
 """
 
 from __future__ import annotations

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import os
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Generator
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -22,15 +23,32 @@ LATE_S = 2.0  # how long after a message's deadline the sidecar's answer may arr
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Deselect long scenarios unless requested, and mark tests that name an external program."""
+    """Deselect long scenarios unless requested, and mark slow cases and external programs."""
     if "long" not in config.option.markexpr:
         config.hook.pytest_deselected(items=[i for i in items if i.get_closest_marker("long")])
         items[:] = [item for item in items if not item.get_closest_marker("long")]
+    seen = set()
     for item in items:
+        if item.get_closest_marker("slow_cases"):
+            function = item.nodeid.partition("[")[0]
+            if function in seen:
+                item.add_marker(pytest.mark.slow)
+            seen.add(function)
         parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
         names = {*item.fixturenames, *(value for value in parameters if isinstance(value, str))}
         if names & EXTERNAL_NAMES:
             item.add_marker(pytest.mark.external)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
+    """Fail a test that exceeds `PARTI_CPU_BUDGET_S`, so that `make test` stays short."""
+    budget_s, start_s = os.environ.get("PARTI_CPU_BUDGET_S"), time.process_time()
+    result = yield
+    used_s = time.process_time() - start_s
+    if budget_s and used_s > float(budget_s) and not item.get_closest_marker("slow"):
+        pytest.fail(f"the test used {used_s:.1f} s of CPU: mark it as slow", pytrace=False)
+    return result
 
 
 def pytest_collection_finish() -> None:

@@ -1,4 +1,4 @@
-# `make test` for every push and pull request. scheduled.yml has the slower checks.
+# `make test` and `make slow` for every push and pull request. scheduled.yml has the other checks.
 name: push
 
 on:
@@ -17,6 +17,10 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [test, slow]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -24,4 +28,4 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
-      - run: make test
+      - run: make ${{ matrix.target }}

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 import jsonschema
+import pytest
 
 from parti_operator.kube.api import (
     NETWORK_POLICY,
@@ -123,6 +124,7 @@ def _played(script: Callable[[Rig], Awaitable[None]], rights: set[Right]) -> _Gu
     return guard
 
 
+@pytest.mark.slow
 def test_the_operator_lives_within_its_rights_and_its_status_within_the_crd() -> None:
     rights = operator_rights({"watch": {"all": True}})
     guard = _played(_life, rights)

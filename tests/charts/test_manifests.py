@@ -10,11 +10,13 @@ import yaml
 from tools import render_manifests
 
 
+@pytest.mark.slow
 def test_files_are_what_the_chart_renders() -> None:
     stale = render_manifests.stale(render_manifests.ROOT)
     assert stale == [], "run: python -m tools.render_manifests"
 
 
+@pytest.mark.slow
 def test_a_stale_manifest_is_reported_and_rewritten(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

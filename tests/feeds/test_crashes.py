@@ -60,6 +60,7 @@ async def store_crashed(sidecar: FakeSidecar, slot: Slot, suspect_runs: int) -> 
         await client.kv.put(slot.key, checkpoint.encoded())
 
 
+@pytest.mark.slow
 async def test_a_record_that_kills_its_workers_becomes_a_dead_letter(sidecar: FakeSidecar) -> None:
     command = [sys.executable, "-c", WORKER_KILLED_BY_RECORD_2, sidecar.address]
     exits = [await asyncio.to_thread(run, command, stdout=PIPE, timeout=60) for _ in range(5)]

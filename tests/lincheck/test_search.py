@@ -235,6 +235,7 @@ def test_steps_of_another_store_can_be_judged() -> None:
         assert judge(_history(*counted, (Read(total), 5, 6), initial=0)).verdict is verdict
 
 
+@pytest.mark.slow
 def test_too_many_configurations_leave_it_undecided() -> None:
     writes: list[Timed] = [(Write(str(at)), at, 100) for at in range(1, 13)]
     history = _history(*writes, (Write("a"), 101, 102), (CasRefused("a"), 103, 104))

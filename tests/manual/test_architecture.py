@@ -74,6 +74,7 @@ def complaint(word: str) -> str:
     return ""
 
 
+@pytest.mark.slow
 def test_every_file_and_name_of_the_page_exists() -> None:
     mentioned = words(PAGE)
     assert any(".py:" in word for word in mentioned)

@@ -130,6 +130,7 @@ def _wrong_manifest(code: str) -> str:
     return "; ".join(wrong + [f"no field {f}" for f in crd.unknown_fields(document, crd.schema())])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", PAGES, ids=name_of)
 def test_every_block_and_command_is_run_or_compared(page: Path) -> None:
     assert list(unchecked(written(page), RUN.get(name_of(page), {}))) == []

@@ -38,6 +38,7 @@ def programs() -> dict[str, str]:
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("checker", ["mypy", "pyright"])
 def test_the_examples_pass(checker, tmp_path):
     sources = programs()

@@ -59,6 +59,7 @@ def test_the_runbook_reads_the_expiry_of_a_certificate(tmp_path: Path) -> None:
     assert type_in(tmp_path, f"base64 {file} | {decode}").startswith("notAfter=")
 
 
+@pytest.mark.slow
 async def test_the_programs_of_the_store(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

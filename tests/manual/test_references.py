@@ -34,6 +34,7 @@ METRICS = {one.name for one in CATALOG} | {one.name for one in Metrics().catalog
 METRICS |= {name for name, _, _ in HOST_METRICS}
 
 
+@pytest.mark.slow
 def test_generated_sections_are_up_to_date() -> None:
     stale = [path.name for path in render_docs.stale(render_docs.DOCS)]
     assert stale == [], "run: python tools/render_docs.py"
@@ -44,6 +45,7 @@ def test_every_section_is_on_exactly_one_page() -> None:
     assert sorted(found) == sorted(render_docs.SECTIONS)
 
 
+@pytest.mark.slow
 def test_the_drift_check_notices_a_change_inside_a_section_only(tmp_path: Path) -> None:
     for page in render_docs.DOCS.glob("*.md"):
         shutil.copy(page, tmp_path)

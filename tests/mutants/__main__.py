@@ -43,7 +43,7 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m tests.mutants", description=__doc__)
     parser.add_argument("names", nargs="*", metavar="NAME", help="only these")
     parser.add_argument("--jobs", type=int, default=1, metavar="N")
-    parser.add_argument("--fast", action="store_true", help="the few of `make test`")
+    parser.add_argument("--fast", action="store_true", help="the few of `make slow`")
     parser.add_argument("--list", action="store_true", help="list the mutants without running them")
     return parser
 

@@ -89,6 +89,7 @@ def _files(root: Path) -> dict[Path, bytes]:
 # --- what becomes of a mutant
 
 
+@pytest.mark.slow
 def test_mutants_are_classified_as_killed_survived_or_broken(tiny: Path) -> None:
     test_check = ("tests/test_tiny.py::test_check",)
     checks = 'assert value >= 0, "the machine\'s own check"'
@@ -110,12 +111,14 @@ def test_mutants_are_classified_as_killed_survived_or_broken(tiny: Path) -> None
     assert [each.mutant for each in verdicts] == list(fates), "in the order of the table"
 
 
+@pytest.mark.slow
 def test_all_killed_is_a_success(tiny: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert judged([mutant("return 9", "return 8")], tiny) == 0
     assert "1 mutants in" in (output := capsys.readouterr().out)
     assert "1 killed, 0 survived, 0 broken" in output
 
 
+@pytest.mark.slow
 def test_a_survivor_is_reported_and_exits_with_1(
     tiny: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -126,6 +129,7 @@ def test_a_survivor_is_reported_and_exits_with_1(
     assert "1 killed, 1 survived, 0 broken" in output
 
 
+@pytest.mark.slow
 def test_a_broken_mutant_is_reported_and_exits_with_2(
     tiny: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -136,6 +140,7 @@ def test_a_broken_mutant_is_reported_and_exits_with_2(
 # --- when it cannot judge
 
 
+@pytest.mark.slow
 def test_tests_that_fail_anyway_kill_nothing(
     tiny: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -144,6 +149,7 @@ def test_tests_that_fail_anyway_kill_nothing(
     assert "without any mutant: tests/test_tiny.py::test_limit" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("killer", ["tests/test_tiny.py::test_more", "tests/test_more.py::test_it"])
 def test_a_test_that_is_not_there_kills_nothing(
     tiny: Path, killer: str, capsys: pytest.CaptureFixture[str]
@@ -152,6 +158,7 @@ def test_a_test_that_is_not_there_kills_nothing(
     assert "the gate cannot judge" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_a_test_that_is_skipped_kills_nothing(
     tiny: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -162,6 +169,7 @@ def test_a_test_that_is_skipped_kills_nothing(
     assert "did not run: tests/test_tiny.py::test_limit" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_code_from_outside_of_the_copy_proves_nothing(
     tiny: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -174,6 +182,7 @@ def test_code_from_outside_of_the_copy_proves_nothing(
     assert "parti_tiny came from" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_a_run_that_is_interrupted_ends_and_leaves_nothing(
     tiny: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -204,6 +213,7 @@ def test_a_run_that_is_interrupted_ends_and_leaves_nothing(
     assert list((tiny.parent / "scratch").iterdir()) == []
 
 
+@pytest.mark.slow
 def test_sigterm_removes_the_scratch_copies(tmp_path: Path) -> None:
     program = subprocess.Popen(
         [sys.executable, "-m", "tests.mutants", "longer-log-wins"],
@@ -285,6 +295,7 @@ def test_the_tests_that_shall_notice_exist() -> None:
     assert all(each.killers for each in MUTANTS)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_a_few_mutants_are_killed_in_every_run_of_the_tests() -> None:
     lines: list[str] = []

@@ -145,6 +145,7 @@ def offered(keys, per_s, from_s, until_s, times=TIMES["constant"], timeout_s=TIM
     return [Call(next(names), at_s, timeout_s, WORK_S * times(rng)) for at_s in arrivals]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("load", "times"), [(2, "varying"), (5, "constant"), (10, "varying")])
 @pytest.mark.parametrize("keys", [2, 10_000])
 @pytest.mark.parametrize("queue", QUEUES)

@@ -16,6 +16,7 @@ if "PARTI_SEED" in os.environ:
     SEEDS = [int(os.environ["PARTI_SEED"])]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_generated_mix_harms_no_bystander_and_does_useful_work(seed):
     mix, names = mixes.generated(seed)
@@ -26,6 +27,7 @@ def test_a_generated_mix_harms_no_bystander_and_does_useful_work(seed):
         raise
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("situation", "concurrency"),
     [
@@ -43,6 +45,7 @@ def test_one_situation_harms_no_bystander(situation, concurrency):
     mix.run()
 
 
+@pytest.mark.slow
 def test_replies_of_1_mib_leave_room_beside_32_stuck_partitions():
     mix = Mix(18, "partition")
     mixes.stuck_handlers(mix)
@@ -59,6 +62,7 @@ def test_a_slow_reader_does_not_make_other_clients_send_one_message_at_a_time():
     mix.run()
 
 
+@pytest.mark.slow
 def test_a_burst_of_60000_to_one_key_is_served_whole_and_in_order_across_a_move():
     mix = Mix(1, "key")
     mixes.burst(mix, 60_000)
@@ -66,6 +70,7 @@ def test_a_burst_of_60000_to_one_key_is_served_whole_and_in_order_across_a_move(
     mix.run()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("per_s", "request_bytes"), [(35_000, 0), (400, 100_000)])
 def test_a_backlog_beyond_the_clients_window_leaves_room_for_others(per_s, request_bytes):
     mix = Mix(1, "partition")
@@ -75,6 +80,7 @@ def test_a_backlog_beyond_the_clients_window_leaves_room_for_others(per_s, reque
     mix.run()
 
 
+@pytest.mark.slow
 def test_large_messages_to_a_stuck_partition_leave_room_at_its_owner():
     mix = Mix(1, "partition")
     mix.credits, keys = 16, KEYS[mix.partition(2)]
@@ -84,6 +90,7 @@ def test_large_messages_to_a_stuck_partition_leave_room_at_its_owner():
     mix.run()
 
 
+@pytest.mark.slow
 def test_large_messages_to_stuck_partitions_leave_room_to_park_others_in_a_move():
     mix = Mix(1, "partition")
     for name in "abcde":
@@ -97,6 +104,7 @@ def test_large_messages_to_stuck_partitions_leave_room_to_park_others_in_a_move(
     mix.run()
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("credits_", "partitions", "handlers"), [(1_024, 1, 256), (64, 16, 64)])
 def test_a_backlog_that_waits_only_in_sidecars_is_shed_there(credits_, partitions, handlers):
     """The credits limit how many handlers run, so the worker sees no queue."""

@@ -55,6 +55,7 @@ class ThreadWorker(Worker):
         self.jobs.expire(now_ms)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("partitions", [1, 64], ids=["at the origin", "at the owner"])
 def test_a_backlog_in_the_sidecar_is_refused_well_before_its_deadline(partitions):
     """A refusal in the last moment reaches a real caller too late, and its outcome is unknown."""

@@ -79,6 +79,7 @@ print(open_files() - before)
 """
 
 
+@pytest.mark.slow
 async def test_a_notebook_opens_and_closes_clients_and_keeps_no_files_open(address: str) -> None:
     """An event loop runs in the thread of every cell."""
     assert int(await run(NOTEBOOK, address)) < 6
@@ -128,6 +129,7 @@ with parti.SyncClient() as client:
 """
 
 
+@pytest.mark.slow
 async def test_a_forked_process_can_open_clients_only_if_none_was_open(address: str) -> None:
     after_closing, inherited, beside_open, parent = (await run(FORK, address)).splitlines()
     assert after_closing == "b'x'"
@@ -172,6 +174,7 @@ print(len(of_grpc))
 """
 
 
+@pytest.mark.slow
 async def test_a_fork_after_closing_waits_for_each_kind_of_grpc_thread(address: str) -> None:
     """A Python thread takes each name that gRPC really uses, and exits last."""
     assert int(await run(FORK_DURING_SHUTDOWN, address)) > 0
@@ -235,6 +238,7 @@ def application(environ, start):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["sync", "gthread", "gevent"])
 async def test_a_web_server_sends_for_its_requests(address: str, kind: str, tmp_path: Path) -> None:
     (tmp_path / "site_of_test.py").write_text(SITE)

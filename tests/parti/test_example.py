@@ -9,6 +9,8 @@ import signal
 import sys
 from pathlib import Path
 
+import pytest
+
 from parti._serving.lineage import takes_lineage
 from parti.testing import FakeSidecar
 from tests.support.layout import SOURCE_FOLDERS
@@ -34,6 +36,7 @@ async def output(process: asyncio.subprocess.Process) -> str:
     return data.decode()
 
 
+@pytest.mark.slow
 async def test_hello_counts_visits_and_hands_over_at_sigterm() -> None:
     async with FakeSidecar(partitions=2) as sidecar:
         server = await start(sidecar.address)

@@ -61,6 +61,7 @@ print("done")
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loop", ["uvloop", "asyncio"])
 @pytest.mark.parametrize("patched", ["all", "all but threads"])
 async def test_greenlets_share_a_client_and_keep_running_while_one_waits(
@@ -99,6 +100,7 @@ print("alive")
 """
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("patched", ["all", "all but threads"])
 async def test_a_native_thread_may_exit_during_a_garbage_collection(
     address: str, patched: str
@@ -121,6 +123,7 @@ gevent.joinall([gevent.spawn(use, number) for number in range(8)], raise_error=T
 """
 
 
+@pytest.mark.slow
 async def test_greenlets_open_and_close_clients_at_the_same_time(address: str) -> None:
     """The clients' threads compete for gRPC's lock and for import locks, which are patched."""
     assert await run(GEVENT_CLIENTS, address) == "x" * 40
@@ -156,6 +159,7 @@ print(count)
 """
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("lock", ["Lock", "RLock"])
 @pytest.mark.parametrize(("threads", "greenlets"), [(8, 0), (1, 1), (4, 4)])
 async def test_native_threads_and_greenlets_share_a_patched_lock(
@@ -195,6 +199,7 @@ print(waiting.get(timeout=3600))
 """
 
 
+@pytest.mark.slow
 async def test_a_patched_lock_keeps_its_waiters_and_timeouts_across_threads(address: str) -> None:
     printed = (await run(GEVENT_LOCK_ORDER, address)).splitlines()
     _, before_queued, when_free, when_held, by_greenlet, before_polling, after_release = printed
@@ -211,6 +216,7 @@ with parti.SyncClient() as client:
 """
 
 
+@pytest.mark.slow
 async def test_a_callback_of_gevent_may_send_where_threads_are_real(address: str) -> None:
     assert await run(GEVENT_HUB, address) == "b'x'\n"
 
@@ -225,6 +231,7 @@ except RuntimeError as error:
 """
 
 
+@pytest.mark.slow
 async def test_a_worker_under_gevent_is_refused_with_a_remedy(address: str) -> None:
     assert "run the worker in a process of its own" in await run(GEVENT_WORKER, address)
 
@@ -247,6 +254,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.slow
 async def test_plain_handlers_run_when_gevent_leaves_threads_unpatched(tmp_path: Path) -> None:
     """So do plain callbacks and the store of entities: each has a pool of its own."""
     async with FakeSidecar(partitions=1) as sidecar:
@@ -266,6 +274,7 @@ except RuntimeError as error:
 """
 
 
+@pytest.mark.slow
 async def test_gevent_support_names_a_missing_attribute_of_grpc(address: str) -> None:
     assert "grpcio has no attribute 'threading'" in await run(GEVENT_WITHOUT_A_NAME, address)
 

@@ -67,6 +67,7 @@ server.join()
 """
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "removals", [pytest.param(WINDOWS, id="windows"), pytest.param("", id="macos")]
 )

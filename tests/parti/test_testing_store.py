@@ -87,6 +87,7 @@ async def test_a_silent_session_expires_by_itself(monkeypatch: pytest.MonkeyPatc
                 await asyncio.sleep(0.001)
 
 
+@pytest.mark.slow
 def test_the_fake_sidecar_needs_only_what_the_sdk_installs() -> None:
     script = """
         import sys

@@ -109,6 +109,7 @@ async def test_credits_bound_what_is_delivered(sidecar: FakeSidecar, recorder: R
         await asyncio.gather(*sends)
 
 
+@pytest.mark.slow
 async def test_timed_out_message_does_not_start(
     sidecar: FakeSidecar, recorder: Recorder, eventually: Eventually
 ) -> None:

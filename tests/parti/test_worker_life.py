@@ -171,6 +171,7 @@ async def test_messages_waiting_for_a_lease_are_refused_when_their_epoch_ends(
     assert "enter 0:a" not in recorder.events
 
 
+@pytest.mark.slow
 async def test_a_message_that_timed_out_waiting_for_a_lease_does_not_start(
     sidecar: FakeSidecar, recorder: Recorder
 ) -> None:

@@ -7,6 +7,8 @@ import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
+import pytest
+
 from parti import Client, Message, Worker
 from parti._limits import HANDLER_THREADS
 from parti.testing import FakeSidecar
@@ -63,6 +65,7 @@ async def test_no_thread_takes_a_message_after_the_lease(
         assert (await sending).payload == b"waits"
 
 
+@pytest.mark.slow
 async def test_no_thread_takes_a_message_after_its_deadline(
     sidecar: FakeSidecar, eventually: Eventually
 ) -> None:

@@ -394,6 +394,7 @@ def test_a_switch_of_another_client_is_not_taken_for_an_endpoint(
         assert "403 Forbidden" in run("backup", "show", f"{scheme}://bucket/{NAME}").stderr
 
 
+@pytest.mark.slow
 def test_a_private_ca_is_trusted_only_if_a_variable_names_it(run, monkeypatch, tmp_path):
     certificate, key = tmp_path / "tls.crt", tmp_path / "tls.key"
     request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=s3"

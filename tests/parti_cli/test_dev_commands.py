@@ -75,6 +75,7 @@ def test_down_wipe_deletes_the_files_of_a_stopped_cluster(project: Path) -> None
     assert dev("down", "--wipe").exit_code == 1, "nothing is left to delete"
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_up_that_is_interrupted_late_stops_its_processes(
     tmp_path: Path, number: signal.Signals
@@ -108,6 +109,7 @@ root()
     assert "interrupted: the new cluster was stopped" in stderr
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("project")
 def test_up_fails_and_shows_the_log_when_workers_exit_immediately() -> None:
     result = dev("up", "-n", "1", "--worker", f"{sys.executable} -c 'import no_such_module'")
@@ -122,6 +124,7 @@ def test_up_fails_and_shows_the_log_when_workers_exit_immediately() -> None:
     assert dev("status", "-o", "json").exit_code == 0, "the cluster keeps running"
 
 
+@pytest.mark.slow
 def test_the_cluster_is_found_from_every_folder_below(
     project: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -169,6 +172,7 @@ def test_a_directory_with_other_things_in_it_is_not_hidden_from_git(tmp_path: Pa
     assert [path.name for path in tmp_path.iterdir()] == ["app.py"]
 
 
+@pytest.mark.slow
 def test_an_edit_restarts_all_workers(project: Path) -> None:
     app = project / "app.py"
     app.write_text("print('old', flush=True); import signal; signal.pause()")
@@ -185,6 +189,7 @@ def test_an_edit_restarts_all_workers(project: Path) -> None:
     assert wait_ended(reloader, _DEADLINE_S)
 
 
+@pytest.mark.slow
 def test_a_file_that_the_worker_writes_stops_causing_restarts(project: Path) -> None:
     (project / "app.py").write_text("import signal; signal.pause()")
     command = f"{sys.executable} app.py out.log"
@@ -211,6 +216,7 @@ def test_only_data_that_changes_after_each_restart_is_an_output(name, pause_s, i
     assert (name in outputs.known) == is_output
 
 
+@pytest.mark.slow
 def test_reload_replaces_workers_and_leaves_sidecars_alone(project: Path) -> None:
     assert dev("up", "-n", "2", "--worker", _SLEEP).exit_code == 0
     cluster = DevCluster(project / ".parti/dev")
@@ -277,6 +283,7 @@ def test_only_the_certificate_of_a_local_cluster_is_replaced(tmp_path: Path) -> 
     assert (tmp_path / "tls.key").read_bytes() == key
 
 
+@pytest.mark.slow
 def test_lose_disk_tolerates_a_deleted_data_directory(project: Path) -> None:
     assert dev("up", "-n", "1").exit_code == 0
     shutil.rmtree(project / ".parti/dev/members/m1/data")
@@ -297,6 +304,7 @@ def dev_run(*command: str) -> str:
     return done.stdout + done.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("project")
 def test_run_skips_a_frozen_member() -> None:
     assert dev("up", "-n", "2").exit_code == 0
@@ -305,12 +313,14 @@ def test_run_skips_a_frozen_member() -> None:
     assert dev_run("printenv", "PARTI_MEMBER") == "m2\n"
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("project")
 def test_a_pipe_ends_under_run_as_in_a_shell() -> None:
     assert dev("up", "-n", "1").exit_code == 0
     assert dev_run("sh", "-c", "yes | head -n 1") == "y\n"
 
 
+@pytest.mark.slow
 def test_a_script_with_crlf_line_ends_is_diagnosed(project: Path) -> None:
     (project / "app").write_bytes(b"#!/bin/sh\r\n")
     (project / "app").chmod(0o755)

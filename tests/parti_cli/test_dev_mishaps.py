@@ -47,6 +47,7 @@ def interrupt(*_given: object, **_more: object) -> None:
     raise KeyboardInterrupt
 
 
+@pytest.mark.slow
 def test_status_finds_the_ports_after_an_interrupted_add(
     cluster: DevCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -117,6 +118,7 @@ def test_an_unrelated_process_with_the_pid_of_a_worker_is_left_alone(cluster: De
     assert wait_ended(unrelated, _DEADLINE_S)
 
 
+@pytest.mark.slow
 def test_a_missing_quorum_is_reported_before_the_wait(
     cluster: DevCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -135,6 +137,7 @@ def test_a_missing_quorum_is_reported_before_the_wait(
         assert "m3 is frozen: `parti dev resume m3`" in stderr
 
 
+@pytest.mark.slow
 def test_commands_report_that_no_member_is_running(cluster: DevCluster) -> None:
     cluster.up(2, worker=_SLEEP)
     for name in ("m1", "m2"):
@@ -143,6 +146,7 @@ def test_commands_report_that_no_member_is_running(cluster: DevCluster) -> None:
     assert "last running member" not in dev("remove", "m1").stderr
 
 
+@pytest.mark.slow
 def test_edits_are_watched_again_after_a_reboot(cluster: DevCluster) -> None:
     cluster.up(1, worker=_SLEEP, reload=True)
     before = cluster.files.load().reloader
@@ -158,6 +162,7 @@ def test_edits_are_watched_again_after_a_reboot(cluster: DevCluster) -> None:
     assert wait_ended(after, _DEADLINE_S)
 
 
+@pytest.mark.slow
 def test_a_copy_leaves_the_original_cluster_alone(
     cluster: DevCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -235,6 +240,7 @@ def test_paths_in_settings_mean_the_same_from_a_subfolder(
     assert state.tls_dir(cluster.member("m1")) == str(project / "certs")
 
 
+@pytest.mark.slow
 def test_sidecars_start_without_the_folder_of_up(cluster: DevCluster) -> None:
     cluster.up(1)
     cluster.files.save(replace(cluster.files.load(), worker_directory=str(Path("gone").resolve())))

@@ -133,6 +133,7 @@ def test_list_goes_through_all_pages(run: Callable[..., Result], served: Served)
     assert run("list", "b").stdout.splitlines() == ["KEY  REVISION  VALUE", "b    1101      w"]
 
 
+@pytest.mark.slow
 def test_watch_prints_changes(served: Served, run: Callable[..., Result]) -> None:
     run("put", "a", "1")
     run("put", "b", "1")
@@ -185,6 +186,7 @@ def finish(process: subprocess.Popen[str]) -> tuple[int, str, str]:
     return process.returncode, out, err
 
 
+@pytest.mark.slow
 def test_lock_runs_a_command_and_exits_with_its_code(served: Served) -> None:
     script = "echo $PARTI_LOCK_NAME $PARTI_LOCK_TOKEN; exit 7"
     code, out, _ = finish(start_lock(served, "l", "--", "sh", "-c", script))
@@ -193,6 +195,7 @@ def test_lock_runs_a_command_and_exits_with_its_code(served: Served) -> None:
     wait_until(lambda: not served.running.store.locks.queues)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("words", ["-sh x", "-h db", "-o out -o table", "-s --all x"])
 def test_the_command_keeps_its_short_options_without_two_hyphens(
     served: Served, words: str
@@ -201,6 +204,7 @@ def test_the_command_keeps_its_short_options_without_two_hyphens(
     assert finish(process) == (0, f"{words}\n", "")
 
 
+@pytest.mark.slow
 def test_a_lock_option_after_the_command_is_consumed_with_a_note(served: Served) -> None:
     code, out, err = finish(start_lock(served, "l", "echo", "--timeout", "30", "x", "--", "--ttl"))
     assert (code, out) == (0, "x --ttl\n")
@@ -210,10 +214,12 @@ def test_a_lock_option_after_the_command_is_consumed_with_a_note(served: Served)
     assert "requires an argument" in err
 
 
+@pytest.mark.slow
 def test_the_name_of_a_lock_may_be_any_bytes(served: Served) -> None:
     assert finish(start_lock(served, "\udcff", "--", "true")) == (0, "", "")
 
 
+@pytest.mark.slow
 def test_lock_waits_for_the_holder_unless_limited_by_an_option(served: Served) -> None:
     first = start_lock(served, "l", "--", "sleep", "60")
     wait_until(lambda: served.running.store.lock(b"l").session)
@@ -229,6 +235,7 @@ def test_lock_waits_for_the_holder_unless_limited_by_an_option(served: Served) -
     assert finish(second)[0] == 0
 
 
+@pytest.mark.slow
 def test_a_timeout_without_a_quorum_is_not_reported_as_a_held_lock(
     served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -239,6 +246,7 @@ def test_a_timeout_without_a_quorum_is_not_reported_as_a_held_lock(
     assert "timed out acquiring the lock l" in err
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("limits", [("--wait", "0.3"), ("--no-wait", "--timeout", "0.5")])
 def test_a_timeout_on_a_free_lock_is_not_reported_as_a_held_lock(
     served: Served, monkeypatch: pytest.MonkeyPatch, limits: tuple[str, ...]
@@ -249,6 +257,7 @@ def test_a_timeout_on_a_free_lock_is_not_reported_as_a_held_lock(
     assert "the lock l, which is free now" in err
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
 def test_a_signal_while_waiting_leaves_the_lock_queue(
     served: Served, number: signal.Signals
@@ -264,6 +273,7 @@ def test_a_signal_while_waiting_leaves_the_lock_queue(
     finish(first)
 
 
+@pytest.mark.slow
 def test_a_command_whose_lock_is_lost_is_killed(served: Served) -> None:
     script = "trap '' TERM; echo begun; while :; do sleep 0.1; done"
     process = start_lock(served, "l", "--ttl", "3", "--", "sh", "-c", script)
@@ -276,6 +286,7 @@ def test_a_command_whose_lock_is_lost_is_killed(served: Served) -> None:
     served.run(served.running.open())
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs Linux's parent-death signal")
 def test_a_command_dies_when_parti_lock_is_killed(served: Served) -> None:
     script = "trap '' TERM INT HUP; echo $$; while :; do sleep 0.1; done"
@@ -321,6 +332,7 @@ def test_a_missing_program_is_reported_before_the_lock_is_requested() -> None:
     assert "cannot run /no/such/program" in ended.stderr
 
 
+@pytest.mark.slow
 def test_lock_without_a_sidecar_exits_with_3(served: Served) -> None:
     code, _, err = finish(
         start_lock(served, "l", "--addr", "127.0.0.1:1", "--timeout", "0.5", "--", "true")
@@ -329,17 +341,20 @@ def test_lock_without_a_sidecar_exits_with_3(served: Served) -> None:
     assert "cannot connect" in err
 
 
+@pytest.mark.slow
 def test_a_pipe_ends_under_a_lock_as_in_a_shell(served: Served) -> None:
     ended = finish(start_lock(served, "l", "--", "sh", "-c", "yes | head -n 1"))
     assert ended == (0, "y\n", "")
 
 
+@pytest.mark.slow
 def test_a_lock_under_nohup_outlasts_its_terminal(served: Served) -> None:
     script = "kill -HUP $PPID $$; echo alive"
     process = start_lock(served, "l", "--", "sh", "-c", script, on_hangup=signal.SIG_IGN)
     assert finish(process) == (0, "alive\n", "")
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("first_line", "cause"),
     [

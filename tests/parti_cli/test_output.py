@@ -39,6 +39,7 @@ def test_shown_text_is_printable_and_its_escapes_name_the_original(text: str) ->
     assert shown.encode("latin-1", "backslashreplace").decode("unicode_escape") == text
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.text(), st.text()))
 def test_shown_json_is_printable_and_equal(value: dict[str, str]) -> None:
     shown = visible_json(json.dumps(value, indent=2, ensure_ascii=False))

@@ -213,6 +213,7 @@ def test_arguments_after_the_name_go_to_the_command(run: Run) -> None:
     assert "partition" in result.stdout
 
 
+@pytest.mark.slow
 async def test_items_and_feeds_go_to_the_app_port(run: Run, kubectl: Kubectl) -> None:
     async with FakeSidecar() as sidecar:
         (kubectl.folder / "port").write_text(sidecar.address.rpartition(":")[2])
@@ -229,6 +230,7 @@ async def test_items_and_feeds_go_to_the_app_port(run: Run, kubectl: Kubectl) ->
     assert {call[-1] for call in kubectl.calls if "port-forward" in call} == {f":{APP_PORT}"}
 
 
+@pytest.mark.slow
 async def test_entities_are_called_and_shown(run: Run, kubectl: Kubectl) -> None:
     async with Sandbox(Log) as box:
         (kubectl.folder / "port").write_text(box.sidecar.address.rpartition(":")[2])
@@ -317,6 +319,7 @@ def test_wrong_arguments_of_the_command_are_exit_code_2(run: Run) -> None:
     assert "seven" in result.stderr
 
 
+@pytest.mark.slow
 def test_a_report_holds_the_available_files_and_names_the_missing_ones(
     run: Run, kubectl: Kubectl, tmp_path: Path
 ) -> None:
@@ -338,6 +341,7 @@ def test_a_report_holds_the_available_files_and_names_the_missing_ones(
     assert "--namespace=parti-system" in asked
 
 
+@pytest.mark.slow
 def test_a_report_notes_that_the_operator_log_is_unavailable(run: Run, tmp_path: Path) -> None:
     target = tmp_path / "report.zip"
     assert "operator" in run("report", "orders", "--file", str(target)).stderr
@@ -359,6 +363,7 @@ def test_a_split_needs_a_multiple_and_confirmation(run: Run, kubectl: Kubectl) -
     assert not any("patch" in call for call in kubectl.calls)
 
 
+@pytest.mark.slow
 def test_paths_may_begin_with_the_home_folder(
     run: Run, kubectl: Kubectl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -373,6 +378,7 @@ def test_a_report_that_cannot_be_written_says_why(run: Run, tmp_path: Path) -> N
     assert (result.exit_code, "cannot write" in result.stderr) == (1, True)
 
 
+@pytest.mark.slow
 def test_a_report_accepts_logs_that_are_not_utf_8(
     run: Run, kubectl: Kubectl, tmp_path: Path
 ) -> None:
@@ -382,6 +388,7 @@ def test_a_report_accepts_logs_that_are_not_utf_8(
         assert archive.read("logs/orders-0/app.log").endswith(rb"caf\xe9")
 
 
+@pytest.mark.slow
 def test_a_report_of_a_cluster_without_status_has_the_operators_log(
     run: Run, kubectl: Kubectl, tmp_path: Path
 ) -> None:

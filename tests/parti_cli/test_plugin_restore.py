@@ -306,6 +306,7 @@ def test_the_spec_survives_a_failure_after_the_deletion(api, tmp_path, monkeypat
     assert yaml.safe_load(copy.read_text()) == MANIFEST
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("hosted", [True, False])
 def test_adopt_transfers_the_database_that_a_container_names(api, tmp_path, hosted):
     async def use_by_former_cluster():
@@ -327,6 +328,7 @@ def test_adopt_transfers_the_database_that_a_container_names(api, tmp_path, host
     assert ("'restored'" in content, "'former'" in content) == (True, False)
 
 
+@pytest.mark.slow
 def test_table_runs_in_the_container_that_names_the_database(api, tmp_path):
     api.environment = {"app": {"DATABASE": f"sqlite:///{tmp_path}/shop.db"}}
     command = ("entities", "orders", "table", "Bill", "bills", "--store-variable", "DATABASE")

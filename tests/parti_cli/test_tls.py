@@ -39,6 +39,7 @@ def admin_certificate(ca: KeyPair, place: Path) -> Path:
     return made
 
 
+@pytest.mark.slow
 def test_each_tls_mismatch_has_its_own_error(cluster: FakeCluster, tmp_path: Path) -> None:
     ca = authority()
     mine = str(admin_certificate(ca, tmp_path / "mine"))

@@ -58,12 +58,14 @@ def test_a_missing_extra_is_named(
     assert (ended, [says in line for line in lines]) == (code, [True]), lines
 
 
+@pytest.mark.slow
 def test_a_package_that_is_there_but_broken_is_named(tmp_path: Path) -> None:
     broken = "import sys; sys.modules['uvloop'] = None"
     ended, (line,) = run(broken, "parti_sidecar.main", "--data-dir", "d", directory=tmp_path)
     assert (ended, "'parti[sidecar]'` brings uvloop" in line) == (2, True), line
 
 
+@pytest.mark.slow
 def test_a_package_that_only_http_workers_need_is_named(tmp_path: Path) -> None:
     broken = "import sys; sys.modules['httptools'] = None"
     ports = [f"--{name}-address=127.0.0.1:0" for name in ("app", "peer", "admin", "http")]

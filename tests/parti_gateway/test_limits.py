@@ -98,6 +98,7 @@ async def test_a_slow_server_holds_up_no_other_stream_and_loses_nothing(either_r
     assert (await server.read_request()).body == bytes(LARGE)
 
 
+@pytest.mark.slow
 async def test_beyond_the_memory_limit_the_reader_that_stalled_first_is_reset(rig):
     slowest, _ = await stalled_download(rig)
     await round_trips(rig, 200)
@@ -111,6 +112,7 @@ async def test_beyond_the_memory_limit_the_reader_that_stalled_first_is_reset(ri
     assert len((await other.read_response()).body) == LARGE
 
 
+@pytest.mark.slow_cases
 async def test_the_memory_limit_is_applied_between_ticks_when_much_data_passes(either_rig):
     rig = either_rig
     slowest, _ = await stalled_download(rig)
@@ -223,6 +225,7 @@ async def test_many_large_streams_share_a_congested_link(either_rig):
     assert [answer.body == body for answer in answers] == [True] * len(clients)
 
 
+@pytest.mark.slow
 def test_most_seeds_of_the_fuzzer_reach_the_server_and_all_leave_nothing_behind():
     with fuzz_grpc.conversations(fuzz_http.HttpConversation) as converse:
         served = [converse(seed) for seed in fuzz_http.seeds()]

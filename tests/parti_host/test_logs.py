@@ -129,6 +129,7 @@ async def test_a_read_outside_the_bounds_or_limits_names_its_cause(box, app, mon
     assert "410 the entry 1 of Log.lines" in (await reading).body["message"]
 
 
+@pytest.mark.slow
 async def test_a_read_of_many_megabytes_arrives_whole(box, app):
     async def large(*_):
         return {"ok": 0, "append": {"lines": ["x" * 1_000_000] * 15}}

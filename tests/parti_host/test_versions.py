@@ -45,6 +45,7 @@ async def saved(store) -> Saved:
     return (await store.load([("Log", "a")]))["Log", "a"]
 
 
+@pytest.mark.slow
 async def test_a_roll_and_a_rollback_mix_methods_fields_and_versions(box, app, store):
     log = box.entity(Log, "a")
     assert await log.add() == await box.entity(Log, "old").add() == 1

@@ -211,6 +211,7 @@ async def test_a_forced_quorum_is_newer_than_all_terms_before_it() -> None:
     assert (seen.view.leader, seen.view.incarnation) == (8, 1)
 
 
+@pytest.mark.slow
 async def test_silent_sidecars_are_omitted_after_the_timeout() -> None:
     silent = _Admin(_status(8))
     silent.silent = True

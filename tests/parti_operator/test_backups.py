@@ -143,6 +143,7 @@ def test_the_status_and_the_metrics_follow_the_runs():
     play(rig, script)
 
 
+@pytest.mark.slow
 def test_a_role_without_cron_jobs_blocks_only_the_backups():
     rig = Rig()
     refuse_cron_jobs(rig, 403, {"get", "list", "apply"})
@@ -174,6 +175,7 @@ def test_a_cron_job_of_another_owner_is_reported_and_left_alone():
     play(rig, script)
 
 
+@pytest.mark.slow
 def test_a_refused_schedule_is_reported_and_does_not_stop_a_roll():
     rig = Rig()
     refuse_cron_jobs(rig, 422, {"apply"})

@@ -18,6 +18,7 @@ def uids(rig: Rig) -> set[str]:
     return {pod["metadata"]["uid"] for pod in rig.kube.all(POD)}
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("moment", ["before:EvictPod#4", "after:EvictPod#4", "after:EvictPod#5"])
 def test_no_partition_is_lost_when_the_operator_is_killed_during_a_batch(moment: str) -> None:
     rig = Rig()

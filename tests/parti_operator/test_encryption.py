@@ -84,6 +84,7 @@ async def released(rig: TlsRig) -> OperatorRun:
 ACTIONS = ("WriteCertificate", "ApplyChild", "EvictPod")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("moment", ["before", "after"])
 def test_tls_is_enabled_and_disabled_with_the_operator_killed_in_each_step(
     moment: str,
@@ -126,6 +127,7 @@ def test_tls_is_enabled_and_disabled_with_the_operator_killed_in_each_step(
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_certificates_are_renewed_with_no_pod_replaced() -> None:
     rig = TlsRig()
 
@@ -186,6 +188,7 @@ def ask_for_another_ca(rig: TlsRig) -> None:
     rig.kube.edit(SECRET, "parti", CA, annotation)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("moment", ["before", "after"])
 def test_a_ca_rotation_takes_three_steps_with_the_operator_killed_in_each(moment: str) -> None:
     rig = TlsRig()
@@ -221,6 +224,7 @@ def test_a_ca_rotation_takes_three_steps_with_the_operator_killed_in_each(moment
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_lost_ca_is_replaced() -> None:
     rig = TlsRig()
 
@@ -316,6 +320,7 @@ def test_a_certificate_that_never_served_can_be_replaced() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_mode_written_before_members_had_certificates_does_not_count() -> None:
     rig = TlsRig()
 
@@ -360,6 +365,7 @@ def user_secret(dns: str = "orders.example.com") -> Object:
     return secret("mine", files)
 
 
+@pytest.mark.slow
 def test_a_running_cluster_switches_to_a_users_secret() -> None:
     """The two CAs do not trust each other, so members dial in plaintext during the roll."""
     rig = TlsRig()
@@ -423,6 +429,7 @@ def test_without_access_to_secrets_a_cluster_runs_in_plaintext() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_pinned_image_needs_tls_enabled_explicitly() -> None:
     rig = TlsRig()
 

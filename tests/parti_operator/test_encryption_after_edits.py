@@ -75,6 +75,7 @@ def test_members_keep_requiring_tls(damage: Callable[[TlsRig], None]) -> None:
     rig.play(script)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("damage", [orphan, unmount, fail_readiness])
 def test_disabling_tls_skips_no_mode(damage: Callable[[TlsRig], None]) -> None:
     rig = TlsRig()
@@ -91,6 +92,7 @@ def test_disabling_tls_skips_no_mode(damage: Callable[[TlsRig], None]) -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_ca_rotation_waits_for_orphaned_pods() -> None:
     rig = TlsRig()
 
@@ -110,6 +112,7 @@ def test_a_ca_rotation_waits_for_orphaned_pods() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_split_waits_for_a_roll_that_disabling_tls_delays() -> None:
     rig = TlsRig()
 

@@ -44,6 +44,7 @@ def refuse_once(rig: TlsRig, name: str) -> list[Call]:
     return refused
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("tls", "modes"),
     [
@@ -97,6 +98,7 @@ def test_members_keep_their_secret_when_the_usual_name_becomes_free() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_lost_secret_does_not_bring_a_retired_ca_back() -> None:
     rig = TlsRig()
 
@@ -158,6 +160,7 @@ def test_a_users_secret_that_is_forbidden_once_does_not_lower_the_mode() -> None
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_pods_recreated_while_the_users_secret_is_missing_do_not_use_plaintext() -> None:
     rig = TlsRig()
 

@@ -10,6 +10,7 @@ from parti_operator.kube.api import POD
 from tests.parti_operator.rig import Rig
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_the_only_voter_is_not_rolled_while_the_state_would_go_with_its_pod(replicas: int) -> None:
     rig = Rig()

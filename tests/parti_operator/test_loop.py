@@ -226,6 +226,7 @@ def test_fields_added_to_a_child_are_removed_within_five_seconds_and_once() -> N
     _play(rig, script)
 
 
+@pytest.mark.slow
 def test_changes_of_a_mutating_webhook_are_not_reverted() -> None:
     rig = Rig()
 
@@ -275,6 +276,7 @@ def test_a_template_that_the_api_server_refuses_degrades_until_it_is_corrected()
     _play(rig, script)
 
 
+@pytest.mark.slow
 def test_a_rejected_resize_is_reported_and_blocks_nothing_else() -> None:
     rig = Rig()
 
@@ -368,6 +370,7 @@ def test_the_loop_converges_despite_api_errors(status: int, moment: str) -> None
     _play(rig, script)
 
 
+@pytest.mark.slow
 def test_a_long_api_outage_is_retried_with_backoff() -> None:
     rig = Rig()
 
@@ -446,6 +449,7 @@ _SCENARIOS: dict[str, tuple[Script, int]] = {
 }
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("moment", ["before", "after"])
 @pytest.mark.parametrize(
     ("scenario", "action"),

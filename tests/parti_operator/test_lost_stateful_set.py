@@ -28,6 +28,7 @@ async def begun_as_released(rig: TlsRig) -> None:
     await run.end()
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("damage", [delete, orphan])
 @pytest.mark.parametrize("encrypted", [True, False])
 def test_the_sidecar_image_stays_until_the_cluster_gets_a_slot(

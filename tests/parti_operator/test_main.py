@@ -52,6 +52,7 @@ def _run(
     )
 
 
+@pytest.mark.slow
 def test_the_operator_cannot_start_without_credentials() -> None:
     ended = _run()
     assert ended.returncode == 2
@@ -59,12 +60,14 @@ def test_the_operator_cannot_start_without_credentials() -> None:
     assert ended.stderr.count("\n") == 1
 
 
+@pytest.mark.slow
 def test_a_user_without_a_home_gets_the_same_error() -> None:
     ended = _run(program=("-c", _NAMELESS))
     assert ended.returncode == 2
     assert ended.stderr.startswith("parti-operator: cannot load Kubernetes credentials")
 
 
+@pytest.mark.slow
 def test_optimised_python_is_refused() -> None:
     ended = _run("-O")
     assert ended.returncode == 2

@@ -39,6 +39,7 @@ def test_a_cluster_scaled_to_nothing_by_hand_comes_back_with_its_disks(*, paused
     rig.play(main)
 
 
+@pytest.mark.slow
 def test_unused_retained_disks_are_checked_before_a_bootstrap() -> None:
     """Otherwise two histories of the cluster would meet as soon as it scales up."""
     rig = Rig()

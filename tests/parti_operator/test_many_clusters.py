@@ -11,6 +11,8 @@ import sys
 import time
 from collections import Counter
 
+import pytest
+
 from parti_operator.kube.api import PARTI_CLUSTER, POD
 from tests.parti_operator.instant_harness import InstantSidecars, run_pods
 from tests.parti_operator.rig import OperatorRun, Rig
@@ -56,6 +58,7 @@ def test_one_idle_cluster_costs_few_requests() -> None:
     rig.play(main)
 
 
+@pytest.mark.slow
 def test_five_hundred_clusters() -> None:
     rig = Rig(sidecars=InstantSidecars())
     run_pods(rig.kube)

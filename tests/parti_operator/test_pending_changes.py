@@ -29,6 +29,7 @@ def test_a_pause_names_new_weights() -> None:
     assert "weights" in message_of(plan(seen, NOW_MS).status, ConditionType.PAUSED)
 
 
+@pytest.mark.slow
 def test_a_pause_names_certificates_that_are_missing() -> None:
     rig = TlsRig()
 
@@ -62,6 +63,7 @@ def test_a_pause_is_named_as_what_holds_an_upgrade_back() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("enabled", "mode"), [(True, "require"), (False, "")])
 def test_progressing_ends_when_tls_matches_the_spec(mode: str, *, enabled: bool) -> None:
     rig = TlsRig()

@@ -45,6 +45,7 @@ def test_a_cluster_that_no_operator_has_seen_is_not_deployed():
     assert verdict(particluster()) == "InProgress"
 
 
+@pytest.mark.slow
 def test_a_refused_template_fails_at_once_leaves_scaling_intact_and_is_tried_again():
     rig, refused = Rig(), []
     apply = rig.kube.apply

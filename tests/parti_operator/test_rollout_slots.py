@@ -144,6 +144,7 @@ def _write_as_released(rig: Rig, name: str) -> None:
     rig.kube.edit(STATEFUL_SET, "shop", name, {"metadata": {"annotations": annotations}})
 
 
+@pytest.mark.slow
 def test_a_release_reaches_one_cluster_after_the_other() -> None:
     upgrade = Upgrade(clusters=12)
 
@@ -158,6 +159,7 @@ def test_a_release_reaches_one_cluster_after_the_other() -> None:
     upgrade.play(script)
 
 
+@pytest.mark.slow
 def test_rolls_max_limits_concurrent_rollouts() -> None:
     upgrade = Upgrade()
 
@@ -171,6 +173,7 @@ def test_rolls_max_limits_concurrent_rollouts() -> None:
     upgrade.play(script)
 
 
+@pytest.mark.slow
 def test_a_stalled_cluster_blocks_the_others_and_all_report_it() -> None:
     upgrade = Upgrade()
     kube = upgrade.rig.kube
@@ -195,6 +198,7 @@ def test_a_stalled_cluster_blocks_the_others_and_all_report_it() -> None:
     upgrade.play(script)
 
 
+@pytest.mark.slow
 def test_clusters_that_were_already_unready_block_no_other() -> None:
     """They block neither each other nor, in the next upgrade, the healthy clusters."""
     upgrade = Upgrade()
@@ -216,6 +220,7 @@ def test_clusters_that_were_already_unready_block_no_other() -> None:
     upgrade.play(script)
 
 
+@pytest.mark.slow
 def test_a_cluster_whose_template_is_rejected_is_named_as_the_blocker() -> None:
     """For example, an admission policy in its namespace does not allow the new image."""
     upgrade = Upgrade()
@@ -237,6 +242,7 @@ def test_a_cluster_whose_template_is_rejected_is_named_as_the_blocker() -> None:
     upgrade.play(script)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["paused", "without workers"])
 def test_waiting_clusters_name_their_blocker(how: str) -> None:
     upgrade = Upgrade()
@@ -258,6 +264,7 @@ def test_waiting_clusters_name_their_blocker(how: str) -> None:
     upgrade.play(script)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_operator_crashes_do_not_break_the_rollout_order(seed: int) -> None:
     upgrade, chance = Upgrade(), random.Random(seed)
@@ -288,6 +295,7 @@ async def _without_slots(upgrade: Upgrade) -> OperatorRun:
     return run
 
 
+@pytest.mark.slow
 def test_rolls_max_zero_changes_no_pod() -> None:
     upgrade = Upgrade()
 
@@ -317,6 +325,7 @@ def test_a_cluster_deleted_before_its_first_pass_blocks_no_slot() -> None:
     assert fleet.slot(second).granted
 
 
+@pytest.mark.slow
 def test_a_spec_change_applies_at_once_without_the_upgrade() -> None:
     upgrade = Upgrade()
     rig = upgrade.rig
@@ -338,6 +347,7 @@ def test_a_spec_change_applies_at_once_without_the_upgrade() -> None:
     upgrade.play(script)
 
 
+@pytest.mark.slow
 def test_a_release_that_changes_more_than_the_image_waits_as_well(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -45,6 +45,7 @@ async def _drain(rig: Rig, seconds: int) -> None:
     await rig.until(rolled, "rolled")
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("spec", [{}, {"sidecar": {"image": "pinned:1"}}], ids=["", "pinned"])
 def test_new_settings_reach_no_pod_before_it_is_replaced(spec: dict[str, Any]) -> None:
     rig = Rig()

@@ -49,6 +49,7 @@ async def assert_all_serve(rig: TlsRig, reason: str) -> None:
     assert rig.condition("Degraded") == ("True", reason)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("spec", [CONTRADICTORY, UNREADABLE])
 def test_an_invalid_spec_during_a_roll_leaves_no_member_drained(spec: dict[str, Any]) -> None:
     rig = TlsRig()
@@ -67,6 +68,7 @@ def test_an_invalid_spec_during_a_roll_leaves_no_member_drained(spec: dict[str, 
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_rejected_child_during_a_roll_leaves_no_member_drained() -> None:
     rig = TlsRig()
 

@@ -12,6 +12,7 @@ from tests.parti_raft.exhaustive import SMALL, Bounds, Found, Search, ViolationE
 _TWO = Bounds(elections=2, proposals=0, slow_disks=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bounds", SMALL, ids=str)
 def test_no_interleaving_of_a_small_group_violates_anything(bounds: Bounds) -> None:
     found = Search(bounds).run()

@@ -10,6 +10,7 @@ _SEEDS = int(os.environ.get("PARTI_RAFT_SEEDS", "10"))
 _EVENTS = 10_000
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("seed", range(_SEEDS))
 @pytest.mark.parametrize("size", [3, 5])
 def test_random_network(size: int, seed: int) -> None:

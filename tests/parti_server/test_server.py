@@ -240,6 +240,7 @@ async def test_a_slow_request_gets_408(monkeypatch: pytest.MonkeyPatch) -> None:
         assert (await talk(address, b"GET / HTTP/1.1\r\nHost:"))[0] == 408
 
 
+@pytest.mark.slow
 async def test_an_unread_response_is_aborted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http_connection, "ANSWER_TIMEOUT_S", 0.05)
     async with serving() as (server, address), asyncio.timeout(DEADLINE_S):
@@ -255,6 +256,7 @@ async def test_an_unread_response_is_aborted(monkeypatch: pytest.MonkeyPatch) ->
         writer.close()
 
 
+@pytest.mark.slow
 async def test_unread_responses_are_limited_in_bytes_and_the_oldest_is_dropped(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -291,6 +293,7 @@ async def test_a_slow_caller_gets_the_rest_of_the_last_answer() -> None:
     assert len(received.partition(b"\r\n\r\n")[2]) == 60_000
 
 
+@pytest.mark.slow
 async def test_an_unread_remainder_of_a_response_does_not_leak_the_socket(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -367,6 +370,7 @@ async def test_stop_ends_connections_and_leaves_no_task() -> None:
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
+@pytest.mark.slow
 async def test_stop_lets_a_large_answer_arrive(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http, "LAST_ANSWERS_S", 60.0)
     monkeypatch.setattr(http_connection, "ANSWER_TIMEOUT_S", 60.0)

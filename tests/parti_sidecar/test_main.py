@@ -101,6 +101,7 @@ def test_invalid_settings_are_not_printed() -> None:
     assert line == "voters_max (2) must be odd"
 
 
+@pytest.mark.slow
 def test_version_and_help() -> None:
     done = run_sidecar("--version")
     assert (done.returncode, done.stdout) == (0, f"parti-sidecar {VERSION}\n")
@@ -109,6 +110,7 @@ def test_version_and_help() -> None:
     assert "--data-dir DIR" in run_sidecar("--help").stdout
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("options", [("-O",), ("-OO",)])
 def test_optimised_python_is_refused(tmp_path: Path, options: tuple[str, ...]) -> None:
     done = run_sidecar("--data-dir", str(tmp_path), options=options)
@@ -173,6 +175,7 @@ sys.exit(main.start(sys.argv[1:], os.environ))
 """
 
 
+@pytest.mark.slow
 def test_a_removal_that_cannot_be_stored_reports_both_errors(tmp_path: Path) -> None:
     free = [f"--{api}-address=127.0.0.1:0" for api in ("app", "peer", "admin", "http")]
     argv = ("--data-dir", str(tmp_path), *free)
@@ -183,6 +186,7 @@ def test_a_removal_that_cannot_be_stored_reports_both_errors(tmp_path: Path) -> 
     assert why == "parti-sidecar: no room"
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("kind", "remedy"),
     [("DiskFull", "Free space"), ("WriteFailed", "writable"), ("BatchRejected", "bug")],
@@ -213,6 +217,7 @@ def test_nothing_loads_grpc_before_its_variables_are_set(imported: str) -> None:
     assert subprocess.run([sys.executable, "-c", code], check=False, timeout=30).returncode == 0
 
 
+@pytest.mark.slow
 def test_an_idle_sidecar_does_without_large_modules() -> None:
     code = (
         "import sys; before = set(sys.modules);"

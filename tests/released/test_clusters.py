@@ -35,12 +35,14 @@ KINDS = {
 }
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("archive", CLUSTERS, ids=lambda path: path.name)
 def test_stored_clusters_lead_to_the_same_state(archive: Path, tmp_path: Path) -> None:
     unpack(archive, tmp_path)
     assert kinds_replayed(tmp_path) >= KINDS, "the clusters did too little"
 
 
+@pytest.mark.slow
 def test_clusters_of_today_can_be_kept_for_later(tmp_path: Path) -> None:
     record(tmp_path, clusters=2)
     assert kinds_replayed(tmp_path)

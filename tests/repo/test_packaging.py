@@ -44,10 +44,12 @@ def metadata(built: Path) -> Message:
         return BytesParser().parsebytes(opened.read(name))
 
 
+@pytest.mark.slow
 def test_the_package_description_is_the_readme(built: Path) -> None:
     assert str(metadata(built).get_payload()).startswith("# parti\n")
 
 
+@pytest.mark.slow
 def test_the_source_distribution_and_the_wheel_have_the_protocol(built: Path) -> None:
     (archive,) = built.glob("*.tar.gz")
     with tarfile.open(archive) as opened:
@@ -69,6 +71,7 @@ def test_a_release_has_its_files_and_their_sums(built: Path) -> None:
         assert hashlib.sha256((built / name).read_bytes()).hexdigest() == digest
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_the_first_page_installs_working_programs(built: Path, tmp_path: Path) -> None:
     """Without a network: pip finds the dependencies among the packages of this environment."""
@@ -189,6 +192,7 @@ def test_a_failed_step_of_make_images_is_named_with_its_remedy(
     assert remedy in done.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "complaint"),
     [

@@ -80,6 +80,7 @@ def test_every_package_is_typed() -> None:
     assert [name for name in folders if not (ROOT / name / "py.typed").is_file()] == []
 
 
+@pytest.mark.slow
 def test_links_of_every_page_lead_somewhere() -> None:
     broken = []
     for name, text in _texts(".md").items():

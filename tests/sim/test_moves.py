@@ -44,6 +44,7 @@ MUTANTS: dict[str, tuple[type, str, Callable[..., Any], str]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     "wanted",
@@ -63,6 +64,7 @@ def test_no_invariant_is_violated_by_announced_moves_under_faults(wanted: set[st
     pytest.fail(f"never happened: {wanted - counts.keys()}")
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("name", MUTANTS)
 def test_the_simulator_detects_a_broken_announced_move(

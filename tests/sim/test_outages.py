@@ -50,6 +50,7 @@ def serves_everything(sim):
     return all(answers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(OUTAGE_SEEDS_FROM, OUTAGE_SEEDS_FROM + 8))
 def test_partitions_are_served_during_faults(seed):
     result = run_seed(seed)
@@ -134,6 +135,7 @@ def replace_leader(seed, sync_ms, slow, *, returns):
         return sim.leader().member.replica.raw.term - before
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("slow", "returns"), [(3, True), (3, False), (1, False)])
 @pytest.mark.parametrize("sync_ms", [500, 1_000, 3_000])
 def test_a_lost_leader_is_replaced_within_eight_terms_on_slow_disks(sync_ms, slow, returns):
@@ -146,6 +148,7 @@ def test_the_judge_of_availability_detects_endless_elections(monkeypatch):
         replace_leader(1, 1_000, 3, returns=False)
 
 
+@pytest.mark.slow
 def test_partitions_return_after_a_restart_of_every_member_and_its_changes_of_leader():
     plan = usual_plan(1, 4, 3)
     plan = replace(plan, partitions=30, policy=replace(plan.policy, partition_cooldown_ms=500))

@@ -45,6 +45,7 @@ def fingerprint(result: Result) -> str:
     return blake2b(text.encode(), digest_size=8).hexdigest()
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("seed", corpus_seeds())
 def test_a_seed_that_once_failed_passes(seed: int) -> None:
     result = run_seed(seed)
@@ -57,6 +58,7 @@ def blocks_of_seeds() -> list[list[int]]:
     return [seeds[first : first + SEEDS_PER_BLOCK] for first in range(0, SEEDS, SEEDS_PER_BLOCK)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seeds", blocks_of_seeds(), ids=lambda seeds: f"{seeds[0]}..{seeds[-1]}")
 def test_nothing_is_violated(seeds: list[int]) -> None:
     for seed in seeds:
@@ -65,11 +67,13 @@ def test_nothing_is_violated(seeds: list[int]) -> None:
         assert result.counts["outcome: OK"] > 0, f"seed {seed} serves nothing and proves nothing"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MUTANTS)
 def test_the_simulator_detects_a_removed_guard(name: str) -> None:
     assert MUTANTS[name].is_detected(), f"{SEEDS_TO_CATCH} seeds see nothing wrong with {name}"
 
 
+@pytest.mark.slow
 def test_parallel_seeds_print_one_summary(capsys: pytest.CaptureFixture[str]) -> None:
     assert run_many([1, 2, 3], jobs=2) == 0
     output = capsys.readouterr().out
@@ -80,6 +84,7 @@ def test_parallel_seeds_print_one_summary(capsys: pytest.CaptureFixture[str]) ->
     assert appended.split()[1:3] == ["-", "-"]
 
 
+@pytest.mark.slow
 def test_a_seed_replays_exactly_in_another_process() -> None:
     """The processes use different hash seeds: nothing may depend on the order of a set."""
     fingerprints = {

@@ -40,6 +40,7 @@ MUTANTS: dict[str, tuple[type, str, Callable[..., Any], str]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_no_invariant_is_violated_by_a_pause_at_any_step_of_a_split() -> None:
     wanted = {f"split {step}: {victim}" for step, victim in product(STEPS, VICTIMS[:2])}
@@ -53,6 +54,7 @@ def test_no_invariant_is_violated_by_a_pause_at_any_step_of_a_split() -> None:
     pytest.fail(f"never happened: {wanted - counts.keys()}")
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("name", MUTANTS)
 def test_the_simulator_detects_a_removed_split_guard(

@@ -35,6 +35,7 @@ def overlooking(reason: str) -> Callable[[Memory, int, str], str]:
     return why_cold
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_no_worker_starts_with_stale_memory() -> None:
     counts: Counter[str] = Counter()
@@ -63,6 +64,7 @@ def test_the_simulator_detects_a_removed_check_of_memory(
     assert any(words in run_seed(seed).error for seed in (SEEDS[seen_by], *SEEDS))
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_the_epoch_rule_alone_refuses_old_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     """Members keep memory after its use here, because faults rarely leave old memory behind."""

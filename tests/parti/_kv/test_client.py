@@ -346,6 +346,7 @@ async def test_a_lock_whose_session_ended_is_lost(harness: Sidecar, client: part
             await lock.lost.wait()
 
 
+@pytest.mark.slow
 async def test_a_lock_is_kept_alive(harness: Sidecar, client: parti.Client) -> None:
     async with client.lock("l", ttl=4.0) as lock:
         session = lock._session

@@ -25,6 +25,7 @@ async def real(monkeypatch):
         yield made
 
 
+@pytest.mark.slow
 async def test_all_permitted_watches_yield_and_leave_room_for_calls_and_locks(real) -> None:
     async with parti.Client(real.address) as client, asyncio.timeout(WAIT_S):
         all_changes = [client.kv.watch("a", after=0) for _ in range(watches.WATCHERS_MAX)]
@@ -50,6 +51,7 @@ async def test_all_permitted_watches_yield_and_leave_room_for_calls_and_locks(re
             await changes.aclose()
 
 
+@pytest.mark.slow
 async def test_a_full_queue_of_tasks_gets_the_lock_in_turn(real) -> None:
     tokens, holders, all_queued = [], [], asyncio.Event()
 

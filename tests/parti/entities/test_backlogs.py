@@ -48,6 +48,7 @@ async def flood_and_check_neighbor(box):
     assert await box.entity(Log, "slöw").read() == ["g", *LINES]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("url", DATABASES, indirect=True)
 async def test_a_backlog_keeps_its_order_and_hides_no_tell_of_a_neighbor(box, store):
     await flood_and_check_neighbor(box)
@@ -55,6 +56,7 @@ async def test_a_backlog_keeps_its_order_and_hides_no_tell_of_a_neighbor(box, st
     assert max(sizes) <= limits.DUE_PER_ENTITY_MAX, "the store did not filter"
 
 
+@pytest.mark.slow
 async def test_a_backlog_hides_nothing_in_a_store_that_ignores_filters(box, store):
     store.due = lambda windows, now_ms: store.real.due([Window(*one) for one in windows], now_ms)
     await flood_and_check_neighbor(box)
@@ -80,6 +82,7 @@ def test_a_poll_overlaps_the_last_one_to_find_tells_that_were_committed_late():
     assert 0 < poll.from_ms < 50_000
 
 
+@pytest.mark.slow
 async def test_a_slow_entity_sends_surplus_calls_back_to_their_callers(box, monkeypatch):
     monkeypatch.setattr(limits, "SLOW_ENTITY_WAIT_S", 0.05)
     log = box.entity(Log, "a", timeout=90)

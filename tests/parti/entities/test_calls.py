@@ -108,6 +108,7 @@ async def test_a_slow_second_load_does_not_undo_a_turn(box: Sandbox, store: Tapp
     assert await log.read() == ["1", "2"]
 
 
+@pytest.mark.slow
 async def test_call_chains_finish_when_they_outnumber_the_credits(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -73,6 +73,7 @@ def having(lines, *parts):
     return [line for line in lines if line.startswith(parts[0]) and all(x in line for x in parts)]
 
 
+@pytest.mark.slow
 async def test_it_finds_what_fails_is_ambiguous_and_is_not_read(tmp_path):
     await fill(tmp_path, url := f"sqlite:///{tmp_path}/bank.db")
     summary = f"read entities: 2, entries: {PAGE_ROWS + 2}, reminders and tells: 2; 0 failed"
@@ -97,6 +98,7 @@ async def test_it_finds_what_fails_is_ambiguous_and_is_not_read(tmp_path):
     assert (tmp_path / "bank.db").read_bytes() == before
 
 
+@pytest.mark.slow
 async def test_an_error_of_upgrade_names_the_method_and_its_line(tmp_path):
     await fill(tmp_path, url := f"sqlite:///{tmp_path}/bank.db")
     fields = "version = 2\n    @classmethod\n    def upgrade(cls, raw, version): raw['limt']"
@@ -104,6 +106,7 @@ async def test_an_error_of_upgrade_names_the_method_and_its_line(tmp_path):
     assert having(lines, "fails", "Account.upgrade, line 18", "KeyError: 'limt'", "2 of them")
 
 
+@pytest.mark.slow
 async def test_the_shapes_refuse_a_rename_that_the_data_allows(tmp_path):
     await fill(tmp_path, url := f"sqlite:///{tmp_path}/bank.db")
     fields = OLD["fields"].replace("owner", "holder")

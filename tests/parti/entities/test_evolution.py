@@ -26,6 +26,7 @@ from tests.parti.entities.test_values import edited, kind_of, loaded, pack, save
 SEEDS = 100
 
 
+@pytest.mark.slow
 async def test_generated_releases_keep_the_rules():
     results = await evolution.run(0, SEEDS)
     broken = [(case.seed, verdict) for case, verdict, allowed in results if not allowed]

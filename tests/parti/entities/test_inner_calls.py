@@ -87,6 +87,7 @@ async def box() -> AsyncIterator[Sandbox]:
         yield sandbox
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("how", ["call", "stream", "ids"])
 async def test_a_repeat_in_any_order_books_each_amount_once_or_fails(box: Sandbox, how: str):
     amounts, booked = [1, 20, 300], []

@@ -155,6 +155,7 @@ def traced_bytes() -> int:
     return tracemalloc.get_traced_memory()[0]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("no_other_copies")
 async def test_copies_stay_within_their_memory_and_leave_with_their_entities(monkeypatch):
     monkeypatch.setattr(limits, "COPIES_BYTES_MAX", budget := 4 << 20)

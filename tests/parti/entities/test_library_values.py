@@ -100,6 +100,7 @@ def test_a_scalar_that_is_more_than_its_built_in_value_is_refused_by_name():
             saved(hint, value)
 
 
+@pytest.mark.slow
 def test_a_generic_model_under_any_is_read_by_a_process_that_never_created_its_class():
     pages = [Page[Row](rows=[Row(id=1)]), Page[list[int] | None](rows=[[1], None])]
     read = (

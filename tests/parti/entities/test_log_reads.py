@@ -32,6 +32,7 @@ def loaded(store) -> list[int]:
     return [int(key[-16:], 16) for key in keys]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("url", DATABASES, indirect=True)
 @pytest.mark.parametrize("has_sizes", [True, False])
 async def test_a_read_that_is_too_large_is_refused_before_most_of_it_is_loaded(store, has_sizes):

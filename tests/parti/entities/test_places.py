@@ -273,6 +273,7 @@ async def command(box, *words):
     return done.stdout
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("name", VALUES)
 async def test_a_value_arrives_equal_in_every_place(name, monkeypatch, caplog):
     monkeypatch.setenv("PARTI_ENTITY_REPAIRS", "true")
@@ -398,6 +399,7 @@ def test_the_nulls_of_go_are_empty_values_unless_none_is_annotated():
         loaded(int, b'{"value": null}')
 
 
+@pytest.mark.slow
 async def test_a_repair_of_an_older_version_refuses_a_number_that_it_would_round(monkeypatch):
     monkeypatch.setenv("PARTI_ENTITY_REPAIRS", "true")
     holder, raised = classes(Decimal, Decimal(1), lambda *_: None)

@@ -52,6 +52,7 @@ class Case:
         self.kind = type(f"Kind{seed}", (parti.Entity,), body)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("batch", range(BATCHES))
 async def test_a_value_comes_back_unchanged_or_the_turn_names_its_field(batch, monkeypatch):
     if batch % 2:  # treat every state as a large one, of which a decoded copy is kept

@@ -110,6 +110,7 @@ async def test_a_query_sees_each_answered_turn(box, url):
     assert await select(url, OWED) == [("b", 2), ("c", 3)]
 
 
+@pytest.mark.slow
 @on_both
 async def test_a_table_is_filled_and_replaced_while_entities_change(url, store):
     chance, model = random.Random(1), {str(number): {"n": 0} for number in range(1_500)}

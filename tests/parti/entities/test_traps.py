@@ -86,6 +86,7 @@ async def test_a_scan_that_overlaps_a_deletion_does_not_run_the_reminder(
     assert await log.read() == [*before, "next"]
 
 
+@pytest.mark.slow
 async def test_a_backlog_of_reminders_runs_once_each(box: Sandbox) -> None:
     names = [f"{number:02}" for number in range(30)]
     await gather(*(box.entity(Log, key).add_later(n, 60, n) for key in KEYS for n in names))
@@ -94,6 +95,7 @@ async def test_a_backlog_of_reminders_runs_once_each(box: Sandbox) -> None:
     assert [sorted(lines) for lines in await lines_of(box, KEYS)] == [names] * len(KEYS)
 
 
+@pytest.mark.slow
 async def test_each_partition_scans_from_its_own_lower_bound(
     box: Sandbox, store: Tapped, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -240,6 +242,7 @@ async def test_no_answer_reveals_unsaved_state(box: Sandbox, store: Tapped) -> N
     assert await gather(*calls) == [1, ["x"], 1]
 
 
+@pytest.mark.slow
 async def test_splits_keep_state_receipts_reminders_and_tells(box: Sandbox) -> None:
     async def call_all() -> None:
         named = [box.entity(Log, key, call_id="once") for key in KEYS]

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.timeout(300)
 PLANTED = Path(__file__).with_name("planted.py")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("checker", ["mypy", "pyright"])
 def test_the_planted_mistakes_and_no_others_are_found(checker: str) -> None:
     command = [

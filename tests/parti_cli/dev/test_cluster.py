@@ -41,6 +41,7 @@ def processes(cluster: DevCluster) -> list[Process]:
     return [process for process in both if process is not None]
 
 
+@pytest.mark.slow
 def test_up_bootstraps_the_first_member_and_the_others_join_it(cluster: DevCluster) -> None:
     cluster.up(3, partitions=16, sidecar_arguments=["--mode", "strict"])
     assert cluster.running() == ["m1", "m2", "m3"]
@@ -54,6 +55,7 @@ def test_up_bootstraps_the_first_member_and_the_others_join_it(cluster: DevClust
     assert all(not address.endswith(":0") for address in (cluster.addresses("m3").admin,))
 
 
+@pytest.mark.slow
 def test_close_kills_all_processes_and_deletes_the_state(cluster: DevCluster) -> None:
     cluster.up(2, worker=_SLEEPER)
     started = processes(cluster)
@@ -72,6 +74,7 @@ def test_a_second_cluster_in_the_same_directory_is_refused(cluster: DevCluster) 
     assert cluster.running() == ["m1"]
 
 
+@pytest.mark.slow
 def test_add_and_remove(cluster: DevCluster) -> None:
     cluster.up(1)
     assert cluster.add(sidecar_arguments=["--zone", "z2"]) == "m2"
@@ -84,6 +87,7 @@ def test_add_and_remove(cluster: DevCluster) -> None:
     assert cluster.add() == "m3", "a name is never used twice"
 
 
+@pytest.mark.slow
 def test_a_member_is_removed_though_another_one_is_frozen(cluster: DevCluster) -> None:
     cluster.up(3)
     cluster.pause("m1")
@@ -122,6 +126,7 @@ def test_the_last_member_cannot_be_removed(cluster: DevCluster) -> None:
         cluster.remove("m1")
 
 
+@pytest.mark.slow
 def test_kill_and_restart_keep_addresses_and_disk(cluster: DevCluster) -> None:
     cluster.up(2)
     before = cluster.addresses("m1")
@@ -138,6 +143,7 @@ def test_kill_and_restart_keep_addresses_and_disk(cluster: DevCluster) -> None:
     assert not marker.exists()
 
 
+@pytest.mark.slow
 def test_start_ended_restarts_all_stopped_processes(cluster: DevCluster) -> None:
     cluster.up(2, worker=_SLEEPER)
     cluster.kill("m1")
@@ -146,6 +152,7 @@ def test_start_ended_restarts_all_stopped_processes(cluster: DevCluster) -> None
     assert all(is_running(process) for process in processes(cluster))
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "start_again", [lambda cluster: cluster.restart("m2"), lambda cluster: cluster.start_ended()]
 )
@@ -207,6 +214,7 @@ def test_a_sidecar_that_exits_during_startup_shows_its_log(
     assert "| the port is taken" in caught.value.hint
 
 
+@pytest.mark.slow
 def test_wait_ready_notices_a_dead_member(cluster: DevCluster) -> None:
     cluster.up(2)
     cluster.kill("m2")
@@ -270,6 +278,7 @@ def dev(directory: Path, command: str, *arguments: str) -> str:
     return result.stdout
 
 
+@pytest.mark.slow
 def test_dev_commands_manage_a_cluster_that_another_program_started(cluster: DevCluster) -> None:
     cluster.up(2, worker=_SLEEPER)
     directory = cluster.files.directory
@@ -285,6 +294,7 @@ def test_dev_commands_manage_a_cluster_that_another_program_started(cluster: Dev
     assert not cluster.files.member_directory("m1").exists()
 
 
+@pytest.mark.slow
 def test_dev_run_gives_a_program_its_sidecar_and_its_exit_code(cluster: DevCluster) -> None:
     cluster.up(2)
     program = "import os, sys; sys.exit(os.environ['PARTI_MEMBER'])"

@@ -97,6 +97,7 @@ def essence(head: h11.Request, body: bytes) -> tuple:
     return head.method, head.target, kept, body
 
 
+@pytest.mark.slow
 def test_valid_requests_keep_their_meaning_however_they_are_cut():
     for seed in SEEDS[::6]:
         draw = random.Random(seed)
@@ -109,6 +110,7 @@ def test_valid_requests_keep_their_meaning_however_they_are_cut():
             assert b"parti-" not in result.lower(), f"seed {seed}"
 
 
+@pytest.mark.slow
 def test_h11_finds_exactly_one_request_in_whatever_is_forwarded():
     accepted = 0
     for seed in SEEDS:

@@ -140,6 +140,7 @@ def spelled(draw: random.Random, words: list[str]) -> str:
     return "".join(draw.choices(words, k=draw.randint(1, 6)))
 
 
+@pytest.mark.slow
 def test_no_path_reaches_a_document_under_another_key():
     words = [
         "/docs/",
@@ -188,6 +189,7 @@ def segments_by_every_server(path: str):
                 yield [*map(unquote, read.split("/")[1:]), "", "", ""]
 
 
+@pytest.mark.slow
 def test_a_relaxed_path_reaches_no_other_route_key_or_hook():
     words = ["/docs", "/docs/a", "/cache", "/a", "/", "/", "%2F", ";", ";v", "/..", "b"]
     hooks, relaxed = Hooks("/cache/{key}", "/docs/a/cache"), 0
@@ -209,6 +211,7 @@ def test_a_relaxed_path_reaches_no_other_route_key_or_hook():
     assert relaxed > len(SEEDS) // 100
 
 
+@pytest.mark.slow
 def test_every_reading_of_a_query_or_cookie_gives_the_routed_key():
     words = ["NAME=a", "NAME=%62", "NAME", "x=", "a", "SEP", "SEP", ";", ",", "+", "=", '"']
     keyed = 0

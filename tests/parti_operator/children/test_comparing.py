@@ -225,11 +225,13 @@ VALUES = st.recursive(
 TREES = st.dictionaries(KEYS, VALUES, min_size=1, max_size=3)
 
 
+@pytest.mark.slow
 @given(TREES)
 def test_any_object_matches_itself(tree: dict[str, Any]) -> None:
     assert not differs(tree, deepcopy(tree))
 
 
+@pytest.mark.slow
 @given(TREES, st.data())
 def test_any_object_tolerates_additions_but_not_changes(
     tree: dict[str, Any], data: st.DataObject

@@ -123,6 +123,7 @@ def until_together(harness: Watched) -> None:
     raise AssertionError(harness.status)
 
 
+@pytest.mark.slow
 def test_batches_shorten_the_roll_of_a_large_cluster() -> None:
     """One at a time, each pod would take twelve seconds."""
     harness = large(PODS, PODS // 10, voters=5)
@@ -131,12 +132,14 @@ def test_batches_shorten_the_roll_of_a_large_cluster() -> None:
     assert 1 < harness.away_most <= PODS // 10
 
 
+@pytest.mark.slow
 def test_pods_are_replaced_one_at_a_time_by_default() -> None:
     harness = large(12, 1, placement=HEAVY)
     assert roll(harness, within_s=400) > 120
     assert harness.away_most == 1
 
 
+@pytest.mark.slow
 def test_no_partition_moves_to_an_outdated_pod(harness: Watched) -> None:
     until_together(harness)
     assert harness.cluster is not None
@@ -147,6 +150,7 @@ def test_no_partition_moves_to_an_outdated_pod(harness: Watched) -> None:
         assert all(harness.cluster.owned(member) <= count for member, count in before.items())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("crash_after", [0, 1, 2])
 def test_a_batched_roll_survives_repeated_operator_crashes(
     harness: Watched, crash_after: int
@@ -160,6 +164,7 @@ def test_a_batched_roll_survives_repeated_operator_crashes(
     assert harness.away_most > 1
 
 
+@pytest.mark.slow
 def test_a_pod_that_does_not_return_stops_the_roll(harness: Watched) -> None:
     """The rest of its batch may already be evicted, but no other pod is."""
     until_together(harness)
@@ -175,6 +180,7 @@ def test_a_pod_that_does_not_return_stops_the_roll(harness: Watched) -> None:
         step(harness)
 
 
+@pytest.mark.slow
 def test_a_pause_stops_the_rest_of_a_batch(harness: Watched) -> None:
     until_together(harness)
     harness.edit(paused=True)
@@ -187,6 +193,7 @@ def test_a_pause_stops_the_rest_of_a_batch(harness: Watched) -> None:
         step(harness)
 
 
+@pytest.mark.slow
 def test_raising_voters_waits_for_the_batch(harness: Watched) -> None:
     """Votes would go to pods about to terminate, and `Watched` would see the leader lost."""
     until_together(harness)

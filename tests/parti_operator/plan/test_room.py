@@ -45,6 +45,7 @@ def test_a_good_release_reaches_the_same_pods_and_the_scale_up_resumes_with_it(f
     assert {pod.revision for pod in full.pods.values()} == {full.revision}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("image", ["bad", "huge"])
 def test_a_bad_release_costs_one_pod_and_its_correction_reaches_all(full, image):
     full.set_image(image)
@@ -55,6 +56,7 @@ def test_a_bad_release_costs_one_pod_and_its_correction_reaches_all(full, image)
     assert list(serving(full).values()) == ["app:2"] * 3
 
 
+@pytest.mark.slow
 def test_a_member_that_has_lost_its_node_does_not_block_a_release():
     harness = Limited(replicas=4)
     settle(harness)

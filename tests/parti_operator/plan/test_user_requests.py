@@ -56,6 +56,7 @@ def done(harness: Harness, word: str) -> list[str]:
 # --- a lost quorum
 
 
+@pytest.mark.slow
 def test_a_lost_quorum_is_reported_and_never_forced_automatically(harness: Harness) -> None:
     lose(harness, 1, 2)
     work(harness, 200)
@@ -136,6 +137,7 @@ def stuck(harness: Harness) -> None:
     harness.edit(replicas=2)
 
 
+@pytest.mark.slow
 def test_a_drain_without_a_target_waits_and_is_reported(harness: Harness) -> None:
     stuck(harness)
     assert harness.cluster is not None
@@ -148,6 +150,7 @@ def test_a_drain_without_a_target_waits_and_is_reported(harness: Harness) -> Non
     assert harness.replicas == 3
 
 
+@pytest.mark.slow
 def test_skip_drain_check_unblocks_a_stalled_drain_and_is_then_removed(harness: Harness) -> None:
     stuck(harness)
     work(harness, 2 * STALL_MS_MIN // TICK_MS)
@@ -210,6 +213,7 @@ def test_a_paused_cluster_gets_a_status_but_no_changes(harness: Harness) -> None
     assert harness.replicas == 5
 
 
+@pytest.mark.slow
 def test_a_pause_in_the_middle_of_a_roll_leaves_every_member_serving(harness: Harness) -> None:
     """The pause is tried at many points of the roll."""
     for passes in range(1, 40, 3):

@@ -76,6 +76,7 @@ def test_a_roll_replaces_every_pod_once_with_its_disk(harness: Harness) -> None:
     assert led_by in evicted[-1]
 
 
+@pytest.mark.slow
 def test_a_pod_stuck_on_an_unreachable_node_does_not_block_the_fix_of_others() -> None:
     harness = Harness(nodes=6, replicas=6, voters=5)
     settle(harness)

@@ -64,6 +64,7 @@ def test_the_second_operator_reports_the_conflict_and_stands_by() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_only_one_of_two_operators_creates_a_new_cluster() -> None:
     rig = Rig()
 
@@ -102,6 +103,7 @@ def test_an_operator_that_was_moved_takes_its_clusters_over() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_an_operator_that_outlives_the_first_takes_over_later() -> None:
     rig = Rig()
 

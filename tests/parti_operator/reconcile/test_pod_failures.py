@@ -68,6 +68,7 @@ def refuse(rig: Rig, message: str) -> None:
     rig.kube.admission = admit
 
 
+@pytest.mark.slow
 def test_a_quota_error_degrades_the_cluster_with_its_message(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -299,6 +299,7 @@ def test_a_cancelled_dispatcher_ends() -> None:
     run_virtual(main())
 
 
+@pytest.mark.slow
 @settings(max_examples=100, deadline=None)
 @given(seed=st.integers(0, 2**32))
 def test_no_add_is_ever_lost(seed: int) -> None:

@@ -409,6 +409,7 @@ _Values = st.recursive(
 _Objects = st.dictionaries(st.sampled_from("abcd"), _Values)
 
 
+@pytest.mark.slow
 @given(before=_Objects, after=_Objects)
 def test_a_merge_patch_turns_before_into_after(before: Object, after: Object) -> None:
     patch = _merge_patch(before, after)

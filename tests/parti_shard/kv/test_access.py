@@ -479,6 +479,7 @@ def test_a_result_lost_to_a_snapshot_leaves_the_outcome_unknown(
     assert failure(harness, B, "w") == (reason, Executed.UNKNOWN)
 
 
+@pytest.mark.slow
 def test_a_timeout_above_the_limit_is_shortened(harness: Harness) -> None:
     harness.cut |= {B}
     began_ms = harness.clock(B)

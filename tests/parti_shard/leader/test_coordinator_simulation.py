@@ -268,6 +268,7 @@ class Harness:
             )
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("seed", range(12))
 def test_each_partition_has_one_owner_under_random_faults(seed: int) -> None:
     harness = Harness(seed, Mutant())
@@ -282,6 +283,7 @@ def test_the_applied_index_alone_protects_from_a_leader_that_starts_early(seed: 
     Harness(seed, Mutant(early=True)).run()
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "mutant",
     [

@@ -134,6 +134,7 @@ def test_a_new_leader_does_not_take_dead_learners_for_live_ones() -> None:
     assert harness.leader == B
 
 
+@pytest.mark.slow
 def test_zones_and_capacities_that_an_operator_sets_count() -> None:
     harness = grown(B, C, D)
     harness.wait(lambda: voters(harness) == {A, B, C}, 3_000)
@@ -166,6 +167,7 @@ def write(harness: Harness, count: int) -> None:
         harness.run(100)
 
 
+@pytest.mark.slow
 def test_a_voter_whose_disk_hangs_is_replaced_as_a_dead_one() -> None:
     """The voter keeps answering heartbeats."""
     harness = grown(B, C, D)
@@ -177,6 +179,7 @@ def test_a_voter_whose_disk_hangs_is_replaced_as_a_dead_one() -> None:
     assert voters(harness) == {A, B, D}
 
 
+@pytest.mark.slow
 def test_a_voter_whose_disk_hangs_is_replaced_also_if_it_is_sent_snapshots() -> None:
     """While the others write, another snapshot is always in flight."""
     limits = ReplicaLimits(
@@ -190,6 +193,7 @@ def test_a_voter_whose_disk_hangs_is_replaced_also_if_it_is_sent_snapshots() -> 
     assert voters(harness) == {A, B, D}
 
 
+@pytest.mark.slow
 def test_a_leader_whose_disk_hangs_hands_over() -> None:
     """It could lead forever without applying what the others commit."""
     harness = grown(B, C)
@@ -225,6 +229,7 @@ def test_a_dead_member_is_taken_out_once_its_session_is_over() -> None:
     assert harness.settled()
 
 
+@pytest.mark.slow
 def test_a_live_member_being_removed_hands_over_leaves_and_learns_of_it() -> None:
     harness = grown(B, C, D)
     harness.run(15_000)
@@ -237,6 +242,7 @@ def test_a_live_member_being_removed_hands_over_leaves_and_learns_of_it() -> Non
     assert "expired" not in " ".join(harness.up(A).coordinator.event_log())
 
 
+@pytest.mark.slow
 def test_a_leader_being_removed_transfers_leadership_first() -> None:
     harness = grown(B, C, D)
     harness.run(15_000)

@@ -421,6 +421,7 @@ def test_policies_and_sessions_of_a_quiet_cluster_do_not_move() -> None:
     assert harness.up(A).table.digest() == digest
 
 
+@pytest.mark.slow
 def test_a_member_that_no_answer_reaches_is_given_nothing_until_one_does() -> None:
     harness = settled()
     harness.lose = lambda _from, to, frame: to == C and isinstance(frame, RenewAck)
@@ -433,6 +434,7 @@ def test_a_member_that_no_answer_reaches_is_given_nothing_until_one_does() -> No
     harness.wait(lambda: C in harness.served_by(), within_ms=40_000)
 
 
+@pytest.mark.slow
 def test_a_member_whose_table_lags_too_far_for_a_lease_loses_its_partitions() -> None:
     """Its answers arrive, but are applied only after the lease that they give has ended."""
     harness = settled()
@@ -443,6 +445,7 @@ def test_a_member_whose_table_lags_too_far_for_a_lease_loses_its_partitions() ->
         assert step < 200 or harness.all_served(), harness.served_by()
 
 
+@pytest.mark.slow
 def test_a_worker_that_never_releases_is_cancelled_before_the_session_is_lost() -> None:
     harness = Harness(A, B, C, policy=Policy(move_deadline_ms=5_000))
     for node in harness.nodes.values():

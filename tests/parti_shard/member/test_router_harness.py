@@ -21,6 +21,7 @@ def event_logs(harness: Harness) -> str:
     return "\n".join(lines)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_guarantees_hold_under_random_faults(seed: int) -> None:
     harness = Harness(seed)
@@ -43,6 +44,7 @@ def test_the_guarantees_hold_under_random_faults(seed: int) -> None:
     assert harness.oracle.outcomes["OK"] > 200, harness.oracle.outcomes
 
 
+@pytest.mark.slow
 def test_the_seeds_together_reach_every_kind_of_outcome() -> None:
     seen: set[str] = set()
     for seed in range(100, 108):

@@ -307,6 +307,7 @@ async def test_preparing_to_stop_answers_when_it_is_done(
     assert sorted(sidecar.preparing for sidecar in asked) == [0, 1]  # only the one that was asked
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("early_answers")
 async def test_preparing_to_stop_says_in_time_what_remains(cluster: FakeCluster) -> None:
     async with Client(cluster.nodes[0].bound.admin) as client:
@@ -418,6 +419,7 @@ async def test_a_ping_goes_to_the_owner_and_back(cluster: FakeCluster) -> None:
         assert reply.microseconds > 0
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("early_answers")
 async def test_an_unanswered_ping_fails_before_the_callers_deadline(
     cluster: FakeCluster,

@@ -109,6 +109,7 @@ async def test_an_invalid_message_is_refused_with_its_reason_and_serving_continu
     assert reply.payload == b"still"
 
 
+@pytest.mark.slow_cases
 @pytest.mark.usefixtures("early_answers")
 async def test_a_timeout_is_reported_with_its_outcome_before_the_call_deadline(
     cluster: FakeCluster, client: Client

@@ -202,6 +202,7 @@ async def test_a_session_does_not_hold_a_lock_of_another_name(api):
     await api.ask("POST", f"/v1/lock/acquire?name=b&session={session}", status=410)
 
 
+@pytest.mark.slow
 async def test_a_lock_that_is_not_renewed_passes_to_the_next_waiter(api):
     first = await api.ask("POST", "/v1/lock/acquire?name=a&ttl_ms=2000")
     second = await api.ask("POST", "/v1/lock/acquire?name=a&ttl_ms=60000&wait_ms=15000")

@@ -166,6 +166,7 @@ async def test_buffered_batch_replies_are_limited(monkeypatch: pytest.MonkeyPatc
             assert (kept["data"], dropped["executed"]) == ("", "YES")
 
 
+@pytest.mark.slow
 async def test_local_clients_cannot_use_up_the_kubelets_connections() -> None:
     server = HttpServer(1)
     groups = (True, True, False)

@@ -188,6 +188,7 @@ async def test_a_cancelled_plain_handler_keeps_its_place_and_waiting_streams_nev
         await rig.app.gets_nothing()
 
 
+@pytest.mark.slow
 async def test_a_reader_that_stops_pauses_only_its_own_response() -> None:
     async with streaming(worker_order=WorkerOrder.KEY, worker_timeout_ms=1_000) as rig:
         with reply_of(rig) as reply:

@@ -274,6 +274,7 @@ async def test_a_quiet_watch_gets_progress_reports(
     assert await call.read() == kv_pb2.KvWatchReply(reached=1)
 
 
+@pytest.mark.slow_cases
 async def test_a_watch_gets_progress_reports_while_other_keys_change(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -342,6 +343,7 @@ async def test_a_waiter_gets_the_lock_when_it_is_released(bench: Bench) -> None:
     assert reply.token > held.token
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("early_answers")
 async def test_waiting_ends_with_the_deadline_of_the_call(bench: Bench) -> None:
     one, two = await bench.session(), await bench.session()

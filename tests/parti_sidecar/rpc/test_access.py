@@ -98,6 +98,7 @@ async def admin(
     tls_listeners.release()
 
 
+@pytest.mark.slow
 async def test_each_role_makes_its_calls_and_no_others(admin: AdminClient) -> None:
     for method in ADMIN.methods:
         request = GetMessageClass(method.input_type)()

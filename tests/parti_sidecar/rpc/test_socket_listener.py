@@ -160,6 +160,7 @@ async def test_an_oversized_frame_ends_the_stream_by_its_header(
     assert node.meter.errors["Peer.Frames", "PAYLOAD_TOO_LARGE"] == 1
 
 
+@pytest.mark.slow
 async def test_a_stream_without_a_hello_is_closed(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -173,6 +174,7 @@ async def test_a_stream_without_a_hello_is_closed(
     assert node.meter.errors["Peer.Stream", "MALFORMED_FRAME"] == 1
 
 
+@pytest.mark.slow
 async def test_an_accepted_stream_may_be_silent(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:

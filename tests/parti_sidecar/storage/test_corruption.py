@@ -377,6 +377,7 @@ def attempt(data_dir: Path) -> StoredState | None:
         return None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["member.db", "member.db-wal", "witness"])
 def test_a_random_flipped_bit_never_changes_what_is_loaded(
     cut: Path, closed: Path, tmp_path: Path, name: str

@@ -126,6 +126,7 @@ def steps_of_the_scenario(folder: Path) -> list[str]:
     return steps
 
 
+@pytest.mark.slow
 def test_a_death_at_any_step_loses_nothing_acknowledged(tmp_path: Path) -> None:
     steps = steps_of_the_scenario(tmp_path)
     expected = states()

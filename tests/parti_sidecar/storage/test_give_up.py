@@ -74,6 +74,7 @@ def test_nothing_is_left_of_a_removed_member(tmp_path: Path) -> None:
     check_new(tmp_path)
 
 
+@pytest.mark.slow
 def test_a_death_at_any_step_leaves_the_old_member_removed_or_a_new_one(tmp_path: Path) -> None:
     fill_directory(tmp_path / "whole")
     steps: list[str] = []

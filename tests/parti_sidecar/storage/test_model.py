@@ -153,6 +153,7 @@ def run(open_storage: Open, history: list[tuple[str, int, int]], *, group: bool)
         storage.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("group", [False, True], ids=["single", "grouped"])
 @settings(max_examples=150, deadline=None)
 @given(history=histories)
@@ -161,6 +162,7 @@ def test_sqlite_stores_any_history(group: bool, history: list[tuple[str, int, in
         run(open_storage, history, group=group)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("group", [False, True], ids=["single", "grouped"])
 @settings(max_examples=150, deadline=None)
 @given(history=histories)

@@ -71,6 +71,7 @@ def killed_at_each_step(folder: Path) -> list[tuple[str, Path, Path | None]]:
     return found
 
 
+@pytest.mark.slow
 def test_loaded_state_survives_a_power_cut(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for at, (step, left, durable) in enumerate(killed_at_each_step(tmp_path)):
         disk = Disk(left, durable)

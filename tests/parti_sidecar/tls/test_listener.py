@@ -381,6 +381,7 @@ async def test_the_listener_pauses_when_out_of_files_and_accepts_again(
         assert "MEMBER" in await here.ask(member)
 
 
+@pytest.mark.slow
 @on_uvloop
 async def test_after_an_outage_one_handshake_starts_per_loop_iteration() -> None:
     """All members come back at once, and leases are renewed by the same loop."""

@@ -17,6 +17,7 @@ pytestmark = pytest.mark.process
 RESTART = (CLOSE, (1012).to_bytes(2, "big"))
 
 
+@pytest.mark.slow
 async def test_a_document_is_saved_before_its_next_owner_opens_it(tmp_path):
     slow_store = ("--save-s", "0.2")
     async with gateway_cluster(

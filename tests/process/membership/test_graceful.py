@@ -38,6 +38,7 @@ async def test_steady_load_is_spread_and_all_acknowledged(tmp_path: Path, member
         expect_no_failure(harness)
 
 
+@pytest.mark.slow
 async def test_a_member_joins_under_load(tmp_path: Path) -> None:
     async with running_cluster(tmp_path, 3) as harness:
         senders = await harness.senders_everywhere()

@@ -30,6 +30,7 @@ ROUND_S_MAX = 20.0
 MOVES_IN_FLIGHT = 64
 
 
+@pytest.mark.slow
 async def test_two_thousand_moves(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     async with running_cluster(tmp_path, 3) as harness:
         await allow_many_moves(harness)

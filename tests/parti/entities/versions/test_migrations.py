@@ -274,6 +274,7 @@ def both(source):
     return [re.sub(r"<([^<>~]*)~([^<>~]*)>", group, source) for group in (r"\1", r"\2")]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
 async def test_states_entries_reminders_and_older_calls_are_converted(case, release, tmp_path):
     before, after = both(case.classes + ACCOUNT.format(case.hint))

@@ -1,9 +1,12 @@
 """A small number of the generated series of releases. `series.py` runs more."""
 
+import pytest
+
 from tests.parti.entities.versions.programs import Editor
 from tests.parti.entities.versions.series import run
 
 
+@pytest.mark.slow
 def test_accepted_releases_misread_nothing_and_every_listed_change_is_accepted():
     counts = run(range(80))
     assert all(counts[change] for change in Editor.LISTED), counts
