@@ -9,7 +9,7 @@ import pytest
 
 import parti
 from tests.feeds.memory import Seen, checkpoints, stored
-from tests.released.programs import RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, released
+from tests.released.programs import RELEASES, released
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 
@@ -39,16 +39,15 @@ asyncio.run(main(*sys.argv[1:]))
 @pytest.mark.parametrize(
     "release",
     [
-        RELEASE_0_2,
-        *(pytest.param(x, marks=pytest.mark.long) for x in (RELEASE_0_3, RELEASE_0_4)),
-        RELEASE_0_5,
+        "0.2.0",
+        *(pytest.param(x, marks=pytest.mark.long) for x in ("0.3.0", "0.4.0", "0.5.0")),
+        "0.6.0",
     ],
-    ids=["0.2", "0.3", "0.4", "0.5"],
 )
 async def test_positions_pass_to_a_worker_of_a_release_and_back(broker, sidecar, release):
     name, seen = await broker.stream(), Seen()
     arguments = [sidecar.address, broker.kind, broker.address, name]
-    command = [released(release).python, "-I", "-c", RUNS_ONE_RECORD, *arguments]
+    command = [released(RELEASES[release]).python, "-I", "-c", RUNS_ONE_RECORD, *arguments]
     async with broker.source(name) as publisher, parti.Client(sidecar.address) as client:
         await publisher.publish("a", "1")
         async with parti.Worker(seen, sidecar.address, sources=[broker.source(name)]):

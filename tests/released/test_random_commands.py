@@ -43,6 +43,8 @@ PARTITIONS = 8
         ("0.4.0", 3),
         ("0.4.0", 4),
         ("0.5.0", 4),
+        ("0.6.0", 4),
+        ("0.6.0", 5),
     ],
 )
 @pytest.mark.parametrize("seed", range(2))

@@ -15,7 +15,7 @@ import pytest
 
 from tests.released.programs import RELEASES, ROOT
 from tests.surface.__main__ import surface
-from tests.surface.released import kept, printed
+from tests.surface.released import added, recorded
 
 EXCUSED: Final = {
     "setting initial_level is `3` if absent": "it is the newest level, as before",
@@ -61,8 +61,8 @@ def today() -> list[str]:
 
 @pytest.mark.parametrize("version", RELEASES)
 def test_every_released_line_still_holds(version: str, today: list[str]) -> None:
-    released = kept(version).read_text(encoding="utf-8").splitlines()
-    assert len(released) > 4_000
+    released = recorded(version)
+    assert len(released) > 100
     gone = vanished(released, today)
     assert [line for line in gone if line not in EXCUSED] == []
     assert [line for line in EXCUSED if line in released and line not in gone] == []
@@ -72,8 +72,7 @@ def test_every_released_line_still_holds(version: str, today: list[str]) -> None
 @pytest.mark.parametrize("version", RELEASES)
 def test_the_kept_lines_are_those_of_the_release(version: str) -> None:
     """The recorded lines cannot be edited by hand unnoticed."""
-    text = printed(RELEASES[version])
-    assert text == kept(version).read_text(encoding="utf-8"), "python -m tests.surface.released"
+    assert added(version) == recorded(version), "python -m tests.surface.released"
 
 
 @pytest.mark.parametrize(

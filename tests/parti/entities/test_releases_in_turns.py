@@ -17,7 +17,8 @@ SCRIPT = Path(__file__).with_name("releases_in_turns.py")
 @pytest.fixture
 def step(tmp_path):
     """Run a step with a release's worker; return what its account and its journal then hold."""
-    pythons = {name: released(RELEASES[f"{name}.0"]).python for name in ("0.3", "0.4", "0.5")}
+    names = ("0.3", "0.4", "0.5", "0.6")
+    pythons = {name: released(RELEASES[f"{name}.0"]).python for name in names}
 
     def run(release: str, classes: str, name: str) -> list[str]:
         python = pythons.get(release, sys.executable)
@@ -43,8 +44,10 @@ def test_each_release_reads_and_extends_the_unions_of_the_others(step):
     assert step("today", "new", "read")[0] == booked(7)
 
 
-@pytest.mark.parametrize(("writer", "reader"), [("0.5", "today"), ("today", "0.5")])
-def test_union_tables_pass_between_0_5_and_today(step, writer, reader):
+@pytest.mark.parametrize(
+    ("writer", "reader"), [("0.5", "today"), ("today", "0.5"), ("0.6", "today"), ("today", "0.6")]
+)
+def test_union_tables_pass_between_releases_and_today(step, writer, reader):
     step(writer, "old", "book")
     assert step(reader, "new", "read") == [booked(1), booked(1)]
 

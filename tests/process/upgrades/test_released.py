@@ -27,7 +27,8 @@ MEMBERS = ("m3", "m2", "m1")
         pytest.param("0.2.0", 2, marks=pytest.mark.long),
         pytest.param("0.3.0", 3, marks=pytest.mark.long),
         pytest.param("0.4.0", 4, marks=pytest.mark.long),
-        ("0.5.0", 4),
+        pytest.param("0.5.0", 4, marks=pytest.mark.long),
+        ("0.6.0", 5),
     ],
 )
 async def test_a_released_cluster_rolls_forward_back_and_forward(
