@@ -2597,6 +2597,8 @@ spec:
           value: info
         - name: PARTI_OPERATOR_LOG_FORMAT
           value: json
+        - name: TMPDIR
+          value: /dev/shm
         ports:
         - name: http
           containerPort: 8080
@@ -2632,13 +2634,6 @@ spec:
             drop:
             - ALL
           readOnlyRootFilesystem: true
-        volumeMounts:
-        - name: tmp
-          mountPath: /tmp
-      volumes:
-      - name: tmp
-        emptyDir:
-          sizeLimit: 16Mi
       topologySpreadConstraints:
       - topologyKey: kubernetes.io/hostname
         maxSkew: 1

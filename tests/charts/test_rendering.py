@@ -82,6 +82,14 @@ def test_pods_fit_the_restricted_profile(values: Mapping[str, Any]) -> None:
 
 
 @matrix
+def test_the_operator_has_temporary_files_but_blocks_no_drain(values: Mapping[str, Any]) -> None:
+    rendered = chart.rendered(values)
+    pod = chart.one(rendered, "Deployment")["spec"]["template"]["spec"]
+    assert [volume for volume in pod.get("volumes", []) if "emptyDir" in volume] == []
+    assert _environment(rendered)["TMPDIR"] == "/dev/shm"
+
+
+@matrix
 def test_selectors_find_the_operators_pods_only(values: Mapping[str, Any]) -> None:
     rendered = chart.rendered(values)
     deployment = chart.one(rendered, "Deployment")["spec"]
@@ -146,6 +154,7 @@ def test_the_operator_understands_its_settings(
     assert config.rolls_max == 3
     [port] = chart.container(rendered)["ports"]
     assert (config.http_host, config.http_port) == ("0.0.0.0", port["containerPort"])
+    del environment["TMPDIR"]  # Python reads it
     for name, value in environment.items():
         assert load_config([], {name: value}) != load_config([], {}), f"nobody reads {name}"
 

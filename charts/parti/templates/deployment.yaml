@@ -77,6 +77,9 @@ spec:
               value: {{ .Values.log.level }}
             - name: PARTI_OPERATOR_LOG_FORMAT
               value: {{ .Values.log.format }}
+            {{- /* Every container can write there. An emptyDir would make `kubectl drain` fail. */}}
+            - name: TMPDIR
+              value: /dev/shm
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -112,13 +115,6 @@ spec:
             {{- toYaml .Values.resources | nindent 12 }}
           securityContext:
             {{- toYaml .Values.securityContext | nindent 12 }}
-          volumeMounts:
-            - name: tmp
-              mountPath: /tmp
-      volumes:
-        - name: tmp
-          emptyDir:
-            sizeLimit: 16Mi
       {{- with .Values.nodeSelector }}
       nodeSelector:
         {{- toYaml . | nindent 8 }}
