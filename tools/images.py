@@ -1,6 +1,7 @@
 """Build the images, push them to a registry, and print the Helm flags that use them.
 
-`make images` runs this. It needs only the standard library and a container engine.
+`make images` runs this. It needs only a container engine and the standard library of Python 3.9,
+which macOS has. That has no tomllib.
 """
 
 from __future__ import annotations
@@ -12,14 +13,13 @@ import shlex
 import shutil
 import subprocess
 import sys
-import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 IMAGES = ("sidecar", "operator", "example")
 # The chart and the samples name their images after this registry.
 DEFAULT_REGISTRY = "ghcr.io/parti-dev"
-VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]["version"]
+VERSION = re.findall(r'(?m)^version = "(.+)"', (ROOT / "pyproject.toml").read_text("utf-8"))[0]
 STEP_S = 3_600
 _REGISTRY = re.compile(r"[A-Za-z0-9.-]+(:\d+)?(/[a-z0-9._-]+)*")
 _REMEDIES = {

@@ -134,6 +134,12 @@ def test_make_images_pushes_only_to_a_given_registry(calls: Path, registry: str)
     assert [line.split()[1] for line in lines] == ["build"] * 3 + ["push"] * (3 if registry else 0)
 
 
+def test_make_images_needs_no_tomllib(calls: Path, tmp_path: Path) -> None:
+    """The python3 of macOS and of Ubuntu 22.04 has none."""
+    (tmp_path / "tomllib.py").write_text("raise ImportError")
+    assert f"image.tag={VERSION} " in type_in(ROOT, f"PYTHONPATH={tmp_path} make -s images")
+
+
 def test_make_images_refuses_a_registry_with_a_scheme_before_it_builds(calls: Path) -> None:
     printed = type_in(ROOT, "make -s images REGISTRY=https://127.0.0.1:5000 2>&1 || true")
     assert ("without a scheme" in printed, calls.exists()) == (True, False)
