@@ -11,7 +11,7 @@ runs:
       with:
         go-version: stable
         cache-dependency-path: tests/**/go.sum
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
     - name: Install the programs that need root
       shell: bash
       run: |
