@@ -23,18 +23,21 @@ from tests.manual.pages import fenced
 from tests.manual.parsers import assert_that_all_parse
 
 COMMAND_DEADLINE_S = 180.0
+_ENFORCED = "pod-security.kubernetes.io/enforce"
 _READABLE = ("charts", "manifests")
 
 
 @pytest.fixture
 def bare(cluster: Cluster, api: Reader, images: Images) -> Iterator[Kubectl]:
-    """The cluster without parti; a previously installed operator is restored afterwards."""
+    """A strict cluster without parti; a previously installed operator is restored afterwards."""
     cluster.nodes()  # skips unless on a testbed: never empty a user's cluster
     operator = Installation(cluster.kubectl, api, images)
     kubectl = cluster.kubectl.within("default")
     was_there = operator.is_there()
     operator.uninstall()
+    kubectl("label", "--overwrite", "namespace", "default", f"{_ENFORCED}=restricted")
     yield kubectl
+    kubectl("label", "namespace", "default", f"{_ENFORCED}-")
     kubectl("delete", "particluster", "--all")
     kubectl("delete", "pvc", "--all")  # a later cluster of the same name must not find them
     operator.uninstall()
