@@ -7,9 +7,11 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
+from parti_cli.errors import CliError
 from parti_cli.kube import rollout
 from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
 from parti_cli.plugin import plugin
+from parti_operator.plan.model.rollout_order import slot_of
 
 STABLE = {
     "Ready": ("True", "Serving"),
@@ -46,6 +48,19 @@ def objects(
     }
 
 
+def upgrading(operator="new", cluster="new", pinned=None, waits_for=None):
+    """Return ready objects in an upgrade, with the sidecar images of the operator and the pods."""
+    found = objects()
+    resource = found[PARTI_CLUSTERS]
+    resource["spec"]["sidecar"] = {"image": pinned}
+    resource["status"] |= {"operator": "system/parti", "template": {"sidecarImage": cluster}}
+    condition = {"type": "UpToDate", "status": str(waits_for is None), "reason": "WaitsForTurn"}
+    resource["status"]["conditions"].append({**condition, "message": f"a slot: {waits_for}"})
+    variables = [{"name": "PARTI_OPERATOR_SIDECAR_IMAGE", "value": operator}]
+    deployment = {"spec": {"template": {"spec": {"containers": [{"env": variables}]}}}}
+    return found | ({"deployments.apps": deployment} if operator else {})
+
+
 @pytest.fixture
 def wait(monkeypatch):
     """Run the command on virtual time against one state per second; the last state persists."""
@@ -54,9 +69,14 @@ def wait(monkeypatch):
         slept = []
         clock = SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append)
         monkeypatch.setattr(rollout, "time", clock)
-        monkeypatch.setattr(
-            Kubectl, "get", lambda _, kind, *__: states[min(len(slept), len(states) - 1)][kind]
-        )
+
+        def get(_kubectl, kind, *_):
+            state = states[min(len(slept), len(states) - 1)]
+            if kind not in state:
+                raise CliError("Forbidden")
+            return state[kind]
+
+        monkeypatch.setattr(Kubectl, "get", get)
         return CliRunner().invoke(plugin, ["wait", "orders", "--timeout=10s"]), len(slept)
 
     return run
@@ -75,12 +95,29 @@ def wait(monkeypatch):
         (objects(ready="False"), "not ready: orders-0"),
         (objects(ending="2026-01-01T00:00:00Z"), "not ready: orders-0"),
         (objects(Degraded=("True", "DatabaseUnavailable")), "DatabaseUnavailable"),
+        (upgrading(cluster="old"), "has not begun to roll out new"),
+        (upgrading(operator=None, waits_for="held up by shop/carts"), "shop/carts"),
     ],
 )
 def test_wait_outlasts_each_incomplete_state(wait, before, shown):
     result, polls = wait(before, before, objects())
     assert (result.exit_code, polls) == (0, 2), result.output
     assert result.stderr.count(shown) == 1
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        upgrading(),
+        upgrading(cluster="old", pinned="old"),
+        upgrading(cluster="old", operator=None),
+        upgrading(cluster="old", waits_for=slot_of(("shop", "orders"), {}, []).waits_for),
+    ],
+    ids=["upgraded", "pinned image", "operator not readable", "rollouts disabled"],
+)
+def test_an_upgrade_that_is_not_coming_is_not_awaited(wait, state):
+    result, polls = wait(state)
+    assert (result.exit_code, polls) == (0, 0), result.output
 
 
 def test_a_timeout_names_what_degrades_the_cluster(wait):

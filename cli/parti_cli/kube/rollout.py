@@ -3,12 +3,14 @@
 `kubectl wait` may accept a condition that the operator wrote for the previous spec. This checks the
 generation of the status, and also the pods' revision, because `kubectl rollout restart` changes
 only the StatefulSet. It reads the pods' readiness itself, because the status may be out of date.
+An upgrade of the operator changes no generation, so it is recognized by the sidecar's image.
 """
 
 from __future__ import annotations
 
 import time
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from parti_cli import output
@@ -19,6 +21,8 @@ __all__ = ["wait_for_rollout"]
 
 POLL_S = 1.0
 _REVISION_LABEL = "controller-revision-hash"
+_IMAGE_VARIABLE = "PARTI_OPERATOR_SIDECAR_IMAGE"
+_NO_ROLLOUTS = "rolls.max is 0"  # in the message of UpToDate: the upgrade is not meant to begin
 
 
 def wait_for_rollout(kubectl: Kubectl, name: str, timeout_s: float) -> None:
@@ -49,7 +53,40 @@ def _pending(kubectl: Kubectl, name: str) -> str:
     for kind, wanted in (("Degraded", "False"), ("Progressing", "False"), ("Ready", "True")):
         if conditions[kind]["status"] != wanted:
             return _described(conditions[kind])
-    return _pending_pods(kubectl, name, status["selector"], cluster["spec"]["replicas"])
+    pods = _pending_pods(kubectl, name, status["selector"], cluster["spec"]["replicas"])
+    return pods or _pending_upgrade(kubectl, cluster, conditions.get("UpToDate"))
+
+
+def _pending_upgrade(
+    kubectl: Kubectl, cluster: Mapping[str, Any], up_to_date: Mapping[str, Any] | None
+) -> str:
+    """Describe an upgrade of the operator that has yet to reach the pods; "" if there is none."""
+    if up_to_date is not None and up_to_date["status"] == "False":
+        return "" if _NO_ROLLOUTS in up_to_date.get("message", "") else _described(up_to_date)
+    status = cluster["status"]
+    present = status.get("template", {}).get("sidecarImage")
+    if not present or cluster["spec"].get("sidecar", {}).get("image"):
+        return ""
+    wanted = _default_image(kubectl, status.get("operator", "")) or present
+    return "" if wanted == present else f"the upgraded operator has not begun to roll out {wanted}"
+
+
+def _default_image(kubectl: Kubectl, operator: str) -> str:
+    """Return the sidecar image in the operator's Deployment, or "" if that cannot be read.
+
+    The status stays that of the former operator until the new one leads. Whoever has upgraded the
+    operator may read its Deployment, and other users must not need that permission.
+    """
+    namespace, _, name = operator.partition("/")
+    if not name:
+        return ""
+    try:
+        deployment = replace(kubectl, namespace=namespace).get("deployments.apps", name)
+    except CliError:
+        return ""
+    containers = deployment["spec"]["template"]["spec"]["containers"]
+    variables = {row["name"]: row.get("value") for one in containers for row in one.get("env", ())}
+    return variables.get(_IMAGE_VARIABLE) or ""
 
 
 def _described(condition: Mapping[str, Any]) -> str:
