@@ -1,7 +1,7 @@
 """The `kubectl parti` plugin: the `parti` commands for a PartiCluster.
 
-It adds `status`, `wait`, `split`, `backup`, `restore` and `report`. The other commands reach the
-sidecar of one pod through a forwarded port. Members are named after their pods.
+It adds `convert`, `status`, `wait`, `split`, `backup`, `restore` and `report`. The other commands
+reach the sidecar of one pod through a forwarded port. Members are named after their pods.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import click
 
 from parti_cli import output
 from parti_cli.errors import CliError, UsageError
+from parti_cli.kube.convert_command import print_conversion
 from parti_cli.kube.entity_database import COMMANDS as DATABASE_COMMANDS
 from parti_cli.kube.flags import global_flags, kubectl_options
 from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
@@ -24,6 +25,7 @@ from parti_cli.kube.rollout import wait_for_rollout
 from parti_cli.main import root
 from parti_cli.params.numbers import Seconds, Whole
 from parti_cli.params.paths import HomePath
+from parti_common.formats.gateway_routes import routes_from_flags
 
 __all__ = ["main", "plugin"]
 
@@ -84,13 +86,57 @@ def _as_long_option(word: str) -> str:
 def plugin() -> None:
     """Inspect and manage a PartiCluster.
 
-    NAME is the PartiCluster's name, MEMBER a pod's name. All commands but `status`, `wait`,
-    `split`, `backup`, `restore` and `report` are those of `parti`; `kubectl parti COMMAND NAME
-    --help` shows their options. The global flags of kubectl, such as --as, work before and after
-    COMMAND.
+    NAME is the PartiCluster's name, MEMBER a pod's name. All commands but `convert`, `status`,
+    `wait`, `split`, `backup`, `restore` and `report` are those of `parti`; `kubectl parti COMMAND
+    NAME --help` shows their options. The global flags of kubectl, such as --as, work before and
+    after COMMAND.
 
     Exit codes: 0 ok, 1 failed, 2 wrong usage, 3 cannot connect.
     """
+
+
+@plugin.command()
+@click.argument("deployment", default="", metavar="[DEPLOYMENT]")
+@click.option(
+    "-f",
+    "--filename",
+    "files",
+    multiple=True,
+    type=HomePath(readable=False, allow_dash=True),
+    help="Read this file or folder of YAML or JSON instead of the cluster; - is standard input. "
+    "May be repeated.",
+)
+@click.option(
+    "--route",
+    "routes",
+    multiple=True,
+    metavar="ROUTE",
+    help="Add the gateway with this route, such as '/carts/{key}' or '/api,header=X-Tenant', as "
+    "for `parti dev up --gateway`. May be repeated. All other paths go to the local server.",
+)
+@click.option(
+    "--port",
+    type=Whole(min=1, max=65_535),
+    help="The server's port; default: the only one that the Services or the containers name.",
+)
+@click.option("--container", default="", help="The server's container; default: that of the port.")
+@click.option("--name", default="", help="The PartiCluster's name; default: the Deployment's.")
+@kubectl_options
+def convert(
+    kubectl: Kubectl, deployment: str, files: tuple[str, ...], routes: tuple[str, ...], **given: Any
+) -> None:
+    """Print a PartiCluster whose pods behave as those of DEPLOYMENT. It changes nothing.
+
+    With -f, the name is needed only if the files have several Deployments. Include the Service, to
+    get its patch. Warnings and the next steps go to standard error.
+    """
+    if not routes and (given["port"] or given["container"]):
+        raise UsageError("--port and --container describe the server behind a gateway: add --route")
+    try:
+        checked = routes_from_flags(routes)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="--route") from None
+    print_conversion(kubectl, deployment, files, checked, **given)
 
 
 @plugin.command()
@@ -158,7 +204,8 @@ def _member_row(member: Any, leader: str | None) -> tuple[object, ...]:
 def wait(kubectl: Kubectl, name: str, timeout_s: float) -> None:
     """Wait until NAME is ready and matches its current spec.
 
-    Fails at once if the cluster is paused or its spec is refused.
+    After an upgrade of the operator, it also waits for the new sidecars. Fails at once if the
+    cluster is paused or its spec is refused.
     """
     wait_for_rollout(kubectl, name, timeout_s)
     output.echo(f"particluster/{name} is rolled out")

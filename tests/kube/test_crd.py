@@ -15,11 +15,16 @@ from typing import Any
 import pytest
 import yaml
 
+from parti_cli.convert.kube_yaml import dump
+from parti_cli.convert.manifests import read_objects
+from parti_operator.children import stateful_set
 from parti_operator.spec.nulls import without_nulls
 from tests.charts import crd, crd_cases
 from tests.kube.scratch import scratch_namespace
 from tests.kube.testbed.commands import TestbedError, wait_for
 from tests.kube.testbed.kubectl import Kubectl
+from tests.parti_cli.convert import deployments
+from tests.parti_cli.convert.scalars import PLAIN_VALUES
 
 GROUP = "crd-test.parti.dev"
 SAMPLES = sorted((crd.ROOT / "manifests" / "samples").glob("*.yaml"))
@@ -179,3 +184,39 @@ def test_server_side_apply_can_empty_the_fields_that_a_release_has_filled(place:
         document = _document({"template": template}, "emptied")
         place("apply", "--server-side", "--filename=-", given=document)
     assert without_nulls(place.json(RESOURCE, "emptied")["spec"]["template"]) == template
+
+
+def _dry_run(place: Kubectl, *documents: str) -> list[dict[str, Any]]:
+    """Return the objects as the API server would store them."""
+    create = ("create", "--dry-run=server", "--validate=strict", "--output=json", "--filename=-")
+    text = "\n---\n".join(documents).replace("parti.dev/v1alpha1", f"{GROUP}/v1alpha1")
+    stored = read_objects(place(*create, given=text))
+    assert len(stored) == len(documents)
+    return stored
+
+
+def test_converted_public_deployments_and_their_pods_are_accepted(place: Kubectl) -> None:
+    """Each is converted as it is written, and as `kubectl get` prints it, with all defaults."""
+    written = deployments.public_deployments()
+    for each in written:
+        each["metadata"].pop("namespace", None)
+    create = ("create", "--dry-run=server", "--validate=false", "--output=json", "--filename=-")
+    listing = json.dumps({"apiVersion": "v1", "kind": "List", "items": written})
+    printed = read_objects(place(*create, given=listing))
+    results = [deployments.with_remedies(each) for each in written]
+    results += [deployments.with_remedies(each, deployments.ROUTE) for each in printed]
+    converted = [result.stdout for result in results if result.exit_code == 0]
+    assert len(converted) >= 2 * len(written) - 2
+    members = [stateful_set(deployments.parsed(each), 3) for each in _dry_run(place, *converted)]
+    for each in members:
+        each["metadata"] = {"name": each["metadata"]["name"]}
+    _dry_run(place, *map(yaml.safe_dump, members))
+
+
+def test_kubectl_reads_plain_values_as_the_conversion_does(place: Kubectl) -> None:
+    resource = yaml.safe_load(_document({}))
+    resource["spec"]["template"]["spec"] |= {"plain": "VALUES", "quoted": [*PLAIN_VALUES]}
+    text = dump(resource, {}).replace("VALUES", "".join(f"\n        - {v}" for v in PLAIN_VALUES))
+    [stored] = _dry_run(place, text.replace(f"{GROUP}/", "parti.dev/"))
+    pod = stored["spec"]["template"]["spec"]
+    assert dict(zip(pod["quoted"], pod["plain"], strict=True)) == PLAIN_VALUES

@@ -1,7 +1,7 @@
 """Add to carts over HTTP without retries, and print one line for each request's outcome.
 
 `python -m tests.kube.app.shopper URL`. Every request opens a connection, so it follows the
-Service's current endpoints.
+Service's current endpoints. With paths after the URL, it gets those in turn instead.
 """
 
 from __future__ import annotations
@@ -18,11 +18,9 @@ TIMEOUT_S = 30.0
 CARTS = 50
 
 
-def add_apple(url: str) -> str:
-    """Send one request, and return "ok" or the error."""
-    request = urllib.request.Request(
-        url, b'{"item": "apple"}', {"Content-Type": "application/json"}
-    )
+def send(url: str, body: bytes | None = None) -> str:
+    """Send one POST, or a GET if there is no body, and return "ok" or the error."""
+    request = urllib.request.Request(url, body, {"Content-Type": "application/json"})
     try:
         with urllib.request.urlopen(request, timeout=TIMEOUT_S) as response:
             response.read()
@@ -33,6 +31,8 @@ def add_apple(url: str) -> str:
 
 if __name__ == "__main__":
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))  # process 1 has no default action
-    for number in itertools.count():
-        sys.stdout.write(add_apple(f"{sys.argv[1]}/carts/user-{number % CARTS}") + "\n")
+    _, url, *paths = sys.argv
+    carts = [(f"/carts/user-{number}", b'{"item": "apple"}') for number in range(CARTS)]
+    for path, body in itertools.cycle([(path, None) for path in paths] or carts):
+        sys.stdout.write(send(url + path, body) + "\n")
         time.sleep(PAUSE_S)

@@ -1,0 +1,1 @@
+"""Turn a Deployment into a PartiCluster, for `kubectl parti convert`. Pure."""

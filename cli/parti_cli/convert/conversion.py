@@ -1,0 +1,176 @@
+"""Build the PartiCluster whose pods behave as those of a Deployment. Pure.
+
+The template is copied whole, so fields that are unknown here keep their meaning. Every line that is
+added to it has a comment.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from copy import deepcopy
+from typing import Any, Final
+
+from parti_cli.convert.draft import Draft
+from parti_cli.convert.gateway import add_gateway
+from parti_cli.convert.labels import follow_selectors, leave_out_labels
+from parti_cli.convert.manifests import Object
+from parti_cli.convert.obstacles import name_obstacles
+from parti_cli.convert.pod_defaults import keep_defaults
+from parti_cli.convert.source import Source, name_of
+from parti_common.formats.gateway_routes import Route
+
+__all__ = ["convert"]
+
+NAME_LENGTH_MAX: Final = 52
+REPLICAS_MAX: Final = 200
+PARTITIONS_DEFAULT: Final = 64
+_PARTITIONS_PER_POD: Final = 10
+_NAME: Final = re.compile(r"[a-z]([-a-z0-9]*[a-z0-9])?")
+# The marks by which tools recognize their own objects. Such a tool would prune a copy with them.
+_OF_TOOLS: Final = re.compile(
+    r"app\.kubernetes\.io/(?:instance|managed-by)|heritage|(?:.*\.)?(?:helm\.sh|argoproj\.io"
+    r"|fluxcd\.io|k14s\.io|(?:applyset|config|deployment|kubectl)\.kubernetes\.io)/.*"
+    r"|kubernetes\.io/change-cause"
+)
+# `kubectl rollout restart` sets this annotation on the StatefulSet, so a template must not.
+_RESTARTED: Final = "kubectl.kubernetes.io/restartedAt"
+# What the API server has filled in, and fills in again.
+_POD_DEFAULTS: Final[Mapping[str, Any]] = {
+    "dnsPolicy": "ClusterFirst",
+    "restartPolicy": "Always",
+    "schedulerName": "default-scheduler",
+    "securityContext": {},
+    "terminationGracePeriodSeconds": 30,
+}
+_CONTAINER_DEFAULTS: Final[Mapping[str, Any]] = {
+    "resources": {},
+    "terminationMessagePath": "/dev/termination-log",
+    "terminationMessagePolicy": "File",
+}
+_READ_FIELDS: Final = {"template", "selector", "replicas", "strategy", "minReadySeconds"}
+# The default of each other field of a Deployment, and what takes the field's place.
+_LOST_FIELDS: Final = {
+    "paused": (False, "Set spec.paused once the cluster runs, if you still need it."),
+    "progressDeadlineSeconds": (600, "Give `kubectl parti wait` or Helm a --timeout instead."),
+    "revisionHistoryLimit": (10, "To go back, apply an earlier manifest or use `helm rollback`."),
+}
+
+
+def convert(
+    source: Source,
+    routes: Sequence[Route] = (),
+    *,
+    name: str = "",
+    port: int | None = None,
+    container: str = "",
+) -> Draft:
+    """Return the PartiCluster, which must not be used if it has refusals. Raises ValueError."""
+    draft = Draft({"apiVersion": "parti.dev/v1alpha1", "kind": "PartiCluster"})
+    _copy_metadata(draft, source, name or name_of(source.deployment))
+    _copy_size(draft, source)
+    _copy_updates(draft, source.deployment["spec"])
+    names = dict.fromkeys(("service", "disruptionBudget", "podMonitor"), f"{draft.name}-parti")
+    text = "The operator's objects get other names than yours, which stay."
+    draft.write(("spec", "names"), names, text)
+    draft.spec["template"] = _template(source.deployment["spec"]["template"])
+    keep_defaults(draft, source)
+    if routes:
+        add_gateway(draft, source, routes, port, container)
+        leave_out_labels(draft, source)
+    else:
+        draft.warnings.append(
+            "Without --route there is no gateway, and the cluster becomes ready only if the "
+            "application runs a worker of parti's SDK. For an HTTP or gRPC server, say where a "
+            "request has its key, as in --route '/carts/{key}'."
+        )
+    follow_selectors(draft, source)
+    name_obstacles(draft, source)
+    template = draft.spec.pop("template")  # the longest field goes last
+    draft.spec["template"] = dict(sorted(template.items()))
+    draft.warnings = list(dict.fromkeys(draft.warnings))
+    return draft
+
+
+def _copy_metadata(draft: Draft, source: Source, name: str) -> None:
+    if not _NAME.fullmatch(name) or len(name) > NAME_LENGTH_MAX:
+        draft.refusals.append(
+            f"The name {name} does not suit a PartiCluster. With --name, give one of at most "
+            f"{NAME_LENGTH_MAX} lower-case letters, digits and hyphens that begins with a letter."
+        )
+    given = source.deployment["metadata"]
+    labels, annotations = (
+        {key: value for key, value in given.get(field, {}).items() if not _OF_TOOLS.fullmatch(key)}
+        for field in ("labels", "annotations")
+    )
+    metadata = {"name": name, "namespace": source.namespace, "labels": labels}
+    draft.cluster["metadata"] = {field: value for field, value in metadata.items() if value}
+    if annotations:
+        draft.warnings.append(
+            f"The Deployment's own annotations are left out: {', '.join(annotations)}. Copy those "
+            "whose tools also read a PartiCluster."
+        )
+
+
+def _copy_size(draft: Draft, source: Source) -> None:
+    scalers = [each["spec"] for each in source.autoscalers]
+    replicas = source.deployment["spec"].get("replicas")
+    draft.cluster["spec"] = {"replicas": replicas}
+    if replicas is None:
+        replicas = max((each.get("minReplicas", 1) for each in scalers), default=1)
+        text = "The Deployment names no number and starts this many. The operator's default is 3."
+        draft.write(("spec", "replicas"), replicas, text)
+    if not 1 <= replicas <= REPLICAS_MAX:
+        draft.refusals.append(
+            f"The Deployment has {replicas} replicas. Set a number from 1 to {REPLICAS_MAX}."
+        )
+    elif replicas < 3:
+        draft.warnings.append(
+            f"With replicas: {replicas}, the cluster has one voter, and does not serve while that "
+            "pod is down. An update starts no extra pod. Give it 3 or more replicas."
+        )
+    most = min(max([replicas, *(each.get("maxReplicas", 0) for each in scalers)]), REPLICAS_MAX)
+    if (wanted := most * _PARTITIONS_PER_POD) > PARTITIONS_DEFAULT:
+        text = f"At least {_PARTITIONS_PER_POD} for each of {most} pods, for an even load."
+        draft.write(("spec", "partitions"), 1 << (wanted - 1).bit_length(), text)
+    for scaler in source.autoscalers:
+        draft.warnings.append(
+            f"The HorizontalPodAutoscaler {name_of(scaler)} scales the Deployment. When that is "
+            "gone, give it the scaleTargetRef {apiVersion: parti.dev/v1alpha1, "
+            f"kind: PartiCluster, name: {draft.name}}}."
+        )
+
+
+def _copy_updates(draft: Draft, spec: Object) -> None:
+    if spec.get("minReadySeconds"):
+        draft.spec["minReadySeconds"] = spec["minReadySeconds"]
+    if spec.get("strategy", {}).get("type") == "Recreate" and draft.spec["replicas"] > 1:
+        draft.warnings.append(
+            "There is no strategy Recreate: old and new pods run side by side during an update. "
+            "If they must not, delete the PartiCluster and apply it again."
+        )
+    for field in (field for field in spec if field not in _READ_FIELDS):
+        default, remedy = _LOST_FIELDS.get(field, (None, "Check its spelling and indentation."))
+        if spec[field] != default:
+            draft.warnings.append(f"The Deployment's field {field} is left out. {remedy}")
+
+
+def _template(given: Object) -> Object:
+    """Return a copy of the template, without what Kubernetes has added to it."""
+    pod = _without(_POD_DEFAULTS, deepcopy(given["spec"]))
+    for field in pod.keys() & {"containers", "initContainers"}:
+        pod[field] = [_without(_CONTAINER_DEFAULTS, each) for each in pod[field]]
+    if account := pod.pop("serviceAccount", ""):  # the deprecated name of the field
+        pod["serviceAccountName"] = pod.get("serviceAccountName") or account
+    metadata = {
+        field: kept
+        for field in ("labels", "annotations")
+        if (kept := dict(given.get("metadata", {}).get(field, {})))
+    }
+    metadata.get("annotations", {}).pop(_RESTARTED, None)
+    metadata = _without({"annotations": {}}, metadata)
+    return {"metadata": metadata, "spec": pod} if metadata else {"spec": pod}
+
+
+def _without(defaults: Mapping[str, Any], fields: Object) -> Object:
+    return {name: value for name, value in fields.items() if value != defaults.get(name)}

@@ -1,0 +1,116 @@
+"""Choose the Deployment to convert, and the objects of its namespace that bear on it. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from parti_cli.convert.manifests import Object, check_shape
+from parti_cli.convert.shapes import SHAPES
+
+__all__ = ["Source", "choose_source", "labels_of", "name_of"]
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """A Deployment and its neighbours. An object that is not among them may still exist."""
+
+    deployment: Object
+    namespace: str  # "" if neither the Deployment nor the user names one
+    neighbours: Sequence[Object]
+
+    def of_kind(self, kind: str) -> list[Object]:
+        return [each for each in self.neighbours if each["kind"] == kind]
+
+    def find(self, kind: str, name: str) -> Object | None:
+        return next((each for each in self.of_kind(kind) if name_of(each) == name), None)
+
+    @property
+    def services(self) -> list[Object]:
+        """The Services that select the Deployment's pods."""
+        labels = labels_of(self.deployment).items()
+        return [
+            each
+            for each in self.of_kind("Service")
+            if (selector := each["spec"].get("selector")) and selector.items() <= labels
+        ]
+
+    @property
+    def autoscalers(self) -> list[Object]:
+        """The HorizontalPodAutoscalers that scale the Deployment."""
+        target = {"kind": "Deployment", "name": name_of(self.deployment)}.items()
+        return [
+            each
+            for each in self.of_kind("HorizontalPodAutoscaler")
+            if target <= each.get("spec", {}).get("scaleTargetRef", {}).items()
+        ]
+
+    @property
+    def namespace_labels(self) -> dict[str, str]:
+        found = self.find("Namespace", self.namespace)
+        return {} if found is None else dict(found["metadata"].get("labels", {}))
+
+
+def name_of(found: Object) -> str:
+    return _metadata(found, "name")
+
+
+def labels_of(deployment: Object) -> dict[str, str]:
+    """Return the labels of a Deployment's pods."""
+    return dict(deployment["spec"]["template"].get("metadata", {}).get("labels", {}))
+
+
+def _metadata(found: Object, field: str) -> str:
+    metadata = found.get("metadata")
+    return str(metadata.get(field, "")) if isinstance(metadata, dict) else ""
+
+
+def choose_source(objects: Sequence[Object], name: str = "", namespace: str = "") -> Source:
+    """Return the only Deployment, or the one with this name. Raises ValueError.
+
+    An object that names no namespace counts as being in any.
+    """
+    present = [each for each in objects if each["kind"] == "Deployment"]
+    chosen = [each for each in present if name in {"", name_of(each)} and _is_in(each, namespace)]
+    if not present:
+        kinds = ", ".join(sorted({each["kind"] for each in objects})) or "no Kubernetes object"
+        raise ValueError(f"there is no Deployment in the input, which has {kinds}")
+    if len(chosen) != 1:
+        raise ValueError(_why_not_one(present, chosen, name, namespace))
+    [deployment] = chosen
+    check_shape(deployment)
+    namespace = _metadata(deployment, "namespace") or namespace
+    others = [each for each in objects if each is not deployment and _is_in(each, namespace)]
+    return Source(deployment, namespace, [each for each in others if _is_usable(each)])
+
+
+def _is_in(found: Object, namespace: str) -> bool:
+    return not namespace or _metadata(found, "namespace") in {"", namespace}
+
+
+def _is_usable(neighbour: Object) -> bool:
+    """Return whether the conversion reads this object. Raises ValueError if it is invalid."""
+    kind = neighbour["kind"]
+    if kind not in SHAPES or (kind == "Service" and neighbour.get("apiVersion", "v1") != "v1"):
+        return False  # Knative has a kind Service too
+    try:
+        check_shape(neighbour)
+    except ValueError:
+        if kind == "Deployment":  # such as a patch of kustomize, which must not stop this one
+            return False
+        raise
+    return True
+
+
+def _why_not_one(present: list[Object], chosen: list[Object], name: str, namespace: str) -> str:
+    listed = [
+        name_of(each) + (f" (in {place})" if (place := _metadata(each, "namespace")) else "")
+        for each in chosen or present
+    ]
+    if not chosen:
+        wanted = (f" {name}" if name else "") + (f" in {namespace}" if namespace else "")
+        return f"there is no Deployment{wanted} in the input, only {', '.join(listed)}"
+    if len(set(listed)) == 1:
+        return f"the input has the Deployment {listed[0]} {len(listed)} times: keep one"
+    remedy = "choose one with --namespace" if name else "give the name of one"
+    return f"the input has the Deployments {', '.join(listed)}: {remedy}"

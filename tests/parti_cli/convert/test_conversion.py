@@ -1,0 +1,373 @@
+"""What `kubectl parti convert` adds for a gateway, what it warns of, and what it refuses."""
+
+from __future__ import annotations
+
+import json
+import shlex
+
+import pytest
+
+from tests.manual.pages import DOCS, blocks
+from tests.parti_cli.convert.deployments import (
+    ROUTE,
+    app,
+    cluster_of,
+    deployment,
+    operators_template,
+    parsed,
+    run,
+    service,
+    thing,
+)
+
+PAGE = DOCS / "from-a-deployment.md"
+OWN = {"matchLabels": {"app": "orders"}}
+NEW = {"parti.dev/cluster": "orders"}
+CLAIMED = [{"name": "data", "persistentVolumeClaim": {"claimName": "files"}}]
+TWO_PORTS = [{"containerPort": 8080, "name": "web"}, {"containerPort": 9090}]
+REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+APART = {"podAntiAffinity": {REQUIRED: [{"labelSelector": OWN, "topologyKey": "zone"}]}}
+TARGET = {"scaleTargetRef": {"kind": "Deployment", "name": "orders"}}
+SCALER = thing("HorizontalPodAutoscaler", "load", {**TARGET, "minReplicas": 4, "maxReplicas": 20})
+ONE = {"replicas": 1}
+
+
+def claim(*modes):
+    return thing("PersistentVolumeClaim", "files", {"accessModes": modes})
+
+
+def namespace(**labels):
+    return thing("Namespace", "shop", metadata={"name": "shop", "labels": labels})
+
+
+def patches(result):
+    """Return the Service's name and the spec of each printed patch."""
+    commands = (shlex.split(line) for line in result.stderr.splitlines() if "--patch" in line)
+    return [(words[3], json.loads(words[5])["spec"]) for words in commands]
+
+
+def warnings(result):
+    assert result.exit_code == 0, result.stderr
+    return [line for line in result.stderr.splitlines() if line.startswith("warning: ")]
+
+
+def test_the_page_shows_what_the_command_prints():
+    given, shown = blocks(PAGE, "yaml")
+    result = run(given, ROUTE)
+    assert result.stdout == shown.partition("\n")[2]
+    assert warnings(result) == []
+    wait, patch, _, delete = (line[2:] for line in result.stderr.splitlines() if line[0] == " ")
+    assert all(f"$ {command}\n" in PAGE.read_text() for command in (wait, patch, delete))
+
+
+@pytest.mark.parametrize(
+    ("routes", "paths"),
+    [
+        (["/carts/{key}", "/api,header=X-User"], ["/carts/{key}", "/api", "/"]),
+        (["/{key}"], ["/{key}", "/"]),
+        (["/,cookie=sid,mint"], ["/"]),
+    ],
+)
+def test_every_path_has_a_route(routes, paths):
+    result = run([deployment()], *(f"--route={route}" for route in routes))
+    found = parsed(cluster_of(result)).gateway.routes
+    assert [route.path for route in found] == paths
+    assert [route.local for route in found] == [at >= len(routes) for at in range(len(paths))]
+
+
+def test_each_service_of_the_pods_is_patched_and_only_the_servers_ports_change():
+    labels = {"app": "orders", "tier": "web", "team": "shop"}
+    ports = [
+        {"port": 80, "targetPort": "web"},
+        {"port": 8080},
+        {"port": 81, "targetPort": 9090},
+        {"port": 53, "targetPort": 8080, "protocol": "UDP"},
+    ]
+    objects = [
+        deployment(labels=labels, containers=[app(ports=TWO_PORTS)]),
+        service(ports=ports),
+        service("metrics", selector={"tier": "web"}, ports=[{"port": 9090}]),
+        service("other", selector={"app": "orders", "tier": "db"}),
+        service("external", selector=None),
+    ]
+    result = run(objects, ROUTE, "--port=8080")
+    assert cluster_of(result)["spec"]["template"]["metadata"]["labels"] == {"team": "shop"}
+    gone = {"parti.dev/cluster": None}
+    switched = [{"port": 80, "targetPort": 5106}, {"port": 8080, "targetPort": 5106}]
+    former = [{"port": 80, "targetPort": "web"}, {"port": 8080, "targetPort": 8080}]
+    assert patches(result) == [
+        ("orders", {"selector": {"app": None, **NEW}, "ports": switched}),
+        ("orders", {"selector": {"app": "orders", **gone}, "ports": former}),
+        ("metrics", {"selector": {"tier": None, **NEW}}),
+        ("metrics", {"selector": {"tier": "web", **gone}}),
+    ]
+
+
+@pytest.mark.parametrize("has_service", [True, False])
+def test_the_operators_own_labels_do_not_match_the_service(has_service):
+    labels = {"app.kubernetes.io/instance": "orders"}
+    objects = [deployment(labels=labels), *[service(selector=labels)] * has_service]
+    new = operators_template(cluster_of(run(objects, ROUTE)))["metadata"]["labels"]
+    assert not labels.items() <= new.items()
+
+
+def test_the_templates_rules_follow_the_pods_but_those_for_others_stay():
+    database = {"matchExpressions": [{"key": "app", "operator": "In", "values": ["db"]}]}
+    own = {"matchExpressions": [{"key": "app", "operator": "Exists"}]}
+    affinity = {**APART, "podAffinity": {REQUIRED: [{"labelSelector": database}]}}
+    spread = [{"labelSelector": own, "matchLabelKeys": ["pod-template-hash"]}]
+    result = run([deployment(affinity=affinity, topologySpreadConstraints=spread)], ROUTE)
+    pod = cluster_of(result)["spec"]["template"]["spec"]
+    assert pod["affinity"]["podAffinity"][REQUIRED] == [{"labelSelector": database}]
+    assert pod["affinity"]["podAntiAffinity"][REQUIRED][0]["labelSelector"] == {"matchLabels": NEW}
+    assert pod["topologySpreadConstraints"] == [
+        {"labelSelector": {"matchLabels": NEW}, "matchLabelKeys": ["controller-revision-hash"]}
+    ]
+
+
+@pytest.mark.parametrize(
+    ("objects", "path", "value"),
+    [
+        ([deployment(containers=[app(ports=TWO_PORTS)]), service()], "gateway.port", 8080),
+        ([deployment(containers=[app(name="log", ports=[]), app()])], "gateway.container", "app"),
+        (
+            [deployment(containers=[app(readinessProbe={"grpc": {"port": 8080}})])],
+            "gateway.protocol",
+            "grpc",
+        ),
+        (
+            [deployment(), service(ports=[{"port": 8080, "name": "grpc"}])],
+            "gateway.protocol",
+            "grpc",
+        ),
+        (
+            [deployment(), service(ports=[{"port": 8080, "name": "grpc-web"}])],
+            "gateway.protocol",
+            None,
+        ),
+        (
+            [
+                deployment(containers=[app(), app(name="b", ports=[{"containerPort": 80}])]),
+                service(),
+            ],
+            "gateway.port",
+            8080,
+        ),
+        ([deployment(spec={"replicas": None})], "replicas", 1),
+        ([deployment(spec={"replicas": None}), SCALER], "replicas", 4),
+        ([deployment(), SCALER], "partitions", 256),
+        ([deployment(spec={"minReadySeconds": 9})], "minReadySeconds", 9),
+        ([deployment(spec={"paused": True})], "paused", None),
+        ([deployment(hostname="a")], "template.spec.hostname", None),
+        (
+            [deployment(hostNetwork=True, dnsPolicy="ClusterFirst")],
+            "template.spec.dnsPolicy",
+            "ClusterFirstWithHostNet",
+        ),
+        (
+            [deployment(annotations={"kubectl.kubernetes.io/restartedAt": "a"})],
+            "template.metadata.annotations",
+            None,
+        ),
+        (
+            [deployment(), thing("ServiceAccount", "default", automountServiceAccountToken=False)],
+            "template.spec.automountServiceAccountToken",
+            False,
+        ),
+        (
+            [deployment(), thing("ResourceQuota", "a", {"hard": {"limits.cpu": 9}})],
+            "sidecar.resources.limits.cpu",
+            "1",
+        ),
+        (
+            [deployment(), namespace(**{"pod-security.kubernetes.io/enforce": "baseline"})],
+            "template.spec.securityContext.seccompProfile",
+            None,
+        ),
+        (
+            [
+                deployment(
+                    annotations={"seccomp.security.alpha.kubernetes.io/pod": "runtime/default"}
+                )
+            ],
+            "template.spec.securityContext.seccompProfile",
+            None,
+        ),
+    ],
+)
+def test_a_field_follows_from_the_input(objects, path, value):
+    cluster = cluster_of(run(objects, ROUTE, "-n", "shop"))
+    parsed(cluster)
+    found = cluster["spec"]
+    for key in path.split("."):
+        found = found.get(key)
+    assert found == value
+
+
+def test_the_marks_of_deployment_tools_are_not_copied():
+    labels = {"team": "shop", "app.kubernetes.io/instance": "a", "helm.sh/chart": "b"}
+    annotations = {"meta.helm.sh/release-name": "a", "deployment.kubernetes.io/revision": "3"}
+    metadata = {"name": "a.b", "namespace": "shop", "uid": "1", "labels": labels}
+    given = {**deployment(), "metadata": {**metadata, "annotations": annotations}, "status": {}}
+    result = run([given, service()], ROUTE, "--name=orders")
+    expected = {"name": "orders", "namespace": "shop", "labels": {"team": "shop"}}
+    assert (cluster_of(result)["metadata"], warnings(result)) == (expected, [])
+    assert "kubectl delete deployment a.b --namespace shop\n" in result.stderr
+
+
+LABEL = [{"name": "A", "valueFrom": {"fieldRef": {"fieldPath": "metadata.labels['app']"}}}]
+CALLERS = {
+    "podSelector": {"matchLabels": {"app": "db"}},
+    "ingress": [{"from": [{"podSelector": OWN}]}],
+}
+GROUP = {"securityContext": {"fsGroup": 1}}
+
+
+@pytest.mark.parametrize(
+    ("objects", "cause", "remedy"),
+    [
+        (
+            [deployment(volumes=CLAIMED, **GROUP)],
+            "does not show whether several nodes",
+            "ReadWriteMany",
+        ),
+        (
+            [deployment(volumes=CLAIMED), claim("ReadWriteMany")],
+            "all files of the volume data",
+            "fsGroup",
+        ),
+        (
+            [deployment(volumes=[{"name": "ssh", "secret": {"defaultMode": 0o400}}])],
+            "volume ssh",
+            "emptyDir",
+        ),
+        ([deployment(spec=ONE)], "replicas: 1", "3 or more"),
+        ([deployment(spec={"strategy": {"type": "Recreate"}})], "Recreate", "apply it again"),
+        (
+            [deployment(spec={"progressDeadlineSeconds": 60})],
+            "progressDeadlineSeconds",
+            "--timeout",
+        ),
+        ([deployment(spec={"volumes": []})], "field volumes", "indentation"),
+        ([deployment(subdomain="all")], "subdomain all", "name of a Service"),
+        ([deployment(hostNetwork=True)], "ports of their node", "Use a Service"),
+        ([deployment(dnsPolicy="None")], "dnsPolicy None", "dnsConfig"),
+        ([deployment(containers=[app(lifecycle={"preStop": {}})])], "preStop", "/wait-for-drain"),
+        ([deployment(containers=[app(envFrom=[{}])])], "PORT=8080", "name it in env"),
+        ([deployment(containers=[app(env=LABEL)])], "label app", "value orders"),
+        (
+            [deployment(containers=[app(resources={"limits": {"cpu": 1, "memory": "1Gi"}})])],
+            "Guaranteed",
+            "sidecar.resources",
+        ),
+        (
+            [deployment(annotations={"linkerd.io/inject": "enabled"})],
+            "mesh",
+            "parti.dev/mesh: linkerd",
+        ),
+        (
+            [deployment(), namespace(**{"istio-injection": "enabled"})],
+            "mesh",
+            "parti.dev/mesh: istio",
+        ),
+        (
+            [deployment(), service("all", clusterIP="None")],
+            "all is headless",
+            "5106 instead of 8080",
+        ),
+        ([deployment(), deployment("canary")], "Deployment canary", "Service of its own"),
+        ([deployment(), SCALER], "Autoscaler load", "kind: PartiCluster, name: orders"),
+        (
+            [deployment(), thing("PodDisruptionBudget", "two", {"selector": OWN})],
+            "evicted",
+            "Delete two",
+        ),
+        (
+            [deployment(), thing("PodMonitor", "all", {"selector": OWN})],
+            "PodMonitor all",
+            "parti.dev/cluster: orders",
+        ),
+        (
+            [deployment(), thing("NetworkPolicy", "db", CALLERS)],
+            "NetworkPolicy db",
+            "parti.dev/cluster: orders",
+        ),
+        (
+            [deployment(), thing("NetworkPolicy", "deny", {"podSelector": {}})],
+            "NetworkPolicy deny",
+            "5101 to 5106",
+        ),
+    ],
+)
+def test_a_difference_gets_one_warning_with_its_remedy(objects, cause, remedy):
+    [warning] = warnings(run([*objects, service()], "orders", ROUTE, "-n", "shop"))
+    assert cause in warning
+    assert remedy in warning
+
+
+def test_warnings_about_the_missing_service_and_the_missing_route():
+    assert "targetPort 5106" in warnings(run([deployment()], ROUTE))[0]
+    result = run([deployment(affinity=APART), service()])
+    route, affinity = warnings(result)
+    assert ("--route" in route, "scale the Deployment down" in affinity) == (True, True)
+    assert patches(result) == []
+
+
+def test_a_single_pod_may_keep_a_volume_of_one_node():
+    result = run([deployment(spec=ONE, volumes=CLAIMED), claim("ReadWriteOnce")])
+    assert "stop the Deployment before" in warnings(result)[-1]
+
+
+SECURE = {"httpGet": {"port": 8080, "scheme": "HTTPS"}}
+
+
+@pytest.mark.parametrize(
+    ("objects", "cause", "remedy"),
+    [
+        (
+            [deployment(volumes=CLAIMED), claim("ReadWriteOnce")],
+            "the claim files",
+            "volumeClaimTemplates",
+        ),
+        (
+            [deployment(volumes=[{"name": "disk", "gcePersistentDisk": {}}])],
+            "volume disk",
+            "ReadWriteMany",
+        ),
+        ([deployment(volumes=[{"name": "disk", "azureDisk": {}}])], "volume disk", "ReadWriteMany"),
+        ([deployment(volumes=[{"name": "parti-x"}])], "parti-x", "Rename"),
+        (
+            [deployment(initContainers=[{"name": "parti-sidecar", "image": "a"}])],
+            "parti-sidecar",
+            "Rename",
+        ),
+        (
+            [deployment(containers=[app(ports=[{"containerPort": 5105}])])],
+            "Port 5105",
+            "listen on another",
+        ),
+        (
+            [deployment(containers=[app(ports=[])]), service(ports=[{"port": 5100}])],
+            "Port 5100",
+            "listen on another",
+        ),
+        ([deployment(containers=[app(readinessProbe=SECURE)])], "HTTPS at port 8080", "--port"),
+        ([deployment(containers=[app(ports=TWO_PORTS)])], "8080 or 9090", "--port"),
+        ([deployment(containers=[app(ports=[])])], "no TCP port", "--port"),
+        (
+            [deployment(containers=[app(ports=[]), app(name="b", ports=[])]), service()],
+            "app, b",
+            "--container",
+        ),
+        ([deployment(annotations={"parti.dev/send-to": "carts"})], "sender for carts", "Remove"),
+        ([deployment(dnsPolicy="Default")], "dnsPolicy Default", "ClusterFirst"),
+        ([deployment(spec={"replicas": 0})], "0 replicas", "1 to 200"),
+        ([deployment("2048")], "name 2048", "--name"),
+        ([deployment("a" * 53)], "a" * 53, "--name"),
+    ],
+)
+def test_what_would_not_work_is_refused_with_its_remedy(objects, cause, remedy):
+    result = run(objects, ROUTE)
+    assert (result.exit_code, result.stdout) == (1, "")
+    assert cause in result.stderr
+    assert remedy in result.stderr
