@@ -1680,6 +1680,22 @@ spec:
                 maximum: 86400
                 description: How long a new pod must stay ready, with its share of the partitions, before
                   a rolling update replaces the next pod. Not set means 0.
+              rollingUpdate:
+                type: object
+                description: How a rolling update replaces pods.
+                properties:
+                  maxUnavailable:
+                    x-kubernetes-int-or-string: true
+                    anyOf:
+                    - type: integer
+                    - type: string
+                    minimum: 1
+                    maximum: 200
+                    pattern: ^([1-9][0-9]?|100)%$
+                    description: 'Pods that an update may replace together: a number, or a percentage
+                      of the replicas such as 25%, which is rounded down to at least 1. The first pod
+                      goes alone, and so does each voter. The disruption budget is not changed. Not set
+                      means that disruption.maxUnavailable decides.'
               disruption:
                 type: object
                 default: {}
@@ -1692,8 +1708,9 @@ spec:
                     maximum: 200
                     default: 1
                     description: Pods that may be evicted at the same time; 0 refuses every eviction.
-                      The voters bear the loss of one of 3, two of 5, three of 7. A rolling update replaces
-                      up to so many pods without a vote together, in clusters that are large enough.
+                      The voters bear the loss of one of 3, two of 5, three of 7. Without rollingUpdate.maxUnavailable,
+                      an update replaces up to so many pods without a vote together, in clusters that
+                      are large enough.
               service:
                 type: object
                 default: {}

@@ -366,7 +366,8 @@ def _crd_type(field: dict[str, Any]) -> str:
     if "enum" in field:
         return " or ".join(f"`{value}`" for value in field["enum"])
     if "minimum" in field and "maximum" in field:
-        return f"{field['minimum']} to {field['maximum']}"
+        percent = ", or a percentage" if "%" in field.get("pattern", "") else ""
+        return f"{field['minimum']} to {field['maximum']}{percent}"
     if "items" in field:
         return f"list of {field['items'].get('type', 'value')}s"
     if "additionalProperties" in field:

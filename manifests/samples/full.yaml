@@ -80,6 +80,8 @@ spec:
     path: full
     optional: false
   minReadySeconds: 30
+  rollingUpdate:
+    maxUnavailable: 25%
   disruption:
     maxUnavailable: 2
   service:

@@ -160,6 +160,8 @@ TAKEN = (
     Creation("a Secret of yours", {"tls.secretName": "orders-certificate"}),
     Creation("no encryption", {"tls.enabled": False}),
     Creation("no evictions", {"disruption.maxUnavailable": 0}),
+    Creation("a batch of pods", {"rollingUpdate.maxUnavailable": 10}),
+    Creation("a batch in percent", {"rollingUpdate.maxUnavailable": "25%"}),
     Creation(
         "a setting of the sidecar",
         {"sidecar.env": [{"name": "PARTI_SNAPSHOT_EVERY_ENTRIES", "value": "5000"}]},
@@ -214,6 +216,8 @@ REFUSED_BY_SCHEMA = (
     Creation("an unknown level", {"sidecar.logLevel": "loud"}, "supported values"),
     Creation("an empty image", {"sidecar.image": ""}, "at least 1 chars"),
     Creation("a negative budget", {"disruption.maxUnavailable": -1}, "equal to 0"),
+    Creation("an empty batch", {"rollingUpdate.maxUnavailable": 0}, "equal to 1"),
+    Creation("more than all pods", {"rollingUpdate.maxUnavailable": "101%"}, "should match"),
     Creation("retention in doubt", {"storage.retention.whenScaled": "Keep"}, "supported values"),
     Creation("pods that end", {"template.spec.restartPolicy": "Never"}, "supported values"),
     Creation("an unknown spread", {"topologySpread": "wide"}, "supported values"),

@@ -51,6 +51,7 @@ EVERYTHING = {
     "restore": {"claimName": "backups"},
     "items": [{"set": "regions", "names": [{"name": "eu"}]}],
     "tracing": {"endpoint": "http://127.0.0.1:4318"},
+    "rollingUpdate": {"maxUnavailable": "25%"},
 }
 GATEWAY = {"port": 8080, "routes": [{"path": "/docs/{key}"}]}
 ENTITIES = {"store": {"secretKeyRef": {"name": "shop-db", "key": "url"}}}
@@ -183,6 +184,12 @@ def test_the_schema_and_the_parser_accept_the_same_durations(text: str) -> None:
     for path, field in durations():
         taken = re.search(field["pattern"], text) is not None
         assert taken == (duration_ms(text) is not None), path
+
+
+@pytest.mark.parametrize("text", ["1%", "25%", "100%", "0%", "101%", "025%", "25", "2.5%", "25 %"])
+def test_the_schema_and_the_parser_accept_the_same_percentages(text: str) -> None:
+    path = "rollingUpdate.maxUnavailable"
+    assert (re.search(FIELDS[path]["pattern"], text) is None) == refused(path, text)
 
 
 def duration_bounds() -> list[tuple[str, str]]:

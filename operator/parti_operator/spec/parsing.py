@@ -54,6 +54,7 @@ SECOND_MS = 1_000
 HOUR_MS = 3_600 * SECOND_MS
 DAY_MS = 24 * HOUR_MS
 _ORDINALS = re.compile(r"(\d{1,4})(?:-(\d{1,4}))?")
+_PERCENTAGE = re.compile(r"([1-9][0-9]?|100)%")
 
 
 def parse(resource: Mapping[str, Any], sidecar_image: str) -> ClusterSpec:
@@ -140,7 +141,20 @@ def _read(resource: Mapping[str, Any], sidecar_image: str) -> ClusterSpec:
         gateway=gateway,
         entities=read_entities(spec),
         min_ready_ms=_min_ready_ms(spec),
+        roll_pods_max=_roll_pods_max(spec),
     )
+
+
+def _roll_pods_max(spec: Section) -> int | None:
+    """Return how many pods an update may replace together. Percentages are rounded down."""
+    name = "maxUnavailable"
+    if not spec.has("rollingUpdate") or not (given := spec.section("rollingUpdate")).has(name):
+        return None
+    if not isinstance(text := given.value[name], str):
+        return given.number(name, 1, REPLICAS_MAX)
+    if not _PERCENTAGE.fullmatch(text):
+        raise given.refusal(name, f"must be a number or a percentage from 1% to 100%, not {text!r}")
+    return max(1, spec.number("replicas", 1, REPLICAS_MAX) * int(text[:-1]) // 100)
 
 
 def _min_ready_ms(spec: Section) -> int:

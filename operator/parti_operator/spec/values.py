@@ -335,6 +335,7 @@ class ClusterSpec:
     gateway: Gateway | None = None
     entities: Entities | None = None
     min_ready_ms: int = 0
+    roll_pods_max: int | None = None  # `rollingUpdate.maxUnavailable`, as a number of pods
 
     @property
     def server(self) -> Http | None:

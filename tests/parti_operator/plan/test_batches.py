@@ -13,7 +13,7 @@ import pytest
 
 from parti_operator import names
 from parti_operator.actions import DeletePod, EvictPod
-from parti_operator.observed import Intent, PodProblem, Role
+from parti_operator.observed import ChildKey, Intent, PodProblem, Role
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.rollout.batches import next_batch
 from parti_operator.plan.rollout.rolling import Rolling, plan_rolling
@@ -56,7 +56,7 @@ class Watched(Harness):
         assert self.cluster is not None
         away = {o for o in range(self.replicas) if not self._is_there(o)}
         self.away_most = max(self.away_most, len(away))
-        assert len(away) <= max(1, self.spec.max_unavailable), away
+        assert len(away) <= (self.spec.roll_pods_max or max(1, self.spec.max_unavailable)), away
         votes = [m.name for m in self.cluster.voters() if m.member_id not in self.cluster.alive]
         assert len(votes) <= 1, votes
         assert not votes or len(away) == 1, (votes, away)
@@ -137,6 +137,25 @@ def test_pods_are_replaced_one_at_a_time_by_default() -> None:
     harness = large(12, 1, placement=HEAVY)
     assert roll(harness, within_s=400) > 120
     assert harness.away_most == 1
+
+
+def test_a_percentage_rolls_in_batches_and_leaves_the_budget_alone() -> None:
+    harness = large(16, 1, rollingUpdate={"maxUnavailable": "30%"})
+    assert roll(harness, within_s=400) < 9 * 16
+    assert harness.away_most == 4
+    budget = harness.children[ChildKey("PodDisruptionBudget", "orders")]
+    assert budget["spec"]["maxUnavailable"] == 1
+    assert not any("refused" in line for line in harness.log)
+
+
+@pytest.mark.parametrize("image", ["bad", "mute"])
+def test_a_bad_release_gets_one_pod_whatever_the_size_of_batches(image: str) -> None:
+    harness = large(8, 1, rollingUpdate={"maxUnavailable": "100%"})
+    harness.set_image(image)
+    for _ in range(90):
+        step(harness)
+    assert "stopped" in harness.status["roll"]
+    assert sum(pod.revision == harness.revision for pod in harness.pods.values()) == 1
 
 
 @pytest.mark.slow
@@ -240,6 +259,19 @@ def test_a_batch_is_limited_by_the_disruption_budget() -> None:
         assert going(spec={"disruption": {"maxUnavailable": most}}) == (7,)
 
 
+@pytest.mark.parametrize(
+    ("given", "size"), [(3, 3), (1, 1), ("25%", 4), ("24%", 3), ("1%", 1), ("100%", 5)]
+)
+def test_the_field_for_updates_decides_the_size_of_a_batch(given, size) -> None:
+    spec = {"rollingUpdate": {"maxUnavailable": given}, "disruption": {"maxUnavailable": 2}}
+    assert going(spec=spec) == (7, 6, 5, 4, 3)[:size]
+
+
+def test_no_batch_begins_before_an_updated_member_serves() -> None:
+    idle = {ordinal: {"ready": False} for ordinal in FRESH}
+    assert going(members=idle, spec={"rollingUpdate": {"maxUnavailable": 3}}) == (7,)
+
+
 def test_a_batch_excludes_voters_and_learners_that_may_be_promoted() -> None:
     voting = {2: {"role": Role.LEARNER}, 6: {"role": Role.VOTER}}
     assert going(members=voting) == (7, 5)
@@ -274,13 +306,21 @@ def follower(
         count=16,
         pods=tuple(pods),
         status={"clusterID": UID, "roll": roll},
-        spec={"disruption": {"maxUnavailable": changes.pop("most", 2)}},
+        spec={"disruption": {"maxUnavailable": changes.pop("most", 2)}, **changes.pop("spec", {})},
     )
     return plan_rolling(seen, **{"scaling_down": False, **changes}).replace
 
 
 def test_the_next_pod_of_the_batch_is_evicted() -> None:
     assert follower() == EvictPod("orders-6", "pod-6")
+
+
+def test_a_pod_of_the_batch_is_deleted_once_the_batch_has_used_up_the_budget() -> None:
+    spec = {"rollingUpdate": {"maxUnavailable": 2}}
+    assert follower(most=2, spec=spec) == EvictPod("orders-6", "pod-6")
+    assert follower(most=1, spec=spec) == DeletePod("orders-6", "pod-6")
+    assert follower(most=1, spec=spec, follows={"role": Role.VOTER}) is None
+    assert follower(most=1, spec=spec, unready=15) is None
 
 
 @pytest.mark.parametrize(
@@ -322,8 +362,7 @@ def current(
         count=16,
         pods=pods,
         status={"clusterID": UID, "roll": before},
-        spec={"disruption": {"maxUnavailable": 5}},
-        **changes,
+        **{"spec": {"disruption": {"maxUnavailable": 5}}, **changes},
     )
     return plan_rolling(seen, scaling_down=False)
 
@@ -336,6 +375,21 @@ def test_no_pod_joins_a_batch_in_progress() -> None:
     assert drained_by(current([15])) == {7, 6}  # that batch is done
     assert drained_by(current([7])) == {7}
     assert drained_by(current([7, 6])) == {7, 6}
+
+
+def test_outdated_pods_are_cordoned_only_if_the_updated_ones_can_take_the_batch() -> None:
+    spec = {"rollingUpdate": {"maxUnavailable": 5}}
+    assert Intent.CORDON in current([7, 6, 5], spec=spec).wanted.values()
+    small = {ordinal: {"capacity": 30} for ordinal in FRESH}
+    assert set(current([7, 6, 5], of=small, spec=spec).wanted.values()) == {Intent.DRAIN}
+
+
+def test_a_drained_batch_shrinks_to_one_pod_if_no_updated_pod_got_a_partition() -> None:
+    spec = {"rollingUpdate": {"maxUnavailable": 5}}
+    batch = {ordinal: {"partitions_owned": 0, "intent": Intent.DRAIN} for ordinal in (7, 6)}
+    assert drained_by(current([7, 6], of=batch, spec=spec)) == {7, 6}
+    empty = {ordinal: {"partitions_owned": 0} for ordinal in FRESH}
+    assert drained_by(current([7, 6], of=batch | empty, spec=spec)) == {7}
 
 
 def test_an_unhealthy_pod_is_replaced_alone() -> None:

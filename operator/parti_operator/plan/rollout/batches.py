@@ -1,8 +1,8 @@
 """Choose the pods that a rolling update replaces at the same time. Pure.
 
-A batch contains only learners. Its size is limited by the disruption budget and by the spare
-capacity of the updated pods, which receive its partitions. So no partition moves to a pod that is
-replaced next, and the first pods are replaced one by one, which tests the new revision.
+A batch contains only learners, and follows a pod that has tested the new revision alone. Its size
+is `rollingUpdate.maxUnavailable`. Without that field, the size is limited by the disruption budget
+and by the spare capacity of the updated pods, which then receive all of its partitions.
 
 A learner must not be promoted while it is down. The leader promotes when the policy asks for more
 voters (`plan_policy` delays that), when a zone or node has too few, and to replace a dead or
@@ -30,11 +30,11 @@ def recorded_ordinals(status: Mapping[str, Any]) -> tuple[int, ...]:
 
 
 def next_batch(
-    state: ClusterState, queue: Sequence[PodSeen], updated: Iterable[MemberSeen]
+    state: ClusterState, queue: Sequence[PodSeen], updated: Sequence[MemberSeen]
 ) -> tuple[int, ...]:
     """Return the ordinals to replace now: the head of the queue and those that can join it."""
     first = queue[0].ordinal
-    room = sum(member.capacity for member in updated if state.may_receive(member)) // _LOAD_SHARE
+    room = _room(state, updated)
     going: list[int] = []
     for pod in queue if may_join_batch(state, first) else ():
         member = state.member_at(pod.ordinal)
@@ -47,9 +47,33 @@ def next_batch(
     return tuple(going) or (first,)
 
 
+def _room(state: ClusterState, updated: Sequence[MemberSeen]) -> int:
+    """Return the total capacity that the members of a batch may have."""
+    if state.spec.roll_pods_max is None:
+        return capacity(m for m in updated if state.may_receive(m)) // _LOAD_SHARE
+    return capacity(state.staying) if any(map(state.is_serving, updated)) else 0
+
+
+def is_untested(state: ClusterState, updated: Sequence[MemberSeen]) -> bool:
+    """Return whether no updated worker has a partition yet, although there are enough for all.
+
+    A batch that is drained to all remaining members may bring them none. Its first pod then goes
+    alone, because the new revision may still refuse partitions.
+    """
+    assert state.view is not None, "batches are planned only with a leader"
+    if state.spec.roll_pods_max is None or state.view.partitions.owned < state.want:
+        return False
+    return not any(member.partitions_owned for member in updated)
+
+
+def capacity(members: Iterable[MemberSeen]) -> int:
+    return sum(member.capacity for member in members)
+
+
 def batch_size_max(state: ClusterState) -> int:
     """Return the batch size limit; 1 with ephemeral storage, where each pod needs a snapshot."""
-    return 1 if state.spec.storage.ephemeral else max(1, state.spec.max_unavailable)
+    spec = state.spec
+    return 1 if spec.storage.ephemeral else spec.roll_pods_max or max(1, spec.max_unavailable)
 
 
 def may_join_batch(state: ClusterState, ordinal: int) -> bool:

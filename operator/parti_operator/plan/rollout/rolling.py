@@ -23,6 +23,7 @@ from parti_operator.plan.model.pod_health import (
 )
 from parti_operator.plan.model.values import Event
 from parti_operator.plan.rollout.batches import (
+    capacity,
     is_drained,
     recorded_ordinals,
 )
@@ -199,9 +200,10 @@ def _replacement(state: ClusterState, step: Step, *, skip: bool) -> EvictPod | D
             pod = state.pods[ordinal]
             if not forced and _may_be_restarting(state, pod):
                 continue
-            if state.spec.max_unavailable == 0 or not pod.ready or excused(state):
-                # A budget of 0 rejects every eviction, and a used-up one that of an unready pod.
-                # A pod without room uses it up for as long as it waits.
+            away = sum(not needs_replacing(state, each) for each in step.ordinals)
+            if away >= state.spec.max_unavailable or not pod.ready or excused(state):
+                # The budget would reject the eviction: it is 0, or the batch's earlier pods have
+                # used it up, or an unready pod has, or a pod that waits for room.
                 # The step has checked the quorum, which the budget would protect.
                 return DeletePod(pod.name, pod.uid)
             return EvictPod(pod.name, pod.uid)
@@ -224,7 +226,9 @@ def _wanted(
     state: ClusterState, outdated: list[PodSeen], step: Step, members: list[MemberSeen]
 ) -> dict[int, Intent]:
     """Return which members to drain (those being replaced) and which to cordon (the other outdated
-    ones, if an updated member can take partitions).
+    ones, if the updated members can take the partitions).
+
+    A batch that exceeds the updated members' capacity is drained to all remaining members.
     """
     wanted: dict[int, Intent] = {}
     if step.stop is not None:
@@ -234,7 +238,8 @@ def _wanted(
         old_ids = {m.member_id for m in old if m is not None}
         going = {m.member_id for m in members}
         fresh = [m for m in state.staying if m.member_id not in old_ids | going]
-        if any(map(state.may_receive, fresh)):
+        room = capacity(filter(state.may_receive, fresh))
+        if room and (len(members) <= 1 or room >= capacity(members)):
             wanted = dict.fromkeys(old_ids, Intent.CORDON)
         wanted |= dict.fromkeys(going, Intent.DRAIN)
     return wanted

@@ -7,7 +7,7 @@ Each step drains the pod's member, transfers leadership, evicts the pod, and wai
 is ready and its member has caught up. Only then is the drain lifted and the next step started.
 Voters are replaced one at a time, learners possibly in batches (see `batches`). Even a batch is
 evicted one pod per pass, so each eviction is based on a fresh observation. Once a pod is updated,
-all outdated ones are cordoned, so partitions move to pods that stay. A newer revision during the
+the outdated ones are cordoned, so partitions move to pods that stay. A newer revision during the
 roll only changes which pods are outdated.
 
 A serving pod is replaced only while all others are healthy, or are excused (see `room`). An
@@ -39,6 +39,7 @@ from parti_operator.plan.model.worker_problems import worker_problem
 from parti_operator.plan.rollout.batches import (
     batch_size_max,
     has_no_vote,
+    is_untested,
     may_join_batch,
     next_batch,
     recorded_ordinals,
@@ -200,6 +201,8 @@ def _step_of_serving(state: ClusterState, queue: list[PodSeen], current: tuple[i
         return Step(DRAINING, going, f"waits for {starting} to accept its partitions")
     if member is not None and member.leader and transferee_of(state, member) is not None:
         return Step(TRANSFERRING, going, "leadership goes to another member")
+    if is_untested(state, _updated(state)):
+        going = going[:1]
     return Step(RESTARTING, going, f"{pod.name} is to be evicted")
 
 
