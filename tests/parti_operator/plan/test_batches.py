@@ -158,6 +158,22 @@ def test_a_bad_release_gets_one_pod_whatever_the_size_of_batches(image: str) -> 
     assert sum(pod.revision == harness.revision for pod in harness.pods.values()) == 1
 
 
+@pytest.mark.parametrize("evicted", [1, 3])
+def test_a_bad_release_in_the_middle_of_a_batch_gets_one_pod(evicted: int) -> None:
+    harness = large(9, 1, rollingUpdate={"maxUnavailable": 5})
+    harness.pause_ticks, harness.controller_lags = 10, True
+    harness.set_image("app:2")
+    while sum(pod.ending is not None for pod in harness.pods.values()) < evicted or (
+        "pods" not in harness.status["roll"]
+    ):
+        step(harness)
+    harness.set_image("bad")
+    for _ in range(90):
+        step(harness)
+    assert "stopped" in harness.status["roll"]
+    assert sum(pod.broken for pod in harness.pods.values()) == 1
+
+
 @pytest.mark.slow
 def test_no_partition_moves_to_an_outdated_pod(harness: Watched) -> None:
     until_together(harness)

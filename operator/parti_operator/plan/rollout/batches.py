@@ -17,6 +17,8 @@ from typing import Any
 from parti_operator import names
 from parti_operator.observed import Intent, MemberSeen, PodSeen, Role
 from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.pod_health import is_healthy, is_outdated
+from parti_operator.plan.rollout.release import is_template_pending
 
 # While a batch is drained, updated pods take on at most a quarter more than their own share.
 _LOAD_SHARE = 4
@@ -51,7 +53,16 @@ def _room(state: ClusterState, updated: Sequence[MemberSeen]) -> int:
     """Return the total capacity that the members of a batch may have."""
     if state.spec.roll_pods_max is None:
         return capacity(m for m in updated if state.may_receive(m)) // _LOAD_SHARE
-    return capacity(state.staying) if any(map(state.is_serving, updated)) else 0
+    return capacity(state.staying) if may_spread(state) else 0
+
+
+def may_spread(state: ClusterState) -> bool:
+    """Return whether several pods may get the newest revision: a healthy pod has it already.
+
+    That ends as soon as the template changes again, even in the middle of a batch.
+    """
+    updated = (pod.ordinal for pod in state.desired_pods if not is_outdated(state, pod))
+    return any(is_healthy(state, ordinal) for ordinal in updated) and not is_template_pending(state)
 
 
 def is_untested(state: ClusterState, updated: Sequence[MemberSeen]) -> bool:

@@ -25,6 +25,7 @@ from parti_operator.plan.model.values import Event
 from parti_operator.plan.rollout.batches import (
     capacity,
     is_drained,
+    may_spread,
     recorded_ordinals,
 )
 from parti_operator.plan.rollout.fallback import creates_newest, falls_back
@@ -178,9 +179,12 @@ def _creates_pod(state: ClusterState, step: Step) -> bool:
     """Return whether a pod is yet to be created with the newest revision.
 
     That is the successor of a pod that the step replaces, or a pod that Kubernetes refuses, for
-    which the roll would wait forever. It gets the fallback instead while an updated pod may fail.
+    which the roll would wait forever. It gets the fallback instead while an updated pod may fail,
+    and so do the pods of a batch during which the template has changed.
     """
     if step.stop is not None or is_unproven(state, besides=step.ordinals):
+        return False
+    if len(step.ordinals) > 1 and not may_spread(state):
         return False
     if step.phase == WAITING:
         return bool(state.observed.refused_pods)

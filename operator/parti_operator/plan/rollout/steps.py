@@ -41,6 +41,7 @@ from parti_operator.plan.rollout.batches import (
     has_no_vote,
     is_untested,
     may_join_batch,
+    may_spread,
     next_batch,
     recorded_ordinals,
 )
@@ -161,7 +162,7 @@ def _rest_of_batch(state: ClusterState, away: list[int], rest: list[int]) -> tup
     """Return the batch's remaining pods to evict while `away` restart; () after any problem."""
     pods = [state.pods.get(ordinal) for ordinal in away]
     has_problem = any(pod is not None and pod.problem for pod in pods)
-    if has_problem or not all(has_no_vote(state, ordinal) for ordinal in away):
+    if has_problem or not may_spread(state) or not all(has_no_vote(state, o) for o in away):
         return ()
     others = (ordinal for ordinal in range(state.want) if ordinal not in (*away, *rest))
     if any(why_unavailable(state, ordinal) for ordinal in others):
