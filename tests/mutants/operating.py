@@ -14,6 +14,7 @@ _ELECTION: Final = _TESTS + "kube/test_leader_election.py::test_"
 _RECONCILER: Final = _TESTS + "reconcile/test_reconciler.py::test_"
 _BOOTSTRAP: Final = _TESTS + "plan/test_bootstrap.py::test_"
 _INTENTS: Final = _TESTS + "plan/test_intents.py::test_"
+_LARGE_STEPS: Final = _TESTS + "plan/test_interleavings.py::test_large_steps_are_safe_and_converge"
 _OBJECTS: Final = _TESTS + "plan/test_objects.py::test_"
 _PLANNER: Final = _TESTS + "plan/test_planner.py::test_"
 _QUORUM: Final = _TESTS + "plan/test_quorum.py::test_"
@@ -93,18 +94,45 @@ OPERATING: Final = (
         "a member is removed before its partitions have moved",
         "parti_operator/plan/membership/scaling.py",
         "_next_to_go",
-        "drained = not member.partitions_owned or skip",
-        "drained = member.partitions_owned >= 0",
+        "drained = takewhile(lambda m: not m.partitions_owned or m in excused, state.leaving)",
+        "drained = takewhile(lambda m: m.partitions_owned >= 0 or m in excused, state.leaving)",
         (_SCALING + "leaving_members_are_drained_all_at_once",),
     ),
     Mutant(
-        "two-removed-at-once",
-        "a member is removed while another removal is under way",
+        "votes-removed-together",
+        "voters are removed together, as if they were learners",
+        "parti_operator/plan/membership/intents.py",
+        "_allowed",
+        "voters = {m.member_id: m for m in state.members.values() if m.role is Role.VOTER}",
+        "voters = {m.member_id: m for m in state.members.values() if m.leader}",
+        (_INTENTS + "one_voter_is_removed_at_a_time", _LARGE_STEPS),
+    ),
+    Mutant(
+        "needed-vote-removed",
+        "a scale-down removes a voter although the others have no live majority",
         "parti_operator/plan/membership/scaling.py",
-        "_next_to_go",
-        "if removing:",
-        "if len(removing) > 1:",
-        (_SCALING + "the_next_removal_waits_until_the_previous_member_is_gone",),
+        "_may_stop_voting",
+        "return member.leader or state.rest_is_live_majority(member)",
+        "return member in state.leaving",
+        (_SCALING + "no_voter_is_removed_while_the_rest_has_no_live_majority", _LARGE_STEPS),
+    ),
+    Mutant(
+        "removal-withdrawn-late",
+        "members whose pods terminate may get votes again",
+        "parti_operator/plan/membership/intents.py",
+        "plan_intents",
+        "if intent is not Intent.REMOVE and _is_removal_final(state, member, known):",
+        "if intent is None and _is_removal_final(state, member, known):",
+        (_INTENTS + "a_removal_is_not_withdrawn_once_the_pod_is_to_end",),
+    ),
+    Mutant(
+        "first-batch-untested",
+        "a batch is replaced before any pod has worked with the new revision",
+        "parti_operator/plan/rollout/batches.py",
+        "_room",
+        "return capacity(state.staying) if may_spread(state) else 0",
+        "return capacity(state.staying)",
+        (_TESTS + "plan/test_batches.py::test_no_batch_begins_before_an_updated_member_serves",),
     ),
     Mutant(
         "shrinks-blindly",
@@ -333,12 +361,12 @@ OPERATING: Final = (
     ),
     Mutant(
         "removals-overlap",
-        "two members are removed at once",
+        "a voter is removed while another one still has its vote",
         "parti_operator/plan/membership/intents.py",
-        "_one_removal",
-        "if mild or under_way or not may_remove:",
+        "_allowed",
+        "if mild or vote_is_leaving or not may_remove:",
         "if mild or not may_remove:",
-        (_INTENTS + "no_removal_while_another_member_is_being_removed",),
+        (_INTENTS + "no_removal_until_a_removed_member_has_lost_its_vote",),
     ),
     Mutant(
         "removal-unfenced",

@@ -6,7 +6,7 @@ operator can break. It detects these violations:
 - a second bootstrap of a cluster (`bootstraps`), or one on a disk that has state;
 - a pod that terminates gracefully while its member still owns partitions
   (`MemoryHarness.partitions_lost`);
-- a removal of a member while another removal is in progress.
+- a removal of a member while a voter is being removed.
 """
 
 from __future__ import annotations
@@ -175,8 +175,8 @@ class MemorySidecars:
         if action.expected_config_index not in (0, cluster.config_index):
             raise SidecarError("SetIntent", "CONFLICT", "the cluster has moved on")
         if action.intent is Intent.REMOVE:
-            going = [m for m in cluster.members.values() if m.intent is Intent.REMOVE]
-            assert not [m for m in going if m is not member], "two members removed at a time"
+            going = [m for m in cluster.voters() if m.intent is Intent.REMOVE]
+            assert not [m for m in going if m is not member], "a voter is still being removed"
         member.intent = action.intent
 
     def _check_voter(self, cluster: Cluster, member_id: int) -> None:

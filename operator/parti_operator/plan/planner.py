@@ -5,8 +5,8 @@ member facts, intents and leadership, disruptions, and last those that may fail 
 reasons. The forced quorum comes first because a child may be rejected until a user steps in. The
 request must not wait that long, or it could take effect after the outage that it was meant for.
 
-A disruption removes a vote, a pod or a disk. A plan contains at most one, for the most severe
-problem; the others wait for a later pass.
+A disruption removes a vote, a pod or a disk, or any number of drained learners. A plan contains at
+most one, for the most severe problem; the others wait for a later pass.
 """
 
 from __future__ import annotations

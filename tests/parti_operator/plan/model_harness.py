@@ -47,6 +47,14 @@ class ForbiddenError(AssertionError):
 class Harness(Kubernetes):
     """The model of the PartiCluster `orders`, which runs actions and checks their safety."""
 
+    planned_from = None  # the latest observation
+    is_fenced = False  # whether a removal of its plan has shown that the observation was current
+    scaled_away = frozenset()  # UIDs of pods
+
+    def observe(self, objects, replies, *, live):
+        self.planned_from, self.is_fenced = super().observe(objects, replies, live=live), False
+        return self.planned_from
+
     def carry_out(self, action: Action) -> None:
         """Run an action. Raises RefusedError if a precondition fails, ForbiddenError if unsafe."""
         shown = f"apply {action.child['kind']}" if isinstance(action, ApplyChild) else action
@@ -119,9 +127,16 @@ class Harness(Kubernetes):
         ending = [pod for pod in self.pods.values() if pod.ordinal >= replicas]
         if replicas < self.replicas and not guarded:
             raise ForbiddenError("replicas are lowered without a precondition")
-        if replicas < self.replicas:
-            for pod in ending:
-                self._check_end(pod, "scaled away")
+        if replicas >= self.replicas:
+            return
+        members = self.cluster.members if self.cluster is not None else {}
+        for pod in ending:
+            self._check_end(pod, "scaled away")
+            member = members.get(pod.disk.member_id)
+            if member is not None and member.intent is Intent.REMOVE:
+                self.scaled_away |= {pod.uid}
+                if member.role is Role.VOTER:
+                    raise ForbiddenError(f"{pod.name} is scaled away with its vote")
 
     def _check_end(self, pod: Pod, how: str) -> None:
         """Fail if the operator terminates a pod that owns partitions or that the quorum needs."""
@@ -155,6 +170,7 @@ class Harness(Kubernetes):
         if self.is_ready(pod) and healthy <= self.replicas - self.spec.max_unavailable:
             raise RefusedError("the disruption budget is used up")
         self._check_end(pod, "evicted")
+        self._check_batch(pod)
         if pod.ending is None:
             pod.ending = GRACE_TICKS
 
@@ -166,8 +182,24 @@ class Harness(Kubernetes):
             del self.pods[pod.ordinal]
             return
         self._check_end(pod, "deleted")
+        self._check_batch(pod)
         if pod.ending is None:
             pod.ending = GRACE_TICKS
+
+    def _check_batch(self, pod: Pod) -> None:
+        """Fail if a batch is too large, has a voter, or precedes the first working updated pod."""
+        batch = self.status.get("roll", {}).get("pods", ())
+        seen, view = self.planned_from, self.planned_from.view
+        serving = {p.name: p.revision for p in seen.pods if p.ready and not p.deleting}
+        away = set(batch) - serving.keys()
+        if view is None or pod.name not in batch or pod.name in away or not away:
+            return
+        if len(away) >= (seen.cluster.roll_pods_max or seen.cluster.max_unavailable):
+            raise ForbiddenError(f"{pod.name} is replaced while {away} are away")
+        if any(m.role is Role.VOTER and m.name == pod.name and m.session for m in view.members):
+            raise ForbiddenError(f"the voter {pod.name} is replaced together with {away}")
+        if seen.stateful_set.update_revision not in serving.values():
+            raise ForbiddenError(f"{pod.name} and {away} are replaced before any pod has worked")
 
     def _delete_claim(self, action: DeleteClaim) -> None:
         ordinal = names.ordinal(action.claim)
@@ -214,6 +246,8 @@ class Harness(Kubernetes):
             case SetIntent(member_id, intent, expected):
                 if intent is Intent.REMOVE:
                     self._check_removal(cluster, member_id, expected)
+                else:
+                    self._check_return(member_id)
                 cluster.set_intent(member_id, intent, expected)
             case DescribeMember(member_id, zone, capacity, node):
                 if member_id not in cluster.members:
@@ -229,8 +263,29 @@ class Harness(Kubernetes):
                 cluster.transfer(to)
 
     def _check_removal(self, cluster: ClusterModel, member_id: int, expected: int) -> None:
-        if expected != cluster.config_index:
+        """Fail unless votes leave one at a time, and leave a live majority behind."""
+        if expected not in (0, cluster.config_index):
             return  # the removal will be rejected
-        others = [m for m in cluster.members.values() if m.intent is Intent.REMOVE]
-        if any(m.member_id != member_id for m in others):
-            raise ForbiddenError("two members are removed at once")
+        seen = {member.member_id: member for member in self.planned_from.view.members}
+        is_voter = seen[member_id].role is Role.VOTER
+        if not expected and (is_voter or not self.is_fenced):
+            raise ForbiddenError(f"{seen[member_id].name} is removed without a precondition")
+        self.is_fenced = not is_voter
+        if not is_voter:
+            return
+        rest = [m for m in cluster.voters() if m.member_id != member_id]
+        if any(m.intent is Intent.REMOVE for m in rest):
+            raise ForbiddenError("two votes are removed at once")
+        alive = sum(1 for m in rest if seen[m.member_id].session)
+        if alive * 2 <= len(rest) and not seen[member_id].leader:
+            raise ForbiddenError("a vote is removed though the other voters have no live majority")
+
+    def _check_return(self, member_id: int) -> None:
+        """Fail if a member may get a vote again although its pod and disk are about to go."""
+        for pod in self.pods.values():
+            goes = pod.uid in self.scaled_away and pod.ending is not None
+            if goes and pod.disk.member_id == member_id and self._was_ending(pod):
+                raise ForbiddenError(f"the removal of {pod.name} is withdrawn while it terminates")
+
+    def _was_ending(self, pod: Pod) -> bool:
+        return any(seen.uid == pod.uid and seen.deleting for seen in self.planned_from.pods)

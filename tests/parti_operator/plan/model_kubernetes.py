@@ -124,6 +124,7 @@ class Kubernetes:
         self.current_revision = ""  # as in the StatefulSet's status
         self.controller_lags = False  # whether a write to the StatefulSet shows only after a tick
         self.advances_on_delete = False  # as the controllers of newer Kubernetes versions do
+        self.pause_ticks = 0  # for which a terminating pod runs on, even if it is drained
         self.synced = ""  # the StatefulSet's resource version that its controller has processed
         self.bad_images: set[str] = {"bad"}
         self.mute_images: set[str] = {"mute"}
@@ -301,7 +302,8 @@ class Kubernetes:
         pod.ending -= 1
         cluster, member_id = self.cluster, pod.disk.member_id
         drained = cluster is None or not cluster.owned(member_id)
-        if pod.ending > 0 and not drained and self.is_running(pod):
+        pauses = GRACE_TICKS - pod.ending < self.pause_ticks
+        if pod.ending > 0 and (pauses or not drained) and self.is_running(pod):
             return
         if cluster is not None and member_id in cluster.members and self.is_running(pod):
             cluster._end_session(cluster.members[member_id])

@@ -202,10 +202,15 @@ class Trial:
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
         replicas = self.random.choice([2, 3, 3, 3, 4, 5])
+        # Every fifth cluster is large enough for batches, and for several removals at once.
+        is_large = seed % 5 == 4
+        replicas, self.replicas_max = (7, 8) if is_large else (replicas, 5)
         of_0_4, self.has_gateway = self.random.random() < 0.2, self.random.random() < 0.3
         stored = _settled(replicas, of_release_0_4=of_0_4, has_gateway=self.has_gateway)
         self.harness: Limited = pickle.loads(stored)
         self.harness.chance = self.random
+        if is_large:
+            self.harness.edit(rollingUpdate={"maxUnavailable": self.random.choice([2, "100%"])})
         self.harness.advances_on_delete = not of_0_4 and self.random.random() < 0.5
         self.guarantee = Guarantee(self.harness)
         self.releases = 0
@@ -317,7 +322,7 @@ class Trial:
         self.harness.edit(timeouts={**self.harness.resource["spec"]["timeouts"], "drain": "6s"})
 
     def scale(self) -> None:
-        self.harness.edit(replicas=self.random.randint(2, 5))
+        self.harness.edit(replicas=self.random.randint(2, self.replicas_max))
 
     def delete_pod(self) -> None:
         self._some_pod().ending = self.random.choice([1, GRACE_TICKS])

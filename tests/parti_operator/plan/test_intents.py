@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from parti_operator.actions import SetIntent
-from parti_operator.observed import Intent
+from parti_operator.observed import Intent, Role
 from parti_operator.plan.membership.intents import plan_intents
-from tests.parti_operator.plan.observations import UID, member, record, state
+from tests.parti_operator.plan.observations import UID, member, pod, record, state
 
 NONE, CORDON, DRAIN, REMOVE = Intent.NONE, Intent.CORDON, Intent.DRAIN, Intent.REMOVE
 
@@ -64,16 +64,39 @@ def test_a_removal_has_the_config_index_as_precondition() -> None:
     assert made.actions == (SetIntent(102, REMOVE, expected_config_index=7),)
 
 
-def test_one_removal_at_a_time() -> None:
+def test_one_voter_is_removed_at_a_time() -> None:
     seen = state(status={"clusterID": UID, "intents": removing(101, 102)})
     made = plan_intents(seen, {101: REMOVE, 102: REMOVE}, may_remove=True)
     assert len(made.actions) == 1
 
 
-def test_no_removal_while_another_member_is_being_removed() -> None:
-    members = [member(0), member(1, intent=REMOVE), member(2)]
+def test_learners_are_removed_together_behind_one_precondition() -> None:
+    seen = state(count=5, status={"clusterID": UID, "intents": removing(102, 103, 104)})
+    made = plan_intents(seen, dict.fromkeys((102, 103, 104), REMOVE), may_remove=True)
+    assert made.actions == (SetIntent(103, REMOVE, expected_config_index=7), SetIntent(104, REMOVE))
+
+
+@pytest.mark.parametrize(("role", "removals"), [(Role.VOTER, 0), (Role.LEARNER, 1)])
+def test_no_removal_until_a_removed_member_has_lost_its_vote(role, removals) -> None:
+    members = [member(0), member(1, intent=REMOVE, role=role), member(2)]
     seen = state(members=members, status={"clusterID": UID, "intents": removing(102)})
-    assert not plan_intents(seen, {102: REMOVE}, may_remove=True).actions
+    assert len(plan_intents(seen, {102: REMOVE}, may_remove=True).actions) == removals
+
+
+@pytest.mark.parametrize(
+    ("have", "deleting", "is_withdrawn"), [(4, False, True), (3, False, False), (4, True, False)]
+)
+def test_a_removal_is_not_withdrawn_once_the_pod_is_to_end(have, deleting, is_withdrawn) -> None:
+    seen = state(
+        count=4,
+        have=have,
+        members=[member(0), member(1), member(2), member(3, intent=REMOVE)],
+        pods=(pod(0), pod(1), pod(2), pod(3, deleting=deleting)),
+        status={"clusterID": UID, "intents": removing(103)},
+    )
+    made = plan_intents(seen, {}, may_remove=True)
+    assert made.actions == ((SetIntent(103, NONE),) if is_withdrawn else ())
+    assert [row.as_status() for row in made.records] == removing(103)
 
 
 def test_no_removal_in_a_pass_that_does_something_else() -> None:

@@ -1,17 +1,22 @@
 """In any order of events, the planner stays safe and converges to the spec.
 
 `model_harness` fails on a second bootstrap, on terminating a pod that owns partitions or that the
-quorum needs, on two removals at once, on deleting a live member's disk, and on a destructive action
-planned from the cache. This test mixes user changes, faults, and operator passes that crash or use
-stale data. Then the faults stop, and the cluster must reach its spec.
+quorum needs, on two votes that leave at once, on deleting a live member's disk, and on a
+destructive action planned from the cache. These tests mix user changes, faults, and operator passes
+that crash or use stale data. Then the faults stop, and the cluster must reach its spec.
 
-A failure prints the moves and the operator's actions.
+A failure prints the moves and the operator's actions. `PARTI_SCALE_SEEDS=0-1999` runs a range of
+seeds with large clusters, and `PARTI_SCALE_SEEDS=7` replays one.
 """
 
 from __future__ import annotations
 
 import os
+import pickle
+from collections import Counter
 from collections.abc import Callable
+from functools import cache
+from random import Random
 
 import pytest
 from hypothesis import HealthCheck, example, given, note, settings
@@ -26,6 +31,8 @@ from tests.parti_operator.plan.model_operator import UNDISTURBED, Pass, run, set
 
 # For a longer run, set PLAN_EXAMPLES=2000.
 EXAMPLES = int(os.environ.get("PLAN_EXAMPLES", "60"))
+FIRST, _, LAST = os.environ.get("PARTI_SCALE_SEEDS", "0-39").partition("-")
+SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
 MOVES_MAX = 40
 Move = Callable[[Harness], None]
 
@@ -305,3 +312,79 @@ def test_any_order_of_events_is_safe_and_converges(
     except BaseException:
         note("\n".join(harness.log[:80]))
         raise
+
+
+# --- large steps: many members leave, or are replaced, together
+
+
+@cache
+def _settled(replicas: int, voters: int, batch: int | str) -> bytes:
+    harness = Harness(
+        replicas=replicas, voters=voters, nodes=10, rollingUpdate={"maxUnavailable": batch}
+    )
+    settle(harness)
+    del harness.objects_before[:-5], harness.replies_before[:-5], harness.log[:]
+    return pickle.dumps(harness)
+
+
+def _disturbance(chance: Random) -> Named:
+    ordinal, ticks = chance.randrange(10), chance.randint(1, 30)
+    changes = [scale(chance.randint(1, 10))] * 3 + [image(chance.choice(["bad", "app:3"]))]
+    faults = [crash(ordinal, ticks), crash(chance.randrange(3), ticks), wait(chance.randint(1, 8))]
+    faults += [move(ordinal) for move in (cut, heal, lose_node, lose_disk, elect)]
+    return chance.choice([*changes, *faults, pause(chance.random() < 0.3)])
+
+
+def _pass(chance: Random) -> list[Named]:
+    """Return a pass. It asks the sidecars anew, so their replies age only after its start."""
+    if chance.random() < 0.7:
+        return [operate()]
+    ages = chance.randint(0, 4), chance.randint(0, 2)
+    how = Pass(*ages, chance.randint(0, 2), chance.choice([None, None, 0, 1, 2]))
+    return [wait(how.replies_age), operate(how)]
+
+
+def _large_step(harness: Harness, chance: Random) -> set[str]:
+    """Begin a scale-down or a roll and disturb it; return what has happened together."""
+    harness.pause_ticks = chance.choice([0, 3, 8])
+    # The votes may be anywhere, as they are after a roll.
+    members = list(harness.cluster.members.values())
+    voters = chance.sample(members, len(harness.cluster.voters()))
+    for member in members:
+        member.role = Role.VOTER if member in voters else Role.LEARNER
+    harness.cluster.leader = voters[0].member_id
+    harness.cluster.changed()
+    moves = [scale(chance.randint(1, 4)) if chance.random() < 0.6 else image("app:2")]
+    for _ in range(chance.randint(2, 6)):
+        moves += [move for _ in range(chance.randint(0, 12)) for move in _pass(chance)]
+        moves.append(_disturbance(chance))
+    seen = set()
+    for move in moves:
+        harness.log.append(f"-- {move}")
+        move.move(harness)
+        ending = [pod for pod in harness.pods.values() if pod.ending is not None]
+        if sum(pod.uid in harness.scaled_away for pod in ending) > 1:
+            seen.add("removals")
+        if len(harness.status.get("roll", {}).get("pods", ())) > 1 and len(ending) > 1:
+            seen.add("batches")
+    return seen
+
+
+@pytest.mark.timeout(60 + 3 * len(SEEDS))
+def test_large_steps_are_safe_and_converge() -> None:
+    seen: Counter[str] = Counter()
+    for seed in SEEDS:
+        chance = Random(seed)
+        sizes = chance.choice([7, 10]), chance.choice([3, 3, 5]), chance.choice([3, "50%"])
+        harness = pickle.loads(_settled(*sizes))
+        try:
+            seen.update(_large_step(harness, chance))
+            harness.log.append("-- end_faults")
+            end_faults(harness)
+            settle(harness, passes=500)
+            assert_as_wanted(harness)
+        except BaseException as error:
+            error.add_note("\n".join([*harness.log[-150:], f"PARTI_SCALE_SEEDS={seed}"]))
+            raise
+    if len(SEEDS) >= 40:
+        assert min(seen["removals"], seen["batches"]) >= len(SEEDS) / 20, seen

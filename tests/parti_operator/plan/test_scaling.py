@@ -37,19 +37,28 @@ def test_leaving_members_are_drained_all_at_once() -> None:
     assert made.status["remaining"] == 60
 
 
-def test_only_a_drained_member_is_removed_the_highest_first() -> None:
+def test_drained_learners_are_removed_together() -> None:
     made = down([member(0), member(1), member(2, intent=DRAIN), drained(3), drained(4)], 2)
-    assert made.wanted == {102: DRAIN, 103: DRAIN, 104: REMOVE}
+    assert made.wanted == {102: DRAIN, 103: REMOVE, 104: REMOVE}
     assert made.replicas == 5
+    removed = [drained(3, intent=REMOVE), drained(4, intent=REMOVE)]
+    assert down([member(0), member(1), member(2, intent=DRAIN), *removed], 2).replicas == 3
 
 
-def test_the_next_removal_waits_until_the_previous_member_is_gone() -> None:
-    members = [member(0), member(1), drained(2), drained(3), drained(4, intent=REMOVE)]
-    made = down(members, 2)
-    assert made.wanted == {102: DRAIN, 103: DRAIN, 104: REMOVE}
-    assert made.replicas == 4
-    members = [member(0), member(1, intent=REMOVE), drained(2)]
-    assert down(members, 2).wanted == {102: DRAIN}
+def test_no_member_is_removed_below_one_that_still_owns_partitions() -> None:
+    members = [member(0), member(1), drained(2), drained(3), member(4, intent=DRAIN), drained(5)]
+    assert down(members, 2).wanted == {102: DRAIN, 103: DRAIN, 104: DRAIN, 105: REMOVE}
+
+
+def test_voters_are_removed_after_the_learners_and_one_at_a_time() -> None:
+    members = [member(0), drained(1), drained(2), drained(3)]
+    assert down(members, 1).wanted == {101: DRAIN, 102: DRAIN, 103: REMOVE}
+    members[3] = drained(3, intent=REMOVE)
+    assert down(members, 1).wanted == {101: DRAIN, 102: REMOVE, 103: REMOVE}
+
+
+def test_a_dead_voter_goes_before_a_higher_one_that_the_majority_needs() -> None:
+    assert down([member(0), dead(1), drained(2)], 1).wanted == {101: REMOVE, 102: DRAIN}
 
 
 def test_a_leaving_leader_transfers_leadership_before_any_removal() -> None:

@@ -12,10 +12,10 @@ the leader does not first fill the returned pod with partitions that have alread
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from parti_operator.actions import SetIntent
-from parti_operator.observed import Intent, MemberSeen
+from parti_operator.observed import Intent, MemberSeen, Role
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.records import IntentRecord, read_records
 
@@ -37,7 +37,7 @@ def plan_intents(
 ) -> IntentPlan:
     """Plan the records and actions that lead to `wanted`. Without a leader, keep all records.
 
-    A removal is the only intent change in its pass, and only one member is removed at a time.
+    A pass that removes members changes no other intent.
     """
     recorded = read_records(state.status)
     if state.view is None:
@@ -48,6 +48,8 @@ def plan_intents(
     for member in sorted(state.members.values(), key=lambda m: m.member_id):
         known = recorded.get(member.member_id)
         record, intent = _decide(member, known, wanted.get(member.member_id, Intent.NONE))
+        if intent is not Intent.REMOVE and _is_removal_final(state, member, known):
+            record, intent = known, None
         if record is not None:
             records.append(record)
         if intent is not None and record == known:
@@ -56,25 +58,39 @@ def plan_intents(
             drain_follows = True
     if drain_follows:
         actions = [action for action in actions if not _lifts_drain(state, action)]
-    return IntentPlan(tuple(records), _one_removal(state, actions, may_remove=may_remove))
+    return IntentPlan(tuple(records), _allowed(state, actions, may_remove=may_remove))
 
 
 def _lifts_drain(state: ClusterState, action: SetIntent) -> bool:
     return state.members[action.member_id].intent is Intent.DRAIN and not action.destructive
 
 
-def _one_removal(
+def _is_removal_final(state: ClusterState, member: MemberSeen, known: IntentRecord | None) -> bool:
+    """Return whether the operator has removed this learner, and its pod is about to end.
+
+    Withdrawing such removals could give votes to several members that lose their pods and disks.
+    """
+    if known is None or known.intent is not Intent.REMOVE or member.role is not Role.LEARNER:
+        return False
+    ordinal = state.ordinal(member)
+    return ordinal >= state.have or (ordinal in state.pods and state.pods[ordinal].deleting)
+
+
+def _allowed(
     state: ClusterState, actions: Sequence[SetIntent], *, may_remove: bool
 ) -> tuple[SetIntent, ...]:
-    """Return the reversible changes, weakest first; if there are none, at most one removal.
+    """Return the reversible changes, weakest first; else the removals of learners or of one voter.
 
-    The order uncordons members before others are drained towards them.
+    The order uncordons members before others are drained towards them. Each removal changes the
+    config index, so only the first has it as a precondition; if that fails, the others do not run.
     """
     mild = sorted((a for a in actions if not a.destructive), key=lambda a: _strength(a.intent))
-    under_way = any(member.intent is Intent.REMOVE for member in state.members.values())
-    if mild or under_way or not may_remove:
+    voters = {m.member_id: m for m in state.members.values() if m.role is Role.VOTER}
+    vote_is_leaving = any(voter.intent is Intent.REMOVE for voter in voters.values())
+    if mild or vote_is_leaving or not may_remove:
         return tuple(mild)
-    return tuple(actions[:1])
+    removals = [action for action in actions if action.member_id not in voters] or actions[:1]
+    return (*removals[:1], *(replace(action, expected_config_index=0) for action in removals[1:]))
 
 
 def _decide(

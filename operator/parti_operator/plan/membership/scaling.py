@@ -4,14 +4,14 @@ To scale up, raise the StatefulSet's replicas. Pods join by themselves, and the 
 votes and partitions. A scale-down takes several passes, highest ordinals first:
 
 1. Drain all leaving members at once; the leader moves their partitions.
-2. Transfer leadership if a leaving member leads. Then remove drained members one at a time: each
-   must be out of the member list before the next is removed.
+2. Transfer leadership if a leaving member leads. Then remove the drained members: learners
+   together, and voters one at a time, each as soon as the previous one has lost its vote.
 3. Lower the replicas to just above the highest ordinal that still votes or owns partitions. A
    member that is being removed keeps sending for its application until its pod terminates; then its
    session ends and it leaves the list.
 
 Changing the target midway needs no special case: `intents` withdraws the intents of members that
-stay after all, and `replacing` brings back those already removed.
+stay after all, and `replacing` brings back those whose pods were already terminating.
 
 While no remaining member can take partitions, leaving members are only cordoned, because a drain
 would leave their partitions without an owner.
@@ -21,6 +21,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from itertools import takewhile
 from typing import Any
 
 from parti_operator import names
@@ -155,10 +156,11 @@ def _plan_down(state: ClusterState) -> Scaling:
     wanted = dict.fromkeys((m.member_id for m in leaving), Intent.DRAIN)
     if blocked and not skip:
         wanted = dict.fromkeys((m.member_id for m in leaving), Intent.CORDON)
+    begun = [member for member in leaving if member.intent is Intent.REMOVE]
     going = _next_to_go(state, skip=skip)
-    transfer = _hand_over(state) if going is not None else None
-    if going is not None and (transfer is None or going.intent is Intent.REMOVE):
-        wanted[going.member_id] = Intent.REMOVE
+    transfer = _hand_over(state) if begun or going else None
+    for member in begun if transfer is not None else (*begun, *going):
+        wanted[member.member_id] = Intent.REMOVE
     return Scaling(
         replicas=_replicas_down(state, skip=skip),
         wanted=wanted,
@@ -192,16 +194,17 @@ def _stalled(state: ClusterState, status: Mapping[str, Any]) -> str:
     return f"no progress since {status['lastProgress']}: {status['reason']}"
 
 
-def _next_to_go(state: ClusterState, *, skip: bool) -> MemberSeen | None:
-    """Return the one leaving member that may be removed from the Raft group now, or None."""
-    removing = [m for m in state.members.values() if m.intent is Intent.REMOVE]
-    if removing:
-        return next((m for m in removing if m in state.leaving), None)
-    for member in sorted(state.leaving, key=lambda m: m.leader):
-        drained = not member.partitions_owned or skip
-        if drained and _may_stop_voting(state, member):
-            return member
-    return None
+def _next_to_go(state: ClusterState, *, skip: bool) -> list[MemberSeen]:
+    """Return the members to remove next: all drained learners, or else one drained voter.
+
+    Learners go first, so that none of them gets a leaving voter's vote. Members below one that
+    still owns partitions wait, because their pods cannot stop and would outlast their sessions.
+    """
+    excused = state.leaving[:1] if skip else []
+    drained = takewhile(lambda m: not m.partitions_owned or m in excused, state.leaving)
+    fit = [m for m in drained if m.intent is not Intent.REMOVE and _may_stop_voting(state, m)]
+    learners = [member for member in fit if member.role is Role.LEARNER]
+    return learners or sorted(fit, key=lambda m: m.leader)[:1]
 
 
 def _hand_over(state: ClusterState) -> TransferLeader | None:
