@@ -172,6 +172,7 @@ class Rig:
     """The fake API server, sidecars and harness on which tests start operators."""
 
     new_harness = MemoryHarness
+    new_sidecars = MemorySidecars
 
     def __init__(
         self, seed: int = 1, latency_ms: int = 1, sidecars: Sidecars | None = None
@@ -179,7 +180,7 @@ class Rig:
         """If `sidecars` are given, they replace the simulated ones and the harness is idle."""
         self.chance = random.Random(seed)
         self.kube = MemoryKube(latency_ms)
-        self.sidecars = MemorySidecars()
+        self.sidecars = self.new_sidecars()
         self.asked: Sidecars = sidecars or self.sidecars
         self.harness = self.new_harness(self.kube, self.sidecars)
         self.rolls_max = 1  # for operators started from now on

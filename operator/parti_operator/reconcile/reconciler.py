@@ -30,7 +30,7 @@ from parti_operator.observed import Observed, RefusedTemplate
 from parti_operator.plan.model.rollout_order import NOT_IN_ROLLOUT
 from parti_operator.plan.model.timestamps import read_ms
 from parti_operator.plan.model.values import Event, Plan
-from parti_operator.plan.planner import AGAIN_MS
+from parti_operator.plan.planner import AGAIN_MS, STEP_MS
 from parti_operator.plan.settings.items import with_previous_items
 from parti_operator.plan.status.refused_action import with_refused_action
 from parti_operator.plan.upkeep import after_refusal, refused_template, with_upkeep
@@ -47,6 +47,9 @@ PASS_TIMEOUT_MS = 120_000
 # and the sidecars do not notify the operator.
 FAST_POLL_WINDOW_MS = 20_000
 FAST_POLL_MS = 2_000
+# Poll at the queue's pace for this long after a step of a change. A drain, a join or a transfer of
+# leadership usually ends within milliseconds, and changes no object that the operator watches.
+STEP_POLL_WINDOW_MS = 2_000
 GROW_AGAIN_MS = 300_000  # retry a rejected resize: the storage class or quota may have changed
 TEMPLATE_AGAIN_MS = 30_000  # retry a rejected pod template: an admission policy may have changed
 
@@ -307,8 +310,10 @@ class Reconciler:
 
     def _requeue_ms(self, key: ClusterKey, plan: Plan) -> int:
         changed_ms = self._changed_ms.get(key)
-        if changed_ms is None or self._wall_ms() - changed_ms >= FAST_POLL_WINDOW_MS:
+        if changed_ms is None or (since_ms := self._wall_ms() - changed_ms) >= FAST_POLL_WINDOW_MS:
             return plan.requeue_after_ms
+        if plan.requeue_after_ms <= STEP_MS and since_ms < STEP_POLL_WINDOW_MS:
+            return AGAIN_MS
         return min(plan.requeue_after_ms, FAST_POLL_MS)
 
     def _forget(self, key: ClusterKey) -> None:
