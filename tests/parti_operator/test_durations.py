@@ -13,6 +13,7 @@ import pytest
 from parti_operator.kube.api import POD
 from tests.parti_operator.timed_harness import GONE_MS, READY_MS, TimedRig
 
+pytestmark = pytest.mark.slow
 NEXT = {"spec": {"containers": [{"name": "app", "image": "app:2"}]}}
 LARGEST = pytest.param(200, marks=[pytest.mark.long, pytest.mark.timeout(900)])
 

@@ -139,6 +139,7 @@ def test_pods_are_replaced_one_at_a_time_by_default() -> None:
     assert harness.away_most == 1
 
 
+@pytest.mark.slow
 def test_a_percentage_rolls_in_batches_and_leaves_the_budget_alone() -> None:
     harness = large(16, 1, rollingUpdate={"maxUnavailable": "30%"})
     assert roll(harness, within_s=400) < 9 * 16
@@ -148,6 +149,7 @@ def test_a_percentage_rolls_in_batches_and_leaves_the_budget_alone() -> None:
     assert not any("refused" in line for line in harness.log)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("image", ["bad", "mute"])
 def test_a_bad_release_gets_one_pod_whatever_the_size_of_batches(image: str) -> None:
     harness = large(8, 1, rollingUpdate={"maxUnavailable": "100%"})
@@ -158,6 +160,7 @@ def test_a_bad_release_gets_one_pod_whatever_the_size_of_batches(image: str) -> 
     assert sum(pod.revision == harness.revision for pod in harness.pods.values()) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("evicted", [1, 3])
 def test_a_bad_release_in_the_middle_of_a_batch_gets_one_pod(evicted: int) -> None:
     harness = large(9, 1, rollingUpdate={"maxUnavailable": 5})
