@@ -847,6 +847,12 @@ ENTITIES = (
         "parti/entities/test_boundaries.py::test_entities_beyond_the_limit_run_their_tells_later",
     ),
     row(
+        "Entities whose reminders and tells wait for a pod with a higher version",
+        f"{entities.DUE_WAITING_PER_PARTITION_MAX:,} for a partition",
+        "Further ones count as running, so they can delay those of other entities.",
+        "parti/entities/versions/test_tells.py::test_tells_above_the_limit_keep_their_order",
+    ),
+    row(
         "The time for one call to the database",
         span(entities.DATABASE_CALL_S_MAX * 1000),
         "The worker logs a warning and tries again. A commit is still applied only once.",

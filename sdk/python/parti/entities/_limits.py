@@ -86,6 +86,10 @@ DUE_PER_ENTITY_MAX: Final = 256
 DUE_BYTES_MAX: Final = 64 << 20
 # An entity with this many queued reminders and tells is polled with a query of its own.
 BACKLOG_ROWS_MIN: Final = 8
+# Most entities of a partition that polls skip because their rows wait for newer code. Further ones
+# count as running, so that the queries stay small.
+DUE_WAITING_PER_PARTITION_MAX: Final = 1_024
+DUE_WAITING_MS: Final = 30_000  # then they are tried again, since a repair may have freed them
 DUE_MESSAGE_TIMEOUT_S: Final = 600.0
 STALLED_DUE_RETRIES: Final = Schedule(250, 2_000)  # after a message that ran none of them
 DUE_RETRIES: Final = Schedule(1_000, 512_000)

@@ -18,7 +18,21 @@ import enum, parti, pydantic
 from dataclasses import dataclass
 from datetime import datetime
 from decimal import Decimal
-from typing import Literal
+from typing import AsyncIterator, Literal
+class Refused(parti.EntityError): ...
+"""
+# The methods for callers of other versions, with the type of the items of `held`.
+METHODS = """
+numbers: list[int] = []
+async def put(self, values: list[{0}]) -> None: self.held = values
+async def get(self) -> list[{0}]: return self.held
+async def each(self) -> AsyncIterator[{0}]:
+    for value in self.held: yield value
+async def refuse(self) -> None: raise Refused(self.held)
+async def note(self, number: int, value: {0}) -> None:
+    self.numbers.append(number)
+    self.held.append(value)
+async def order(self) -> list[int]: return self.numbers
 """
 
 
@@ -97,6 +111,8 @@ class Program:
             else:
                 held = f"parti.Log[{hint}]" if place.name in self.logs else f"list[{hint}] = []"
                 lines.append(f"{place.name}: {held}")
+            if place.name == "held":
+                lines += METHODS.format(hint).splitlines()
         return "\n".join([HEADER, *defined.values(), "\n    ".join(lines), self.functions])
 
     def _define(self, choice, defined):
@@ -145,6 +161,7 @@ def first_program(random: Random) -> Program:
     outer = (program.add([some_field(held), some_field()]),)
     for prefix in ("items", "log", "method"):
         program.add_place(prefix, random.choice([union, outer]))
+    program.places.fields[program.new_id()] = Field("held", random.choice([union, union, outer]))
     return program
 
 

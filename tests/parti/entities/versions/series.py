@@ -5,14 +5,18 @@
 Each release saves states, entries and reminders as a worker does. Every later release that
 `check_shapes` accepts must read them, and every earlier one of the same version must read or refuse
 them. Some releases that it refuses are tried too, to show that the comparison finds misread values.
+For each new version, `rolling.py` also runs its callers and workers with those of the one before.
 """
 
 from __future__ import annotations
 
+import ast
+import asyncio
 import copy
 import gc
 import logging
 import multiprocessing
+import re
 import sys
 import tempfile
 import warnings
@@ -26,13 +30,15 @@ from types import ModuleType
 from typing import NamedTuple
 from zoneinfo import ZoneInfo
 
+from parti.entities._model.entity import _plan
 from parti.entities._model.kinds import kind_for
 from parti.entities._model.logs import Entry
 from parti.entities._model.saved_fields import take_lists
 from parti.entities._model.unknown_fields import UnknownFields
-from parti.entities._model.wire import PLANS, Plan, pack
+from parti.entities._model.wire import PLANS, pack
 from parti.entities.testing import check_shapes
 from tests.parti.entities.versions.programs import Editor, first_program, functions_between
+from tests.parti.entities.versions.rolling import Cluster
 
 RELEASES = (2, 2, 2, 2, 3)  # how many follow the first one
 TIMES = [datetime(2030, 1, 1, tzinfo=zone) for zone in (UTC, ZoneInfo("Europe/Berlin"))]
@@ -56,6 +62,7 @@ class Release:
     def __init__(self, program):
         self.program, self.module = program, imported("shop", program.source())
         self.kind = kind_for(self.module.Account)
+        self.accepted_results = {}
         self.ids = {getattr(self.module, x.name): at for at, x in program.classes.items()}
 
     def value(self, random, choices):
@@ -117,8 +124,7 @@ class Release:
             elif name in kind.logs:
                 data = [*map(kind.entries_of(name).encode, values)]
             else:
-                calls = (kind.methods[name].write([value], {}) for value in values)
-                data = [pack(Plan(name, 0, x[0], exact=x[2], members=x[3])) for x in calls]
+                data = [pack(_plan(kind.methods[name], [value], {}, 0)) for value in values]
             yield Row(name, kind.version, data, meaning)
 
     def read(self, row):
@@ -210,7 +216,15 @@ def accepted(program, file):
     return release, ""
 
 
-def _series(random, file, counts, story):
+def with_accepted_results(release, file, refusal):
+    """Record a release that accepts just the changed results which a refusal names."""
+    for text in re.findall(r"accept_results=({.*})", refusal):
+        release.accepted_results |= ast.literal_eval(text)
+    assert release.accepted_results, refusal
+    check_shapes(file, release.kind.cls, record=True, accept_results=release.accepted_results)
+
+
+async def _series(random, file, counts, story, cluster):
     first, refusal = accepted(first_program(random), file)
     assert not refusal
     story.append(first.program.source())
@@ -236,24 +250,34 @@ def _series(random, file, counts, story):
             program.version, program.functions = last.version + 1, functions_between(last, program)
             story[-1] = f"# {name}, as a new version{program.source()}"
             new, refusal = accepted(program, file)
-            assert not refusal, refusal
+            assert new, refusal
+            if refusal:
+                with_accepted_results(new, file, refusal)
+            await cluster.roll(releases[-1], new, random, counts)
         rows = deploy(new, releases, rows, random, counts)
         releases.append(new)
 
 
-def run(seeds):
+async def run(seeds):
     """Run one series for each seed, and return the counts."""
     counts = Counter()
     with tempfile.TemporaryDirectory() as folder:
-        for seed in seeds:
-            story = []
-            try:
-                _series(Random(seed), Path(folder, f"{seed}.json"), counts, story)
-            except Exception as error:
-                error.add_note("\n".join([*story, f"replay: python -m {__spec__.name} {seed} 1"]))
-                raise
-            counts["series"] += 1
+        async with Cluster() as cluster:
+            for seed in seeds:
+                story, replay = [], f"replay: python -m {__spec__.name} {seed} 1"
+                try:
+                    await _series(
+                        Random(seed), Path(folder, f"{seed}.json"), counts, story, cluster
+                    )
+                except Exception as error:
+                    error.add_note("\n".join([*story, replay]))
+                    raise
+                counts["series"] += 1
     return counts
+
+
+def _run_batch(seeds):
+    return asyncio.run(run(seeds))
 
 
 if __name__ == "__main__":
@@ -263,5 +287,5 @@ if __name__ == "__main__":
     # parti caches what it knows of each class, so a new process for each batch bounds the memory.
     batches = [range(x, min(x + 100, start + count)) for x in range(start, start + count, 100)]
     with multiprocessing.Pool(1, maxtasksperchild=1) as pool:
-        total = sum(pool.imap(run, batches), Counter())
+        total = sum(pool.imap(_run_batch, batches), Counter())
     sys.stdout.writelines(f"{name}: {number}\n" for name, number in sorted(total.items()))

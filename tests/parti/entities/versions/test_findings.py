@@ -109,3 +109,36 @@ async def test_a_renamed_member_fails_and_a_dropped_value_does_not(findings):
     lines = await findings(AFTER + "    version = 2\n    upgrade = classmethod(lambda *_: {})")
     assert having(lines, "changes", "Account.items", "-> {}")
     assert not having(lines, "fails")
+
+
+async def test_a_removed_value_shows_its_largest_example_and_counts_those_with_data(
+    release, tmp_path
+):
+    before, after = both("""
+@dataclass
+class Trip:
+    <tolls: list[int] = field(default_factory=list)~pass>
+class Account:
+    trips: list[Trip] = []
+    <costs: list[int] = [0]~>
+""")
+    functions = """
+        @parti.converts(Account)
+        def trip(old: v1.Trip, new: Trip): ...
+        @parti.converts(Account)
+        def account(old: v1.Account, new: Account): ...
+    """
+    url = f"sqlite:///{tmp_path}/shop.db"
+    async with Sandbox(old := release(before), store=url) as box:
+        for key, held in {"a": [], "b": [1], "c": [47, 11], "d": [2]}.items():
+            code = f"self.costs, self.trips = {held}, [Trip(), Trip({held[:1]}), Trip({held})]"
+            await box.entity(old, key).run(code)
+        await box.entity(old, "e").run("")
+    release(after, functions, previous=before)
+    run = DryRun(sys.modules["shop"], on_progress=len)
+    async with aclosing(await open_scan(url)) as scan:
+        await run.read_all(scan)
+    lines = [*run.report()]
+    for name in ("costs", "tolls"):
+        assert having(lines, "changes", name, "removed: [47, 11] -> nothing", "3 of them", "'c'")
+    assert having(lines, "changes", "costs is removed where it is empty", "2 of them")

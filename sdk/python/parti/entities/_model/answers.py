@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, Final
 
 import msgspec
@@ -57,14 +58,21 @@ class Answer(msgspec.Struct):
     members: bytes = b""  # the table of the unions of the result, or of each chunk
     revision: str = ""  # in a subscription: names the state from which the result was computed
     other_arguments: bool = False  # it answers an earlier inner call with this id
+    # The version of the kind whose classes the values have. It is 0 if they can have no class of
+    # the application, and in answers of release 0.6.
+    version: int = msgspec.field(default=0, name="v")
 
-    def raised(self, called: type) -> EntityError:
+    def error_values(self) -> Any:
+        """Return the arguments and the attributes of the error, from its exact form."""
+        return _ERROR_VALUES.read_exact(self.exact)
+
+    def raised(self, called: type, read: Callable[[Answer], Any] = error_values) -> EntityError:
         """Return the error to raise. Its constructor is not called, as its signature is unknown."""
         assert self.error is not None
         (name, arguments), attributes = self.error, self.attributes
         if self.exact:
             try:
-                arguments, attributes = _ERROR_VALUES.read_exact(self.exact)
+                arguments, attributes = read(self)
             except VALUE_ERRORS as failure:
                 warn_once(f"the error {name} has only plain values, because {failure}")
         known = _DECLARED.get(name, {})
@@ -89,7 +97,8 @@ ANSWERS: Final = Reader(Answer)
 _ITEMS: Final = Reader(list[Raw])
 _ERROR_VALUES: Final = Codec(Any, "a value of an error")
 _MEMBERS_MARK: Final = pack("members")
-_PYTHON_ONLY: Final = ("exact", "exacts", "members")
+_PYTHON_ONLY: Final = ("exact", "exacts", "members", "v")
+_VERSION_MARK: Final = pack("v")
 
 
 def answer(*, msgpack: bool, **fields: object) -> bytes:
@@ -97,10 +106,14 @@ def answer(*, msgpack: bool, **fields: object) -> bytes:
     return within_limit(pack(fields) if msgpack else to_json(fields), "answer")
 
 
-def result_answer(ok: Raw, exact: bytes, members: bytes) -> bytes:
+def result_answer(ok: Raw, exact: bytes, members: bytes, version: int) -> bytes:
     """Encode a result as MessagePack, with those of its further forms that it has."""
-    more = {name: form for name, form in (("exact", exact), ("members", members)) if form}
-    return answer(msgpack=True, ok=ok, **more)
+    fields: dict[str, object] = {"v": version, "ok": ok} if version else {"ok": ok}
+    if exact:
+        fields["exact"] = exact
+    if members:
+        fields["members"] = members
+    return within_limit(pack(fields), "answer")
 
 
 def as_asked(reply: bytes, *, msgpack: bool) -> bytes:
@@ -122,16 +135,19 @@ def join_chunks(chunks: list[bytes]) -> bytes:
     msgpack = bool(chunks) and is_msgpack(chunks[0])
     parts: list[Answer] = [ANSWERS.read(chunk, msgpack=msgpack) for chunk in chunks]
     more: dict[str, object] = {"members": parts[0].members} if parts and parts[0].members else {}
+    if parts and parts[0].version:
+        more["v"] = parts[0].version
     if any(part.exact for part in parts):
         more["exacts"] = [part.exact for part in parts]
     return answer(msgpack=msgpack, ok=[part.ok for part in parts], **more)
 
 
 def joined_size(chunk: bytes, *, is_first: bool) -> int:
-    """Return the most bytes that a chunk adds in `join_chunks`, which keeps only one table."""
+    """Return the most bytes that a chunk adds in `join_chunks`, which omits repeated parts."""
+    size_bytes = len(chunk) - 3 if chunk[1:3] == _VERSION_MARK else len(chunk)
     if is_first or _MEMBERS_MARK not in chunk or not is_msgpack(chunk):
-        return len(chunk)
-    return len(chunk) - len(ANSWERS.unpack(chunk).members)
+        return size_bytes
+    return size_bytes - len(ANSWERS.unpack(chunk).members)
 
 
 def split_chunks(reply: bytes, first: int = 0) -> list[bytes]:
@@ -144,7 +160,7 @@ def split_chunks(reply: bytes, first: int = 0) -> list[bytes]:
     pairs = [*zip(items, whole.exacts or [b""] * len(items), strict=True)][first:]
     if not msgpack:
         return [answer(msgpack=False, ok=item) for item, _ in pairs]
-    return [result_answer(item, exact, whole.members) for item, exact in pairs]
+    return [result_answer(item, exact, whole.members, whole.version) for item, exact in pairs]
 
 
 def is_cancellation(reply: bytes) -> bool:
@@ -152,8 +168,8 @@ def is_cancellation(reply: bytes) -> bool:
     return reply in (error_answer(Cancelled(), msgpack=msgpack) for msgpack in (True, False))
 
 
-def error_answer(error: EntityError, *, msgpack: bool) -> bytes:
-    """Encode an error with its class name, arguments and attributes."""
+def error_answer(error: EntityError, version: int = 0, *, msgpack: bool) -> bytes:
+    """Encode an error with its class name, arguments and attributes. `version` is its kind's."""
     if isinstance(error, EncodedError):
         return error.encoded
     more: dict[str, object] = {"module": type(error).__module__} if msgpack else {}
@@ -174,7 +190,7 @@ def error_answer(error: EntityError, *, msgpack: bool) -> bytes:
         more["attributes"] = encoded(vars(error), f"an attribute of {name}")
     arguments = encoded(error.args, f"an argument of {name}")
     if msgpack and (exact := _exact_form(error)):
-        more["exact"] = exact
+        more["exact"], more["v"] = exact, version
     return answer(msgpack=msgpack, error=(name, arguments), **more)
 
 

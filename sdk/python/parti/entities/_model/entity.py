@@ -311,7 +311,7 @@ def _plan(
     cron: Cron | None = None,
 ) -> Plan:
     name = "|".join((method.name, *(cron or ())))
-    by_position, by_name, exact, members = method.write(args, kwargs)
+    by_position, by_name, exact, members = method.write(args, kwargs, is_plan=True)
     # Validate the arguments now: when the scheduled call runs, no caller can receive an error.
     method.read(Call(name, by_position, by_name, exact=exact, members=members), msgpack=True)
     return Plan(name, at_ms, by_position, by_name, every_ms, exact=exact, members=members)

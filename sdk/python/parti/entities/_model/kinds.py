@@ -68,7 +68,7 @@ class Kind:
         for method in self.methods.values():
             method.version = self.version
         lineage: Lineage = getattr(cls, LINEAGE_ATTRIBUTE)
-        self._modules = Modules(lineage.module, lineage.family)
+        self.modules = Modules(lineage.module, lineage.family)
         self.history: list[Kind] = [self]  # with the kinds of its previous versions, newest first
         self.step: Step | None = None
         if lineage.previous is not None:
@@ -122,7 +122,7 @@ class Kind:
                 default = default.default
             fields[name] = Declaration(hint, default)
         methods = {f"{name}()": method.declarations for name, method in self.methods.items()}
-        return Described({STATE: fields, **methods}, self._modules, more)
+        return Described({STATE: fields, **methods}, self.modules, more)
 
     def initial(self) -> bytes:
         """Return the encoded state of an entity that has not been saved."""

@@ -17,12 +17,15 @@ from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms
 from parti.entities._model.values.compare import SCALARS
 from parti.entities._model.values.plain import pack, to_packable
 from parti.entities._model.versions.described import Declaration
+from parti.entities._model.versions.results import can_hold_classes
 from parti.entities._model.wire import (
+    NEEDS,
+    SINCE,
     Call,
     ExactForms,
-    NewerArgumentsError,
     Plan,
     Tables,
+    checked_since,
     is_msgpack,
 )
 
@@ -33,7 +36,6 @@ Arguments = tuple[list[Any], dict[str, Any]]
 Encoded = tuple[list[Raw], dict[str, Raw], ExactForms, Tables]
 
 _pack_sorted: Final = msgspec.msgpack.Encoder(enc_hook=to_packable, order="sorted").encode
-_SINCE: Final = ".since"  # a key among the tables of a call, which workers up to 0.5 ignore
 _SHARED: Final = "_parti_shared"
 _RESUMABLE: Final = "_parti_resumable"  # its value is the function `on_cancel`, or None
 
@@ -132,6 +134,9 @@ class Method:
         self.title = f"{kind}.{name}"
         self.version = 1  # of its kind
         self.since = 0  # the last version that converts the arguments of the one before it
+        self.plans_need = 0  # the lowest version that may run a tell or reminder of this one
+        self._call_marks: Tables = {}
+        self._plan_marks: Tables = {}
         self.read_older: Callable[[Call | Plan], Arguments] | None = None  # set with `previous`
         self.declarations: dict[str, Declaration] = {}
         self.shared: bool = getattr(function, _SHARED, False)
@@ -144,6 +149,7 @@ class Method:
         if self.streams:
             hint, what = (*get_args(hint), Any)[0], "a chunk"
         self.result = Codec(hint, f"{what} of {self.title}")
+        self._answers_with_version = can_hold_classes(hint)
         self._signature = inspect.signature(function)
         self._by_position: list[Codec] = []
         self._by_name: dict[str, Codec] = {}
@@ -155,10 +161,24 @@ class Method:
             self._add(parameter, Codec(hints.get(parameter.name, Any), title))
         self._takes_records = any(codec.has_records for codec in self._by_position)
 
-    def write(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Encoded:
+    def set_marks(self, arguments: int, result: int, unconverted_result: int) -> None:
+        """Note the last versions that have changed the method, which its calls tell the worker.
+
+        A call waits for a version whose answer it can convert. A worker of 0.6 does not say which
+        version answers, so there the call waits for one whose answer needs no conversion.
+        """
+        self.plans_need = arguments
+        self._plan_marks = self._call_marks = {SINCE: b"%d" % arguments} if arguments else {}
+        if result > arguments:
+            needed = max(arguments, unconverted_result)
+            self._call_marks = {SINCE: b"%d" % result, NEEDS: b"%d" % needed}
+
+    def write(
+        self, args: Sequence[object], kwargs: Mapping[str, object], *, is_plan: bool = False
+    ) -> Encoded:
         """Encode arguments; raise TypeError if they do not fit the signature or cannot be sent."""
         self._bind(args, kwargs)
-        members: Tables = {_SINCE: b"%d" % self.since} if self.since else {}
+        members: Tables = {**(self._plan_marks if is_plan else self._call_marks)}
         if not kwargs and SCALARS.issuperset(map(type, args)):
             return [*map(Raw, map(pack, args))], {}, {}, members
         exact: ExactForms = {}
@@ -180,10 +200,10 @@ class Method:
     def read(self, call: Call | Plan, *, msgpack: bool) -> Arguments:
         """Decode the arguments of a call; raise TypeError if they do not fit the annotations."""
         has_tables = False
-        if msgpack and (self.since or call.members):
+        if msgpack and call.members != self._call_marks:
             if self.is_older(call) and self.read_older is not None:
                 return self.read_older(call)
-            has_tables = len(call.members) > (_SINCE in call.members)
+            has_tables = len(call.members) > (SINCE in call.members) + (NEEDS in call.members)
         self._bind(call.args, call.kwargs)
         if not (call.args or call.kwargs):
             return [], {}
@@ -212,11 +232,7 @@ class Method:
 
     def is_older(self, call: Call | Plan) -> bool:
         """Return whether a call's arguments need a conversion; raise if they are too new."""
-        since = int(call.members.get(_SINCE, 0))
-        if since > self.version:
-            text = f"the arguments of {self.title} are those of version {since}"
-            raise NewerArgumentsError(f"{text}, and its owner still runs version {self.version}")
-        return since < self.since
+        return checked_since(call, self.title, self.version) < self.since
 
     def with_defaults(self, args: list[Any], kwargs: dict[str, Any]) -> Arguments:
         """Return arguments with this version's defaults; raise TypeError if they do not fit."""
@@ -254,10 +270,10 @@ class Method:
         """Encode a result. One that is not as annotated raises TypeError and fails the turn."""
         data, exact = self.result.send(result, checked=True)
         exact = exact or self.result.naming_form(result)
-        if msgpack and (exact or self.result.unions.table):
-            return result_answer(Raw(data), exact, self.result.unions.table)
-        ok = data if msgpack else checked_json(result, self.result.title)
-        return answer(msgpack=msgpack, ok=Raw(ok))
+        if not msgpack:
+            return answer(msgpack=False, ok=Raw(checked_json(result, self.result.title)))
+        version = self.version if self._answers_with_version else 0
+        return result_answer(Raw(data), exact, self.result.unions.table, version)
 
     def _chunk_value(self, chunk: bytes) -> Any:
         part = ANSWERS.read(chunk, msgpack=is_msgpack(chunk))

@@ -1,4 +1,4 @@
-"""Reads the states, entries and arguments of a kind's previous version, and converts them.
+"""Reads the states, entries, arguments and answers of a kind's previous version, and converts them.
 
 The previous version's own classes decode the data, and must read all of it. If the data is older
 still, that version converts it first, so versions form a chain.
@@ -6,6 +6,7 @@ still, that version converts it first, so versions form a chain.
 
 from __future__ import annotations
 
+import contextlib
 import functools
 from collections.abc import Collection, Iterable
 from typing import Any, Protocol
@@ -13,6 +14,7 @@ from typing import Any, Protocol
 import msgspec
 
 from parti.entities._model import saved_fields
+from parti.entities._model.answers import Answer
 from parti.entities._model.log_field import LogField
 from parti.entities._model.logs import Entry
 from parti.entities._model.methods import Arguments, Method
@@ -20,11 +22,14 @@ from parti.entities._model.state import StateCodec, Values
 from parti.entities._model.values import records
 from parti.entities._model.values.codec import Codec
 from parti.entities._model.values.conform import Conformer
+from parti.entities._model.values.hints import options
 from parti.entities._model.values.plain import pack
 from parti.entities._model.versions.conversion import Conversion, check_assigned
-from parti.entities._model.versions.described import Described
+from parti.entities._model.versions.described import Described, own_name
 from parti.entities._model.versions.functions import Function
-from parti.entities._model.versions.shapes import STATE
+from parti.entities._model.versions.modules import Modules
+from parti.entities._model.versions.results import Results, Returned
+from parti.entities._model.versions.shapes import STATE, Choice
 from parti.entities._model.wire import Call, Plan
 
 
@@ -38,6 +43,7 @@ class Version(Protocol):
     logs: tuple[str, ...]
     methods: dict[str, Method]
     state: StateCodec
+    modules: Modules
     step: Step | None
 
     def described(self, more: Iterable[Any] = ()) -> Described: ...
@@ -62,16 +68,25 @@ class Step:
         self._of_classes: list[Function] = []
         for name, function in functions:
             self._register(name, function)
-        self.conversion = Conversion(
-            old.described(x.source for x in self._of_classes),
-            new.described(x.result for x in self._of_classes),
-            self._of_classes,
-        )
+        self.conversion = self._conversion((), ())
         self._check_complete()
         self.check_lists(new.logs)
+        self.earlier: list[str] = [old.modules.own, *(old.step.earlier if old.step else ())]
+        self.results: Results = Results(
+            new.version,
+            {
+                x: (_returned(old.methods[x]), _returned(y))
+                for x, y in new.methods.items()
+                if x in old.methods
+            },
+            self._is_old_class,
+            self._conversion,
+            old.step.results if old.step else None,
+        )
         for method in new.methods.values():
             method.read_older = functools.partial(self._arguments, method)
-            method.since = self._since(method.name)
+            method.since, result = self._since(method.name), self.results.of(method.name)
+            method.set_marks(self._plans_need(method), result.since, result.unconverted_since)
 
     def check_lists(self, logs: Collection[str]) -> None:
         """Raise TypeError if a function could miss the items of a list that has become a log."""
@@ -123,6 +138,57 @@ class Step:
             value = self.conversion.run(self._by_name[field.name], value)
         value = self.conversion.convert(value, copies=False)
         return _checked(field.value_codec, value, within_models=True)
+
+    def result(self, method: Method, answer: Answer) -> Any:
+        """Return the result or chunk in the answer of an earlier version."""
+        result, old = self.results.of(method.name), self._old.methods.get(method.name)
+        if answer.version < result.unconverted_since:
+            raise TypeError(f"no function covers its change in version {result.unconverted_since}")
+        if old is None or answer.version >= result.read_since:
+            return method.result.receive(answer.ok, answer.exact, answer.members, msgpack=True)
+        conversion, step = self.results.conversion or self.conversion, self._old.step
+        # The classes of a result that the previous version has kept are older than its own.
+        was_kept = step is not None and step.results.of(method.name).is_kept
+        with contextlib.nullcontext() if was_kept else conversion.reading_old():
+            if step is not None and answer.version < old.version:
+                value = step.result(old, answer)
+            else:
+                value = old.result.receive(answer.ok, answer.exact, answer.members, msgpack=True)
+                self._check_read(old.result, bytes(answer.ok), value)
+        if result.is_kept:
+            return value
+        return _checked(method.result, conversion.convert(value), within_models=True)
+
+    def error_values(self, answer: Answer) -> Any:
+        """Return the arguments and attributes of an error that an earlier version has raised."""
+        conversion, step = self.results.conversion or self.conversion, self._old.step
+        with conversion.reading_old():
+            is_older = step is not None and answer.version < self._old.version
+            values = step.error_values(answer) if step and is_older else answer.error_values()
+        return conversion.convert(values)
+
+    def converted_classes(self) -> list[type]:
+        """Return the classes of the previous version that have a function."""
+        return [option.cls for one in self._of_classes for option in options(one.source)]
+
+    def functions(self) -> list[str]:
+        """Return the names of all that have a function: classes, the kind, its logs and methods."""
+        kind = self._new.name
+        classes = (self.conversion.old.names[cls] for cls in self.converted_classes())
+        own = [f"the fields of {kind}"] if self._of_state else []
+        return sorted([*classes, *own, *(f"{kind}.{name}" for name in self._by_name)])
+
+    def _conversion(self, old_hints: Iterable[Any], new_hints: Iterable[Any]) -> Conversion:
+        """Return the conversion of all that the versions save, and of further annotations."""
+        return Conversion(
+            self._old.described([*(x.source for x in self._of_classes), *old_hints]),
+            self._new.described([*(x.result for x in self._of_classes), *new_hints]),
+            self._of_classes,
+        )
+
+    def _is_old_class(self, cls: type) -> bool:
+        is_copied = self._new.modules.is_copy(cls.__module__, self.earlier)
+        return is_copied or cls in self.converted_classes()
 
     def _arguments(self, method: Method, call: Call | Plan) -> Arguments:
         """Return the arguments of a call, tell or reminder that an earlier version has made."""
@@ -182,7 +248,11 @@ class Step:
                 missing.append(change.describe(self._new.name))
         if missing:
             text = f"needs `parti.converts` functions for its version {self._old.version}"
-            raise TypeError(f"{self._new.name} {text}: {'; '.join(missing)}")
+            old, new = self.conversion.old, self.conversion.new
+            converted = {*map(own_name, self.converted_classes())}
+            twins = (name for cls, name in old.names.items() if own_name(cls) in converted)
+            cause = max((old.live_import(name, new) for name in twins), default="")
+            raise TypeError(f"{self._new.name} {text}: {'; '.join(missing)}{cause}")
 
     def had_method(self, name: str) -> bool:
         """Return whether any earlier version has a method of this name."""
@@ -195,6 +265,13 @@ class Step:
             return self._new.version if self.had_method(name) else 0
         is_changed = name in self._by_name or self.conversion.affects(f"{name}()")
         return self._new.version if is_changed else self._old.methods[name].since
+
+    def _plans_need(self, method: Method) -> int:
+        """Return the last version that has added a method or changed its arguments in any way."""
+        old, owner = self._old.methods.get(method.name), [Choice(f"{method.name}()")]
+        if old is None or self.conversion.differs(owner, owner):
+            return self._new.version
+        return max(method.since, old.plans_need)
 
     def _check_covered(self, version: int) -> None:
         if version > self._old.version:
@@ -210,6 +287,10 @@ class Step:
             f"version {self._old.version} has saved {what}, which {self._old.cls.__module__} does "
             "not declare and a conversion would lose: declare it there, with a default"
         )
+
+
+def _returned(method: Method) -> Returned:
+    return Returned(method.result.hint, method.streams)
 
 
 def _detached(cls: Any, key: str, fields: Values) -> Any:

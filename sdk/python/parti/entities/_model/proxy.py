@@ -22,7 +22,7 @@ from parti.entities._model.inner_calls import Place, Sequence
 from parti.entities._model.kinds import kind_for
 from parti.entities._model.methods import Method
 from parti.entities._model.sending import Caller, Received, Transport
-from parti.entities._model.values.codec import warn_once
+from parti.entities._model.values.codec import VALUE_ERRORS, warn_once
 from parti.entities._model.wire import ANY, Call, entity_key, pack
 from parti_common.entities.event_ids import Event
 from parti_common.formats.entity_calls import CANCEL_SUFFIX
@@ -162,6 +162,18 @@ class Proxy:
     def _result(self, method: Method, received: Received) -> Any:
         """Return the decoded result of an answer, or raise the entity's error."""
         answer, msgpack = received
+        if 0 < answer.version < method.version and (step := self._kind.step) is not None:
+            if answer.error is not None:
+                raise answer.raised(self._kind.cls, step.error_values)
+            try:
+                return step.result(method, answer)
+            except VALUE_ERRORS as error:
+                text = (
+                    f"the reply of version {answer.version} to {method.title} cannot be converted"
+                )
+                raise PartiError(
+                    f"{text}: {error}", Reason.INVALID_ARGUMENT, Executed.YES
+                ) from None
         if answer.error is not None:
             raise answer.raised(self._kind.cls)
         try:

@@ -23,6 +23,10 @@ Tables = dict[str, bytes]
 # Precedes the method of a plan whose arguments are JSON. A worker of 0.2 finds no method of that
 # name, so it keeps the plan for a later owner.
 JSON_PLAN: Final = "json."
+# Keys among the tables of a call. The first has the last version that has changed the method, and
+# workers up to 0.5 ignore it. The second, which 0.6 ignores, lets a lower version run the call.
+SINCE: Final = ".since"
+NEEDS: Final = ".needs"
 
 
 class NewerArgumentsError(TypeError):
@@ -126,6 +130,16 @@ def read_call(payload: bytes) -> Call:
             raise ValueError(f"a call has call, args, kwargs and id, not {min(unknown)!r}")
     call: Call = _CALLS.read(payload, msgpack=msgpack)
     return call
+
+
+def checked_since(call: Call | Plan, title: str, version: int) -> int:
+    """Return the last version that has changed a call's method; raise if the call has to wait."""
+    since = int(call.members.get(SINCE, 0))
+    if since > version and (needed := int(call.members.get(NEEDS, since))) > version:
+        what = "the arguments or the result" if NEEDS in call.members else "the arguments"
+        text = f"{what} of {title} are those of version {needed}"
+        raise NewerArgumentsError(f"{text}, and its owner still runs version {version}")
+    return since
 
 
 def entity_key(key: object) -> str:

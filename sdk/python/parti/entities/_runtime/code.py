@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Collection, Mapping
 from typing import Any, Final, NamedTuple, Protocol
 
 from parti.entities._model.activity import SharedCall, Turn
-from parti.entities._model.wire import Call, Plan
+from parti.entities._model.wire import Call, Plan, checked_since
 from parti.entities._runtime.records import Cell, Effect
 from parti_common.formats.entity_calls import CANCEL_SUFFIX, NOT_FOUND
 
@@ -109,7 +109,12 @@ def target_of(
     kinds: Mapping[str, ServedKind], of: str, name: str, given: Call | Plan, *, msgpack: bool
 ) -> Target:
     """Return a method with a call's arguments. Raises RefusedError or TypeError."""
-    kind, method = _find(kinds, of, name)
+    try:
+        kind, method = _find(kinds, of, name)
+    except RefusedError:
+        if of in kinds:  # a higher version may have added the method
+            checked_since(given, f"{of}.{name}", kinds[of].version)
+        raise
     return Target(kind, method, method.read(given, msgpack=msgpack))
 
 

@@ -162,7 +162,7 @@ class Turns:
         except EntityError as error:
             if turn.cancelled and run is not None and request.target.method.resumable:
                 await self._run_on_cancel(request, effect, run.chunks)
-            return error_answer(error, msgpack=request.msgpack)
+            return error_answer(error, request.target.kind.version, msgpack=request.msgpack)
         return reply if run is None else join_chunks(run.chunks)
 
     async def _run_on_cancel(self, request: Request, effect: Effect, chunks: list[bytes]) -> None:

@@ -12,9 +12,9 @@ import functools
 import operator
 import sys
 from collections import defaultdict, deque
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from enum import Enum, Flag
-from typing import Any
+from typing import Any, NamedTuple
 
 from parti.entities._model.values import exact, records
 from parti.entities._model.values.compare import CONTAINERS, SCALARS
@@ -29,11 +29,19 @@ from parti.entities._model.versions.modules import likeness, nearest
 from parti.entities._model.versions.shapes import Choice, Type, parsed
 
 
+class Compared(NamedTuple):
+    """How the values of an annotation differ from those of its predecessor."""
+
+    is_changed: bool = False
+    has_function: bool = False  # for a class that the old values can hold
+    is_convertible: bool = True
+
+
 class Conversion:
     """The conversion between two versions. Raises TypeError for a function that cannot apply."""
 
     def __init__(self, old: Described, new: Described, functions: Iterable[Function]) -> None:
-        self._old, self._new = old, new
+        self.old, self.new = old, new
         self._old_classes, self._new_classes = _by_name(old), _by_name(new)
         self._functions: dict[type, Function] = {}
         self._becomes: dict[str, Type] = {}
@@ -54,14 +62,30 @@ class Conversion:
         for change in self._comparison.changes():
             if change.needs_function and change.owner not in self._becomes:
                 yield change
-        for cls, name in self._old.names.items():
+        for cls, name in self.old.names.items():
             if cls not in self._functions and issubclass(cls, tuple(self._functions)):
                 yield Change(name, "", "has no function, but its base class has")
 
     def affects(self, owner: str) -> bool:
         """Return whether the values of a definition's members need this conversion."""
-        names = shapes.names_within([Choice(owner)], self._old.shape)
+        names = shapes.names_within([Choice(owner)], self.old.shape)
         return bool(names & self._changed or ("object" in names and self._functions))
+
+    def differs(self, was: Sequence[Choice], now: Sequence[Choice]) -> bool:
+        """Return whether an old and a new type differ at any depth, even by a safe change."""
+        old, new = self.old.shape, self.new.shape
+        names = shapes.names_within(was, old) | shapes.names_within(now, new)
+        return was != now or any(old.get(name) != new.get(name) for name in names)
+
+    def compare(self, old_hint: Any, new_hint: Any) -> Compared:
+        """Compare two annotations, which must be part of the described versions."""
+        was, now = self.old.type_of(old_hint), self.new.type_of(new_hint)
+        held = shapes.names_within(was, self.old.shape)
+        has_function = any(self.old.names[cls] in held for cls in self._functions)
+        if not (has_function or self.differs(was, now)):
+            return Compared()
+        is_covered = held.isdisjoint(change.owner for change in self.unconverted())
+        return Compared(True, has_function, is_covered and self._comparison.accepts(was, now))
 
     @contextlib.contextmanager
     def reading_old(self) -> Iterator[None]:
@@ -124,7 +148,7 @@ class Conversion:
         declared = building.declared_extras(old, target)
         gained = {name: self.convert(old.model_extra[key]) for key, name in declared.items()}
         if function := self._functions.get(type(old)):
-            pair = self._old.names[type(old)], self._new.names[target]
+            pair = self.old.names[type(old)], self.new.names[target]
             new = self.draft(pair[1], given, pair, functools.partial(building.default_of, target))
             vars(new).update(gained)
             before, values = {**vars(new)}, vars(new)
@@ -171,7 +195,7 @@ class Conversion:
 
     def _register(self, cls: type, function: Function) -> None:
         title = f"{function.call.__name__} takes {cls.__module__}.{cls.__qualname__}"
-        if cls not in self._old.names or cls in self._new.names:
+        if cls not in self.old.names or cls in self.new.names:
             text = "take a class from the copied module, or the class that holds this value"
             raise TypeError(f"{title}, which is no class of the previous version alone: {text}")
         if cls in self._functions:
@@ -186,33 +210,33 @@ class Conversion:
             if (
                 len(options(function.source)) > len(targets)
                 and cls.__name__ != target.__name__
-                and self._old.names[cls] in self._new.classes
+                and self.old.names[cls] in self.new.classes
             ):
                 text = "name it in the annotation of `new`, or return the object"
                 raise TypeError(f"{title}, which would become a {target.__name__}: {text}")
             function, result = function._replace(result=target), target
         self._functions[cls] = function
-        self._becomes[self._old.names[cls]] = self._new.type_of(result)
+        self._becomes[self.old.names[cls]] = self.new.type_of(result)
 
     def _find_kept(self, old: str, new: str) -> list[str]:
-        was, now = self._old.shape[old].members, self._new.shape[new].members
+        was, now = self.old.shape[old].members, self.new.shape[new].members
         accepts = self._comparison.accepts
         return [x for x in was if x in now and accepts(parsed(was[x].type), parsed(now[x].type))]
 
     def _find_twin(self, cls: Any) -> Any:
         """Return the new class of the same name, or the class itself if it is not an old one."""
-        if cls in self._new.names or cls not in self._old_classes.get(own_name(cls), ()):
+        if cls in self.new.names or cls not in self._old_classes.get(own_name(cls), ()):
             return cls
-        twin = self._new.classes.get(self._old.names.get(cls, ""))
+        twin = self.new.classes.get(self.old.names.get(cls, ""))
         twin = twin or nearest(cls.__module__, self._new_classes.get(own_name(cls), ()))
-        if twin is None and self._new.modules.is_other_version(cls.__module__):
+        if twin is None and self.new.modules.is_other_version(cls.__module__):
             raise TypeError(f"the class {cls.__name__} is gone, and no function converts it")
         return twin or cls
 
     def _saved_class(self, module: str, qualname: str) -> type | None:
         """Return the old class that was saved under a name, unless it is a library's."""
         found = nearest(module, self._old_classes.get(qualname.rpartition("<locals>.")[2], ()))
-        is_replaced = module == "__main__" or self._old.modules.is_other_version(module)
+        is_replaced = module == "__main__" or self.old.modules.is_other_version(module)
         is_own = is_replaced or module not in sys.modules
         return found if found and (is_own or likeness(module, found.__module__)) else None
 

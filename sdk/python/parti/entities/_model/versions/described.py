@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import inspect
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from datetime import timedelta
 from decimal import Decimal
 from enum import Enum
@@ -51,7 +51,7 @@ class Described:
         # A class's name depends on the other classes, so the first pass only finds them.
         for hint in (*(x.hint for declared in owners.values() for x in declared.values()), *more):
             self.type_of(hint)
-        self.names = _unique_names(self._declared, modules.own)
+        self.names = _unique_names(self._declared, modules)
         self.classes = {name: cls for cls, name in self.names.items()}
         self.shape: Shape = {
             name: Definition("entity" if name == shapes.STATE else shapes.METHOD, self._members(x))
@@ -78,6 +78,15 @@ class Described:
             args = (self.type_of(x, (*outer, hint), by_value=by_value) for x in option.args)
             found.append(Choice(self.names.get(cls) or _outer_name(cls), tuple(args)))
         return tuple(found)
+
+    def live_import(self, name: str, later: Described) -> str:
+        """Return the end of an error if this copy shares a class with a later version."""
+        cls = self.classes.get(name)
+        if cls is None or cls not in later.names or cls.__module__ == self.modules.own:
+            return ""
+        if self.modules.is_library(cls.__module__):
+            return ""
+        return f", because {_live_import(self.modules.own, cls)}"
 
     def _add(self, cls: Any) -> None:
         if cls in self._declared or not _form(cls):
@@ -174,7 +183,14 @@ def _form(cls: Any) -> str:
     return next((form for form, applies in tests.items() if applies), "")
 
 
-def _unique_names(classes: Iterable[type], home: str) -> dict[type, str]:
+def _live_import(copy: str, cls: type) -> str:
+    return (
+        f"the copy {copy} still imports {cls.__module__}.{cls.__qualname__}, the live class: "
+        "copy its module too, and make the imports within the copy refer to the copy"
+    )
+
+
+def _unique_names(classes: Collection[type], modules: Modules) -> dict[type, str]:
     """Name classes. Those of one name get as much of their modules as tells them apart."""
     groups, names = defaultdict(list), {}
     for cls in classes:
@@ -182,13 +198,25 @@ def _unique_names(classes: Iterable[type], home: str) -> dict[type, str]:
     for name, group in groups.items():
         for cls in group:
             shared = [likeness(cls.__module__, x.__module__) for x in group if x is not cls]
-            is_plain = not shared or cls.__module__ == home
+            is_plain = not shared or cls.__module__ == modules.own
             names[cls] = name if is_plain else f"{ending(cls.__module__, max(shared) + 1)}.{name}"
         if len({names[cls] for cls in group}) < len(group):
-            where = " and ".join(sorted({cls.__module__ for cls in group}))
-            remedy = "rename one, or copy their base class together with them"
-            raise TypeError(f"several saved classes in {where} are called {name}: {remedy}")
+            raise TypeError(_name_conflict(group, classes, modules))
     return names
+
+
+def _name_conflict(group: list[type], classes: Collection[type], modules: Modules) -> str:
+    """Return why several classes have one name, in modules that differ at most by a version."""
+    by_module = {cls.__module__: cls for cls in group}
+    have_base = any(all(issubclass(x, base) for x in group) for base in classes)
+    live = min(by_module, key=len)  # the name of a copy has a version
+    if len(by_module) > 1 and not have_base and modules.is_other_version(live):
+        return _live_import(modules.own, by_module[live])
+    remedy = "rename one, or copy their base class together with them"
+    if len(by_module) > 1 and not have_base:
+        remedy = "let each version import only its own, also within a copy"
+    where = " and ".join(sorted(by_module))
+    return f"several saved classes in {where} are called {own_name(group[0])}: {remedy}"
 
 
 def _bare(hint: Any) -> Any:

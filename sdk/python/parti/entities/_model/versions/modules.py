@@ -27,6 +27,10 @@ class Modules:
         """Return whether a module belongs to another version only."""
         return self._owner(module) not in (None, self.own)
 
+    def is_copy(self, module: str, earlier: Collection[str]) -> bool:
+        """Return whether a module belongs only to another version, whose own is in `earlier`."""
+        return self.is_other_version(module) and self._owner(module) in earlier
+
     def is_library(self, module: str) -> bool:
         """Return whether a module is installed, and belongs to another package than the entity."""
         folders = Path(getattr(sys.modules.get(module), "__file__", None) or "").parts

@@ -2,6 +2,9 @@
 
 It is JSON with one line for each class. A shape lists only the classes that differ from the shape
 before it, with `null` for one that is gone, so a review sees just what a release has changed.
+
+Each kind has a second entry, with one shape for each version that describes its results and its
+functions. A file of release 0.6 lacks it.
 """
 
 from __future__ import annotations
@@ -9,7 +12,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -19,6 +22,7 @@ from parti.entities._model.versions.shapes import Choice, Definition, Shape, nam
 
 Versions = dict[int, list[Shape]]
 _File = dict[str, dict[int, list[dict[str, Definition | None]]]]
+_UNSAVED: Final = ": results and functions"  # follows the name of the kind
 
 
 class Recorded:
@@ -27,6 +31,7 @@ class Recorded:
     def __init__(self, path: Path) -> None:
         self.path = path
         self.kinds: dict[str, Versions] = {}
+        self.unsaved: dict[str, dict[int, Shape]] = {}  # the results and functions of each kind
         try:
             given = json.loads(path.read_bytes()) if path.exists() else {}
             content = msgspec.convert(given, _File, str_keys=True)
@@ -38,7 +43,10 @@ class Recorded:
             for version, differences in sorted(versions.items()):
                 for difference in differences:
                     shape = {name: x for name, x in {**shape, **difference}.items() if x}
-                    self.kinds.setdefault(kind, {}).setdefault(version, []).append(shape)
+                    if kind.endswith(_UNSAVED):
+                        self.unsaved.setdefault(kind.removesuffix(_UNSAVED), {})[version] = shape
+                    else:
+                        self.kinds.setdefault(kind, {}).setdefault(version, []).append(shape)
 
     def problems(self, kind: str, now: Mapping[int, Described]) -> Iterator[str]:
         """Yield each reason why the classes of a kind's versions could misread saved data.
@@ -46,6 +54,7 @@ class Recorded:
         They are compared with every shape of their version, because two safe changes can add up
         to an unsafe one.
         """
+        latest = now[max(now)]
         for version, shapes in self.kinds.get(kind, {}).items():
             if version not in now:
                 yield f"version {version} of {kind} has no class"
@@ -55,8 +64,9 @@ class Recorded:
                 changes = [*Comparison(shape, now[version].shape).changes()]
                 if previous := max((x for x in now if x < version), default=0):
                     changes += _reused_names(now[previous].shape, shape, now[version].shape)
-                yield from (change.describe(kind) + where for change in changes)
-        latest = now[max(now)]
+                for change in changes:
+                    cause = now[version].live_import(change.owner, latest) if where else ""
+                    yield change.describe(kind) + where + cause
         for one, other in lookalikes(latest.shape):
             if all(latest.modules.is_library(latest.classes[x].__module__) for x in (one, other)):
                 continue  # the application cannot add tags to these
@@ -77,9 +87,13 @@ class Recorded:
 
     def write(self) -> None:
         """Replace the file."""
+        entries = self.kinds | {
+            kind + _UNSAVED: {version: [shape] for version, shape in versions.items()}
+            for kind, versions in self.unsaved.items()
+        }
         kinds = (
             f"{_json(kind)}: {_block('{}', _version_blocks(versions))}"
-            for kind, versions in sorted(self.kinds.items())
+            for kind, versions in sorted(entries.items())
         )
         self.path.write_text(_block("{}", kinds) + "\n", encoding="utf-8")
 

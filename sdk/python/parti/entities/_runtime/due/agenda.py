@@ -5,7 +5,9 @@ is *claimed*. A turn that changes a row removes its claim, and the row cannot be
 that began before that change was saved.
 
 Claimed rows wait in a queue per entity. An entity with many rows has a *backlog*: it is polled
-separately, and the partition's poll skips it, so that its rows cannot hide those of others.
+separately, and the partition's poll skips it, so that its rows cannot hide those of others. The
+poll also skips an entity whose oldest row needs newer code. Its rows stay unchanged in the
+database, so the next owner finds them in their order.
 """
 
 from __future__ import annotations
@@ -81,6 +83,13 @@ class Room(NamedTuple):
     rows_per_queue: int
 
 
+class _Wait(NamedTuple):
+    """An entity whose rows wait for newer code."""
+
+    oldest_ms: int  # the due time of its first row
+    until_ms: int
+
+
 class Agenda:
     """A partition's due reminders and tells that are queued in memory, and when to poll for
     more.
@@ -89,6 +98,7 @@ class Agenda:
     def __init__(self) -> None:
         self.queues: dict[EntityId, Queue] = {}
         self._backlogs: dict[EntityId, Cursor] = {}
+        self._waiting: dict[EntityId, _Wait] = {}  # in the order in which their waits end
         self._cursor = Cursor()
         # Rows that turns have changed, each with the number of the last turn that changed it.
         self._changed: dict[DueId, int] = {}
@@ -116,6 +126,31 @@ class Agenda:
     def saved(self) -> None:
         self._saved_turns += 1
 
+    def wait(self, queue: Queue, now_ms: int) -> None:
+        """Empty a queue whose first row needs newer code, and skip its entity for a while.
+
+        Above the limit, the queue keeps its rows, so the scheduler keeps trying the first one.
+        """
+        if queue.rows and len(self._waiting) < limits.DUE_WAITING_PER_PARTITION_MAX:
+            oldest_ms = min(row.at_ms for row in queue.rows.values())
+            self._waiting[queue.entity] = _Wait(oldest_ms, now_ms + limits.DUE_WAITING_MS)
+            queue.rows.clear()
+            self._end_backlog(queue.entity)
+
+    def end_waits(self, now_ms: int) -> None:
+        """Poll the entities again that have waited long enough. Call it only between polls."""
+        while self._waiting and next(iter(self._waiting.values())).until_ms <= now_ms:
+            self._cursor.expect(self._waiting.pop(next(iter(self._waiting))).oldest_ms)
+
+    def waiting_since_ms(self) -> float:
+        """Return the due time of the oldest row that waits for newer code, or infinity."""
+        return min((wait.oldest_ms for wait in self._waiting.values()), default=math.inf)
+
+    def runnable(self, now_ms: int) -> EntityFilter:
+        """Return the filter for the entities that do not wait for newer code."""
+        waiting = (entity for entity, wait in self._waiting.items() if wait.until_ms > now_ms)
+        return EntityFilter(skipped=frozenset(waiting))
+
     def between_polls(self) -> None:
         """Forget finished queues, and the changes that every later poll will see."""
         if self._changed:
@@ -139,7 +174,7 @@ class Agenda:
             if entity is None:
                 claimed = sum(q.size for e, q in self.queues.items() if e not in self._backlogs)
                 rows_max = claimed + self._new_queues_max(room)
-                selected = EntityFilter(skipped=frozenset(self._backlogs))
+                selected = EntityFilter(skipped=frozenset((*self._backlogs, *self._waiting)))
             else:
                 rows_max, selected = room.rows_per_queue, EntityFilter(only=entity)
             polls.append(Poll(cursor, cursor.begin_poll(now_ms), rows_max, selected))
@@ -156,6 +191,8 @@ class Agenda:
         for row in page.rows:
             queue = self.queues.get(row[:2])
             if row[:3] in self._changed or (queue and row.name in queue.rows):
+                continue
+            if row[:2] in self._waiting:  # since this poll began
                 continue
             if queue is None and len(self.queues) < queues_max:
                 queue = self.queues[row[:2]] = Queue(row[:2])

@@ -4,12 +4,15 @@ A turn that kills its worker cannot record its failure. So if a row may have beg
 owner, its attempt is saved before it runs. The first such attempt is saved for the whole queue at
 once and delays nothing. Later attempts are saved one by one, together with a growing, jittered
 delay that takes effect only if the turn does not finish.
+
+A row that needs newer code has not failed. It and the rows behind it wait, as calls do.
 """
 
 from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass, field
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -19,9 +22,9 @@ from parti._values import Message
 from parti.entities import _limits as limits
 from parti.entities._model.activity import Turn
 from parti.entities._model.answers import EntityError
-from parti.entities._model.wire import PLANS, Plan, pack
+from parti.entities._model.wire import PLANS, NewerArgumentsError, Plan, pack
 from parti.entities._runtime.admission import Admission
-from parti.entities._runtime.code import target_of
+from parti.entities._runtime.code import NewerStateError, target_of
 from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.due.agenda import Queue
@@ -29,6 +32,9 @@ from parti.entities._runtime.logs import DELETE_ENTRIES, delete_entries
 from parti.entities._runtime.records import Cell, Effect, Outcome
 from parti.entities._runtime.turns import Turns
 from parti.entities.stores import Due, DueId, StoreRefusedError
+
+_NEEDS_NEWER_CODE: Final = (NewerArgumentsError, NewerStateError)
+_NOT_BEGUN: Final = (GiveBack, *_NEEDS_NEWER_CODE)
 
 
 @dataclass
@@ -77,7 +83,7 @@ class DueTurns:
             if plan.headers:
                 join_trace(plan.headers)
             await self.turns.execute(effect, target, turn, msgpack=True)
-        except GiveBack:
+        except _NOT_BEGUN:
             raise
         except asyncio.CancelledError:
             self.common.warn_if_cut_off(message, title, row.key)
@@ -116,6 +122,12 @@ class _QueueRun:
         except GiveBack:
             if not self._started:
                 raise
+        except _NEEDS_NEWER_CODE as error:
+            assert queue is not None
+            (kind, key), common = self.cell.id, self.due.common
+            text = f"the reminders and tells of {kind} {key!r} wait for newer code: {error}"
+            common.warn(f"waiting {kind}", text)
+            self.cell.holding.agenda.wait(queue, common.now_ms())
         return [
             (row, effect.why)
             for row, effect, outcome in self._started
@@ -167,7 +179,7 @@ class _QueueRun:
         await self._save([_with_attempts(postponed, plan, plan.attempts + 1)])
         try:
             return await self.due.run_row(self.message, self.cell, _with_attempts(row, plan, 0))
-        except GiveBack:
+        except _NOT_BEGUN:
             # The turn never began, so restore the row's original due time and order.
             await self._save([row])
             raise

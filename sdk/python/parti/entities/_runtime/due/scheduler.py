@@ -18,7 +18,7 @@ from parti.entities import _limits as limits
 from parti.entities._model.sending import Send
 from parti.entities._model.wire import Call, pack
 from parti.entities._runtime.common import Common, DatabaseUnavailableError
-from parti.entities._runtime.due.agenda import Poll, Queue, Room
+from parti.entities._runtime.due.agenda import Cursor, Poll, Queue, Room
 from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.records import Effect, Holding
 from parti.entities.stores import Due, FilteredWindow, Page, Window
@@ -78,17 +78,18 @@ class Scheduler:
         """Return how overdue the oldest reminder or tell is that runs or waits here."""
         now_ms = self._common.now_ms()
         firsts = (next(iter(queue.rows.values())) for queue in self._running if queue.rows)
-        return max(0, now_ms - min((row.at_ms for row in firsts), default=now_ms))
+        waiting = (holding.agenda.waiting_since_ms() for holding in self._held.values())
+        return now_ms - int(min([now_ms, *waiting, *(row.at_ms for row in firsts)]))
 
     async def is_idle(self) -> bool:
-        """Return whether nothing is due in the database and nothing was saved during the query."""
+        """Return whether nothing in the database can run, and nothing was saved meanwhile."""
         common, commits = self._common, self._common.counts.commits
         windows = [
-            Window(bucket, *holding.fence[:2], 0, 1)
+            _window(holding, Poll(Cursor(), 0, 1, holding.agenda.runnable(common.now_ms())), bucket)
             for holding in self._held.values()
             for bucket in _buckets(holding)
         ]
-        pages = await common.ask(common.database.due(windows, common.now_ms()))
+        pages = await self._read(windows, common.now_ms())
         quiet = not self._running and commits == common.counts.commits
         return quiet and not any(page.rows for page in pages)
 
@@ -99,6 +100,7 @@ class Scheduler:
             now_ms, room = self._common.now_ms(), self._room()
             for holding in self._held.values():
                 holding.agenda.between_polls()
+                holding.agenda.end_waits(now_ms)
             times = {holding: holding.agenda.next_poll_ms(room) for holding in self._held.values()}
             if due := sorted((one for one in times if times[one] <= now_ms), key=times.__getitem__):
                 await self._poll(due[: limits.BATCH_ITEMS_MAX], now_ms, room)

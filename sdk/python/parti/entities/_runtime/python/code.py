@@ -119,7 +119,7 @@ class PythonCode:
         except Exception as error:
             await indexes.until_confirmed(cell, live, read)
             if isinstance(error, EntityError):
-                return error_answer(error, msgpack=msgpack)
+                return error_answer(error, kind.version, msgpack=msgpack)
             raise
         finally:
             call.running = False
@@ -196,7 +196,7 @@ class PythonCode:
                     yield reply
             check()
         except EntityError as error:
-            yield error_answer(error, msgpack=msgpack)
+            yield error_answer(error, kind.version, msgpack=msgpack)
         finally:
             call.running = False
             indexes.forget(entity)

@@ -23,6 +23,7 @@ class Difference(NamedTuple):
     text: str
     example: str
     is_default: bool = False  # nothing that was saved has changed
+    lost: int = 0  # the size of a removed value; the largest one is the example
 
 
 class Differences:
@@ -35,7 +36,7 @@ class Differences:
         self._classes: dict[int, type] = {}
 
     def since(self, saved: bytes) -> list[Difference]:
-        """Return the first difference of each kind from a plain form."""
+        """Return one difference of each kind from a plain form."""
         # msgspec leaves a dataclass's constant default in the class, and does not encode it then.
         for one in objects_in(self._value):
             for name in records.fields(type(one)) or ():
@@ -46,11 +47,13 @@ class Differences:
         self._classes = {id(node): type(one) for one, node in in_plain(self._value, after)}
         found: dict[str, Difference] = {}
         for difference in self._between(unpack(saved), after, self._title):
-            found.setdefault(difference.text, difference)
+            if difference.lost > found.setdefault(difference.text, difference).lost:
+                found[difference.text] = difference
         return [*found.values()]
 
     def _between(self, before: Any, after: Any, name: str) -> Iterator[Difference]:
-        if isinstance(before, dict) and records.fields(self._classes.get(id(after), dict)):
+        is_record = records.fields(self._classes.get(id(after), dict)) is not None
+        if isinstance(before, dict) and is_record:
             yield from self._of_record(before, after)
         elif (pairs := _items(before, after)) is not None:
             for one, other in pairs:
@@ -61,7 +64,7 @@ class Differences:
     def _of_record(self, before: dict[Any, Any], after: dict[Any, Any]) -> Iterator[Difference]:
         cls = self._classes[id(after)]
         names = {field.key: name for name, field in (records.fields(cls) or {}).items()}
-        removed = {key: item for key, item in before.items() if key not in after}
+        absent = {key: item for key, item in before.items() if key not in after}
         for key, item in after.items():
             name = f"{cls.__name__}.{names.get(key, key)} in {self._title}"
             if key in before:
@@ -69,9 +72,16 @@ class Differences:
             else:
                 default = default_of(cls, names.get(key, key))
                 yield gained(name, item, default, converted=self._converted)
-        for key, item in removed.items() if self._converted else ():
-            name = f"{cls.__name__}.{key} in {self._title}"
-            yield Difference(f"{name} is removed", example(item, records.MISSING))
+        for key, item in absent.items() if self._converted else ():
+            yield removed(f"{cls.__name__}.{key} in {self._title}", item)
+
+
+def removed(name: str, plain: Any, *, is_default: bool = False) -> Difference:
+    """Describe a field or attribute that is gone. Those without data are counted separately."""
+    shown = example(plain, records.MISSING)
+    if is_default or plain in (None, "", b"", [], {}):
+        return Difference(f"{name} is removed where it is empty or its default", shown)
+    return Difference(f"{name} is removed", shown, lost=len(repr(plain)))
 
 
 def gained(name: str, plain: Any, default: Any, *, converted: bool) -> Difference:

@@ -28,7 +28,6 @@ from parti.entities._model.state import Values
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms
 from parti.entities._model.values.decoding import Builder
 from parti.entities._model.values.plain import pack, unpack
-from parti.entities._model.values.records import MISSING
 from parti.entities._model.versions.functions import LINEAGE_ATTRIBUTE
 from parti.entities._model.versions.recorded import Recorded
 from parti.entities._model.wire import PLANS, Plan
@@ -40,7 +39,7 @@ from parti.entities._runtime.logs import (
     check_logs,
 )
 from parti.entities._runtime.python import differences, shape_check
-from parti.entities._runtime.python.differences import Difference, Differences, example
+from parti.entities._runtime.python.differences import Difference, Differences
 from parti.entities.stores import Due, Saved
 from parti.entities.stores._scan import Scan
 
@@ -74,7 +73,7 @@ class DryRun:
         self._read = Counter({"entities": 0, "entries": 0, "reminders and tells": 0})
         # For each verdict, the findings by their text without its varying parts.
         self._counts: dict[str, Counter[str]] = {verdict: Counter() for verdict in _ORDER}
-        self._examples: dict[tuple[str, str], tuple[str, str]] = {}  # the first text and row
+        self._examples: dict[tuple[str, str], tuple[str, str, int]] = {}  # text, row and size lost
 
     def compare_shapes(self, file: Path) -> None:
         """Note what `check_shapes` would refuse. The scan finds the kinds that have no class."""
@@ -105,7 +104,7 @@ class DryRun:
         """Yield a line for each finding, the most serious ones first, and then a summary."""
         for verdict, counts in self._counts.items():
             for group, count in counts.items():
-                text, row = self._examples[verdict, group]
+                text, row, _ = self._examples[verdict, group]
                 where = f" ({count} of them, such as {row})" if count > 1 else f" ({row})"
                 line = f"{verdict}: {text}{where if row else ''}"
                 yield "".join(x if x.isprintable() else ascii(x)[1:-1] for x in line)
@@ -164,15 +163,24 @@ class DryRun:
             converted = kind.state.decode(kind.restored(saved.version, data, key)[0])
             self._converted_classes(kind.name, values, converted, name)
             values = converted
-        self._fields(kind, before, values, name, converted=saved.version < kind.version)
+        self._fields(kind, reader, before, values, name, converted=saved.version < kind.version)
 
     def _fields(
-        self, kind: Kind, before: dict[str, bytes], after: Values, name: str, *, converted: bool
+        self,
+        kind: Kind,
+        reader: Kind,
+        before: dict[str, bytes],
+        after: Values,
+        name: str,
+        *,
+        converted: bool,
     ) -> None:
         for field in {**before, **after}:
             title = f"{kind.name}.{field}"
             if field not in after:
-                found = [Difference(f"{title} is removed", example(unpack(before[field]), MISSING))]
+                was = reader.state.default_of.get(field)
+                is_default = was is not None and pack(was()) == before[field]
+                found = [differences.removed(title, unpack(before[field]), is_default=is_default)]
             elif field not in before:
                 plain, default = unpack(pack(after[field])), kind.state.default_of[field]()
                 found = [differences.gained(title, plain, default, converted=converted)]
@@ -294,8 +302,8 @@ class DryRun:
         return bool(attributes)
 
     def _show(self, found: list[Difference], name: str) -> None:
-        for text, shown, is_default in found:
-            self._note(_DEFAULT if is_default else _CHANGES, text, name, f": {shown}")
+        for text, shown, is_default, lost in found:
+            self._note(_DEFAULT if is_default else _CHANGES, text, name, f": {shown}", lost)
 
     @contextlib.contextmanager
     def _noting(self, name: str) -> Iterator[None]:
@@ -306,7 +314,7 @@ class DryRun:
             text = str(error) if is_ours else f"{type(error).__name__}: {error}"
             self._note(FAILS, _hook_that_raised(error) + text, name)
 
-    def _note(self, verdict: str, text: str, row: str, shown: str = "") -> None:
+    def _note(self, verdict: str, text: str, row: str, shown: str = "", lost: int = 0) -> None:
         counts, group = self._counts[verdict], text
         if verdict == FAILS:  # an error begins with its field, whose name may have digits
             start, _, cause = text.partition(":")
@@ -314,7 +322,8 @@ class DryRun:
         if group not in counts and len(counts) >= _FINDINGS_MAX:
             group = text = "other findings"
         counts[group] += 1
-        self._examples.setdefault((verdict, group), (text[:500] + shown, row))
+        if counts[group] == 1 or lost > self._examples[verdict, group][2]:
+            self._examples[verdict, group] = text[:500] + shown, row, lost
 
     def _count(self, what: str) -> None:
         self._read[what] += 1

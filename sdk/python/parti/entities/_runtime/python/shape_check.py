@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 
 from parti.entities._model.entity import Entity
 from parti.entities._model.kinds import Kind, kind_for
+from parti.entities._model.values.codec import warn_once
 from parti.entities._model.versions.described import Described
 from parti.entities._model.versions.recorded import Recorded
+from parti.entities._runtime.python import release_check
 
 
 def check_shapes(
-    file: str | Path, *kinds: type[Entity], record: bool = False, retired: Collection[str] = ()
+    file: str | Path,
+    *kinds: type[Entity],
+    record: bool = False,
+    retired: Collection[str] = (),
+    accept_results: Mapping[str, int] | None = None,
 ) -> None:
     """Raise TypeError unless the classes are recorded in a file, and read what it has recorded.
 
@@ -21,6 +27,8 @@ def check_shapes(
         *kinds: all entity classes, each in its current version.
         record: create the file, or add safe changes and new versions to it, instead of failing.
         retired: the names of recorded kinds that no class serves any more.
+        accept_results: the methods whose results may change although older callers misread them,
+            each with the version in which it may, as in `{"Account.add": 2}`.
     """
     if not kinds:
         raise TypeError('name the classes to check, as in check_shapes("shapes.json", Cart)')
@@ -29,10 +37,12 @@ def check_shapes(
     if gone := sorted(recorded.kinds.keys() - names):
         remedy = f"give a renamed class name={gone[0]!r}, or pass retired={gone}"
         raise TypeError(f"the kind {gone[0]} in {file} has no class: {remedy}")
-    problems, unrecorded = compare(recorded, served)
-    if problems:
+    if problems := _saved_problems(recorded, served):
         remedy = "Keep a copy of the released classes, name it as `previous`, and raise `version`."
         raise TypeError("\n".join(["saved data could be misread:", *problems, remedy]))
+    if problems := release_check.problems(recorded, served, accept_results or {}):
+        raise TypeError("\n".join(["values could be misread:", *problems]))
+    unrecorded = _add(recorded, served, completes=record)
     if unrecorded and not record:
         what = f"the current shape of {unrecorded[0]}, which is safe"
         text = f"lacks {what}" if recorded.path.exists() else "does not exist"
@@ -40,18 +50,40 @@ def check_shapes(
         raise TypeError(f"{recorded.path.absolute()} {text}: {remedy}")
     if unrecorded:
         recorded.write()
+    elif lacking := [x.name for x in served if x.name not in recorded.unsaved]:
+        warn_once(f"{file} lacks the results and functions of {lacking[0]}: record it once more")
 
 
 def compare(recorded: Recorded, kinds: Iterable[Kind]) -> tuple[list[str], list[str]]:
     """Return the unsafe changes, and the kinds whose shapes this adds to `recorded` in memory."""
-    problems: list[str] = []
+    served = [*kinds]
+    problems = _saved_problems(recorded, served) or release_check.problems(recorded, served, {})
+    return problems, _add(recorded, served, completes=False)
+
+
+def _saved_problems(recorded: Recorded, kinds: list[Kind]) -> list[str]:
+    return [*dict.fromkeys(x for one in kinds for x in recorded.problems(one.name, _versions(one)))]
+
+
+def _add(recorded: Recorded, kinds: list[Kind], *, completes: bool) -> list[str]:
+    """Add the kinds' shapes in memory, and return the names of those for which any is new.
+
+    A file of release 0.6 has no results and functions. That alone counts only with `completes`.
+    """
     unrecorded = []
     for kind in kinds:
-        versions = {one.version: _described(one) for one in kind.history}
-        problems += recorded.problems(kind.name, versions)
-        if recorded.add(kind.name, versions):
+        is_new = recorded.add(kind.name, _versions(kind))
+        if is_new or completes or kind.name in recorded.unsaved:
+            shapes = {one.version: release_check.shape_of(one) for one in kind.history}
+            is_new |= shapes != recorded.unsaved.get(kind.name)
+            recorded.unsaved[kind.name] = shapes
+        if is_new:
             unrecorded.append(kind.name)
-    return [*dict.fromkeys(problems)], unrecorded
+    return unrecorded
+
+
+def _versions(kind: Kind) -> dict[int, Described]:
+    return {one.version: _described(one) for one in kind.history}
 
 
 def _described(kind: Kind) -> Described:

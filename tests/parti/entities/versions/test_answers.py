@@ -1,0 +1,178 @@
+"""A newer caller converts the answers of an older worker, or waits for a newer one."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+
+import pytest
+
+import parti
+from parti.entities._model.answers import ANSWERS, error_answer
+from parti.entities._model.kinds import kind_for
+from parti.entities._model.proxy import Proxy
+from parti.entities.testing import Sandbox, check_shapes
+from tests.parti.entities.versions.conftest import HEADER
+from tests.parti.entities.versions.series import imported
+from tests.parti.entities.versions.test_migrations import both
+from tests.support.waiting import until
+
+OLD, NEW = both("""
+@dataclass
+class Trip:
+    <miles~km>: int = 0
+@dataclass
+class Summary:
+    <count~trips>: int = 0
+class TooFar(parti.EntityError): ...
+class Account:
+    trips: list[Trip] = []
+    async def drive(self) -> Trip:
+        self.trips.append(Trip(<10~16>))
+        return self.trips[-1]
+    async def replay(self) -> AsyncIterator[Trip]:
+        for _ in range(2): yield Trip(<10~16>)
+    @parti.shared
+    async def watch(self) -> AsyncIterator[list[Trip]]:
+        async for _ in self.changes(): yield self.trips
+    async def summary(self) -> Summary:
+        return Summary(len(self.trips))
+    async def count(self) -> int:
+        return len(self.trips)
+""")
+FUNCTION = """
+@parti.converts(Account)
+def trip(old: v1.Trip, new: Trip):
+    new.km = round(old.miles * 1.6)
+"""
+
+
+@pytest.fixture
+def old(release):
+    return release(OLD)
+
+
+@pytest.fixture
+def new(release, old):
+    return release(NEW, FUNCTION, previous=OLD)
+
+
+async def test_results_chunks_and_remembered_answers_are_converted_once(old, new):
+    async def answers(kind, call_id):
+        account = box.entity(kind, "a", call_id=call_id)
+        return repr([await account.drive(), *[x async for x in account.replay()]])
+
+    async with Sandbox(old) as box:
+        assert await answers(old, "first") == "[Trip(miles=10), Trip(miles=10), Trip(miles=10)]"
+        for served in (old, new):
+            await box.restart(served)
+            for call_id in (None, "first"):
+                assert await answers(new, call_id) == "[Trip(km=16), Trip(km=16), Trip(km=16)]"
+
+
+async def test_a_subscription_is_converted_until_the_update(old, new):
+    async with Sandbox(old) as box:
+        await box.entity(old, "a").drive()
+        trips = box.entity(new, "a").watch()
+        assert repr(await anext(trips)) == "[Trip(km=16)]"
+        await box.restart(new)
+        assert repr(await anext(trips)) == "[Trip(km=16)]"
+        await trips.aclose()
+
+
+async def test_a_result_that_no_function_covers_waits_and_is_never_guessed(old, new):
+    async with Sandbox(old) as box:
+        await box.entity(old, "a").drive()
+        await box.entity(old, "a", call_id="first").summary()
+        assert await box.entity(new, "a").count() == 1
+        summary = asyncio.ensure_future(box.entity(new, "a").summary())
+        await until(lambda: box.worker.entity_counts.busy)
+        await box.restart(new)
+        assert (await summary).trips == 1
+        with pytest.raises(parti.PartiError, match=r"version 1 .* no function covers") as raised:
+            await box.entity(new, "a", call_id="first").summary()
+        assert raised.value.executed == parti.Executed.YES
+
+
+def chain(*sources):
+    """Return the class of each release as its own process has it, and its module."""
+    found, copy = [], ""
+    for version, source in enumerate(sources, 1):
+        head = f"import shop_v{version - 1} as v\n" * (version > 1)
+        previous = ", previous=v.Account" * (version > 1)
+        declaration = f"Account(parti.Entity{previous}):\n    version = {version}"
+        if copy:
+            imported(f"shop_v{version - 1}", copy)
+        copy = HEADER + head + source.replace("Account:", declaration)
+        found.append(imported("shop", copy))
+    return found
+
+
+def unit(name, result="Trip", factor=0, before=""):
+    source = f"""
+@dataclass
+class Trip:
+    {name}: int
+    at: datetime
+class TooFar(parti.EntityError): ...
+class Account:
+    trips: list[Trip] = []
+    async def last(self) -> {result}: ...
+"""
+    function = "@parti.converts(Account)\ndef trip(old: v.Trip, new: Trip):\n"
+    return source + f"{function}    new.{name} = old.{before} * {factor}" * bool(factor)
+
+
+def read(caller, worker, value):
+    """Return what a caller makes of the result or the error of a worker's method `last`."""
+    sys.modules["shop"], kind = worker, kind_for(worker.Account)
+    if isinstance(value, Exception):
+        reply = error_answer(value, kind.version, msgpack=True)
+    else:
+        reply = kind.methods["last"].answer(value, msgpack=True)
+    sys.modules["shop"], method = caller, kind_for(caller.Account).methods["last"]
+    return Proxy(None, caller.Account, "a", None, 1)._result(method, (ANSWERS.unpack(reply), True))
+
+
+@pytest.mark.parametrize("hint", ["Trip", "Any"])
+def test_results_and_errors_pass_through_each_version_since_the_workers(hint):
+    releases = chain(unit("km", hint), unit("m", hint, 1000, "km"), unit("cm", hint, 100, "m"))
+    latest = releases[-1]
+    at = latest.datetime(2030, 1, 1, tzinfo=latest.ZoneInfo("CET"))  # needs an exact form
+    for worker, length in zip(releases, (2, 2_000, 200_000), strict=True):
+        trip, expected = worker.Trip(length, at), latest.Trip(200_000, at)
+        assert repr(read(latest, worker, trip)) == repr(expected)
+        error = worker.TooFar([trip])
+        error.longest = trip
+        with pytest.raises(latest.TooFar) as raised:
+            read(latest, worker, error)
+        assert (raised.value.args, raised.value.longest) == (([expected],), expected)
+
+
+def test_a_method_that_is_kept_for_older_callers_is_accepted_and_not_converted(tmp_path):
+    sources = [unit("km"), unit("m", "v.Trip", 1000, "km"), unit("cm", "v.v.Trip", 100, "m")]
+    for count in (1, 2, 3):
+        releases = chain(*sources[:count])
+        check_shapes(tmp_path / "shapes.json", releases[-1].Account, record=True)
+    classes = [releases[0].Trip, releases[1].v.Trip, releases[2].v.v.Trip]
+    at = releases[0].datetime(2030, 1, 1, tzinfo=releases[0].ZoneInfo("CET"))
+    for caller, expected in zip(releases, classes, strict=True):
+        for worker, cls in zip(releases, classes, strict=True):
+            assert read(caller, worker, cls(2, at)) == expected(2, at)
+    changed = chain(*sources[:2], unit("cm", "Trip", 100, "m"))[-1]
+    with pytest.raises(TypeError, match=r"result of Account\.last"):
+        check_shapes(tmp_path / "shapes.json", changed.Account, record=True)
+    with pytest.raises(parti.PartiError, match="no function covers"):
+        read(changed, releases[1], classes[1](2, at))
+
+
+def test_classes_of_one_name_in_results_do_not_stop_a_worker(release):
+    source = """
+        def model(): return dataclass(type("Row", (), {}))
+        One, Other = model(), model()
+        class Account:
+            async def one(self) -> One: ...
+            async def other(self) -> Other: ...
+    """
+    results = kind_for(release(source, previous=source)).step.results
+    assert [results.of(name).unconverted_since for name in ("one", "show")] == [2, 0]
