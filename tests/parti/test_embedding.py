@@ -19,6 +19,7 @@ import pytest
 from parti import Client, Message, SyncClient, Worker
 from parti.testing import FakeSidecar
 from parti_cli.dev.launching import import_path_environment
+from tests.programs import program
 
 WAIT_S = 40.0
 
@@ -136,6 +137,53 @@ async def test_a_forked_process_can_open_clients_only_if_none_was_open(address: 
     assert inherited == beside_open
     assert "does not survive a fork: open clients in the new process" in inherited
     assert parent == "b'still here'"
+
+
+async def test_a_fork_without_the_hooks_of_python_is_noticed_too(address: str) -> None:
+    script = FORK.replace("os.fork()", "ctypes.PyDLL(None).fork()").replace("in_child(use)  #", "#")
+    inherited, beside_open, parent = (await run(f"import ctypes{script}", address)).splitlines()
+    assert inherited == beside_open
+    assert "does not survive a fork" in inherited
+    assert parent == "b'still here'"
+
+
+SITE_WITH_EARLY_CLIENT = """
+import parti
+client = parti.SyncClient().__enter__()
+client.send(key="k")
+
+def application(environ, start):
+    start("200 OK", [])
+    try:
+        return [client.send(key="k", payload="served").payload]
+    except RuntimeError as error:
+        return [str(error).encode()]
+"""
+
+
+@pytest.mark.external
+@pytest.mark.parametrize(("options", "body"), [([], "`--lazy-apps`"), (["--lazy-apps"], "served")])
+async def test_uwsgi_names_the_option_that_a_client_from_import_time_needs(
+    address: str, options: list[str], body: str, tmp_path: Path
+) -> None:
+    (tmp_path / "app.py").write_text(SITE_WITH_EARLY_CLIENT)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        server = await asyncio.create_subprocess_exec(
+            *(program("uwsgi"), "--master", "--processes=2", "--need-app", *options),
+            *(f"--http-socket=fd://{listener.fileno()}", f"--wsgi-file={tmp_path / 'app.py'}"),
+            f"--virtualenv={sys.prefix}",
+            env=import_path_environment() | {"PARTI_ADDRESS": address},
+            pass_fds=[listener.fileno()],
+            start_new_session=True,
+        )
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        try:
+            for _ in range(10):
+                with await asyncio.to_thread(urllib.request.urlopen, url, timeout=WAIT_S) as reply:
+                    assert body in (await asyncio.to_thread(reply.read)).decode()
+        finally:
+            os.killpg(server.pid, signal.SIGKILL)
+            await asyncio.wait_for(server.wait(), WAIT_S)
 
 
 FORK_DURING_SHUTDOWN = """

@@ -71,6 +71,26 @@ async def test_greenlets_share_a_client_and_keep_running_while_one_waits(
     assert await run(GEVENT, by_name, patched, loop) == "done\n"
 
 
+GEVENT_PROGRAMS = """
+import os, sys
+os.environ.pop("GRPC_ENABLE_FORK_SUPPORT", None)
+from gevent import monkey; monkey.patch_all(thread=sys.argv[1] == "all")
+import subprocess, parti
+
+os.dup2(1, 2)  # gRPC's fork hooks log a line, also when they abort nothing
+with parti.SyncClient() as client:
+    for _ in range(int(sys.argv[2])):
+        client.send(key="k")
+        subprocess.run(["sh", "-c", "printf .$GRPC_ENABLE_FORK_SUPPORT"], check=True)
+"""
+
+
+@pytest.mark.parametrize("count", [50, pytest.param(500, marks=pytest.mark.long)])
+@pytest.mark.parametrize("patched", ["all", "all but threads"])
+async def test_programs_start_beside_an_open_client(address: str, patched: str, count: int) -> None:
+    assert await run(GEVENT_PROGRAMS, address, patched, str(count)) == "." * count
+
+
 GEVENT_COLLECTION = """
 import sys
 from gevent import monkey; monkey.patch_all(thread=sys.argv[1] == "all")

@@ -18,6 +18,9 @@ Use `SyncClient` in programs without asyncio, and `parti.testing` in unit tests.
 import importlib
 from typing import TYPE_CHECKING
 
+from parti._runtime import grpc_import as _grpc_import  # noqa: F401 - it must precede gRPC
+
+# isort: split
 from parti import feeds, kv
 from parti._client import Client
 from parti._errors import (

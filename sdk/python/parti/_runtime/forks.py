@@ -1,7 +1,8 @@
 """Fork safety: gRPC works in a child process only if the parent had no open channel.
 
 Otherwise a new channel in the child crashes, or waits for threads that exist only in the parent.
-Fork hooks detect this case, and opening a client in such a child raises RuntimeError.
+Fork hooks detect this case, and opening a client in such a child raises RuntimeError. uWSGI forks
+without running Python's hooks, so the id of the process with open channels is compared too.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from weakref import WeakSet
 
 FORKED: Final = (
     "a client does not survive a fork: open clients in the new process only, "
-    "close them before the fork, or start processes with `spawn`"
+    "close them before the fork, or start processes with `spawn`; give uWSGI `--lazy-apps`"
 )
 _ENDS_WITHIN_S: Final = 1.0  # longest wait for gRPC's threads to exit after the last channel
 _GRPC_THREADS: Final = ("grpc_", "event_engine", "lifeguard")  # how their names begin
@@ -24,23 +25,27 @@ _GRPC_THREADS: Final = ("grpc_", "event_engine", "lifeguard")  # how their names
 _open: WeakSet[Any] = WeakSet()
 _alive: WeakSet[Any] = WeakSet()  # includes closed channels that are still referenced
 _state = {"used": False, "inherited": False}
+_open_in: set[int] = set()  # the id of the process, while it has an open channel
 
 
 def opened(channel: Any) -> None:
     """Record that a channel was opened in this process."""
     _open.add(channel)
     _alive.add(channel)
+    _open_in.add(os.getpid())
     _state["used"] = True
 
 
 def closed(channel: Any) -> None:
     """Record that a channel was closed."""
     _open.discard(channel)
+    if not _open:
+        _open_in.clear()
 
 
 def check_process() -> None:
     """Raise RuntimeError in a process where gRPC cannot work."""
-    if _state["inherited"]:
+    if _state["inherited"] or _open_in - {os.getpid()}:
         raise RuntimeError(FORKED)
 
 
@@ -51,6 +56,7 @@ def _before() -> None:
     gc.collect()  # calls and their errors form cycles that reference the channel
     if not _alive:
         _wait_for_threads()
+        _open_in.clear()
         _state["used"] = False
 
 

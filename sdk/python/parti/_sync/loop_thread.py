@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import sys
 import threading
 from collections.abc import AsyncGenerator, Coroutine, Iterator
@@ -63,6 +64,7 @@ class LoopThread:
 
     def __init__(self) -> None:
         self._loop = new_loop()
+        self._pid = os.getpid()  # `is_alive` misses a fork without Python's hooks, as uWSGI's
         self._stopped = False
         # Keeps a call from starting after `stop`. Reentrant, because a destructor may call in.
         self._entering = threading.RLock()
@@ -74,7 +76,7 @@ class LoopThread:
         """Whether the thread runs in this process: False after a fork or at interpreter
         shutdown.
         """
-        return self._thread.is_alive() and not sys.is_finalizing()
+        return os.getpid() == self._pid and self._thread.is_alive() and not sys.is_finalizing()
 
     @property
     def is_caller(self) -> bool:
