@@ -51,6 +51,7 @@ class Connection(ABC):
         self._last_accepted_id = 0  # the peer's last stream that may have been processed
         self._initial_send_window = frames.INITIAL_WINDOW_BYTES
         self._peer_streams_max = frames.U31_MAX
+        self.peer_header_list_bytes_max = frames.U31_MAX
         self._received_bytes = 0  # since the connection's window was last refilled
         # Whether each recently closed stream was reset by this side.
         self._recently_closed: dict[int, bool] = {}
@@ -284,6 +285,11 @@ class Connection(ABC):
             raise self._exceeded("pings")
 
     def _apply_settings(self, payload: bytes) -> None:
+        """Record the peer's limits.
+
+        The other settings hold at any value: this side never pushes, uses no dynamic table for
+        what it sends, and sends no frame above the smallest size that a peer may announce.
+        """
         window = self._initial_send_window
         for at in range(0, len(payload), 6):
             identifier, value = payload[at] << 8 | payload[at + 1], u32_at(payload, at + 2)
@@ -292,6 +298,8 @@ class Connection(ABC):
                 window = value
             elif identifier == frames.MAX_CONCURRENT_STREAMS:
                 self._peer_streams_max = value
+            elif identifier == frames.MAX_HEADER_LIST_SIZE:
+                self.peer_header_list_bytes_max = value
         for stream in self.streams.values():
             stream.send_window += window - self._initial_send_window
             if stream.send_window > frames.U31_MAX:

@@ -21,6 +21,8 @@ EMPTY_TABLE_UPDATE: Final = b"\x20"
 
 _INTEGER_SHIFT_MAX: Final = 28
 _HUFFMAN_GROWTH_MAX: Final = 4  # no code is longer than four bytes
+# A literal of four bytes counts as 33. The rest covers a request's two fields of the static table.
+_LIST_BYTES_PER_BYTE_MAX: Final = 10
 _SHORT: Final = [bytes([length]) for length in range(0x7F)]  # the lengths that fit one byte
 _NAME: Final = re.compile(rb":?[!-9;-@\[-~]+")
 _BAD_VALUE: Final = re.compile(rb"[\0\r\n]")
@@ -163,6 +165,16 @@ def encode_field(name: bytes, value: bytes) -> bytes:
     if len(name) < 0x7F and len(value) < 0x7F:
         return b"\x00" + _SHORT[len(name)] + name + _SHORT[len(value)] + value
     return b"\x00" + _string(name) + _string(value)
+
+
+def fits(block: bytes, list_bytes_max: int) -> bool:
+    """Return whether a request's block from this encoder is within a limit of the header list.
+
+    The limit counts 32 bytes more for each field, so the size of the block does not tell.
+    """
+    if len(block) * _LIST_BYTES_PER_BYTE_MAX <= list_bytes_max:
+        return True
+    return Decoder().decode(block, list_bytes_max) is not None
 
 
 def _string(data: bytes) -> bytes:

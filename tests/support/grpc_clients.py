@@ -28,7 +28,7 @@ def build_js(npm: Path, target: Path) -> None:
 
 
 def build_java(maven: Path, target: Path) -> None:
-    """Put the class `Client` and its jars into the folder `target`."""
+    """Put the classes `Client` and `Server` and their jars into the folder `target`."""
     shutil.copytree(SOURCES / "java", target)
     run([maven, "-q", "-B", _COPY_JARS, "-DoutputDirectory=."], folder=target, deadline_s=BUILD_S)
-    run(["javac", "-cp", "*", "Client.java"], folder=target, deadline_s=BUILD_S)
+    run(["javac", "-cp", "*", "Client.java", "Server.java"], folder=target, deadline_s=BUILD_S)

@@ -22,6 +22,9 @@ RESPONSE_HEAD: Final = _OK + encode_field(b"content-type", b"application/grpc")
 _POST_WITHOUT_TLS: Final = b"\x83\x86"  # entries of HPACK's static table
 _TE: Final = encode_field(b"te", b"trailers")
 _PATH: Final = re.compile(rb"/[\x21\x22\x24-\x7e]*")
+# gRPC's base64, whose padding is optional. A binary field may have several values, with commas.
+_BASE64: Final = rb"(?:[A-Za-z0-9+/]{4})*+(?:[A-Za-z0-9+/]{3}=?|[A-Za-z0-9+/]{2}(?:==)?)?"
+_BINARY: Final = re.compile(rb"%b(?:, ?%b)*+" % (_BASE64, _BASE64))
 _TIMEOUT_MAX: Final = 99_999_999  # eight digits
 _OWN_PREFIXES: Final = (b"parti-", b"parti_", b"parti.")
 _REWRITTEN: Final = frozenset(
@@ -42,6 +45,16 @@ def checked_path(request: Request) -> bytes:
     if not _PATH.fullmatch(request.path):
         raise no_route()
     return request.path
+
+
+def check_binary_values(request: Request) -> None:
+    """Raise RefusalError if binary metadata is not base64.
+
+    grpc-java closes its connection for such a value, which would end the calls of other clients.
+    """
+    for field in request.metadata:
+        if field.name.endswith(b"-bin") and not _BINARY.fullmatch(field.value):
+            raise invalid("a value of metadata whose name ends in -bin is not base64")
 
 
 def values_of(request: Request, name: bytes) -> list[bytes]:
@@ -91,7 +104,9 @@ def forwarded(request: Request, caller: bytes, *, is_traced: bool) -> bytes:
         if field.pseudo or field.of_http1 or name.startswith(_OWN_PREFIXES):
             continue
         if name not in _REWRITTEN:
-            if not is_traced or name != b"traceparent":
+            if name.endswith(b"-bin"):  # proxies join values with a space, which grpc-java rejects
+                parts.append(encode_field(name, field.value.replace(b" ", b"")))
+            elif not is_traced or name != b"traceparent":
                 parts.append(field.encoded())
         elif name == b"x-forwarded-for" and field.value:
             earlier += field.value + b", "

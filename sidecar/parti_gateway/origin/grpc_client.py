@@ -238,6 +238,7 @@ class GrpcClient(asyncio.Protocol):
                 raise no_route()
             key = calls.key_of_call(bound, request, key)
             timeout_ms = calls.timeout_ms_of(request)
+            calls.check_binary_values(request)
         except RefusalError as refusal:
             call.fail(refusal)
             return

@@ -11,7 +11,7 @@ from typing import Final
 
 from parti_gateway import spans
 from parti_gateway.http import calls
-from parti_gateway.http.refusals import BAD_RESPONSE, RefusalError
+from parti_gateway.http.refusals import BAD_RESPONSE, RefusalError, too_large
 from parti_gateway.limits import (
     RESPONSE_HEAD_BYTES_MAX,
     SMALL_BYTES,
@@ -26,7 +26,7 @@ from parti_gateway.owner.gate import HeldEpoch
 from parti_gateway.owner.grpc_pool import GrpcConnection, GrpcPool
 from parti_http2 import errors, statuses
 from parti_http2.frames import INITIAL_WINDOW_BYTES
-from parti_http2.hpack import encode_field
+from parti_http2.hpack import encode_field, fits
 from parti_http2.stream import (
     DataReceived,
     DataSent,
@@ -95,13 +95,17 @@ class GrpcDelivery(OwnerEnd):
         self._pool.acquire(self)
 
     def on_connection(self, connection: GrpcConnection) -> None:
-        """Admit the call and open its stream, unless its deadline has passed."""
+        """Admit the call and open its stream, unless it is too late or too large for the server."""
         block, now_ms = self._block, self._context.now_ms()
         if self.expires_ms:
             if now_ms >= self.expires_ms:
                 self.refuse()
                 return
             block += calls.timeout_field(self.expires_ms - now_ms)
+        bytes_max = connection.http2.peer_header_list_bytes_max
+        if not fits(block, bytes_max):  # grpc-java would close the connection that calls share
+            self.refuse(too_large(f"the metadata exceeds the server's limit of {bytes_max} bytes"))
+            return
         stream = self._stream = connection.http2.open_stream(block)
         assert stream is not None, "the connection has room"
         self._connection, self.started_ms = connection, now_ms

@@ -1,4 +1,4 @@
-<!-- The libraries of Client.java: tests/support/grpc_clients.py lets Maven fetch them. -->
+<!-- The libraries of Client.java and Server.java: tests/support/grpc_clients.py lets Maven fetch them. -->
 <project>
   <modelVersion>4.0.0</modelVersion>
   <groupId>dev.parti</groupId>
