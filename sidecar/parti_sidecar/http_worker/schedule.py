@@ -45,6 +45,7 @@ PAUSE_MS_LAST = 1_000
 # Margin for "not executed" to reach the origin before its deadline makes the outcome unknown.
 REPLY_MARGIN_MS = 150
 PREPARES_MAX = 4  # requests to prepare that run at once
+SILENT_MS = 2_000  # after this long without any answer, refusals blame the worker, not overload
 
 _GIVEN_BACK = Failure(
     Reason.DRAINING, Executed.NO, "the message was not delivered to the application"
@@ -78,6 +79,7 @@ class Schedule:
         self._paused: dict[Call, int] = {}  # calls that back off, with their retry time
         self._preparing: dict[int, Call] = {}  # by partition; the first PREPARES_MAX are started
         self.streamed: dict[int, Call] = {}  # calls that ask for a streamed reply, by message id
+        self._unanswered_ms: int | None = None  # when the first request after the last answer left
         self._begin_input()
 
     def _begin_input(self) -> None:
@@ -189,7 +191,7 @@ class Schedule:
             if starts:
                 self._ready[call] = None
             else:
-                self._drop(call, _SHED)
+                self._drop(call, self._unless_silent(_SHED, now_ms))
 
     def waiting(self, now_ms: int) -> int:
         """Return how many requests are ready to be sent; 0 without a valid lease."""
@@ -202,6 +204,8 @@ class Schedule:
             call, _ = self._ready.popitem(last=False)
             requests, left_ms = call.owned.requests, min(call.deadline_ms - now_ms, timeout_ms)
             call.running, call.sent_ms = True, now_ms
+            if self._unanswered_ms is None:
+                self._unanswered_ms = now_ms
             if call.method != POST:
                 return call, self._notice(call)
             if left_ms > 0:
@@ -218,6 +222,8 @@ class Schedule:
 
     def ended(self, call: Call, answer: Answer, now_ms: int) -> Verdict:
         """Process the response to a request that was sent, and return its final verdict."""
+        if answer.status:
+            self._unanswered_ms = None
         if call.method == PREPARE:
             self._prepared(call)
             return answer.verdict
@@ -259,10 +265,20 @@ class Schedule:
     def tick(self, now_ms: int) -> None:
         """Refuse overdue messages, and make the calls whose backoff has elapsed ready again."""
         for call in self._messages.overdue(now_ms):
-            self._drop(call, _OVERDUE)
+            self._drop(call, self._unless_silent(_OVERDUE, now_ms))
         for call in [call for call, until_ms in self._paused.items() if until_ms <= now_ms]:
             del self._paused[call]
             self._ready[call] = None
+
+    def _unless_silent(self, overloaded: Failure, now_ms: int) -> Failure:
+        """Return the refusal of a waiting message, which names a worker that does not answer."""
+        if self._unanswered_ms is None or now_ms - self._unanswered_ms < SILENT_MS:
+            return overloaded
+        text = (
+            f"the application has answered no request for {(now_ms - self._unanswered_ms) // 1000} "
+            "s: its process is frozen, or its handlers are stuck or slow"
+        )
+        return Failure(overloaded.reason, overloaded.executed, text)
 
     def _pause(self, call: Call, answer: Answer, now_ms: int) -> bool:
         """Schedule a retry after a backoff. Return False if the deadline leaves no time for one."""

@@ -190,6 +190,29 @@ async def test_a_hanging_handler_ends_its_epoch_and_no_other_partition_waits() -
         assert await behind == Outcome(2, b"behind")
 
 
+@pytest.mark.parametrize(
+    ("timeout_ms", "answers_others", "cause"),
+    [
+        (1_000, False, "overloaded"),
+        (4_000, True, "overloaded"),
+        (4_000, False, "answered no request for 3 s"),
+    ],
+)
+async def test_a_refusal_names_a_server_that_answers_nothing(timeout_ms, answers_others, cause):
+    async with running() as rig:
+        rig.send(0, timeout_ms=20_000)
+        behind = rig.send(0, timeout_ms=timeout_ms)
+        await rig.app.next()
+        rig.passes(timeout_ms - 500)
+        if answers_others:
+            rig.app.echoes = True
+            await rig.send(1)
+        rig.passes(490)
+        reason, executed, text = await failure_of(behind)
+        assert (reason, executed) == (Reason.DEADLINE_EXCEEDED, Executed.NO)
+        assert cause in text
+
+
 async def test_a_senders_deadline_affects_neither_epoch_nor_order() -> None:
     async with running() as rig:
         impatient, behind = rig.send(0, timeout_ms=10), rig.send(0)
