@@ -190,6 +190,22 @@ def docs_example() -> Built:
     return Built(hashlib.sha256(b"".join(map(Path.read_bytes, files))).hexdigest()[:12], build)
 
 
+def java_example() -> Built:
+    """The jar of examples/java, built in a copy with the command that docs/java.md gives."""
+    files = [ROOT / "examples/java/pom.xml", *sorted(ROOT.glob("examples/java/src/**/*.*"))]
+    files += sorted(ROOT.glob("proto/parti/v1/*.proto"))
+
+    def build(home: Path) -> None:
+        for path in files:
+            (copy := home / path.relative_to(ROOT)).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(path, copy)
+        command = [Packaged("maven").get("mvn"), "-q", "-f", "examples/java/pom.xml", "package"]
+        run(command, folder=home, deadline_s=BUILD_S)
+        (home / "example-java").symlink_to("examples/java/target/accounts.jar")
+
+    return Built(hashlib.sha256(b"".join(map(Path.read_bytes, files))).hexdigest()[:12], build)
+
+
 def unpack_promtool(home: Path) -> None:
     """Take promtool from the distribution's package, whose installation would start a server."""
     if not shutil.which("apt-get"):
@@ -244,6 +260,7 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "nats-server": go_module("github.com/nats-io/nats-server/v2", "v2.15.3"),
     "old-nats-server": go_module("github.com/nats-io/nats-server/v2", "v2.11.8", "old-nats-server"),
     "java": Packaged("default-jre-headless"),
+    "example-java": java_example(),
     "kafka": Built("4.0.0", kafka_jars),
     "h2spec": go_folder(
         Path(__file__).with_name("h2spec_go"), "github.com/summerwind/h2spec/cmd/h2spec", "h2spec"

@@ -63,6 +63,7 @@ RUN: dict[str, dict[str, str]] = {
         "console": "process/http_workers/test_hello.py",
     },
     "docs/items.md": {"python": "parti/test_items.py"},
+    "docs/java.md": dict.fromkeys(("java", "console"), "examples/test_java.py"),
     "docs/kubernetes.md": {
         "console": "kube/scenarios/test_manual.py",
         "yaml": "kube/test_kustomize.py",
