@@ -361,14 +361,18 @@ class Batch:
     async def wait_for_room(self) -> None:
         """If the window of pending messages is full, wait until half of it is free.
 
-        A window that stays full grows, so that a slow partition does not hold back the others.
+        A larger window would delay the sidecar's other clients, whose messages go behind these. So
+        it grows only if slow partitions hold back the others: if nothing is answered, or if many
+        of the newest messages are answered before the older ones.
         """
-        if self._open_count >= self._window:
+        while (before := self._open_count) >= self._window:
             try:
                 async with asyncio.timeout(limits.SEND_MANY_STALL_MS / 1000):
                     await self._wait_until(self._window // 2)
             except TimeoutError:
-                self._window *= 2
+                newest = self._outcomes[-limits.SEND_MANY_NEWEST :]
+                if self._open_count == before or newest.count(None) <= len(newest) * 3 // 4:
+                    self._window *= 2
 
     async def wait_for_one(self) -> None:
         """Wait until a message settles, or briefly: other callers' messages free space too."""

@@ -26,7 +26,8 @@ TIMEOUT_MS_MAX: Final = 3_600_000
 # Above it, messages that met a full queue are not repeated.
 BULK_SHARE: Final = 7 / 8
 SEND_MANY_WINDOW: Final = 8_192  # messages of one send_many that are unsettled at once
-SEND_MANY_STALL_MS: Final = 250  # that window doubles when it has stayed full for this long
+SEND_MANY_STALL_MS: Final = 250  # that window may double when it has stayed full for this long
+SEND_MANY_NEWEST: Final = 64  # it does if a quarter of this many newest messages are answered
 # Flow control of a streamed reply, fixed by the protocol: see `Streams` in app.proto.
 STREAM_WINDOW_BYTES: Final = 64 << 10
 CHUNK_OVERHEAD_BYTES: Final = 64

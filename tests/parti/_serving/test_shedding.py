@@ -9,8 +9,8 @@ from contextlib import asynccontextmanager, suppress
 import pytest
 
 import parti
+from parti import _client, _values
 from parti import _limits as limits
-from parti import _values
 from parti._runtime.waiting import ShedError
 from parti._serving import lanes, shedding
 from parti.entities._runtime.turn_lock import TurnLock
@@ -192,6 +192,37 @@ async def test_a_slow_partition_does_not_hold_back_the_rest_of_send_many(sidecar
     async with serving(sidecar, handle, "partition") as (_, client):
         outcomes = await client.send_many(parti.Outgoing(partition=n // 6) for n in range(7))
     assert {type(outcome) for outcome in outcomes} == {parti.Reply}
+
+
+@pytest.mark.parametrize(("partitions", "grows"), [(1, False), (2, True)])
+async def test_send_many_exceeds_its_window_only_to_pass_a_slow_partition(
+    sidecar, monkeypatch, partitions, grows
+):
+    """Partition 0 answers once in each pause of `send_many`, and partition 1 at once."""
+    monkeypatch.setattr(limits, "SEND_MANY_WINDOW", 16)
+    monkeypatch.setattr(limits, "SEND_MANY_NEWEST", 4)
+    answers, windows = asyncio.Semaphore(0), []
+    wait_until = _client.Batch._wait_until
+
+    async def stall(batch, open_count):
+        windows.append(batch._window)
+        if open_count:
+            answers.release()
+            await wait_until(batch, batch._open_count - 1)
+            raise TimeoutError
+        for _ in range(64):
+            answers.release()
+        await wait_until(batch, 0)
+
+    async def handle(message):
+        if not message.partition:
+            await answers.acquire()
+
+    monkeypatch.setattr(_client.Batch, "_wait_until", stall)
+    async with serving(sidecar, handle, "partition") as (_, client):
+        messages = (parti.Outgoing(partition=number % partitions) for number in range(64))
+        assert {type(outcome) for outcome in await client.send_many(messages)} == {parti.Reply}
+    assert (max(windows) > 16) == grows
 
 
 @pytest.mark.parametrize("concurrency", ["partition", "key", "free"])
