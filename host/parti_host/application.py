@@ -61,6 +61,7 @@ class Application:
         self._queue: deque[Job] = deque()
         self._suspects: list[Job] = []  # lost jobs, which start one at a time
         self._suspect: Job | None = None  # the one for which the others wait
+        self._suspect_since_s = 0.0
         self._alone_s = limits.ALONE_S
         self._requests: set[Request] = set()
         self._pool = IdlePool(endpoint, Connection, self._now_ms, self._dialled)
@@ -166,6 +167,7 @@ class Application:
             # The newest job is the most likely cause of the crash.
             self._suspect = min(self._suspects, key=lambda job: (job.rank, -job.number))
             self._suspects.remove(self._suspect)
+            self._suspect_since_s = self._loop.time()
             self._loop.call_later(self._alone_s, self._stop_waiting_for, self._suspect)
             return [self._suspect]
         jobs: list[Job] = []
@@ -182,8 +184,10 @@ class Application:
 
     def _stop_waiting_for(self, suspect: Job) -> None:
         if suspect is self._suspect:
-            self._suspect, self._alone_s = None, self._alone_s / 2
-            self._flush()
+            waited_s = self._loop.time() - self._suspect_since_s
+            left_s = max(0, self._alone_s - waited_s / 4)
+            self._suspect, self._alone_s = None, left_s if self._suspects else limits.ALONE_S
+            self._schedule_flush()
 
     def _send(self, connection: Connection, jobs: list[Job]) -> None:
         now_s = self._loop.time()
@@ -270,8 +274,7 @@ class Application:
             if not request.jobs:
                 self._hang_up(request)
         if job is self._suspect:
-            self._suspect = None
-            self._schedule_flush()
+            self._stop_waiting_for(job)
         elif job.losses and job in self._suspects:
             self._suspects.remove(job)
 

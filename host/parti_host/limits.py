@@ -19,9 +19,8 @@ EXCERPT_BYTES: Final = 200  # how much of a wrong answer an error quotes
 
 LOSSES_MAX: Final = 2  # a job fails when the application has died this often with it
 # Lost jobs start one at a time, so that a job that kills the application fails alone. The next one
-# waits at most this long. The time halves whenever it runs out, so long jobs delay others little.
+# waits at most this long, less a quarter of the earlier waits. So all start within 2 s.
 ALONE_S: Final = 0.5
-LOSSES_KEPT_MS: Final = 3_600_000  # as long as a caller can keep repeating a call
 LOSS_SAVE_S_MAX: Final = 5.0
 
 EXPIRY_PAUSE_S: Final = 0.02  # at least, between two searches for jobs that have timed out

@@ -14,6 +14,7 @@ import logging
 from collections.abc import Callable
 
 from parti.entities._hosting import Cell, Effect, EntityCounts, entity_limits
+from parti_common.entities.attempts import DEATH_KEPT_S
 from parti_common.logs import event
 from parti_host import limits
 from parti_host.lines import Job
@@ -44,7 +45,7 @@ class Losses:
     def _lost(self, cell: Cell, title: str, name: bytes, losses: int) -> None:
         # The last loss is not saved, so that a repeat of the failed call can find a corrected code.
         if name and losses < limits.LOSSES_MAX:
-            receipt = (_receipt_of(name, losses), b"", self._now_ms() + limits.LOSSES_KEPT_MS)
+            receipt = (_receipt_of(name, losses), b"", self._now_ms() + round(DEATH_KEPT_S * 1000))
             self._save(Effect(cell, receipts=[receipt], size_bytes=entity_limits.ROW_BYTES))
         if losses >= limits.LOSSES_MAX:  # an ordinary crash or restart interrupts every call once
             self._counts.crashes += 1

@@ -65,6 +65,29 @@ async def test_long_turns_that_a_crash_interrupts_do_not_wait_for_each_other(box
     assert await turns == [1] * len(KEYS)
 
 
+async def test_many_short_turns_that_a_crash_interrupts_soon_run_together(box, app, monkeypatch):
+    """Each turn ends before the next one would have to start beside it."""
+    monkeypatch.setattr(limits, "ALONE_S", 0.1)
+    running, most = set(), []
+
+    async def add(turn, given):
+        await GATES["g"].open.wait()
+        running.add(given)
+        most.append(len(running))
+        await asyncio.sleep(0.03)
+        running.remove(given)
+        return await app.add(turn, given)
+
+    app.turns["add"] = add
+    turns = gather(*(box.entity(Log, str(number)).add(str(number)) for number in range(100)))
+    await until(lambda: len(app.seen) == 100)
+    app.crash()
+    await until(lambda: len(app.seen) > 100)
+    GATES["g"].open.set()
+    assert await turns == [1] * 100
+    assert most.count(1) < 30
+
+
 async def test_a_poison_call_fails_alone(box, app):
     poison(app)
     turns = (box.entity(Log, key).add_slowly("g") for key in KEYS)

@@ -18,7 +18,7 @@ SLOW_ENTITY: Final = "this entity is slow"  # released workers also begin that r
 SLOW_ENTITY_PAUSES: Final = Schedule(2_000, 8_000, jitter=(0.25, 1.0))
 # An attempt with less time is not made: its timeout would turn "not executed" into "unknown".
 ATTEMPT_S_MIN: Final = 0.1
-# A subscription has no deadline, so it forgets a death, after as long as a kubelet forgets a crash.
+# A second death within this time ends a call. A kubelet forgets a crash after as long.
 DEATH_KEPT_S: Final = 600.0
 
 _LOST: Final = (errors.REASON_CONNECTION_LOST, errors.REASON_OWNER_LOST, errors.REASON_WORKER_LOST)
