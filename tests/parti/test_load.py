@@ -8,12 +8,14 @@ from typing import Any
 
 import pytest
 
-from parti import Client, Message, Worker
+from parti import Client, Entity, Message, Worker
 from parti._serving import lanes, load
+from parti.entities.testing import Sandbox
 from parti.testing import FakeSidecar
 from parti.testing._streams import WorkerStream
 from parti_proto import app_pb2
 from tests.parti.recording import echo
+from tests.support.waiting import until
 
 
 @pytest.fixture(autouse=True)
@@ -49,6 +51,31 @@ async def test_the_time_of_a_handler_is_reported_while_it_runs_and_only_once(
         await client.send(partition=0, payload=b"")
         await sidecar.wait_until(lambda: seconds[0] > 0, 10)
     assert seconds == {0: 0.5, 1: 3.5}
+
+
+@pytest.mark.parametrize(("keys", "expected_s"), [("a" * 20, 3), ("ab" * 10, 6)])
+async def test_calls_that_wait_for_their_entity_are_no_load(monkeypatch, keys, expected_s) -> None:
+    clock = [100.0]
+    for module in (lanes, load):
+        monkeypatch.setitem(vars(module), "perf_counter", lambda: clock[0])
+    begun, finish = [], asyncio.Event()
+
+    class Room(Entity):
+        async def post(self) -> None:
+            begun.append(self.key)
+            await finish.wait()
+
+    async with Sandbox(Room) as box:
+        seconds, running = box.sidecar.load.seconds, box.worker._attachment.runners.callers.running
+        calls = asyncio.gather(*(box.entity(Room, key).post() for key in keys))
+        await until(lambda: len(running) == len(keys) and set(begun) == set(keys))
+        for part in (1 / 3, 2 / 3):
+            before_s = sum(seconds.values())
+            clock[0] += 3 * part
+            await until(lambda before_s=before_s: sum(seconds.values()) > before_s)
+        finish.set()
+        await calls
+    assert sum(seconds.values()) == pytest.approx(expected_s)
 
 
 async def test_charges_from_the_loop_and_from_threads_are_summed_by_partition() -> None:

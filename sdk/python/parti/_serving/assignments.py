@@ -29,7 +29,7 @@ from parti._serving.handler import AsyncOnRevoked
 from parti._serving.intake import Intake, KeyCheck
 from parti._serving.lanes import Runners, text_of
 from parti._serving.lineage import AsyncOnAssigned, Lineage, lineage_of
-from parti._serving.load import Charges
+from parti._serving.load import Charges, QueuedTime
 from parti._serving.memory import ArrivingMemory, MemoryOutbox, memory_from
 from parti._serving.outbox import Outbox
 from parti._serving.owned_partition import OwnedPartition
@@ -72,6 +72,7 @@ class Ownership:
         self.sidecar_drain_s = 0.0  # the sidecar's `drain_ms`; 0 if it has not reported it
         self.sidecar_silence_s = 0.0  # its `worker_silence_ms`, likewise
         self.charges = Charges()
+        self.queued = QueuedTime()
 
     def predecessor_of(self, lineage: Lineage) -> Assignment | None:
         """Return the newest unreleased epoch that held these keys; it awaits any older ones."""

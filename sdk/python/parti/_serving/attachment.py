@@ -69,7 +69,11 @@ class Attachment:
         tasks = {
             asyncio.ensure_future(sidecar.run_stream(self, kind, first)),
             asyncio.ensure_future(self.runners.crash.wait()),
-            asyncio.ensure_future(report_load(self.runners, self._ownership.charges, self.outbox)),
+            asyncio.ensure_future(
+                report_load(
+                    self.runners, self._ownership.charges, self._ownership.queued, self.outbox
+                )
+            ),
             asyncio.ensure_future(watch_overdue(self.runners.callers, self._threads)),
         }
         try:

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from collections import Counter, defaultdict
+from time import perf_counter
 from typing import Final
 
 from parti._arguments import bounded, kind_of
@@ -43,11 +45,36 @@ class Charges:
         return amounts
 
 
-async def report_load(runners: Runners, charges: Charges, outbox: Outbox) -> None:
+class QueuedTime:
+    """The time that handlers spend in a queue of their own, which is no load."""
+
+    def __init__(self) -> None:
+        self._queued: Counter[int] = Counter()
+        self._seconds: defaultdict[int, float] = defaultdict(float)  # ends less beginnings
+
+    def change(self, partition: int, count: int) -> None:
+        """Note that `count` more handlers of a partition are queued from now on."""
+        self._queued[partition] += count
+        self._seconds[partition] -= count * perf_counter()
+
+    def subtract_from(self, seconds: dict[int, float]) -> None:
+        """Subtract the time since the last call from each partition's time in handlers."""
+        now_s, earlier = perf_counter(), self._seconds
+        for partition in seconds.keys() & earlier.keys():
+            queued_s = earlier[partition] + self._queued[partition] * now_s
+            seconds[partition] = max(0.0, seconds[partition] - queued_s)
+        self._queued = +self._queued
+        self._seconds = defaultdict(float, {p: -n * now_s for p, n in self._queued.items()})
+
+
+async def report_load(
+    runners: Runners, charges: Charges, queued: QueuedTime, outbox: Outbox
+) -> None:
     """Queue a report whenever there was load in the last interval, until cancelled."""
     while True:
         await asyncio.sleep(REPORT_EVERY_S)
         seconds, amounts = runners.take_seconds(), charges.take()
+        queued.subtract_from(seconds)
         partitions = [*(seconds | amounts)]
         if partitions:
             load = app_pb2.Load(partition=partitions)

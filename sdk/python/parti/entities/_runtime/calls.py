@@ -61,6 +61,8 @@ class Calls:
     generators: Generators
     due: DueTurns
     repairs: Repairs
+    # Gets a partition and a change of its queued calls. An entity's turns count as one handler.
+    count_queued: Callable[[int, int], None]
 
     async def handle(self, message: Message) -> bytes | AsyncIterator[bytes]:
         """Return the answer to a message, or the answers if its caller reads a generator."""
@@ -77,7 +79,8 @@ class Calls:
         if call.stream and target is not None and target.method.streams:
             chunks = self._chunks(message, key, call, target)
             return Interruptible(chunks) if target.method.shared else chunks
-        cell = self._enter(message, target.kind.name if target else call.call, key)
+        is_turn = target is None or not target.method.shared
+        cell = self._enter(message, target.kind.name if target else call.call, key, is_turn=is_turn)
         try:
             if target is None:
                 return await self.due.run(message, cell)
@@ -86,7 +89,7 @@ class Calls:
         except Exception as error:  # noqa: BLE001 - raised again unless the call did not run
             return self._failed(message, error)
         finally:
-            self.memory.leave(cell)
+            self._leave(message, cell, is_turn=is_turn)
 
     def _runner(self, target: Target) -> Callable[[Request], Awaitable[bytes]]:
         if target.arguments is CANCEL:
@@ -100,7 +103,7 @@ class Calls:
     async def _chunks(
         self, message: Message, key: str, call: wire.Call, target: Target
     ) -> AsyncGenerator[bytes, None]:
-        cell = self._enter(message, target.kind.name, key)
+        cell = self._enter(message, target.kind.name, key, is_turn=not target.method.shared)
         request = Request(message, call, target, wire.is_msgpack(message.payload), cell)
         try:
             chunk = None
@@ -113,10 +116,20 @@ class Calls:
         except Exception as error:  # noqa: BLE001 - raised again unless the call did not run
             yield self._failed(message, error)
         finally:
-            self.memory.leave(cell)
+            self._leave(message, cell, is_turn=not target.method.shared)
 
-    def _enter(self, message: Message, kind: str, key: str) -> Cell:
-        return self.memory.enter(self.holdings.of(message.partition), (kind, key))
+    def _enter(self, message: Message, kind: str, key: str, *, is_turn: bool) -> Cell:
+        cell = self.memory.enter(self.holdings.of(message.partition), (kind, key))
+        if is_turn and cell.turns:
+            self.count_queued(message.partition, 1)
+        cell.turns += is_turn
+        return cell
+
+    def _leave(self, message: Message, cell: Cell, *, is_turn: bool) -> None:
+        cell.turns -= is_turn
+        if is_turn and cell.turns:
+            self.count_queued(message.partition, -1)
+        self.memory.leave(cell)
 
     def _read(self, message: Message, *, msgpack: bool) -> tuple[wire.Call, str, Target | None]:
         if not message.key:

@@ -65,6 +65,7 @@ class Cell:
     # The stored revision of the loaded state, kept until a commit has verified it.
     revision: bytes | None = None
     users: int = 0
+    turns: int = 0  # calls that wait for their turn, run it, or wait for its commit
     shared_calls: int = 0  # number of read-only calls that are running
     slow: bool = False  # a call recently gave up waiting for the lock
     lock: TurnLock | None = None  # serializes turns; exists only while calls use the entity

@@ -149,6 +149,7 @@ class EntityWorker(Worker):
             Generators(common, turns, admission, repeats),
             DueTurns(common, turns, admission, committer),
             Repairs(common, admission, repeats),
+            self._count_queued,
         )
 
     def _code(self, kinds: tuple[type[Entity], ...], turn_timeout_s: float) -> Code:
@@ -254,6 +255,9 @@ class EntityWorker(Worker):
         if depth not in self._clients:
             self._clients[depth] = await Client(self.address).__aenter__()
         return self._clients[depth]
+
+    def _count_queued(self, partition: int, count: int) -> None:
+        self._ownership.queued.change(partition, count)
 
     def _has_lease(self) -> bool:
         attachment = self._attachment
