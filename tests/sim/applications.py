@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import cache, partial
-from itertools import count
+from itertools import count, islice
 from random import Random
 from typing import TYPE_CHECKING
 
@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 AGAIN_US = 100 * MS  # approximate delay before reopening a lost stream
 EXECUTED_NO = 0
 BY_KEY = 0.2  # share of messages that are sent by key, and with headers
+KEY_ORDER = 0.8  # share of workers that announce key order, in plans that have it
+KEYS = (0, 0, 0, 1, 2)  # in those plans, which of its partition's keys a message gets
 NO_PARTITION = 0xFFFFFFFF
 
 Row = tuple[int, int]  # partition, epoch
@@ -109,7 +111,8 @@ class Worker(Application):
         self._lease_until_ms = 0
 
     def _accept(self, server: Process, end: End) -> bool:
-        return server.accept_worker(self.name, 40, 10, end)
+        key_order = self.sim.plan.key_order and self.rng.random() < KEY_ORDER
+        return server.accept_worker(self.name, 40, 10, end, key_order=key_order)
 
     def _lost(self) -> None:
         for epoch in self._epochs.values():
@@ -243,10 +246,11 @@ class Worker(Application):
 
 
 @cache
-def key_of(partition: int, partitions: int) -> bytes:
-    """Return a key that maps to this partition."""
+def key_of(partition: int, partitions: int, index: int = 0) -> bytes:
+    """Return one of the keys that map to this partition."""
     keys = (b"%d" % number for number in count())
-    return next(key for key in keys if partition_of(key, partitions) == partition)
+    own = (key for key in keys if partition_of(key, partitions) == partition)
+    return next(islice(own, index, None))
 
 
 class Client(Application):
@@ -301,12 +305,14 @@ class Client(Application):
             self._last_id += 1
             uid = f"{self.name}:{self._last_id}".encode()
             idempotent = self.rng.random() < idempotent_share
-            self.sim.message_checks.send(uid, target, idempotent=idempotent)
+            index = self.rng.choice(KEYS) if self.sim.plan.key_order else None
+            self.sim.message_checks.send(uid, target, index, idempotent=idempotent)
             self._waiting[self._last_id] = uid, done[position] if done else None
             frame.id.append(self._last_id)
             by_key = self.rng.random() < BY_KEY or target >= self.sim.plan.partitions
+            by_key = by_key or index is not None
             frame.partition.append(NO_PARTITION if by_key else target)
-            frame.key.append(key_of(target, self.sim.plan.slots) if by_key else b"")
+            frame.key.append(key_of(target, self.sim.plan.slots, index or 0) if by_key else b"")
             frame.payload.append(uid)
             if by_key:
                 frame.headers_at.append(position)

@@ -18,6 +18,7 @@ class Sent:
     """One message of a client."""
 
     partition: int  # after the last split
+    key: int | None  # with key order, its key's index in that partition
     idempotent: bool
     origin: str = ""  # the run of the member that it entered at
     order: int = 0  # its position in the order of entry
@@ -41,11 +42,11 @@ class MessageChecks:
         self.sent: dict[bytes, Sent] = {}
         self.outcomes: Counter[str] = Counter()
         self._entered = 0
-        self._last_run: dict[tuple[str, int, int], int] = {}
-        self._last_order: dict[tuple[str, int], tuple[int, bytes]] = {}
+        self._last_run: dict[tuple[str, int, int | None, int], int] = {}
+        self._last_order: dict[tuple[str, int, int | None], tuple[int, bytes]] = {}
 
-    def send(self, uid: bytes, partition: int, *, idempotent: bool) -> None:
-        self.sent[uid] = Sent(partition, idempotent)
+    def send(self, uid: bytes, partition: int, key: int | None, *, idempotent: bool) -> None:
+        self.sent[uid] = Sent(partition, key, idempotent)
 
     def entered(self, process: Process, batch: SendBatch) -> None:
         """Record the order in which a client's messages reach their origin, for G4."""
@@ -71,12 +72,14 @@ class MessageChecks:
                 f"{uid!r} is admitted after its outcome: {message.describe()}"
             )
             if not message.admissions and not overtime and not message.again:
-                for lane in sorted({message.partition, partition}):
+                # With key order, the keys of a partition that will be split may pass each other.
+                shared = partition if message.key is None else message.partition
+                for lane in sorted({message.partition, shared}):
                     self._in_order(uid, message, lane)
             message.admissions.append((process.name, epoch))
 
     def _in_order(self, uid: bytes, message: Sent, partition: int) -> None:
-        lane = message.origin, partition
+        lane = message.origin, partition, message.key
         last, other = self._last_order.get(lane, (0, b""))
         assert message.order > last, (
             f"{uid!r} is delivered after {other!r}:\n  {message.describe()}\n"
@@ -97,7 +100,7 @@ class MessageChecks:
 
     def _runs_in_order(self, uid: bytes, message: Sent, epoch: int) -> None:
         """Check the order within one epoch; a paused worker may still finish an older one."""
-        lane = message.origin, message.partition, epoch
+        lane = message.origin, message.partition, message.key, epoch
         last = self._last_run.get(lane, 0)
         assert message.order > last, f"{uid!r} runs out of order: {message.describe()}"
         self._last_run[lane] = message.order

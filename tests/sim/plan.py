@@ -67,6 +67,7 @@ MOVE_SEEDS_FROM: Final = 5_000_000  # from here on: the newest level, slow handl
 WARM_SEEDS_FROM: Final = 50_000_000  # from here on workers pass memory on and prepare
 SPLIT_SEEDS_FROM: Final = 10_000_000  # from here on each cluster multiplies its partitions twice
 OUTAGE_SEEDS_FROM: Final = 100_000_000  # from here on availability is judged during the faults
+KEY_SEEDS_FROM: Final = 200_000_000  # from here on every second hundred has workers with key order
 # Most runs are short, because many short runs find more than a few long ones.
 DISRUPTION_FOR_US: Final = (1 * S, 2 * S, 2 * S, 3 * S, 3 * S, 5 * S, 8 * S, 15 * S)
 PACES_US: Final = ((50 * MS, 500 * MS), (200 * MS, 2 * S), (1 * S, 4 * S))  # between disruptions
@@ -102,6 +103,7 @@ class Plan(msgspec.Struct, frozen=True):
     # If set, handlers take up to this long, and partitions are moved all the time.
     slow_handlers_us: int = 0
     judges_availability: bool = False
+    key_order: bool = False  # most workers announce key order, and each partition has several keys
 
     @property
     def slots(self) -> int:
@@ -115,6 +117,8 @@ class Plan(msgspec.Struct, frozen=True):
 
 
 def make_plan(seed: int) -> Plan:
+    if seed >= KEY_SEEDS_FROM and seed // 100 % 2 == 0:
+        return _key_plan(seed)
     if seed >= OUTAGE_SEEDS_FROM:
         return _outage_plan(seed)
     return _warm_plan(seed) if seed >= WARM_SEEDS_FROM else _cold_plan(seed)
@@ -138,6 +142,21 @@ def usual_plan(seed: int, members: int, voters: int) -> Plan:
         send_every_us=(200 * MS, 2 * S),
         timeouts_ms=(5_000,),
         initial_level=NEWEST_LEVEL,
+    )
+
+
+def _key_plan(seed: int) -> Plan:
+    """Return a plan whose windows fill, so that keys pass each other; every third one splits."""
+    rng = Random(f"keys {seed}")
+    plan = _cold_plan(seed) if seed % 3 == 0 else replace(_drawn_plan(seed), partitions=4)
+    return replace(
+        plan,
+        key_order=True,
+        router=replace(plan.router, partition_window=rng.choice((1, 2, 6)), handover_ms=2_000),
+        disruption_for_us=min(plan.disruption_for_us, 3 * S),
+        slow_handlers_us=rng.choice((20 * MS, 40 * MS)) if plan.quiet else 100 * MS,
+        send_every_us=(30 * MS, 200 * MS),
+        store_users=0,
     )
 
 

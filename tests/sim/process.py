@@ -190,7 +190,9 @@ class Process(Actor):
         end.on_frame, end.on_closed = read, closed
         return True
 
-    def accept_worker(self, name: str, credits_: int, each: int, end: End) -> bool:
+    def accept_worker(
+        self, name: str, credits_: int, each: int, end: End, *, key_order: bool
+    ) -> bool:
         """Attach a worker for the lifetime of its stream; return False if not serving."""
         if self.member is None or self.stopping:
             return False
@@ -221,7 +223,7 @@ class Process(Actor):
             router.detach_worker(worker, self.now_ms())
             driver.settle()
 
-        router.attach_worker(worker, name, credits_, each, self.now_ms())
+        router.attach_worker(worker, name, credits_, each, self.now_ms(), key_order=key_order)
         driver.add_writer(destination, Pump(self.loop, end, take, prompt=False).wake)
         end.on_frame, end.on_closed = read, closed
         driver.settle()

@@ -1,0 +1,33 @@
+"""Clusters whose workers have key order, so that keys pass each other's backlogs under faults."""
+
+from __future__ import annotations
+
+from collections import deque
+
+import pytest
+
+from parti_shard.origin.parking import Parking
+from tests.sim.plan import KEY_SEEDS_FROM
+from tests.sim.run import run_seed
+from tests.sim.test_sim import report
+
+SEEDS = range(KEY_SEEDS_FROM, KEY_SEEDS_FROM + 12)
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("seed", SEEDS)
+def test_each_key_keeps_its_order_while_keys_pass_each_other(seed: int) -> None:
+    result = run_seed(seed)
+    assert not result.error, report(result)
+    assert result.counts["outcome: OK"] > 0, f"seed {seed} serves nothing and proves nothing"
+
+
+def joined_newest_first(_parking, lane) -> None:
+    if lane.by_key is not None:
+        lane.parked, lane.by_key = deque(reversed(lane.by_key.take_all())), None
+
+
+@pytest.mark.slow
+def test_the_simulator_detects_keys_that_are_joined_in_the_wrong_order(monkeypatch) -> None:
+    monkeypatch.setattr(Parking, "join_keys", joined_newest_first)
+    assert any("is delivered after" in run_seed(seed).error for seed in SEEDS)
