@@ -68,16 +68,13 @@ class RouterLimits(msgspec.Struct, frozen=True):
     streamed_replies_max: int = 2_048
     # A client with more unread answers than this on a stream is disconnected.
     answers_unread_max: int = 65_536
-    # Origin: buffer space for unread answers, per stream and in total.
-    answers_bytes_per_client: int = 64 << 20
+    # Origin: buffer space for the answers of all clients, without the reserve of `origin/pace.py`.
     answers_bytes_max: int = 64 << 20
-    # Further space that all clients share, when slow partitions fill theirs; see `origin/pace.py`.
-    answers_spare_bytes: int = 64 << 20
     first_window: int = 64  # messages that a client may have in flight before its first answer
     # If the first answer takes longer than this, the client may exceed `first_window`.
     first_answer_ms: int = 500
-    # Per stream, at the origin and the owner, without the spare space. An error replaces the rest.
-    answers_unread_bytes_max: int = 64 << 20
+    # Per stream, at the origin and the owner: that space and the reserve. An error replaces more.
+    answers_unread_bytes_max: int = 128 << 20
     # Origin: messages of one partition at its owner; twice as many while keys pass a busy key.
     partition_window: int = 256
     # Owner: messages waiting at the gate, per partition and in total.
@@ -96,6 +93,7 @@ class RouterLimits(msgspec.Struct, frozen=True):
     backoff_ms_max: int = 10_000
     # After this many consecutive failures the partition moves, until the failures are forgotten.
     failures_before_moving: int = 3
+    # For how long such failures are remembered, and a worker's death with a call.
     failure_retention_ms: int = 600_000
 
 

@@ -47,6 +47,7 @@ class Message(Call):
     client: tuple[int, str] = (1, "main")  # its member and name; "deaf" never reads an answer
     request_bytes: int = 0
     reply: bytes = b""
+    idempotent: bool = False
     ran: int = 0  # its position among all handlers that started, from 1
 
 
@@ -157,7 +158,7 @@ class Client:
     def send(self, index, message):
         payload = (b"%8d" % index).ljust(message.request_bytes)
         deadline_s = message.sent_s + message.timeout_s
-        parts = BY_KEY, message.key.encode(), payload, b"", False, deadline_s, None
+        parts = BY_KEY, message.key.encode(), payload, b"", message.idempotent, deadline_s, None
         try:
             self.pending.offer(Item(*parts, self, index))
         except PartiError as error:

@@ -49,11 +49,8 @@ def _check_origin(origin: Origin, core: Core, now_ms: int) -> None:
         assert len(client.in_flight) <= core.limits.client_in_flight_max
         assert size_bytes <= core.limits.client_in_flight_bytes_max
         if client.held is not None:
-            sent = len(client.in_flight) - client.held.queue.count - client.streaming
-            assert sent == len(client.held.sent) == sum(client.held.queue.running.values())
-            assert client.spare_bytes >= client.held.spare_bytes
-            assert client.held.spare_bytes == sum(client.held.in_spare.values())
-    assert sum(x.spare_bytes for x in origin.clients.values()) <= core.limits.answers_spare_bytes
+            assert client.held.in_reserve.keys() <= client.in_flight.keys()
+            assert len(client.held.in_reserve) == sum(client.held.queue.running.values())
     _check_lanes(origin, core)
 
 

@@ -50,9 +50,7 @@ LIMITS = RouterLimits(
     handover_ms=300,
     first_window=4,
     first_answer_ms=200,
-    answers_bytes_per_client=80,
-    answers_bytes_max=120,
-    answers_spare_bytes=40,
+    answers_bytes_max=80,
 )
 KEYS = [b"key %d" % n for n in range(12)]
 KEYS_OF = [

@@ -73,7 +73,7 @@ class PartiError(Exception):
         owner: the owner's member id, according to the refusing member; 0 if unknown.
         epoch: the partition's epoch, according to the refusing member; 0 if unknown.
         table_index: the log index of the table that the refusal is based on; 0 if unknown.
-        worker_died: whether the worker's process went away while it held the message.
+        worker_died: whether the worker's process went away when it may have begun the message.
     """
 
     worker_died = False

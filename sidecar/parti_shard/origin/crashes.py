@@ -14,7 +14,6 @@ from parti_shard.messages.context import Core
 from parti_shard.origin.lanes import Outgoing
 
 CALLS_KEPT_MAX: Final = 8_192
-_KEPT_MS: Final = 60_000
 
 
 class Crashes:
@@ -29,7 +28,7 @@ class Crashes:
         """Note that the worker which held this message has died."""
         call = message.partition, message.key, xxhash.xxh3_64_intdigest(message.payload)
         epoch, at_ms = self._calls.pop(call, (message.epoch, 0))
-        if epoch != message.epoch and now_ms - at_ms <= _KEPT_MS:
+        if epoch != message.epoch and now_ms - at_ms <= self._core.limits.failure_retention_ms:
             self._core.stats.calls_crashing += 1
             self._core.report("a second worker died with the same call", [message])
         self._calls[call] = message.epoch, now_ms

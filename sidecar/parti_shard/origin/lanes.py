@@ -136,29 +136,27 @@ class Outgoing(Arrival):
 class HeldBack:
     """The messages of a client that lacks room for answers, by partition; see `pace.py`."""
 
-    __slots__ = ("in_reserve", "in_spare", "modulus", "queue", "sent", "since_ms", "spare_bytes")
+    __slots__ = ("in_reserve", "modulus", "queue", "reserve_used", "since_ms")
 
     def __init__(self, modulus: int, now_ms: int) -> None:
         self.modulus = modulus  # a partition's number modulo this is the same after a split
         self.since_ms = now_ms
+        # It counts only the messages in the reserve as running, so that a partition with many long
+        # calls still gets its share when the estimate rises.
         self.queue: FairQueue[Outgoing] = FairQueue()
-        # The client ids of the messages that await an answer, and of those that use the reserve.
-        self.sent: set[int] = set()
-        self.in_reserve: set[int] = set()
-        # The estimated answer sizes of those that use the spare space, and their sum.
-        self.in_spare: dict[int, int] = {}
-        self.spare_bytes = 0
+        # By client id, the share of the reserve that each took then, and their sum.
+        self.in_reserve: dict[int, float] = {}
+        self.reserve_used = 0.0
 
-    def started(self, message: Outgoing) -> None:
-        self.sent.add(message.client_id)
+    def use_reserve(self, message: Outgoing, share: float) -> None:
+        self.in_reserve[message.client_id] = share
+        self.reserve_used += share
         self.queue.started(message.partition % self.modulus)
 
     def ended(self, message: Outgoing) -> None:
-        """Free the room of a message that has its outcome or its first chunk, if it uses any."""
-        if message.client_id in self.sent:
-            self.sent.remove(message.client_id)
-            self.in_reserve.discard(message.client_id)
-            self.spare_bytes -= self.in_spare.pop(message.client_id, 0)
+        """Free the reserve that a message has used until its outcome or its first chunk, if any."""
+        if message.client_id in self.in_reserve:
+            self.reserve_used -= self.in_reserve.pop(message.client_id)
             self.queue.ended(message.partition % self.modulus)
 
 
@@ -174,7 +172,6 @@ class ClientStream:
         "outbox",
         "slow_keys",
         "slow_keys_until_ms",
-        "spare_bytes",
         "streaming",
         "window",
     )
@@ -190,11 +187,14 @@ class ClientStream:
         self.window = window  # limit on sent messages until the answer size is known
         self.streaming = 0  # messages in flight that have received a chunk
         self.answer_bytes = 0  # estimated size of an answer; 0 if unknown
-        self.spare_bytes = 0  # its part of the spare space, for awaited and unread answers
 
     def answers_taken(self, count: int, size_bytes: int) -> None:
-        """Update the estimated answer size. It rises at once and decays slowly."""
-        self.answer_bytes = max(size_bytes // count, self.answer_bytes * 7 // 8, 1)
+        """Update the estimated answer size. It counts as seven answers, so one changes it little.
+
+        It falls slowly even after many small answers, because a low estimate can lose answers.
+        """
+        earlier_bytes = 7 * (self.answer_bytes or size_bytes // count)
+        self.answer_bytes = max((earlier_bytes + size_bytes) // (7 + count), earlier_bytes // 8, 1)
 
 
 class OwnerLink:

@@ -59,7 +59,8 @@ _NOT_ANSWERED_IN_TIME: Final = Failure(
 _HELD_BACK_TOO_LONG: Final = Failure(
     Reason.DEADLINE_EXCEEDED,
     Executed.NO,
-    "waited until its deadline because its client has not read earlier answers",
+    "waited until its deadline for room for its reply: its client reads too slowly, "
+    "or awaits many large replies",
 )
 # The failure for a message whose deadline has passed, by the message's state.
 _GIVEN_UP: Final = {SENT: _NOT_ANSWERED_IN_TIME, WAITING: _HELD_BACK_TOO_LONG}
@@ -91,7 +92,7 @@ class Origin:
         if client is None:
             return
         messages = list(client.in_flight.values())
-        self._core.stats.abandoned += len(messages)
+        self._core.stats.abandoned += len(messages) - client.streaming
         states = [message.state for message in messages]
         for message in messages:
             self._outcomes.finish(message)
@@ -101,7 +102,7 @@ class Origin:
         """Drop a message for which its client no longer waits. If it was sent, it may still run."""
         message = self.clients[stream].in_flight.get(client_id)
         if message is not None:
-            self._core.stats.abandoned += 1
+            self._core.stats.abandoned += not message.has_relayed()
             state = message.state
             self._outcomes.finish(message)
             self._remove([message], [state], now_ms)
@@ -225,7 +226,7 @@ class Origin:
             outbox = client.outbox
             if not outbox.ids:
                 dirty[client.destination] = None
-            if outbox.size_bytes - client.spare_bytes > unread_max:
+            if outbox.size_bytes > unread_max:
                 self._drop(client, message.client_id, epoch, payload)
                 continue
             outbox.ids.append(message.client_id)
@@ -267,8 +268,7 @@ class Origin:
         self._outcomes.finish(message)
         self._core.stats.succeeded += 1
         client = message.client
-        unread_bytes = client.outbox.size_bytes - client.spare_bytes
-        if unread_bytes > self._core.limits.answers_unread_bytes_max:
+        if client.outbox.size_bytes > self._core.limits.answers_unread_bytes_max:
             self._drop(client, message.client_id, epoch, payload)
         else:
             client.outbox.succeed(message.client_id, epoch, payload)

@@ -8,13 +8,9 @@ The answer size is estimated from earlier answers. Until the first one arrives, 
 is sent. If it is slow to arrive, the window doubles at each tick, because handlers may legitimately
 be slow. Clients that do not read share the buffer so that some remains for the next client.
 
-The last quarter of a client's room is a reserve for partitions that use little of it, so that slow
-partitions cannot take it all (G6). The reserve remains when a large answer raises the estimate, and
-the messages that are already sent exceed the room.
-
-With large answers, a few slow partitions fill the reserve too. A client that reads may then borrow
-from the sidecar's spare space, for one or two messages of each partition. It keeps that space until
-it has read the answers, so none is dropped if all of them arrive at once.
+Slow partitions must not take all of a client's room (G6). So its last quarter is a reserve, of
+which each partition gets only a little. Clients that read share as much again as one room for their
+reserves, because with large answers a few slow partitions would fill that quarter.
 """
 
 from __future__ import annotations
@@ -32,13 +28,12 @@ _PARTITION_SHARE: Final = 32  # a partition may use 1/32 of what is free in the 
 class Pace:
     """Flow control for clients. `held` has the clients that are short of room."""
 
-    __slots__ = ("_core", "_room_bytes", "_spare_bytes", "held")
+    __slots__ = ("_core", "_room_bytes", "held")
 
     def __init__(self, core: Core) -> None:
         self._core = core
         # The buffer of each client, given what all clients had left unread at the last tick.
-        self._room_bytes = min(core.limits.answers_bytes_per_client, core.limits.answers_bytes_max)
-        self._spare_bytes = core.limits.answers_spare_bytes  # what no client has borrowed
+        self._room_bytes = core.limits.answers_bytes_max
         self.held: dict[ClientStream, HeldBack] = {}
 
     def has_room(self, client: ClientStream) -> bool:
@@ -67,38 +62,31 @@ class Pace:
             # The oldest number of partitions, because parked messages may predate a split.
             held = HeldBack(self._core.table.splits.counts[0], now_ms)
             client.held = self.held[client] = held
-            for message in client.in_flight.values():
-                if message.state != WAITING and not message.has_relayed():
-                    held.started(message)
         for message in messages:
             held.queue.add(message.partition % held.modulus, message)
 
     def take(self, client: ClientStream, now_ms: int) -> tuple[list[Outgoing], list[Outgoing]]:
         """Remove and return the held-back messages that may be sent now, and those to shed."""
         held, room = self.held[client], self._room(client)
-        reserve = room // 4
+        reserve = max(0, room // 4 + (room // len(self.held) if client.answer_bytes else 0))
+        awaited = len(client.in_flight) - client.streaming - held.queue.count
         messages: list[Outgoing] = []
         late: list[Outgoing] = []
-        if not held.queue.count and not held.sent:
+        if not held.queue.count and not awaited:
             self._release(client)
-        self._spare_bytes += _return_spare(client)
         while held.queue.count:
-            is_full = len(held.sent) - len(held.in_reserve) - len(held.in_spare) >= room - reserve
-            free = reserve - len(held.in_reserve)
+            is_full = awaited + len(messages) - len(held.in_reserve) >= room - room // 4
             if not is_full and not held.queue.ready:
                 held.queue.reconsider()
-            share = -(-free // _PARTITION_SHARE)
-            message = held.queue.take(max(share, self._spare_share(client)) if is_full else room)
+            share = -(-round(reserve * (1 - held.reserve_used)) // _PARTITION_SHARE)
+            message = held.queue.take(share if is_full else room)
             if message is None:
                 break
             if message.half_time_ms <= now_ms and self._is_too_late(held, message, now_ms):
                 late.append(message)
                 continue
-            held.started(message)
-            if is_full and free > 0:
-                held.in_reserve.add(message.client_id)
-            elif is_full:
-                self._lend(client, held, message)
+            if is_full:
+                held.use_reserve(message, 1 / reserve)
             messages.append(message)
         return messages, late
 
@@ -107,18 +95,6 @@ class Pace:
         message.waited_long = True
         has_later = message.partition % held.modulus in held.queue.queues
         return has_later and message.is_too_late(now_ms)
-
-    def _spare_share(self, client: ClientStream) -> int:
-        """Return how many messages the spare space allows a partition. Two keep a handler busy."""
-        if not client.outbox.size_bytes < client.answer_bytes <= self._spare_bytes:
-            return 0
-        return 2 if 2 * self._spare_bytes > self._core.limits.answers_spare_bytes else 1
-
-    def _lend(self, client: ClientStream, held: HeldBack, message: Outgoing) -> None:
-        size_bytes = held.in_spare[message.client_id] = client.answer_bytes
-        held.spare_bytes += size_bytes
-        client.spare_bytes += size_bytes
-        self._spare_bytes -= size_bytes
 
     def _release(self, client: ClientStream) -> None:
         client.held = None
@@ -132,24 +108,11 @@ class Pace:
     def tick(self, clients: Iterable[ClientStream], now_ms: int) -> None:
         """Recount the unread bytes, and double the window of clients that have waited long."""
         limits = self._core.limits
-        free_bytes, self._spare_bytes = limits.answers_bytes_max, limits.answers_spare_bytes
-        for client in clients:
-            _return_spare(client)
-            free_bytes -= client.outbox.size_bytes
-            self._spare_bytes -= client.spare_bytes
-        free_bytes = max(free_bytes, limits.answers_bytes_max // _CLIENT_SHARE_MIN)
-        self._room_bytes = min(limits.answers_bytes_per_client, free_bytes)
+        free_bytes = limits.answers_bytes_max - sum(each.outbox.size_bytes for each in clients)
+        self._room_bytes = max(free_bytes, limits.answers_bytes_max // _CLIENT_SHARE_MIN)
         for client, held in list(self.held.items()):
             held.queue.reconsider()
             if not held.queue.count and self.has_room(client):
                 self._release(client)
             elif not client.answer_bytes and now_ms - held.since_ms >= limits.first_answer_ms:
                 client.window *= 2
-
-
-def _return_spare(client: ClientStream) -> int:
-    """Take from a client the spare space that it no longer needs, and return its size."""
-    awaited_bytes = 0 if client.held is None else client.held.spare_bytes
-    unused_bytes = max(0, client.spare_bytes - awaited_bytes - client.outbox.size_bytes)
-    client.spare_bytes -= unused_bytes
-    return unused_bytes

@@ -8,6 +8,7 @@ from parti_shard.messages.arrival import Arrival
 from parti_shard.messages.batches import WorkerOutput
 from parti_shard.messages.outboxes import WORKER, Destination
 from parti_shard.owner.held_partition import HeldPartition, Stage
+from parti_shard.owner.progress import Progress
 
 
 class Worker:
@@ -41,6 +42,7 @@ class Worker:
         "name",
         "own_credits",
         "partition_credits",
+        "progress",
         "reserved",
         "revoke",
         "revoking",
@@ -60,6 +62,7 @@ class Worker:
         self.destination = Destination(WORKER, worker)
         self.held: dict[PartitionId, HeldPartition] = {}
         self.delivered: dict[int, Arrival] = {}
+        self.progress = Progress({}, None)
         self.last_delivery = 0
         self.lease_sent_ms = 0
         # Assignments that are not yet sent to the worker.

@@ -59,8 +59,6 @@ class Delivery:
         # An origin's clients share its stream, so small answers pass when large ones have filled it
         # (G6). Their number is limited, so they at most double its size.
         self._small_bytes = core.limits.answers_unread_bytes_max // core.limits.answers_unread_max
-        # All that one client may await can come from this owner.
-        self._unread_max = core.limits.answers_unread_bytes_max + core.limits.answers_spare_bytes
 
     def admit(self, worker: Worker, now_ms: int) -> ForwardBatch | None:
         """Return a frame of the messages that pass the gate now; None if there are none."""
@@ -204,7 +202,7 @@ class Delivery:
             self._streams.relay(worker, results.chunks)
         failures, payload_max = results.failures, self._core.limits.payload_bytes_max
         delivered, intake, dirty = worker.delivered, self._intake, self._core.dirty
-        holdings, unread_max = intake.holdings, self._unread_max
+        holdings, unread_max = intake.holdings, self._core.limits.answers_unread_bytes_max
         for position, (item_id, payload) in enumerate(
             zip(results.ids, results.payloads, strict=True)
         ):
@@ -294,13 +292,16 @@ class Delivery:
 
     def lose(self, worker: Worker, *, died: bool) -> None:
         """Fail every message in a lost worker with an unknown outcome."""
+        key_order = self._intake.key_order
+        suspects = worker.progress.begun(worker.delivered, key_order=key_order) if died else {}
         if died:
             # The newest first: one that ends the process does so soon after its delivery.
-            newest_first = list(worker.delivered.values())[::-1]
+            newest_first = list(suspects.values())[::-1]
             self._core.report("the worker died with unanswered messages", newest_first)
-        for item in worker.delivered.values():
+        for item_id, item in worker.delivered.items():
             if item.stream is not None:
-                self._intake.answer_failure(item, _WORKER_DIED if died else _WORKER_LOST)
+                failure = _WORKER_DIED if item_id in suspects else _WORKER_LOST
+                self._intake.answer_failure(item, failure)
         worker.delivered.clear()
 
     def free_epoch(self, worker: Worker, partition: PartitionId, epoch: Epoch) -> None:

@@ -22,6 +22,7 @@ from parti_shard.owner.gate import Gate
 from parti_shard.owner.held_partition import WITH_WORKER, HeldPartition, Stage
 from parti_shard.owner.intake import Intake
 from parti_shard.owner.overdue import Overdue
+from parti_shard.owner.progress import Progress
 from parti_shard.owner.quiet_moves import QuietMoves
 from parti_shard.owner.reported_load import ReportedLoad
 from parti_shard.owner.warm_moves import WarmMoves
@@ -254,7 +255,7 @@ class Owner:
             return
         for partition, epoch in frame.started:
             self._started(worker, PartitionId(partition), epoch)
-        self._take_reports(frame, now_ms)
+        self._take_reports(worker, frame, now_ms)
         if frame.results is not None:
             answered = self.moves.partitions_of(frame.results.ids)
             self._delivery.results(worker, frame.results, now_ms)
@@ -271,9 +272,10 @@ class Owner:
             self._close_if_drained(worker)
         self._wake_worker()
 
-    def _take_reports(self, frame: WorkerInput, now_ms: int) -> None:
+    def _take_reports(self, worker: Worker, frame: WorkerInput, now_ms: int) -> None:
         if frame.load is not None:
             self.load.add(frame.load)
+            worker.progress = Progress(worker.delivered, frame.load)
         if frame.busy is not None:
             self.moves.busy = frame.busy
         if frame.closing:

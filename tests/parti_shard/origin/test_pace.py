@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from itertools import count
+
 import pytest
 
-from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import StreamId
 from parti_shard.limits import RouterLimits
 from parti_shard.messages.batches import WorkerInput, WorkerResults
@@ -27,7 +28,7 @@ FIVE = (b"1", b"2", b"3", b"4", b"5")
 
 def paced(**limits: int) -> Bench:
     """At first two messages go; there is room for 100 bytes of answers."""
-    few = {"first_window": 2, "answers_bytes_per_client": 100, "answers_bytes_max": 1_000, **limits}
+    few = {"first_window": 2, "answers_bytes_max": 100, **limits}
     return linked(RouterLimits(**few))
 
 
@@ -48,13 +49,13 @@ def test_large_unread_answers_hold_back_further_messages() -> None:
     assert not bench.forwarded(), "there is no room for a third answer"
     assert bench.outcomes() == {1: "ok@1", 2: "ok@1"}
     bench.tick()
-    assert payloads(bench.forwarded()) == [b"3", b"4"]
+    assert payloads(bench.forwarded()) == [b"3", b"4", b"5"], "the last one uses the reserve"
     bench.send(send(b"6", first=6))
-    assert not bench.forwarded(), "no message overtakes"
+    assert not bench.forwarded()
     bench.results(ok(3, 4, payload=b"x" * 50))
     assert bench.outcomes() == {3: "ok@1", 4: "ok@1"}
     bench.tick()
-    assert payloads(bench.forwarded()) == [b"5", b"6"]
+    assert payloads(bench.forwarded()) == [b"6"]
 
 
 def test_a_client_that_does_not_read_blocks_no_other() -> None:
@@ -74,9 +75,9 @@ def test_the_window_grows_while_handlers_are_slow() -> None:
     bench.tick()
     assert not bench.forwarded()
     bench.tick()
-    assert len(bench.forwarded()) == 1, "the fourth place is kept for other partitions"
-    bench.tick()
     assert len(bench.forwarded()) == 2
+    bench.tick()
+    assert len(bench.forwarded()) == 1
 
 
 def test_a_message_held_back_until_its_deadline_did_not_run() -> None:
@@ -117,7 +118,7 @@ def test_an_answer_without_room_is_dropped_and_reported_as_executed() -> None:
 
 
 def test_an_owner_bounds_the_answers_for_an_origin_that_does_not_read() -> None:
-    bench = serving(RouterLimits(answers_unread_bytes_max=30, answers_spare_bytes=30))
+    bench = serving(RouterLimits(answers_unread_bytes_max=60))
     bench.arrive(forward(b"1", b"2", b"3", epoch=1, first=1))
     ids = [item_id for item_id, _ in bench.delivered()]
     bench.worker_sends(WorkerInput(results=WorkerResults(ids, [b"x" * 50] * 3)))
@@ -125,16 +126,21 @@ def test_an_owner_bounds_the_answers_for_an_origin_that_does_not_read() -> None:
 
 
 def with_large_answers() -> Bench:
-    """Two clients have room for two answers each, and share spare space for four."""
-    room = {"answers_bytes_per_client": 100, "answers_unread_bytes_max": 100}
-    bench = make_bench(RouterLimits(answers_spare_bytes=200, **room), partitions=16)
-    for partition in range(16):
-        bench.grant(partition, OTHER)
-    bench.router.peer_up(OTHER, bench.now_ms)
+    """Two clients have room for two answers each, and share a reserve for two more."""
+    limits = RouterLimits(answers_bytes_max=100, answers_unread_bytes_max=200)
+    bench = remote(16, limits)
     bench.router.open_client(SECOND)
     for client in (FIRST, SECOND):
         bench.results(ok(*sent_of(bench, client, range(1)), payload=LARGE))
         bench.router.take_client(client)
+    return bench
+
+
+def remote(partitions: int, limits: RouterLimits) -> Bench:
+    bench = make_bench(limits, partitions=partitions)
+    for partition in range(partitions):
+        bench.grant(partition, OTHER)
+    bench.router.peer_up(OTHER, bench.now_ms)
     return bench
 
 
@@ -145,41 +151,44 @@ def sent_of(bench: Bench, client: StreamId, partitions: range) -> list[int]:
     return [item_id for item_id, _ in bench.forwarded()]
 
 
-@pytest.mark.parametrize("first_fails", [False, True])
-def test_answers_in_the_spare_space_are_kept_and_occupy_it_until_they_are_read(first_fails) -> None:
+def test_clients_share_the_larger_reserve_and_lose_no_answer() -> None:
     bench = with_large_answers()
-    answers = ok(*sent_of(bench, FIRST, range(1, 7)), payload=LARGE)
-    assert len(answers.ids) == 6
-    assert len(sent_of(bench, SECOND, range(1, 16))) == 2
-    if first_fails:
-        answers.failures[0] = Failure(Reason.HANDLER_FAILED, Executed.YES)
-    bench.results(answers)
-    bench.tick()
-    assert not bench.forwarded()
-    assert list(bench.outcomes().values())[1:] == ["ok@1"] * 5
-    bench.tick()
-    assert len(bench.forwarded()) == 4
+    first, second = (sent_of(bench, client, range(1, 16)) for client in (FIRST, SECOND))
+    assert (len(first), len(second)) == (4, 3)
+    bench.results(ok(*first, *second, payload=LARGE))
+    assert not bench.router.stats.limits_hit
 
 
-def test_a_client_that_does_not_read_gets_no_spare_space() -> None:
+def test_a_client_that_does_not_read_gets_no_reserve() -> None:
     bench = with_large_answers()
     bench.results(ok(*sent_of(bench, FIRST, range(1, 3)), payload=LARGE))
     assert not sent_of(bench, FIRST, range(3, 16))
 
 
-def test_a_closed_client_returns_its_spare_space() -> None:
-    bench = with_large_answers()
-    assert len(sent_of(bench, FIRST, range(1, 16))) == 6
-    bench.router.close_client(FIRST, bench.now_ms)
-    bench.tick()
-    assert len(sent_of(bench, SECOND, range(1, 16))) == 6
+@pytest.mark.parametrize("long_calls", [100, 300, 600])
+@pytest.mark.parametrize("large_bytes", [100_000, 900_000])
+def test_one_large_answer_stops_no_client_that_has_long_calls(long_calls, large_bytes) -> None:
+    bench, numbers = remote(16, RouterLimits()), count(1)
+
+    def sent(calls):
+        batch = send(*[b""] * calls, first=next(numbers) * 1_000)
+        batch.partitions = [number % 16 for number in range(calls)]
+        bench.send(batch)
+        return [item_id for item_id, _ in bench.forwarded()]
+
+    def answered(calls, size_bytes):
+        bench.results(ok(*sent(calls), payload=bytes(size_bytes)))
+        return list(bench.outcomes().values()).count("ok@1")
+
+    assert answered(1, 10) == 1
+    assert len(sent(long_calls)) == long_calls
+    assert answered(1, large_bytes) == 1
+    assert len(sent(100)) == 100, "further long calls"
+    assert answered(16, 10) == 16
 
 
 def test_answers_of_1_mib_leave_room_beside_50_stuck_partitions_that_then_answer_at_once() -> None:
-    bench, large = make_bench(partitions=51), bytes(1 << 20)
-    for partition in range(51):
-        bench.grant(partition, OTHER)
-    bench.router.peer_up(OTHER, bench.now_ms)
+    bench, large = remote(51, RouterLimits()), bytes(1 << 20)
     bench.results(ok(*sent_of(bench, FIRST, range(1)), payload=large))
     bench.outcomes()
     for partition in range(1, 51):
