@@ -21,6 +21,22 @@ def responses(code):
     }
 
 
+def messages(*, abandoned, expired=0, accepted=600):
+    series = {
+        "parti_messages_accepted_total{}": f"0+{accepted}x15",
+        "parti_messages_abandoned_total{}": f"0+{abandoned}x15",
+    }
+    failed = {'parti_messages_failed_total{reason="deadline_exceeded"}': f"0+{expired}x15"}
+    return series | failed if expired else series
+
+
+def requests(*, abandoned):
+    return {
+        'parti_gateway_requests_total{outcome="answered"}': "0+200x15",
+        'parti_gateway_requests_total{outcome="abandoned"}': f"0+{abandoned}x15",
+    }
+
+
 # For each alert: series that must fire it and series that must not, with one value per minute.
 CASES = {
     "PartiDatabaseFailing": (
@@ -39,6 +55,12 @@ CASES = {
         {"parti_messages_failed_total{}": "0+5x15", "parti_messages_accepted_total{}": "0+99x15"},
         {"parti_messages_failed_total{}": "0x15", "parti_messages_accepted_total{}": "0+99x15"},
     ),
+    "PartiCallsExpiring": (messages(expired=400, abandoned=0), messages(expired=200, abandoned=50)),
+    "PartiCallsExpiring with callers that give up": (
+        messages(abandoned=400),
+        messages(abandoned=5, accepted=6),
+    ),
+    "PartiCallsExpiring behind the gateway": (requests(abandoned=400), requests(abandoned=100)),
     "PartiRemindersLate": (
         {"parti_entity_due_late_seconds{}": "0+30x15"},
         {"parti_entity_due_late_seconds{}": "1x12 600x2"},

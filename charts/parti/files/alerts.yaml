@@ -204,6 +204,19 @@ parti-clusters:
     annotations:
       summary: "The application of {{ $labels.namespace }}/{{ $labels.owner }} does not keep up"
       description: Messages for it are refused, because they would not end before their deadline.
+  - alert: PartiCallsExpiring
+    expr: >-
+      (sum by (namespace, parti_dev_cluster) (rate(parti_messages_abandoned_total[2m]))
+      + (sum by (namespace, parti_dev_cluster) (rate(parti_messages_failed_total{reason="deadline_exceeded"}[2m]))
+      or 0 * sum by (namespace, parti_dev_cluster) (parti_messages_abandoned_total)))
+      / (sum by (namespace, parti_dev_cluster) (rate(parti_messages_accepted_total[2m])) > 1) > 0.5
+      or sum by (namespace, parti_dev_cluster) (rate(parti_gateway_requests_total{outcome=~"abandoned|timed_out"}[2m]))
+      / (sum by (namespace, parti_dev_cluster) (rate(parti_gateway_requests_total[2m])) > 1) > 0.5
+    for: 3m
+    labels: {severity: critical}
+    annotations:
+      summary: "{{ $value | humanizePercentage }} of the calls of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} get no answer in time"
+      description: They reach their deadline, or their callers give up first. Often the handlers wait in a queue that parti cannot see, such as a database pool.
   - alert: PartiHandlerStuck
     expr: parti_handlers_overdue > 0
     for: 5m
