@@ -46,6 +46,11 @@ PARTITIONS, ACCOUNTS, ROUND = 6, 12, 40
 ODD_KEYS = ("+49", "%2B49", "a&id=b", "größe/1?#")
 
 
+def container_of(manifest):
+    resource = yaml.safe_load((EXAMPLE / manifest).read_text())
+    return resource["spec"]["template"]["spec"]["containers"][0]
+
+
 def test_the_page_quotes_the_example():
     sources = [path.read_text() for path in EXAMPLE.glob("src/main/java/accounts/*.java")]
     quoted = blocks(PAGE, "java")
@@ -60,7 +65,7 @@ def test_the_operator_accepts_the_manifests_with_the_probe_of_the_page(name):
     resource = yaml.safe_load((EXAMPLE / name).read_text())
     jsonschema.Draft202012Validator(crd.schema()).validate(resource)
     assert list(crd.unknown_fields({"spec": resource["spec"]}, crd.schema())) == []
-    [container] = resource["spec"]["template"]["spec"]["containers"]
+    container = container_of(name)
     [shown] = yaml.safe_load(blocks(PAGE, "yaml")[0])["spec"]["template"]["spec"]["containers"]
     assert shown["startupProbe"] == container["startupProbe"]
     assert all(variable in container["env"] for variable in shown["env"])
@@ -221,9 +226,15 @@ def test_the_balances_equal_a_model_while_members_are_added_drained_and_killed(w
         if has_entities:
             options, settings = {"worker": java, "entity_store": "sqlite"}, ()
         else:
-            database = stack.enter_context(running_postgres())
+            database = stack.enter_context(running_postgres("log_statement=all"))
             url = f"jdbc:postgresql://127.0.0.1:{database.port}/postgres?user=parti"
-            worker = [*java, "--spring.profiles.active=messages", f"--spring.datasource.url={url}"]
+            variables = container_of("messages.yaml")["env"]
+            spring = [each for each in variables if each["name"].startswith("SPRING_")]
+            worker = [
+                "env",
+                *(f"{each['name']}={each.get('value', url)}" for each in spring),
+                *java,
+            ]
             options, settings = {"worker": worker, "http_path": "/messages"}, MESSAGES
         cluster = stack.enter_context(DevCluster(tmp_path / "cluster"))
         flags = sidecar_flags(["lease_ttl_ms=6s", *settings])
@@ -248,6 +259,7 @@ def test_the_balances_equal_a_model_while_members_are_added_drained_and_killed(w
             kind, text = by_http(key, 0, f"last-{number}")
             assert (kind, int(text) in possible) == ("OK", True), (key, possible, text)
         if not has_entities:
+            assert "idle_in_transaction" in (database.folder / "log").read_text()
             rows = database.sql("SELECT name, balance FROM accounts").split()
             saved = {key: int(balance) for key, balance in (row.split("|") for row in rows)}
             assert saved.keys() == load.possible.keys()
@@ -259,7 +271,8 @@ def test_old_epochs_neither_write_nor_drop_newer_memory(java, tmp_path):
     """The test plays the sidecar, and a newer owner in the database."""
     with claimed_base_port() as port, (tmp_path / "log").open("w") as log:
         url = f"http://127.0.0.1:{port}"
-        command = ["env", f"PORT={port}", *java, "--spring.profiles.active=messages"]
+        probes = ["MANAGEMENT_SERVER_ADDRESS=127.0.0.1", f"MANAGEMENT_SERVER_PORT={port + 1}"]
+        command = ["env", f"PORT={port}", *probes, *java, "--spring.profiles.active=messages"]
 
         def is_ready():
             try:
@@ -278,6 +291,8 @@ def test_old_epochs_neither_write_nor_drop_newer_memory(java, tmp_path):
         with subprocess.Popen(command, cwd=tmp_path, stdout=log, stderr=log) as server:
             try:
                 wait_until(is_ready)
+                probe = container_of("messages.yaml")["startupProbe"]["httpGet"]["path"]
+                assert request(f"http://127.0.0.1:{port + 1}{probe}", "GET")[0] == 200
                 assert request(f"{url}/partitions/7", "PUT", Parti_Epoch=3)[0] == 200
                 assert sql("SELECT * FROM fences") == [(7, 3)]
                 assert add(3) == (200, "1")
