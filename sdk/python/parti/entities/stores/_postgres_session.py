@@ -44,6 +44,12 @@ SELECT quote_ident(name), to_regproc(quote_ident(name) || '.parti_commit') IS NO
     obj_description(to_regproc(quote_ident(name) || '.parti_run_commit'), 'pg_proc') IS NOT NULL
 FROM unnest(current_schemas(false)) AS name
 """
+# A restore creates the primary keys after it has loaded the rows.
+_HAS_KEYS: Final = """
+SELECT bool_and(EXISTS (
+    SELECT FROM pg_index WHERE indisunique AND indrelid = to_regclass($1 || '.parti_' || name)))
+FROM unnest('{cluster,database,due,entity,fence,receipt}'::text[]) AS name
+"""
 # Whether a quarter of the connections is free, for the server, the database and the role.
 _HAS_ROOM: Final = """
 SELECT bool_and(most < 0 OR 4 * used <= 3 * most) FROM (
@@ -69,13 +75,14 @@ def raise_if_aborted(error: Exception) -> None:
 
 
 class Session:
-    """Runs statements on one connection; `open` must succeed before `fetch`."""
+    """Runs statements on one connection; `open` and `set_up` must succeed before `fetch`."""
 
     def __init__(self, connection: Any) -> None:
         self.connection = connection
         self.warnings: list[str] = []  # about the server, found by `open`
         self.schema = ""  # the schema's name, quoted for SQL
         self._pooled = True
+        self._found = [False] * 3  # whether the schema has the tables, routines, current routines
         self._prepared: dict[str, Any] = {}
         self._unreplicated = False  # a commit's wait for the synchronous standby was cancelled
         connection.add_log_listener(self._on_notice)
@@ -91,7 +98,7 @@ class Session:
             raise ValueError(UNREADABLE) from None
 
     async def open(self, search_path: str | None, cluster_id: str | None) -> None:
-        """Reject a standby, choose the schema, and create what is missing in it."""
+        """Reject a standby, and choose the schema. It changes nothing in the database."""
         connection = self.connection
         await connection.execute("BEGIN")
         server = await connection.fetchrow(_SERVER, search_path, [], [], [])
@@ -101,7 +108,7 @@ class Session:
         schemas = await connection.fetch(_SCHEMAS)
         if not schemas:
             raise LookupError(f"no schema of the search path {path} is usable: run CREATE SCHEMA")
-        self.schema, has_tables, has_routines, up_to_date = await self._choose(schemas, cluster_id)
+        self.schema, *self._found = await self._choose(schemas, cluster_id)
         await connection.execute("ROLLBACK")
         self._pooled = pid != connection.get_server_pid()  # poolers invent a process id
         if lazy:
@@ -109,6 +116,15 @@ class Session:
                 "PostgreSQL has synchronous_commit=off, so a crash of the database loses turns "
                 "that were answered: set it to on for this role or database"
             )
+
+    async def is_complete(self) -> bool:
+        """Return whether the schema has the routines, and tables that no restore is filling."""
+        _, has_routines, _ = self._found
+        return has_routines and bool(await self.connection.fetchval(_HAS_KEYS, self.schema))
+
+    async def set_up(self) -> None:
+        """Create what is missing in the schema."""
+        has_tables, has_routines, up_to_date = self._found
         if not has_routines:
             await self._run_files([] if has_tables else ["postgres.sql"])
         elif not up_to_date:

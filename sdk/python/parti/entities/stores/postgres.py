@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from parti.entities.stores._interface import (
     LATE_IDENTITY,
@@ -39,9 +39,23 @@ _FENCES: Final = """SELECT modulus, partition, epoch, token FROM {0}.parti_fence
 JOIN unnest($2::int[], $3::int[]) AS u (modulus, partition) USING (modulus, partition)
 WHERE (SELECT coalesce({0}.parti_identity($1), '')) NOTNULL"""
 _TIMELINE: Final = """SELECT CASE WHEN pg_is_in_recovery() THEN ''
-ELSE left(pg_walfile_name(pg_current_wal_lsn()), 8) END"""
+ELSE left(pg_walfile_name(pg_current_wal_lsn()), 8) END,
+has_function_privilege('pg_control_system()', 'EXECUTE')"""
+_SYSTEM: Final = "SELECT system_identifier FROM pg_control_system()"
 _OTHER_HOST_S_MAX: Final = 2.0  # for asking another host whether it is a primary too
 _DUE: Final = "SELECT * FROM {}.parti_due_rows($1, $2, $3, $4, $5, $6, $7, $8, $9)"
+
+
+class _History(NamedTuple):
+    """Where a server is in the history of its data."""
+
+    system: int | None  # the same for a server and all its copies; None if the role may not read it
+    timeline: str  # in hexadecimal; empty for a standby
+
+    def succeeds(self, other: _History) -> bool:
+        """Return whether this server was promoted later. Unrelated ones cannot be compared."""
+        is_related = self.system == other.system or None in (self.system, other.system)
+        return is_related and self.timeline > other.timeline
 
 
 class PostgresStore:
@@ -182,6 +196,7 @@ class PostgresStore:
                 await session.guarded(self._refuse_former_primary(session, url))
             if self._taken_in or self._identity[1] not in ("", self._url):
                 await session.guarded(self._check_identity(session))
+            await session.guarded(session.set_up())
         except BaseException:
             self._urls.sort(key=lambda one: one == url)
             raise
@@ -193,33 +208,44 @@ class PostgresStore:
 
     async def _refuse_former_primary(self, session: Session, url: str) -> None:
         """Refuse a primary if another host has a higher timeline, which each promotion raises."""
-        others = await asyncio.gather(*(self._timeline(x) for x in self._urls if x != url))
-        if any(others) and max(others) > await session.connection.fetchval(_TIMELINE):
+        others = await asyncio.gather(*(self._history_at(x) for x in self._urls if x != url))
+        own = await _history(session) if any(others) else None
+        if own and any(other.succeeds(own) for other in others if other):
             number = self._target.urls.index(url) + 1
             text = f"host {number} of the database's URL is a former primary and is not used"
             logger.error("%s: stop it, or make it a standby of the promoted host", text)
             raise ConnectionError(text)
 
-    async def _timeline(self, url: str) -> str:
-        """Return a host's timeline in hexadecimal, or "" if it is a standby or does not answer."""
+    async def _history_at(self, url: str) -> _History | None:
+        """Return a host's history, or None if it is a standby or does not answer."""
         try:
             async with asyncio.timeout(_OTHER_HOST_S_MAX):
                 other = await Session.connect(url, self._target)
-                timeline = await other.guarded(other.connection.fetchval(_TIMELINE))
+                history: _History = await other.guarded(_history(other))
         except Exception:  # noqa: BLE001 - a failover must work while the failed host is away
-            return ""
+            return None
         other.connection.terminate()
-        return str(timeline)
+        return history if history.timeline else None
 
     async def _check_identity(self, session: Session) -> None:
         """Refuse another database, whose entities would all seem new: no fence guards a read."""
-        ((found,),) = await session.fetch(_IDENTITY, ())
         own = self._taken_in or self._identity[0]
+        if not await session.is_complete():  # and creating the tables would make a restore fail
+            raise ConnectionError(
+                f"the URL now leads to an empty or partly restored database, but this worker uses "
+                f"database {own}: bring that database back, correct the URL, or restart the worker"
+            )
+        ((found,),) = await session.fetch(_IDENTITY, ())
         if str(found) != own:
             raise ConnectionError(
                 f"the URL now leads to database {found}, but this worker uses database {own}: "
                 "bring that database back, correct the URL, or restart the worker"
             )
+
+
+async def _history(session: Session) -> _History:
+    timeline, may_ask = await session.connection.fetchrow(_TIMELINE)
+    return _History(await session.connection.fetchval(_SYSTEM) if may_ask else None, timeline)
 
 
 def _as_text(entity: EntityId) -> str:
