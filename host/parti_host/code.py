@@ -38,8 +38,9 @@ from parti.entities._hosting import (
     to_json,
     within_limit,
 )
+from parti_common.formats.entity_calls import CONVERT
 from parti_host.application import AbandonedError, Application
-from parti_host.kinds import OK, RemoteKind, state_fields
+from parti_host.kinds import OK, RemoteKind, RemoteMethod, state_fields
 from parti_host.lines import Job, Line
 from parti_host.logs import LogReads, change_logs
 from parti_host.losses import Losses, until_losses_saved
@@ -103,6 +104,14 @@ class RemoteCode:
         except (ValueError, TypeError) as error:
             raise _failure(cell, turn.title, error) from None
         return reply
+
+    async def convert(self, effect: Effect, kind: RemoteKind, turn: Turn, /) -> None:
+        """Let the application convert a state, in a turn that does nothing else."""
+        if not self._application.manifest.converts:
+            text = "update its SDK to 0.7 or later, or add `converts` to its manifest"
+            raise RefusedError(f"the application cannot convert an entity without a call: {text}")
+        method = RemoteMethod(kind.name, CONVERT, "turn")
+        await self.turn(effect, Target(kind, method, b"[]"), turn, msgpack=False)
 
     async def shared(
         self,

@@ -37,6 +37,7 @@ class Manifest(msgspec.Struct, frozen=True):
     kinds: Annotated[dict[str, KindEntry], Meta(min_length=1)]
     batch: Annotated[int, Meta(ge=1, le=limits.BATCH_MAX)] = 1  # the most lines in a request
     digest: Annotated[str, Meta(pattern=r"\A[A-Za-z0-9._-]{0,128}\Z")] = ""
+    converts: bool = False  # every kind has the built-in turn that only converts its state
     warnings: tuple[str, ...] = ()  # faults of the application's set-up, for the log
 
 

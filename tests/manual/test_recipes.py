@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import shutil
 import sys
-from datetime import timedelta
+from datetime import date, timedelta
+from decimal import Decimal
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -35,6 +36,54 @@ def test_the_commands_print_what_is_shown(page, tmp_path):
     shutil.copytree(ROOT / "examples/shop/python", tmp_path, dirs_exist_ok=True)
     with DevCluster(tmp_path / ".parti" / "dev"):  # stops the cluster if a step fails
         follow(page, tmp_path)
+
+
+TITLES, ANN = "key,email,owed,due\n", "änn,ann@example.com,19.90,2020-01-31\n"
+
+
+def imported(monkeypatch, tmp_path, data, *encoding):
+    recipe(monkeypatch, "billing")
+    load, file = recipe(monkeypatch, "load"), tmp_path / "accounts.csv"
+    file.write_bytes(data if isinstance(data, bytes) else data.encode())
+    return load.read_accounts(load.read_text(file, *encoding))
+
+
+@pytest.mark.parametrize(
+    "file",
+    [
+        [f"{TITLES}{ANN}\n,,,\n  \n"],
+        [f"\ufeff{TITLES}{ANN}".replace("\n", "\r\n")],
+        [f"{TITLES}{ANN}{ANN}".replace("\n", ",\r")],
+        [f"{TITLES}{ANN}".replace(",", "\t").encode("utf-16")],
+        [f"{TITLES}{ANN}".encode("cp1252"), "cp1252"],
+        ["sep=;\nAccounts\n\nKey;Email;Owed;Due\nänn;ann@example.com;19,9;2020-01-31"],
+        ['due , note, owed, email, key\n2020-01-31 , "a,\nb", "19,90", ann@example.com, änn'],
+    ],
+)
+def test_the_import_reads_a_file_as_people_save_it(monkeypatch, tmp_path, file):
+    expected = {"änn": ("ann@example.com", Decimal("19.90"), date(2020, 1, 31))}
+    assert imported(monkeypatch, tmp_path, *file) == expected
+
+
+@pytest.mark.parametrize(
+    ("data", "words"),
+    [
+        (f"{TITLES}{ANN}".encode("cp1252"), "line 2 is not UTF-8"),
+        (ANN, "titles key, email"),
+        (f"{TITLES}\n{ANN.replace('2020-01-31', '01/02/2020')}", "line 3: due is '01/02/2020'"),
+        (f"{TITLES}{ANN.replace('01-31', '02-31')}", "line 2: day"),
+        (f"{TITLES}{ANN.replace('19.90', '1.234')}", "line 2: owed is '1.234'"),
+        (f"{TITLES}{ANN.replace('19.90', 'NaN')}", "line 2: owed is 'NaN'"),
+        (
+            "key,email,due,owed\nann,ann@example.com,2020-01-31,19,90",
+            "line 2: a value has no title",
+        ),
+        (f"{TITLES}{ANN}{ANN.replace('19', '20')}Total,,39.80", "(?s)line 3: an earlier.*line 4"),
+    ],
+)
+def test_the_import_names_each_line_that_it_cannot_read(monkeypatch, tmp_path, data, words):
+    with pytest.raises(SystemExit, match=words):
+        imported(monkeypatch, tmp_path, data)
 
 
 async def test_a_session_expires_after_thirty_days_without_a_visit(monkeypatch):

@@ -183,7 +183,7 @@ ENTITIES: Final = (
     Mutant(
         "stale-repair-applied",
         "a repair overwrites a turn that its operator has not seen",
-        "parti/entities/_runtime/repairs.py",
+        "parti/entities/_runtime/maintenance/repairs.py",
         "Repairs._change_state",
         "if is_set and repair.revision not in (row.revision(), unconverted):",
         "if False:",

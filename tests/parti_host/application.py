@@ -63,6 +63,7 @@ class Application:
         turns = (self.add, self.add_slowly, self.add_later, self.cancel, self.pass_on, self.answer)
         self.turns: dict[str, Method] = {one.__name__: one for one in turns}
         self.shared: dict[str, Method] = {"read": self.read, "chain": self.chain}
+        self.convert: Method | None = None  # the built-in turn `|convert`
         self.modes: dict[str, str] = {}  # of methods that are no plain turns or shared methods
         self.more: Line = {}  # further fields of the kind, which need protocol 2
         self._server: asyncio.Server | None = None
@@ -124,6 +125,7 @@ class Application:
             "digest": digest,
             "batch": self.batch,
             "kinds": kinds,
+            **({"converts": True} if self.convert else {}),
         }
 
     async def start(self) -> None:
@@ -170,7 +172,8 @@ class Application:
 
     async def _run(self, lines: list[Line], reader: asyncio.StreamReader, writer) -> None:
         async def one(line: Line) -> None:
-            work = (self.turns | self.shared)[line["method"]](line, *line["args"])
+            methods = self.turns | self.shared | {"|convert": self.convert}
+            work = methods[line["method"]](line, *line["args"])
             if isinstance(work, AsyncIterator):
                 async for given in work:
                     write(line, given, None)

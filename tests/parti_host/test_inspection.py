@@ -12,7 +12,7 @@ from click.testing import CliRunner, Result
 from pydantic import BaseModel, SecretStr
 
 import parti
-from parti.entities._runtime import inspection
+from parti.entities._runtime.maintenance import inspection
 from parti_cli.main import root
 from parti_proto import app_pb2
 from parti_server.http.exchange import HttpRequest

@@ -12,7 +12,7 @@ import pytest
 from pydantic import BaseModel, SecretStr
 
 import parti
-from parti.entities._runtime import inspection
+from parti.entities._runtime.maintenance import inspection
 from parti.entities.testing import Sandbox
 from tests.parti.entities import test_traps
 from tests.parti.entities.kinds import GATES, Log

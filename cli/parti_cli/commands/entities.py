@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import getpass
-import json
 import os
-import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
+from dataclasses import asdict
 from datetime import UTC, datetime
 from itertools import islice
 from typing import Any
@@ -17,20 +16,14 @@ from msgspec import Raw
 
 from parti_cli import output
 from parti_cli.connection import AppConnection
+from parti_cli.entities.calls import ask, inspect, json_text, signature
+from parti_cli.entities.conversion import Conversion
 from parti_cli.errors import CliError, UsageError
 from parti_cli.params.numbers import Whole
 from parti_cli.params.options import Settings, app_options
-from parti_common.entities.attempts import Attempts, Failure, failure_in
-from parti_common.formats.entity_calls import REPAIR_PREFIX, ROUTE_HEADER
-from parti_common.text.escapes import visible_json
-from parti_proto import app_pb2
-from parti_proto.errors_pb2 import EXECUTED_NO, REASON_INVALID_ARGUMENT
+from parti_common.formats.entity_calls import REPAIR_PREFIX
 
 __all__ = ["entities"]
-
-_NO_ENTITIES = "Do the workers of this cluster serve entities?"
-# How workers refuse an inspection or a repair that their release does not have.
-_OLDER_WORKER = ("not 'inspect'", "unknown field `log`", f"has no method '{REPAIR_PREFIX}")
 
 _limit_option = click.option(
     "--limit", type=Whole(min=0), default=1_000, show_default=True, help="The most rows; 0 for all."
@@ -57,9 +50,9 @@ def list_(settings: Settings, kind: str | None, limit: int) -> None:
     with settings.app() as app:
         if kind is not None:
             for row in _rows(app, settings, kind, "keys", limit):
-                output.echo(_json(row) if settings.as_json else row["key"])
+                output.echo(json_text(row) if settings.as_json else row["key"])
             return
-        kinds = _inspect(app, settings, "kinds", "kinds")
+        kinds = inspect(app, settings, "kinds", "kinds")
     if settings.as_json:
         for row in kinds:
             output.line(row)
@@ -79,7 +72,8 @@ def show(settings: Settings, kind: str, key: str) -> None:
     JSON: {version, state, revision, logs}. Bytes are base64.
     """
     with settings.app() as app:
-        saved = _inspect(app, settings, kind, "state", key=key)
+        saved = inspect(app, settings, kind, "state", key=key)
+        current = _current_version(app, settings, kind)
     if saved is None:
         raise CliError(f"{kind} {key!r} has no saved state")
     output.document(saved if settings.as_json else saved["state"])
@@ -87,6 +81,9 @@ def show(settings: Settings, kind: str, key: str) -> None:
         output.note(f"revision {saved['revision']}")
         for name, bounds in saved.get("logs", {}).items():
             output.note(f"log {name}: first {bounds['first']}, end {bounds['end']}")
+    if saved["version"] < current:
+        text = f"this is version {saved['version']} as it was saved, and workers have {current}"
+        output.note(f"{text}: `parti entities convert {kind}` converts all entities")
 
 
 @entities.command()
@@ -101,11 +98,18 @@ def log(settings: Settings, kind: str, key: str, name: str, start: int, limit: i
 
     JSON, one line each: {position, version, value}.
     """
+    versions = set()
     with settings.app() as app:
         for row in _rows(app, settings, kind, "log", limit, key=key, log=name, start=start):
+            versions.add(row["version"])
             output.echo(
-                _json(row) if settings.as_json else f"{row['position']} {_json(row['value'])}"
+                json_text(row)
+                if settings.as_json
+                else f"{row['position']} {json_text(row['value'])}"
             )
+    if len(versions) > 1:
+        text = f"these entries were saved as the versions {', '.join(map(str, sorted(versions)))}"
+        output.note(f"{text}: a method reads them converted, as does an export with --module")
 
 
 @entities.command()
@@ -221,6 +225,30 @@ def run_reminder(settings: Settings, kind: str, key: str, name: str, call_id: st
     _report(settings, {}, f"{name} is due now")
 
 
+@entities.command()
+@click.argument("kind")
+@click.option(
+    "--rate", type=Whole(min=1), default=500, show_default=True, help="The most entities a second."
+)
+@click.option("--after", default="", metavar="KEY", help="Continue an interrupted run.")
+@app_options
+def convert(settings: Settings, kind: str, rate: int, after: str) -> None:
+    """Save every entity of KIND in the workers' version, so that its query tables have one version.
+
+    Run it when a rolling update is complete. It runs your conversions, but no method, and calls
+    continue meanwhile. It can be interrupted and repeated. It exits with 1 if an entity cannot be
+    converted. JSON: {version, converted, unchanged, failed}.
+    """
+    with settings.app() as app:
+        result = Conversion(app, settings, kind, rate, after).run()
+    _report(settings, asdict(result), f"{kind}, version {result.version}: {result}")
+    if result.failed:
+        raise CliError(
+            f"entities that could not be converted: {result.failed:,}",
+            hint="They are unchanged. Correct the cause, and run the command again.",
+        )
+
+
 def _repair(
     settings: Settings,
     kind: str,
@@ -237,6 +265,12 @@ def _repair(
     return _once(settings, key, payload, call_id)
 
 
+def _current_version(app: AppConnection, settings: Settings, kind: str) -> int:
+    """Return the version of a kind in a worker's code, or 0 if that lacks the kind."""
+    kinds = inspect(app, settings, "kinds", "kinds")
+    return next((row["version"] for row in kinds if row["kind"] == kind), 0)
+
+
 def _report(settings: Settings, result: object, text: str) -> None:
     if settings.as_json:
         output.document(result)
@@ -249,7 +283,7 @@ def _once(settings: Settings, key: str, payload: dict[str, Any], call_id: str | 
     name = call_id or os.urandom(12).hex()
     with settings.app() as app:
         try:
-            return _ask(app, settings, key, {**payload, "id": name})
+            return ask(app, settings, key, {**payload, "id": name})
         except CliError as error:
             repeat = f"Repeat it with --id {name}, so that it cannot run twice."
             error.hint = error.hint or (repeat if "may have been executed" in error.message else "")
@@ -269,60 +303,6 @@ def _argument(text: str) -> object:
         return text
 
 
-def _ask(app: AppConnection, settings: Settings, key: str, payload: object) -> Any:
-    """Send a call until it is answered, and return its result."""
-    request = app_pb2.SendRequest(
-        key=key.encode(),
-        payload=msgspec.json.encode(payload),
-        headers=app_pb2.Headers(values={ROUTE_HEADER: "1"}),
-    )
-    attempts = Attempts(time.monotonic(), settings.timeout_s)
-    while True:
-        try:
-            answer = _decoded(app.call(app.stub.Send, request).payload)
-        except CliError as error:
-            if attempts.doubt:
-                error.message = (
-                    f"{attempts.doubt} (it may have been executed); then: {error.message}"
-                )
-            raise
-        failure = failure_in(answer.get("busy"), answer.get("unknown"))
-        pause_s = None if failure is None else attempts.pause_after(failure, time.monotonic())
-        if pause_s is None:
-            break
-        time.sleep(pause_s)
-    if "ok" in answer:
-        return answer["ok"]
-    if "error" in answer:
-        name, args = answer["error"]
-        raise CliError(f"the method raised {_signature(name, args, {})}")
-    refusal = Failure(REASON_INVALID_ARGUMENT, EXECUTED_NO, answer.get("refused", ""))
-    outcome = attempts.outcome(failure or refusal)
-    if outcome.executed != EXECUTED_NO:
-        raise CliError(f"{outcome.message} (it may have been executed)")
-    if failure is not None:
-        raise CliError(f"not executed: {failure.message}")
-    hint = "Update the workers." if any(x in answer["refused"] for x in _OLDER_WORKER) else ""
-    raise CliError(f"refused: {answer['refused']}", hint=hint)
-
-
-def _decoded(payload: bytes) -> dict[str, Any]:
-    try:
-        answer = json.loads(payload)
-    except ValueError:
-        answer = None
-    if not isinstance(answer, dict) or not {"ok", "error", "refused", "busy", "unknown"} & {
-        *answer
-    }:
-        raise CliError(f"the worker replied {payload[:80]!r}", hint=_NO_ENTITIES)
-    return answer
-
-
-def _inspect(app: AppConnection, settings: Settings, kind: str, what: str, **query: Any) -> Any:
-    payload = {"call": kind, "inspect": what, "kwargs": query}
-    return _ask(app, settings, query.get("key") or kind, payload)
-
-
 def _rows(
     app: AppConnection, settings: Settings, kind: str, what: str, limit: int, **query: Any
 ) -> Iterator[Any]:
@@ -331,7 +311,7 @@ def _rows(
     def every_row() -> Iterator[Any]:
         after = ["", ""]
         while after:
-            page = _inspect(app, settings, kind, what, after=after, **query)
+            page = inspect(app, settings, kind, what, after=after, **query)
             yield from page["items"]
             after = page["after"]
 
@@ -346,18 +326,9 @@ def _reminder_cells(row: dict[str, Any]) -> tuple[object, ...]:
     return (
         row["key"],
         row["name"],
-        _signature(row["method"], row["args"], row["kwargs"]),
+        signature(row["method"], row["args"], row["kwargs"]),
         datetime.fromtimestamp(row["at_ms"] / 1000, UTC).isoformat(timespec="seconds"),
         f"{row['cron']} {row['timezone']}" if row["cron"] else repeats,
         row["failures"],
         row.get("error") or "-",
     )
-
-
-def _signature(name: str, args: Sequence[object], kwargs: dict[str, object]) -> str:
-    named = (f"{key}={_json(value)}" for key, value in kwargs.items())
-    return f"{name}({', '.join([*map(_json, args), *named])})"
-
-
-def _json(value: object) -> str:
-    return visible_json(json.dumps(value, ensure_ascii=False))

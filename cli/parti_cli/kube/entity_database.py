@@ -81,7 +81,7 @@ def table(
 ) -> None:
     """Create an SQL table with fields of all entities of KIND, which turns keep current.
 
-    A TYPE is text, number, time or bool, as in owed:number.
+    A TYPE is text, number, time, date or bool, as in owed:number.
     """
     kubectl, name = target
     source = _url_source(name, kubectl.get(PARTI_CLUSTERS, name), store_variable, container)

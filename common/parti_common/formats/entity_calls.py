@@ -17,6 +17,8 @@ CONFLICT: Final = "CONFLICT"  # the call's id was used with other arguments
 CANCEL_SUFFIX: Final = "|cancel"
 # Precedes a repair's name in place of a method's. Workers before 0.4 refuse such a call.
 REPAIR_PREFIX: Final = "|"
+# The built-in method that saves an entity in the current version. Workers before 0.7 refuse it.
+CONVERT: Final = "|convert"
 REPAIRS_VARIABLE: Final = "PARTI_ENTITY_REPAIRS"  # "true" lets a worker or host accept repairs
 
 # The fields of the message `EntityCounts` that are single numbers.

@@ -99,7 +99,7 @@ func newDispatcher(kinds []AnyKind, to backend, report func(*invocation, error))
 		}
 	}
 	d.digest = fmt.Sprintf("%.8x", sha256.Sum256(show(described)))
-	d.manifest = show(map[string]any{"protocol": protocol, "digest": d.digest, "batch": batchLines, "kinds": described})
+	d.manifest = show(map[string]any{"protocol": protocol, "digest": d.digest, "batch": batchLines, "converts": true, "kinds": described})
 	return d
 }
 
@@ -132,6 +132,9 @@ func (c *code) describe() kindEntry {
 func (d *dispatcher) method(kind, name string) (found method) {
 	if c := d.kinds[kind]; c != nil {
 		found = c.methods[name]
+		if name == convertMethod {
+			found = method{mode: modeTurn, run: c.convert}
+		}
 	}
 	return found
 }

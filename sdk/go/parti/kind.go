@@ -25,7 +25,11 @@ type code struct {
 	version int
 	methods map[string]method
 	logs    []string
+	convert runner // an empty turn, which saves the upgraded state
 }
+
+// convertMethod is the built-in turn of `parti entities convert`.
+const convertMethod = "|convert"
 
 func (c *code) untyped() *code { return c }
 
@@ -56,7 +60,9 @@ func NewKind[S any](name string) *Kind[S] {
 		panic(fmt.Sprintf("parti: the state of %s must be a struct without MarshalJSON, not %s", name, t))
 	}
 	mustKeep[S]("the state of " + name + ": state")
-	return &Kind[S]{code: code{name, 1, map[string]method{}, nil}, defaults: json.RawMessage("{}")}
+	kind := &Kind[S]{code: code{name: name, version: 1, methods: map[string]method{}}, defaults: json.RawMessage("{}")}
+	kind.convert = turnOf(kind, func(*Turn[S], None) (None, error) { return None{}, nil })
+	return kind
 }
 
 // WithDefaults sets the state of a new entity, and the value of each field that a saved state

@@ -5,6 +5,7 @@ package parti_test
 import (
 	"bufio"
 	"context"
+	"encoding/json"
 	"fmt"
 	"net"
 	"net/http"
@@ -61,6 +62,20 @@ func TestStateFromAnotherLanguageIsKeptOrRefusedByName(t *testing.T) {
 
 func TestAnErasureFailsUnderAHostThatCannotErase(t *testing.T) {
 	contains(t, post(line(1, "forget", "[]", "null", 600_000)), `"failed"`, "cannot erase")
+}
+
+func TestTheBuiltInTurnOfAConversionOnlyUpgradesTheState(t *testing.T) {
+	type distance struct{ Metres int }
+	upgrade := func(saved json.RawMessage, _ int) (distance, error) {
+		var old struct{ Km int }
+		err := json.Unmarshal(saved, &old)
+		return distance{old.Km * 1000}, err
+	}
+	handler, response := parti.Handler(parti.NewKind[distance]("Gauge").WithVersion(2, upgrade)), httptest.NewRecorder()
+	body := strings.NewReader(line(1, "|convert", "[]", `{"Km":2}`, 600_000))
+	handler.ServeHTTP(response, httptest.NewRequest("GET", "/parti/manifest", nil))
+	handler.ServeHTTP(response, httptest.NewRequest("POST", "/parti/turns", body))
+	contains(t, response.Body.String(), `"converts":true`, `"state":{"Metres":2000}`)
 }
 
 func TestWrongRequestsRunNothing(t *testing.T) {

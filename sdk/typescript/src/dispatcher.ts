@@ -32,6 +32,10 @@ const DROPPED_FIELD =
 
 type Body = Method["run"];
 
+/** The built-in turn of `parti entities convert`. Like every turn, it saves the upgraded state. */
+const CONVERT = "|convert";
+const EMPTY_TURN: Method = { mode: "turn", run: () => null };
+
 /** A line that has begun to run. */
 export interface Started {
   /** The answer, as JSON. It never rejects. */
@@ -69,7 +73,8 @@ export class Dispatcher implements Environment {
     const { digest } = this;
     // A host of protocol 1 would ignore these fields, so it must refuse the manifest.
     const protocol = Object.values(described).some((kind) => kind.logs ?? kind.resumable) ? 2 : 1;
-    this.manifest = JSON.stringify({ protocol, digest, batch: BATCH_LINES, kinds: described });
+    const batch = BATCH_LINES;
+    this.manifest = JSON.stringify({ protocol, digest, batch, converts: true, kinds: described });
   }
 
   /** Starts the method that a line names. Throws only if the line is not a JSON object. */
@@ -86,7 +91,7 @@ export class Dispatcher implements Environment {
   /** Returns the fields of the answer, as JSON without the braces. */
   async #answer(invocation: Invocation, suspect: boolean, emit: Emit): Promise<string> {
     const { line, code, title } = invocation;
-    const method = code?.methods.get(line.method);
+    const method = line.method === CONVERT ? EMPTY_TURN : code?.methods.get(line.method);
     if (!code || !method) return failure("refused", `there is no method ${title}`);
     if (line.version > code.version) {
       return failure("busy", `the state has version ${line.version}, this code ${code.version}`);

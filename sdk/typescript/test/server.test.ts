@@ -75,6 +75,15 @@ test("wrong requests run nothing", async (t) => {
   assert.match(await (await post(url, line(1, "constructor"))).text(), /"refused"/);
 });
 
+test("the built-in turn of a conversion only upgrades the state", async (t) => {
+  const upgrade = (saved: Record<string, unknown>) => ({ metres: Number(saved["km"]) * 1000 });
+  const Upgraded = entity("Gate", { state: { metres: 0 }, version: 2, upgrade, turns: {} });
+  const url = await listen(t, handler(Upgraded));
+  assert.match(await (await fetch(`${url}/parti/manifest`)).text(), /"converts":true/);
+  const response = await post(url, line(1, "|convert", { state: { km: 2 } }));
+  assert.equal(await response.text(), '{"n":1,"ok":null,"state":{"metres":2000}}\n');
+});
+
 const Reading = entity("Gate", {
   state: {},
   logs: { lines: log<unknown>() },

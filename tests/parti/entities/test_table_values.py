@@ -7,7 +7,7 @@ import math
 import random
 import struct
 import sys
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 
 import msgspec
@@ -21,7 +21,7 @@ from tests.parti.entities.tapped import execute, select
 from tests.parti.entities.test_places import BERLIN, DIGITS, VALUES
 from tests.parti.entities.test_tables import command, on_both, save
 
-TYPES = ("text", "number", "time", "bool")
+TYPES = ("text", "number", "time", "date", "bool")
 COLUMNS = [f"{name}=value:{name}" for name in TYPES]
 YEAR_1 = datetime(1, 1, 1, tzinfo=UTC)
 NOON = datetime(2030, 1, 2, 12, tzinfo=UTC)
@@ -30,9 +30,9 @@ NEITHER_NUMBER_NOR_TIME = [
     *("1\n", " 1", "1_0", "0x10", "١٢", "1,5", "2030-02-30", "2030-13-01", "0000-01-01"),
     *("2030-01-02T24:00:00", "2030-01-02T23:59:60Z", "2030-01-02T12:00+99:00", "01/02/2030"),
     *("0001-01-01T00:00:00+01:00", "9999-12-31T23:59:59-01:00", "2030-01-02 BC", "é" * 512),
+    *("2030-W05-4", "2030-1-2", "2030-01-02\n", "2030-02-29"),
 ]
 TIMES = {
-    "2030-01-02": NOON.replace(hour=0),
     "2030-01-02 12:00": NOON,
     "2030-01-02T14:00:00+0200": NOON,
     "2030-01-02T07:00:00.000-05": NOON,
@@ -44,6 +44,10 @@ NUMBERS = [0, -1, -33, 2**64 - 1, -(2**63), -0.0, 5e-324, sys.float_info.max, 0.
 EDGES = [
     *((text, {"text": text}) for text in NEITHER_NUMBER_NOR_TIME),
     *((text, {"text": text, "time": at}) for text, at in TIMES.items()),
+    *(
+        (x, {"text": str(x), "date": x, "time": datetime(x.year, x.month, x.day, tzinfo=UTC)})
+        for x in (date.min, date(1582, 10, 10), date(2028, 2, 29), date(2030, 1, 31), date.max)
+    ),
     *((number, {"number": Decimal(repr(number))}) for number in NUMBERS),
     *((x, {}) for x in (math.inf, -math.inf, math.nan, None, [], {}, [1], "é" * 512 + "x")),
     (random.Random(1).randbytes(40_000).hex(), {}),
@@ -101,11 +105,13 @@ def as_in_sqlite(columns):
         changed["number"] = int(number) if is_whole else float(number)
     if "time" in columns:
         changed["time"] = columns["time"].replace(tzinfo=None).isoformat(" ")
+    if "date" in columns:
+        changed["date"] = str(columns["date"])
     return columns | changed
 
 
 async def columns_of(url, table):
-    rows = await select(url, f'SELECT key, "text", "number", "time", "bool" FROM {table}')
+    rows = await select(url, f'SELECT key, "text", "number", "time", "date", "bool" FROM {table}')
     return {
         key: {name: x for name, x in zip(TYPES, values, strict=True) if x is not None}
         for key, *values in rows

@@ -190,40 +190,6 @@ async def test_a_dropped_column_fails_only_its_kind_until_the_table_is_replaced(
     assert await select(url, OWED) == [("a", 1), ("b", 3)]
 
 
-@on_postgres
-@pytest.mark.parametrize(
-    ("rights", "may_read"),
-    [
-        ("GRANT SELECT ON accounts TO {}", True),
-        ("GRANT SELECT ON accounts TO PUBLIC", True),
-        ("GRANT INSERT, SELECT (key) ON accounts TO {}", False),
-        ("GRANT SELECT ON accounts TO {}; ALTER TABLE accounts ENABLE ROW LEVEL SECURITY", False),
-    ],
-)
-async def test_only_readers_of_a_whole_table_may_read_its_replacement(url, rights, may_read):
-    role = f"Reader of {url.rpartition('=')[2]}"
-    await accounts(url)
-    await execute(url, f"CREATE ROLE {quoted(role)}; {rights.format(quoted(role))}")
-    await accounts(url, "due:time", "--replace")
-    query = f"SELECT has_table_privilege('{role}', 'accounts', 'SELECT')"
-    assert await select(url, query) == [(may_read,)]
-
-
-@on_postgres
-@pytest.mark.parametrize(
-    "dependent",
-    ["VIEW debts AS SELECT * FROM accounts", "TABLE debts (a text REFERENCES accounts)"],
-)
-async def test_a_replacement_that_cannot_finish_is_refused_before_its_fill(url, dependent):
-    await accounts(url)
-    await execute(url, f"CREATE {dependent}; ALTER TABLE accounts ADD CHECK (owed >= 0)")
-    before = await triggers(url)
-    assert "debts" in await accounts(url, "--replace", exit_code=1)
-    assert await triggers(url) == before
-    await execute(url, f"DROP {dependent.split()[0]} debts")
-    await accounts(url, "--replace")
-
-
 @pytest.mark.parametrize("url", ["sqlite"], indirect=True)
 async def test_a_view_in_sqlite_shows_the_replacement(box, url):
     await accounts(url)

@@ -14,7 +14,9 @@ from types import ModuleType
 import click
 
 from parti.entities._export import export_kind
+from parti.entities._model.kinds import Kind
 from parti.entities._runtime.python.dry_run import FAILS, DryRun
+from parti.entities._runtime.python.module_kinds import ModuleKinds
 from parti.entities._tables.definition import define
 from parti.entities._tables.manage import create_table, drop_table
 from parti.entities.stores import store_at
@@ -50,8 +52,8 @@ def table(
 ) -> None:
     """Create the SQL table NAME with fields of all entities of KIND, which turns keep current.
 
-    STORE is the database's URL. A TYPE is text, number, time or bool, as in owed:number. To give a
-    column another name than its field, write due=dueAt:time.
+    STORE is the database's URL. A TYPE is text, number, time, date or bool, as in owed:number. To
+    give a column another name than its field, write due=dueAt:time.
     """
     if replace and drop:
         raise click.UsageError("give --replace or --drop, not both")
@@ -76,14 +78,24 @@ def table(
 @click.argument("store")
 @click.argument("kind")
 @click.option("--logs", is_flag=True, help="Also write the entries of each entity's logs.")
-def export(store: str, kind: str, *, logs: bool) -> None:
+@click.option(
+    "--module",
+    metavar="MODULE",
+    help="Convert states and entries to the version of the entity class in this Python module.",
+)
+def export(store: str, kind: str, module: str | None, *, logs: bool) -> None:
     """Write each entity of KIND at the URL STORE as a line of JSON: {key, version, state}.
 
     It reads one snapshot, needs no right to write, and wakes no entity.
     """
-    with _errors_reported():
-        count = asyncio.run(export_kind(store, kind, sys.stdout.buffer.write, _note, logs=logs))
-        sys.stdout.buffer.flush()
+    lines = sys.stdout.buffer
+    # What the application's code prints must not get between the lines.
+    with _errors_reported(), contextlib.redirect_stdout(sys.stderr):
+        current = None if module is None else _kind_in(module, kind)
+        count = asyncio.run(
+            export_kind(store, kind, lines.write, _note, logs=logs, current=current)
+        )
+        lines.flush()
     _note(f"Entities exported: {count:,}")
 
 
@@ -122,6 +134,13 @@ def _imported(name: str) -> ModuleType:
     module = importlib.import_module(file.stem if file.suffix == ".py" else name)
     sys.modules["__main__"] = module  # a worker's program saves its own classes under that name
     return module
+
+
+def _kind_in(module: str, name: str) -> Kind:
+    kinds = ModuleKinds(_imported(module))
+    if name not in kinds:
+        raise LookupError(f"{module} has no kind {name!r}, only {', '.join(kinds)}")
+    return kinds[name]
 
 
 async def _check(module: ModuleType, url: str, shapes: Path | None) -> DryRun:

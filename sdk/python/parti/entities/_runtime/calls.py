@@ -34,10 +34,15 @@ from parti.entities._runtime.common import Common
 from parti.entities._runtime.due.runner import DueTurns
 from parti.entities._runtime.due.scheduler import Scheduler
 from parti.entities._runtime.holdings import Holdings
-from parti.entities._runtime.inspection import inspect
+from parti.entities._runtime.maintenance.conversion import (
+    CONVERSION,
+    Conversions,
+    conversion_target,
+)
+from parti.entities._runtime.maintenance.inspection import inspect
+from parti.entities._runtime.maintenance.repairs import REPAIRS, Repair, Repairs, repair_target
 from parti.entities._runtime.memory import Memory
 from parti.entities._runtime.records import Cell
-from parti.entities._runtime.repairs import REPAIRS, Repair, Repairs, repair_target
 from parti.entities._runtime.request import Request
 from parti.entities._runtime.shared import SharedCalls
 from parti.entities._runtime.streaming.generators import Generators
@@ -61,6 +66,7 @@ class Calls:
     generators: Generators
     due: DueTurns
     repairs: Repairs
+    conversions: Conversions
     # Gets a partition and a change of its queued calls. An entity's turns count as one handler.
     count_queued: Callable[[int, int], None]
 
@@ -96,6 +102,8 @@ class Calls:
             return self.turns.cancel
         if type(target.arguments) is Repair:
             return self.repairs.call
+        if target.method is CONVERSION:
+            return self.conversions.call
         if target.method.shared:
             return self.shared.call
         return self.generators.whole if target.method.streams else self.turns.call
@@ -145,11 +153,9 @@ class Calls:
             return call, key, cancellation_target(self.kinds, call)
         kind, _, name = call.call.rpartition(".")
         if name in REPAIRS:
-            return (
-                call,
-                key,
-                repair_target(kind_named(self.kinds, kind), name, call, msgpack=msgpack),
-            )
+            return call, key, repair_target(self.kinds, kind, name, call, msgpack=msgpack)
+        if name == entity_calls.CONVERT:
+            return call, key, conversion_target(kind_named(self.kinds, kind))
         target = target_of(self.kinds, kind, name, call, msgpack=msgpack)
         if target.method.shared and not 0 <= call.depth <= limits.DEPTH_MAX:
             text = f"{call.call} is called {call.depth} deep, the limit is {limits.DEPTH_MAX}"

@@ -97,6 +97,14 @@ class ServedKind(Protocol):
         ...
 
 
+class BuiltInMethod(NamedTuple):
+    """Stands for the method in the `Target` of a repair or a conversion."""
+
+    name: str
+    shared: bool = False
+    streams: bool = False
+
+
 class Target(NamedTuple):
     """A method with the arguments of one call. `kind` and `method` come from `Code.kinds`."""
 
@@ -162,6 +170,10 @@ class Code(Protocol):
         A generator passes its chunks to `turn.on_chunk`, and its answer is ignored.
         If this raises, neither the cell nor the effect has changed.
         """
+        ...
+
+    async def convert(self, effect: Effect, kind: Any, turn: Turn, /) -> None:
+        """Do what `turn` does for a method without any effect, but run no method."""
         ...
 
     async def shared(

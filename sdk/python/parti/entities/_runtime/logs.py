@@ -75,7 +75,7 @@ class Row(NamedTuple):
         """Return the row to save. Without logs it is the state alone, which every release reads."""
         if not self.logs:
             return self.state
-        version, data = self.state or (1, b"")
+        version, data = self.state or (max(log.version for log in self.logs.values()), b"")
         return Saved(version + limits.VERSION_MAX, pack(_Wrapped({**self.logs}, data)))
 
 

@@ -103,6 +103,11 @@ class Memory:
         cell.saved, cell.logs = row if kind.logs or row.logs else Row(None)
         return conversion
 
+    def unload(self, cell: Cell) -> None:
+        """Let an entity be evicted when the caller leaves, unless anything else needs it."""
+        if cell.users == 1 and cell.unsaved is None and cell.instance is None and not cell.tasks:
+            cell.state = b""
+
     def tidy(self) -> None:
         """Evict the entities that have been idle for too long."""
         before_ms = self._common.now_ms() - self._idle_ms
@@ -139,7 +144,8 @@ async def warn_of_unserved_kinds(common: Common, served: Collection[str]) -> Non
     for name in (name for name in saved if name not in served and name != ENTRY_KIND):
         logger.warning(
             "the database has entities of kind %r, which this worker does not serve; "
-            "if the class was renamed, declare it with name=%r to keep their state",
+            "if the class was renamed, declare it with name=%r to keep their state; "
+            "if it was removed, `parti entities` can still list and erase them",
             name,
             name,
         )

@@ -32,9 +32,10 @@ from parti.entities._runtime.database_health import DatabaseHealth
 from parti.entities._runtime.due.runner import DueTurns
 from parti.entities._runtime.due.scheduler import Scheduler
 from parti.entities._runtime.holdings import Holdings
+from parti.entities._runtime.maintenance.conversion import Conversions
+from parti.entities._runtime.maintenance.repairs import Repairs
 from parti.entities._runtime.memory import Memory, warn_of_unserved_kinds
 from parti.entities._runtime.python.code import PythonCode
-from parti.entities._runtime.repairs import Repairs
 from parti.entities._runtime.repeats import Repeats
 from parti.entities._runtime.shared import SharedCalls
 from parti.entities._runtime.streaming.generators import Generators
@@ -149,6 +150,7 @@ class EntityWorker(Worker):
             Generators(common, turns, admission, repeats),
             DueTurns(common, turns, admission, committer),
             Repairs(common, admission, repeats),
+            Conversions(common, code, admission),
             self._count_queued,
         )
 

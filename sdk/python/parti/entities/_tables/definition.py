@@ -7,11 +7,10 @@ import secrets
 from collections.abc import Sequence
 from typing import Final, NamedTuple, Protocol
 
-from parti.entities.stores._columns import TYPES, Status
+from parti.entities.stores._columns import DRAFT_PREFIX, ID_PREFIX, TYPES, Copied
 
 NAME_BYTES_MAX: Final = 63  # PostgreSQL would silently shorten a longer name
 PAGE_ROWS: Final = 250  # turns can wait for one page of a fill
-ID_PREFIX: Final = "parti_table_"
 
 
 class Column(NamedTuple):
@@ -51,20 +50,27 @@ class Database(Protocol):
         """Return whether any table, view or index has this name."""
         ...
 
-    async def dependents(self, name: str) -> list[str]:
-        """Return descriptions of the objects that prevent dropping a table."""
+    async def obstacles(self, table: Table) -> list[str]:
+        """Return descriptions of what must be dropped before this table can replace the old one."""
+        ...
+
+    async def lost(self, table: Table) -> list[str]:
+        """Return descriptions of what the old table has, and this one will not have."""
         ...
 
     async def indexes(self, name: str) -> list[str]:
         """Return the statements that create the indexes which users have added to a table."""
         ...
 
-    async def begin(self, table: Table) -> None:
-        """Create the empty draft, which every later commit updates."""
+    async def begin(self, table: Table, *, replace: bool = False) -> None:
+        """Create the empty draft, which every later commit updates.
+
+        With `replace`, no role can read more of it than of the old table.
+        """
         ...
 
-    async def fill(self, table: Table, after: str) -> tuple[str | None, list[Sequence[Status]]]:
-        """Copy the next page. Return its last key, or None at the end, and each row's statuses."""
+    async def fill(self, table: Table, after: str) -> tuple[str | None, list[Copied]]:
+        """Copy the next page. Return its last key, or None at the end, and the copied rows."""
         ...
 
     async def publish(self, table: Table, *, replace: bool) -> None:
@@ -103,7 +109,7 @@ def define(kind: str, name: str, columns: Sequence[str]) -> Table:
 
 def draft_prefix(name: str) -> str:
     """Return how the names of all drafts of a table begin."""
-    return f"parti_draft_{hashlib.sha256(name.encode()).hexdigest()[:16]}_"
+    return f"{DRAFT_PREFIX}{hashlib.sha256(name.encode()).hexdigest()[:16]}_"
 
 
 def _column(text: str) -> Column:

@@ -156,3 +156,11 @@ BEGIN
 EXCEPTION WHEN data_exception THEN
     RETURN NULL;
 END $$;
+
+-- A time has no date, because that depends on a zone which may not be saved.
+CREATE OR REPLACE FUNCTION parti_date(field text) RETURNS date LANGUAGE plpgsql STABLE STRICT AS $$
+BEGIN
+    RETURN CASE WHEN field ~ '^s[0-9]{4}-[0-9]{2}-[0-9]{2}$' THEN substr(field, 2)::date END;
+EXCEPTION WHEN data_exception THEN
+    RETURN NULL;
+END $$;

@@ -10,7 +10,7 @@ from typing import Final
 
 from parti.entities._tables.definition import Database, Table, draft_prefix
 from parti.entities.stores._columns import Status
-from parti.entities.stores._scan import check_kind
+from parti.entities.stores._scan import check_kind, described_versions
 from parti.entities.stores._urls import split_url, store_at
 from parti_common.text.user_input import bare
 
@@ -25,19 +25,25 @@ async def create_table(
     """Create and fill a table while workers run; return the statuses of each column's values."""
     async with contextlib.aclosing(await _open(url, note)) as database:
         check_kind(table.kind, await database.kinds(), note)
+        reported = set[str]()
         if exists := await _exists(database, table.name):
             if not replace:
                 raise ValueError(f"the query table {table.name!r} exists: add --replace")
-            await _check_replacement(database, table.name, note)
+            await _check_replacement(database, table, reported, note)
         await _drop_drafts(database, table.name, note)
-        await database.begin(table)
+        await database.begin(table, replace=exists)
         try:
-            counts = await _fill(database, table, note)
+            counts, versions = await _fill(database, table, note)
+            if exists:  # something may have been attached during the fill
+                await _check_replacement(database, table, reported, note)
             await database.publish(table, replace=exists)
         except BaseException:
             note("The unfinished table slows turns down. Run the command again, or with --drop.")
             raise
         await _remove_unused(database, note)
+        if len(versions) > 1:
+            text = f"the table mixes {described_versions(versions)}, whose fields may differ"
+            note(f"Warning: {text}. Run `parti entities convert {table.kind}` to get one version.")
         return counts
 
 
@@ -70,15 +76,23 @@ async def _exists(database: Database, name: str) -> bool:
     return exists
 
 
-async def _check_replacement(database: Database, name: str, note: Note) -> None:
-    """Report what a replacement drops, or raise ValueError if it would fail after its fill."""
-    if dependents := await database.dependents(name):
-        raise ValueError(f"cannot replace {name!r}: first drop {', '.join(dependents)}")
-    note(f"The new {name} will not have the old one's indexes, constraints and triggers.")
-    if indexes := await database.indexes(name):
-        note("To create its indexes again, run this afterwards:")
-        for statement in indexes:
-            note(f"{statement};")
+async def _check_replacement(
+    database: Database, table: Table, reported: set[str], note: Note
+) -> None:
+    """Raise ValueError if a table cannot be replaced; report what else the replacement drops."""
+    if obstacles := await database.obstacles(table):
+        raise ValueError(f"cannot replace {table.name!r}: first drop {'; '.join(obstacles)}")
+    for title, lines in (
+        (f"The new {table.name} will not have:", [f"  {x}" for x in await database.lost(table)]),
+        (
+            "To create its indexes again, run this afterwards:",
+            [f"{statement};" for statement in await database.indexes(table.name)],
+        ),
+    ):
+        if new := [line for line in lines if line not in reported]:
+            reported.update(new)
+            for line in (title, *new):
+                note(line)
 
 
 async def _drop_drafts(database: Database, name: str, note: Note) -> bool:
@@ -89,18 +103,22 @@ async def _drop_drafts(database: Database, name: str, note: Note) -> bool:
     return bool(drafts)
 
 
-async def _fill(database: Database, table: Table, note: Note) -> list[Counter[Status]]:
-    counts = [Counter[Status]() for _ in table.columns]
+async def _fill(
+    database: Database, table: Table, note: Note
+) -> tuple[list[Counter[Status]], Counter[int]]:
+    """Copy all entities; count the statuses of each column, and the versions."""
+    counts, versions = [Counter[Status]() for _ in table.columns], Counter[int]()
     after: str | None = ""
     noted_s = time.monotonic()
     while after is not None:
         after, rows = await database.fill(table, after)
+        versions.update(version for version, _ in rows)
         for number, count in enumerate(counts):
-            count.update(row[number] for row in rows)
+            count.update(statuses[number] for _, statuses in rows)
         if time.monotonic() - noted_s >= PROGRESS_EVERY_S:
             noted_s = time.monotonic()
             note(f"{counts[0].total():,} entities copied")
-    return counts
+    return counts, versions
 
 
 async def _remove_unused(database: Database, note: Note) -> None:

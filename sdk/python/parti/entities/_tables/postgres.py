@@ -17,9 +17,10 @@ from typing import Any, Final
 import asyncpg
 
 from parti.entities._limits import VERSION_MAX
-from parti.entities._tables.definition import ID_PREFIX, PAGE_ROWS, Table
+from parti.entities._tables import postgres_attached as attached
+from parti.entities._tables.definition import PAGE_ROWS, Table
 from parti.entities.stores import Store
-from parti.entities.stores._columns import Status, quoted
+from parti.entities.stores._columns import ID_PREFIX, Copied, quoted
 from parti.entities.stores._postgres_session import SET_UP_LOCK, Session
 from parti.entities.stores.postgres import PostgresStore
 
@@ -28,7 +29,13 @@ from parti.entities.stores.postgres import PostgresStore
 LOCK_WAITS_MS: Final = (200, 200, 1_500) * 3
 LOCK_PAUSE_S: Final = 1.0
 _STEP_S_MAX: Final = 120.0
-_TYPES: Final = {"text": "text", "number": "numeric", "time": "timestamptz", "bool": "bool"}
+_TYPES: Final = {
+    "text": "text",
+    "number": "numeric",
+    "time": "timestamptz",
+    "date": "date",
+    "bool": "bool",
+}
 # The server ends the transaction of a frozen command, whose locks would stop turns.
 _BEGIN: Final = """BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL search_path = {}, pg_temp;
 SET LOCAL lock_timeout = {}; SET LOCAL idle_in_transaction_session_timeout = '10s';
@@ -38,13 +45,6 @@ _TABLES: Final = f"""SELECT relname FROM pg_constraint JOIN pg_class t ON t.oid 
 WHERE starts_with(conname, '{ID_PREFIX}') AND connamespace = $1::text::regnamespace"""
 _UNUSED: Final = f"""SELECT proname FROM pg_proc WHERE starts_with(proname, '{ID_PREFIX}')
 AND pronamespace = $1::text::regnamespace AND to_regclass(quote_ident(proname)) ISNULL"""
-# An object that also has another type of dependency, such as a check, is dropped with the table.
-_DEPENDENTS: Final = """
-SELECT replace(pg_describe_object(classid, objid, 0), 'rule _RETURN on ', '')
-FROM pg_depend WHERE refclassid = 'pg_class'::regclass AND refobjid = $1::text::regclass
-GROUP BY classid, objid HAVING bool_and(deptype = 'n') ORDER BY 1"""
-_INDEXES: Final = """SELECT pg_get_indexdef(indexrelid) FROM pg_index
-WHERE indrelid = $1::text::regclass AND NOT indisprimary ORDER BY 1"""
 _KEYS: Final = f"""SELECT key FROM parti_entity WHERE kind = $1 AND key > $2
 ORDER BY key LIMIT {PAGE_ROWS}"""
 # Waits for the commits that are under way, which may have chosen a table by its former name.
@@ -79,17 +79,20 @@ class PostgresTables:
     async def has(self, name: str) -> bool:
         return any(await self._column("SELECT to_regclass($1::text) NOTNULL", quoted(name)))
 
-    async def dependents(self, name: str) -> list[str]:
-        return await self._column(_DEPENDENTS, quoted(name))
+    async def obstacles(self, table: Table) -> list[str]:
+        return await self._column(attached.OBSTACLES, *_replacing(table))
+
+    async def lost(self, table: Table) -> list[str]:
+        return await self._column(attached.LOST, *_replacing(table))
 
     async def indexes(self, name: str) -> list[str]:
-        statements = await self._column(_INDEXES, quoted(name))
+        statements = await self._column(attached.INDEXES, quoted(name))
         return [one.replace(" INDEX ", " INDEX CONCURRENTLY ", 1) for one in statements]
 
-    async def begin(self, table: Table) -> None:
+    async def begin(self, table: Table, *, replace: bool = False) -> None:
         declared = "".join(f", {quoted(x.name)} {_TYPES[x.type]}" for x in table.columns)
         kind = _literal(table.kind)
-        await self._script(f"""{SET_UP_LOCK}
+        sql = f"""{SET_UP_LOCK}
             {(resources.files(__package__) / "fields.sql").read_text()}
             CREATE TABLE {table.draft} (key text COLLATE "C" CONSTRAINT {table.id} PRIMARY KEY,
                 version int NOT NULL {declared}) WITH (fillfactor = 80);
@@ -98,9 +101,17 @@ class PostgresTables:
             CREATE TRIGGER {table.id} AFTER INSERT OR UPDATE ON parti_entity
                 FOR EACH ROW WHEN (new.kind = {kind}) EXECUTE FUNCTION {table.id}();
             CREATE TRIGGER {table.id}_delete AFTER DELETE ON parti_entity
-                FOR EACH ROW WHEN (old.kind = {kind}) EXECUTE FUNCTION {table.id}();""")
+                FOR EACH ROW WHEN (old.kind = {kind}) EXECUTE FUNCTION {table.id}();"""
 
-    async def fill(self, table: Table, after: str) -> tuple[str | None, list[Sequence[Status]]]:
+        async def create() -> bool:
+            await self._connection.execute(sql)
+            if replace:
+                await self._copy_access(table)
+            return True
+
+        await self._retried(create, LOCK_WAITS_MS)
+
+    async def fill(self, table: Table, after: str) -> tuple[str | None, list[Copied]]:
         """Copy a page. Its rows are locked, so that an entity that is deleted does not return.
 
         Waiting for one lock while holding others could deadlock with a commit. So rows that are
@@ -110,14 +121,25 @@ class PostgresTables:
         rows = await self._fetch(self._copy(table, "SKIP LOCKED"), table.kind, keys)
         for key in set(keys).difference(row[0] for row in rows):
             rows += await self._fetch(self._copy(table, ""), table.kind, [key])
-        return keys[-1] if keys else None, [row[1:] for row in rows]
+        return keys[-1] if keys else None, [(row[1], row[2:]) for row in rows]
 
     async def publish(self, table: Table, *, replace: bool) -> None:
         await self._script(f"ANALYZE {table.draft}")
-        drop = f"{_copy_readers(table)} DROP TABLE {quoted(table.name)};" if replace else ""
-        await self._script(f"""{_PAUSE_COMMITS} {drop}
-            ALTER TABLE {table.draft} RENAME TO {quoted(table.name)};
-            {self._function(table, table.name)}""")
+        name, connection = quoted(table.name), self._connection
+
+        async def swap() -> bool:
+            policies = []
+            await connection.execute(_PAUSE_COMMITS)
+            if replace:  # the lock keeps its policies from changing until it is gone
+                await connection.execute(f"LOCK ONLY {name} IN ACCESS EXCLUSIVE MODE")
+                await self._copy_access(table)
+                policies = await connection.fetch(attached.POLICIES, name)
+                await connection.execute(f"DROP TABLE {name}")
+            await connection.execute(f"""ALTER TABLE {table.draft} RENAME TO {name};
+                {self._function(table, table.name)} {";".join(x for (x,) in policies)}""")
+            return True
+
+        await self._retried(swap, LOCK_WAITS_MS)
 
     async def drop(self, name: str) -> None:
         await self._script(f"{_PAUSE_COMMITS} DROP TABLE {quoted(name)}")
@@ -134,6 +156,11 @@ class PostgresTables:
     async def aclose(self) -> None:
         self._connection.terminate()
         await asyncio.sleep(0)  # the socket closes in the next loop iteration
+
+    async def _copy_access(self, table: Table) -> None:
+        """Give the draft the old table's owner, grants and row security, but no policy yet."""
+        statements = await self._connection.fetch(attached.ACCESS, *_replacing(table), table.draft)
+        await self._connection.execute(";".join(x for (x,) in statements))
 
     def _function(self, table: Table, name: str) -> str:
         """Return the SQL that creates the trigger's function. Workers need no right for it."""
@@ -158,7 +185,7 @@ class PostgresTables:
             AS {_literal(body)};"""
 
     def _copy(self, table: Table, locking: str) -> str:
-        """Return the statement that copies entities, and returns their keys and statuses."""
+        """Return the statement that copies entities, and returns keys, versions and statuses."""
         numbers = range(1, len(table.columns) + 1)
         names = "key, version" + "".join(f", c{n}" for n in numbers)
         statuses = ", ".join(
@@ -172,7 +199,7 @@ class PostgresTables:
                     FOR SHARE {locking}) AS new),
             typed (f, {names}) AS (SELECT f, {self._values(table)} FROM page AS new),
             copied AS (INSERT INTO {table.draft} SELECT {names} FROM typed ON CONFLICT DO NOTHING)
-            SELECT key, {statuses} FROM typed"""
+            SELECT key, version, {statuses} FROM typed"""
 
     def _fields(self, table: Table) -> str:
         names = ", ".join(_literal(column.field) for column in table.columns)
@@ -216,20 +243,10 @@ class PostgresTables:
         return result
 
 
-def _copy_readers(table: Table) -> str:
-    """Return the SQL that lets the readers of a whole table read the draft that replaces it.
-
-    With row security it grants nothing, because the draft has no policies and would show all rows.
-    """
-    body = f"""DECLARE reader text; BEGIN
-        FOR reader IN SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
-            FROM pg_class, aclexplode(relacl) WHERE oid = {_literal(quoted(table.name))}::regclass
-            AND privilege_type = 'SELECT' AND NOT relrowsecurity
-        LOOP
-            EXECUTE 'GRANT SELECT ON {table.draft} TO ' || reader;
-        END LOOP;
-    END"""
-    return f"DO {_literal(body)};"
+def _replacing(table: Table) -> tuple[str, list[str], list[str]]:
+    """Return the parameters of the queries in `postgres_attached`."""
+    columns = {"key": "text", "version": "int"} | {x.name: _TYPES[x.type] for x in table.columns}
+    return quoted(table.name), [*columns], [*columns.values()]
 
 
 def _literal(text: str) -> str:

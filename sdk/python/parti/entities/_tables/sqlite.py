@@ -7,16 +7,21 @@ from __future__ import annotations
 import asyncio
 import json
 import time
-from collections.abc import Sequence
 from typing import Any, Final
 
 from parti.entities._tables.definition import PAGE_ROWS, Table
 from parti.entities.stores import Store
-from parti.entities.stores._columns import Status, quoted
+from parti.entities.stores._columns import Copied, quoted
 from parti.entities.stores._sqlite_tables import TABLES, copy_rows
 from parti.entities.stores.sqlite import SqliteStore
 
-_TYPES: Final = {"text": "TEXT", "number": "NUMERIC", "time": "DATETIME", "bool": "BOOLEAN"}
+_TYPES: Final = {
+    "text": "TEXT",
+    "number": "NUMERIC",
+    "time": "DATETIME",
+    "date": "DATE",
+    "bool": "BOOLEAN",
+}
 _EVENTS: Final = {"insert": "new", "update": "new", "delete": "old"}
 _SCHEMA: Final = (
     """CREATE TABLE IF NOT EXISTS parti_query_table (
@@ -27,6 +32,9 @@ _SCHEMA: Final = (
 _UNUSED: Final = "SELECT id FROM parti_query_table WHERE id NOT IN (SELECT name FROM sqlite_master)"
 _INDEXES: Final = """SELECT sql FROM sqlite_master
 WHERE type = 'index' AND tbl_name = ? AND sql NOTNULL ORDER BY name"""
+_ATTACHED: Final = """SELECT type || ' ' || name FROM sqlite_master
+WHERE type <> 'table' AND tbl_name = ? COLLATE NOCASE AND sql NOTNULL
+AND name NOT IN (SELECT id FROM parti_query_table) ORDER BY 1"""
 _PAGE: Final = f"""SELECT key, version, data FROM parti_entity WHERE kind = ? AND key > ?
 ORDER BY key LIMIT {PAGE_ROWS}"""
 
@@ -55,13 +63,16 @@ class SqliteTables:
         query = "SELECT 1 FROM sqlite_master WHERE name = ? COLLATE NOCASE"
         return any(await self._column(query, name))
 
-    async def dependents(self, name: str) -> list[str]:  # noqa: ARG002 - the interface
+    async def obstacles(self, table: Table) -> list[str]:  # noqa: ARG002 - the interface
         return []  # a view finds its table by name
+
+    async def lost(self, table: Table) -> list[str]:
+        return await self._column(_ATTACHED, table.name)
 
     async def indexes(self, name: str) -> list[str]:
         return await self._column(_INDEXES, name)
 
-    async def begin(self, table: Table) -> None:
+    async def begin(self, table: Table, *, replace: bool = False) -> None:  # noqa: ARG002
         declared = "".join(f", {quoted(x.name)} {_TYPES[x.type]}" for x in table.columns)
         kind, columns = _literal(table.kind), _literal(json.dumps(table.columns))
         # The update changes nothing, but the store sees from the number of changes that it ran.
@@ -79,11 +90,11 @@ class SqliteTables:
             *triggers,
         )
 
-    async def fill(self, table: Table, after: str) -> tuple[str | None, list[Sequence[Status]]]:
-        def copy(database: Any) -> tuple[str | None, list[Sequence[Status]]]:
+    async def fill(self, table: Table, after: str) -> tuple[str | None, list[Copied]]:
+        def copy(database: Any) -> tuple[str | None, list[Copied]]:
             rows = database.execute(_PAGE, (table.kind, after)).fetchall()
-            statuses = copy_rows(database, table.draft, table.columns, rows)
-            return rows[-1][0] if rows else None, statuses
+            copied = copy_rows(database, table.draft, table.columns, rows)
+            return rows[-1][0] if rows else None, copied
 
         began_s = time.monotonic()
         page = await self._write(copy)

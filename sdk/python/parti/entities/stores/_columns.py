@@ -10,7 +10,7 @@ import json
 import re
 import sys
 from collections.abc import Callable, Sequence
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from typing import Any, Final, Literal
 
@@ -21,6 +21,10 @@ from parti.entities._limits import COLUMN_BYTES_MAX, VERSION_MAX
 
 # Whether a column has a value, or why not: "other" is a value that the column cannot hold.
 Status = Literal["set", "null", "absent", "other"]
+Copied = tuple[int, Sequence[Status]]  # a row's version, and the status of each column
+
+ID_PREFIX: Final = "parti_table_"  # of a query table's triggers and other parts
+DRAFT_PREFIX: Final = "parti_draft_"  # of its name while it is filled
 
 _NUMBER: Final = re.compile(r"-?\d+(\.\d+)?([eE][-+]?\d{1,3})?", re.ASCII)
 _NUMBER_MAX: Final = Decimal(repr(sys.float_info.max))
@@ -29,6 +33,7 @@ _TIME: Final = re.compile(
     r"(Z|[-+](0\d|1[0-5])(:?[0-5]\d)?)?)?",
     re.ASCII,
 )
+_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 _NOT_TEXT: Final = re.compile(r"[\x00\ud800-\udfff]")
 _ERRORS: Final = (msgspec.DecodeError, ValueError, LookupError, OverflowError, RecursionError)
 
@@ -99,6 +104,12 @@ def _time(value: object) -> str | None:
     return (value.astimezone(UTC) if value.tzinfo else value).replace(tzinfo=None).isoformat(" ")
 
 
+def _date(value: object) -> str | None:
+    """Return a date. A time has none, because that depends on a zone which may not be saved."""
+    is_date = type(value) is str and _DATE.fullmatch(value)
+    return date.fromisoformat(str(value)).isoformat() if is_date else None
+
+
 def _bool(value: object) -> bool | None:
     return value if type(value) is bool else None
 
@@ -107,5 +118,6 @@ TYPES: Final[dict[str, Callable[[object], object]]] = {
     "text": _text,
     "number": _number,
     "time": _time,
+    "date": _date,
     "bool": _bool,
 }

@@ -8,12 +8,14 @@ unless the caller asks for one.
 from __future__ import annotations
 
 import asyncio
+import json
 import re
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
+from parti.entities.stores._columns import DRAFT_PREFIX, ID_PREFIX
 from parti.entities.stores._interface import Due, Saved
 from parti.entities.stores._urls import split_url
 from parti_common.text.user_input import bare
@@ -29,6 +31,26 @@ _DUE: Final = f"""
 SELECT kind, key, name, at_ms, call, bucket, hash_high, hash_low FROM parti_due
 WHERE (kind, key, name) > ($1, $2, $3) ORDER BY kind, key, name LIMIT {PAGE_ROWS}
 """  # noqa: S608 - a constant
+_SQLITE_HAS_TABLES: Final = "SELECT 1 FROM sqlite_master WHERE name = 'parti_query_table'"
+# In PostgreSQL, a query table's trigger has its kind, and the trigger's function has its fields.
+_POSTGRES_TABLES: Final = f"""
+SELECT relname, pg_get_triggerdef(t.oid), prosrc FROM pg_trigger t
+JOIN pg_proc p ON p.oid = tgfoid
+JOIN pg_constraint ON (conname, connamespace) = (tgname, pronamespace)
+JOIN pg_class c ON c.oid = conrelid
+WHERE tgrelid = 'parti_entity'::regclass AND starts_with(tgname, '{ID_PREFIX}')
+"""  # noqa: S608 - a constant
+_TRIGGER_KIND: Final = re.compile(r"WHEN \(\(new\.kind = '((?:[^']|'')*)'::text")
+_LITERAL: Final = re.compile(r"E'((?:[^']|'')*)'")
+_FUNCTION_FIELDS: Final = re.compile(rf"new\.data, ARRAY\[((?:{_LITERAL.pattern}(?:, )?)+)\]")
+
+
+class QueryTable(NamedTuple):
+    """A query table, with the saved fields that its columns show."""
+
+    name: str
+    kind: str
+    fields: list[str]
 
 
 class Scan(ABC):
@@ -63,6 +85,13 @@ class Scan(ABC):
                 yield row
             after = rows[-1][:3]
 
+    async def query_tables(self) -> list[QueryTable]:
+        """Return the query tables that are complete, in the order of their names."""
+        return sorted(x for x in await self._query_tables() if not x.name.startswith(DRAFT_PREFIX))
+
+    @abstractmethod
+    async def _query_tables(self) -> list[QueryTable]: ...
+
     @abstractmethod
     async def aclose(self) -> None:
         """Close the connection."""
@@ -80,6 +109,12 @@ def check_kind(kind: str, saved: Sequence[str], note: Callable[[str], None]) -> 
         raise ValueError(f"{text}: write {similar[0]}")
     others = ", ".join(name for name in saved if not name.startswith("~"))
     note(f"Warning: {text}, {f'only of {others}' if others else 'nor of any other'}.")
+
+
+def described_versions(counts: Mapping[int, int]) -> str:
+    """Return a text such as `versions 1 (4 rows) and 2 (1 row)`."""
+    *others, last = (f"{x} ({n:,} row{'s' * (n != 1)})" for x, n in sorted(counts.items()))
+    return f"versions {', '.join(others)} and {last}" if others else f"version {last}"
 
 
 async def open_scan(url: str, *, snapshot: bool = False) -> Scan:
@@ -119,6 +154,15 @@ class _Sqlite(Scan):
     async def aclose(self) -> None:
         self._database.close()
 
+    async def _query_tables(self) -> list[QueryTable]:
+        from parti.entities.stores._sqlite_tables import TABLES  # noqa: PLC0415 - optional
+
+        rows = await self._fetch(TABLES) if await self._fetch(_SQLITE_HAS_TABLES) else []
+        return [
+            QueryTable(name, kind, [field for _, field, _ in json.loads(columns)])
+            for name, kind, columns in rows
+        ]
+
     async def _fetch(self, query: str, *values: object) -> Sequence[Any]:
         return self._database.execute(re.sub(r"\$\d", "?", query), values).fetchall()
 
@@ -132,6 +176,18 @@ class _Postgres(Scan):
     async def aclose(self) -> None:
         self._connection.terminate()
         await asyncio.sleep(0)  # the socket closes in the next loop iteration
+
+    async def _query_tables(self) -> list[QueryTable]:
+        tables = []
+        for name, trigger, function in await self._fetch(_POSTGRES_TABLES):
+            kind, array = _TRIGGER_KIND.search(trigger), _FUNCTION_FIELDS.search(function)
+            if kind is None or array is None:
+                raise ValueError(f"the trigger of the query table {name} was changed: replace it")
+            fields = [
+                x.replace("''", "'").replace("\\\\", "\\") for x in _LITERAL.findall(array[1])
+            ]
+            tables.append(QueryTable(name, kind[1].replace("''", "'"), fields))
+        return tables
 
     async def _fetch(self, query: str, *values: object) -> Sequence[Any]:
         connection = self._connection
@@ -147,7 +203,8 @@ class _Postgres(Scan):
         # Without statistics, as after a restore, the planner would sort for each page.
         await self._connection.execute(
             "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; "
-            "SET LOCAL enable_sort = off; SET LOCAL jit = off"
+            "SET LOCAL enable_sort = off; SET LOCAL jit = off; "
+            "SET LOCAL standard_conforming_strings = on; SET LOCAL quote_all_identifiers = off"
         )
         if self._search_path is not None:
             setting = "SELECT set_config('search_path', $1, true)"

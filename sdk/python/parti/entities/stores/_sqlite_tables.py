@@ -18,7 +18,7 @@ from contextlib import closing
 from typing import Any, Final
 
 from parti.entities._limits import VERSION_MAX
-from parti.entities.stores._columns import Status, quoted, read_columns
+from parti.entities.stores._columns import Copied, quoted, read_columns
 
 _PAGE_ROWS: Final = 256
 _VARIABLES_MAX: Final = 32_766
@@ -52,18 +52,19 @@ def copy_rows(
     table: str,
     columns: Sequence[tuple[str, str, str]],
     rows: Sequence[Any],
-) -> list[Sequence[Status]]:
-    """Write keys, versions and data into a table, or delete those without data; return statuses."""
+) -> list[Copied]:
+    """Write keys, versions and data into a table, or delete the keys that have no data."""
     wanted = [(field, wanted) for _, field, wanted in columns]
     values: list[object] = []
-    statuses: list[Sequence[Status]] = []
+    copied: list[Copied] = []
     for key, version, data in rows:
         if data is None:
             database.execute(f"DELETE FROM {quoted(table)} WHERE key = ?", (key,))
         else:
             read = read_columns(version, data, wanted)
-            values += (key, (version - 1) % VERSION_MAX + 1, *(value for value, _ in read))
-            statuses.append([status for _, status in read])
+            of_state = (version - 1) % VERSION_MAX + 1
+            values += (key, of_state, *(value for value, _ in read))
+            copied.append((of_state, [status for _, status in read]))
     names = ["version", *(quoted(name) for name, _, _ in columns)]
     old, new = (", ".join(f"{row}.{x}" for x in names) for row in ("t", "excluded"))
     width = len(names) + 1
@@ -74,4 +75,4 @@ def copy_rows(
             ON CONFLICT (key) DO UPDATE SET ({", ".join(names)}) = ({new})
             WHERE ({old}) IS NOT ({new})"""
         database.execute(statement, some)
-    return statuses
+    return copied

@@ -92,6 +92,15 @@ class PythonCode:
             instances.discard(cell)
         return reply
 
+    async def convert(self, effect: Effect, kind: Kind, _turn: Turn, /) -> None:
+        """Save the state that loading has converted. Not even `__init__` runs."""
+        cell, with_unknown = effect.cell, None
+        if cell.unknown:
+            values = kind.state.decode(cell.state)
+            unknown = UnknownFields(kind.state, values, cell.state, cell.unknown)
+            with_unknown = unknown.saved_form(values, cell.state)
+        self._record_state(effect, kind, cell.state, with_unknown)
+
     async def shared(
         self, cell: Cell, state: bytes, target: Target, call: SharedCall, *, msgpack: bool
     ) -> bytes:

@@ -11,7 +11,7 @@ import functools
 import re
 import time
 import traceback
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from types import ModuleType
@@ -19,8 +19,8 @@ from typing import Any, Final
 
 import msgspec
 
-from parti.entities._model.entity import Entity
-from parti.entities._model.kinds import NAME_ATTRIBUTE, Kind, kind_for
+from parti.entities._limits import VERSION_MAX
+from parti.entities._model.kinds import Kind
 from parti.entities._model.logs import Bounds, Entry
 from parti.entities._model.methods import Arguments
 from parti.entities._model.saved_fields import SavedFields, take_lists
@@ -28,7 +28,6 @@ from parti.entities._model.state import Values
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms
 from parti.entities._model.values.decoding import Builder
 from parti.entities._model.values.plain import pack, unpack
-from parti.entities._model.versions.functions import LINEAGE_ATTRIBUTE
 from parti.entities._model.versions.recorded import Recorded
 from parti.entities._model.wire import PLANS, Plan
 from parti.entities._runtime.code import target_of
@@ -40,15 +39,18 @@ from parti.entities._runtime.logs import (
 )
 from parti.entities._runtime.python import differences, shape_check
 from parti.entities._runtime.python.differences import Difference, Differences
+from parti.entities._runtime.python.module_kinds import ModuleKinds
 from parti.entities.stores import Due, Saved
-from parti.entities.stores._scan import Scan
+from parti.entities.stores._scan import QueryTable, Scan, described_versions
 
 FAILS: Final = "fails"
 _AMBIGUOUS: Final = "ambiguous"
 _NOT_READ: Final = "not read"
 _CHANGES: Final = "changes"
 _DEFAULT: Final = "default"
-_ORDER: Final = (FAILS, _AMBIGUOUS, _NOT_READ, _CHANGES, _DEFAULT)
+_TABLE: Final = "table"
+_MIXED: Final = "mixed"
+_ORDER: Final = (FAILS, _AMBIGUOUS, _NOT_READ, _TABLE, _MIXED, _CHANGES, _DEFAULT)
 _FINDINGS_MAX: Final = 100  # of each verdict; further ones are only counted
 _PROGRESS_EVERY_S: Final = 5.0
 _VARYING: Final = re.compile(r"\d+|'[^']*'")  # positions and values, which differ between rows
@@ -58,16 +60,7 @@ class DryRun:
     """One check of a database against the entity classes that a module defines or imports."""
 
     def __init__(self, module: ModuleType, on_progress: Callable[[str], None]) -> None:
-        self._classes: dict[str, set[type]] = {}
-        for cls in vars(module).values():
-            if isinstance(cls, type) and Entity in cls.__mro__[1:]:
-                self._classes.setdefault(getattr(cls, NAME_ATTRIBUTE), set()).add(cls)
-        for classes in self._classes.values():
-            for cls in [*classes]:
-                while cls := getattr(cls, LINEAGE_ATTRIBUTE).previous:
-                    classes.discard(cls)
-        if not self._classes:
-            raise LookupError(f"{module.__name__} defines or imports no subclass of parti.Entity")
+        self._kinds = ModuleKinds(module)
         self._on_progress = on_progress
         self._progress_at = time.monotonic() + _PROGRESS_EVERY_S
         self._read = Counter({"entities": 0, "entries": 0, "reminders and tells": 0})
@@ -77,7 +70,7 @@ class DryRun:
 
     def compare_shapes(self, file: Path) -> None:
         """Note what `check_shapes` would refuse. The scan finds the kinds that have no class."""
-        problems, unrecorded = shape_check.compare(Recorded(file), map(self._kind, self._classes))
+        problems, unrecorded = shape_check.compare(Recorded(file), self._kinds.values())
         for problem in problems:
             self._note(FAILS, f"{problem}, by {file.name}", "")
         for name in () if problems else unrecorded:
@@ -85,13 +78,18 @@ class DryRun:
 
     async def read_all(self, scan: Scan) -> None:
         """Read every row of the database, and note the findings."""
+        tables, versions = await scan.query_tables(), defaultdict[str, Counter[int]](Counter)
         async for name in scan.kinds():
-            if name in self._classes:
-                kind = self._kind(name)
+            if name in self._kinds:
+                kind = self._kinds[name]
                 async for key, saved in scan.states(name):
+                    versions[name][(saved.version - 1) % VERSION_MAX + 1] += 1
                     await self._entity(scan, kind, key, saved)
             elif name != ENTRY_KIND:
                 self._note(_NOT_READ, f"all entities of the kind {name}, which has no class", "")
+        for name in sorted({*versions, *(x.kind for x in tables if x.kind in self._kinds)}):
+            own = [table for table in tables if table.kind == name]
+            self._readers_of_saved(self._kinds[name], versions[name], own)
         async for row in scan.due():
             self._count("reminders and tells")
             self._due(row)
@@ -110,11 +108,24 @@ class DryRun:
                 yield "".join(x if x.isprintable() else ascii(x)[1:-1] for x in line)
         yield f"{self._progress()}; {self._counts[FAILS].total()} failed"
 
-    def _kind(self, name: str) -> Kind:
-        if len(classes := self._classes[name]) > 1:
-            names = " and ".join(sorted(cls.__name__ for cls in classes))
-            raise LookupError(f"{names} are both called {name}: use a module with only one of them")
-        return kind_for(*classes)
+    def _readers_of_saved(
+        self, kind: Kind, versions: Counter[int], tables: list[QueryTable]
+    ) -> None:
+        """Note what query tables and exports, which convert nothing, will show of a kind."""
+        for table in tables:
+            for field in dict.fromkeys(x for x in table.fields if x not in kind.fields):
+                text = f"the query table {table.name} shows {kind.name}.{field}"
+                self._note(_TABLE, f"{text}, which is no field of the class: replace the table", "")
+        if min(versions, default=kind.version) < kind.version and (tables or len(versions) > 1):
+            readers = "".join(f"the query table {table.name}, " for table in tables)
+            readers = f"{readers[:-2]} and exports" if tables else "exports"
+            self._note(
+                _MIXED,
+                f"{kind.name} is saved as {described_versions(versions)}, and the class has "
+                f"version {kind.version}: {readers} mix versions until the workers have it and "
+                f"you run `parti entities convert {kind.name}`",
+                "",
+            )
 
     async def _entity(self, scan: Scan, kind: Kind, key: str, saved: Saved) -> None:
         self._count("entities")
@@ -224,9 +235,9 @@ class DryRun:
             plan = PLANS.unpack(row.call)
             if plan.method == DELETE_ENTRIES:
                 return
-            if row.kind not in self._classes:
+            if row.kind not in self._kinds:
                 raise LookupError(f"the kind {row.kind} has no class")
-            kinds = {row.kind: self._kind(row.kind)}
+            kinds = {row.kind: self._kinds[row.kind]}
             target = target_of(kinds, row.kind, plan.name, plan.unwrapped(), msgpack=plan.msgpack)
             if target.method.shared:
                 raise TypeError(f"{target.method.title} is shared, so it cannot be scheduled")

@@ -9,6 +9,7 @@ Whatever can send messages could repair, so repairs are off unless a variable tu
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -20,13 +21,20 @@ from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
 from parti.entities._model.answers import answer
 from parti.entities._model.saved_fields import SavedFields, json_entry
-from parti.entities._model.wire import PLANS, Call, pack, to_json, within_limit
+from parti.entities._model.wire import PLANS, Call, checked_name, pack, to_json, within_limit
 from parti.entities._runtime.admission import Admission, acquire_turn
-from parti.entities._runtime.code import NewerStateError, RefusedError, ServedKind, Target
+from parti.entities._runtime.code import (
+    BuiltInMethod,
+    NewerStateError,
+    RefusedError,
+    ServedKind,
+    Target,
+    kind_named,
+)
 from parti.entities._runtime.common import Common, DatabaseUnavailableError, logger
 from parti.entities._runtime.due.erasure import delete_waiting, find_waiting
-from parti.entities._runtime.inspection import pending
-from parti.entities._runtime.logs import DELETE_ENTRIES, Row, delete_later
+from parti.entities._runtime.logs import DELETE_ENTRIES, ENTRY_KIND, Row, delete_later
+from parti.entities._runtime.maintenance.inspection import pending
 from parti.entities._runtime.records import Cell, Effect, Outcome, until_saved
 from parti.entities._runtime.repeats import Repeats
 from parti.entities._runtime.request import Request
@@ -53,12 +61,10 @@ class Repair(msgspec.Struct, forbid_unknown_fields=True):
     by: str = ""  # the operator, as the caller claims
 
 
-class _Method(NamedTuple):
-    """Stands for the method in the `Target` of a repair."""
+class _Unserved(NamedTuple):
+    """Stands for a kind that the worker has no code for. Its rows can still be deleted."""
 
     name: str
-    shared: bool = False
-    streams: bool = False
 
 
 def _enabled() -> bool:
@@ -68,12 +74,17 @@ def _enabled() -> bool:
     return _SWITCH[text]
 
 
-def repair_target(kind: ServedKind, name: str, call: Call, *, msgpack: bool) -> Target:
+def repair_target(
+    kinds: Mapping[str, ServedKind], of: str, name: str, call: Call, *, msgpack: bool
+) -> Target:
     """Return the target of a call whose method is one of `REPAIRS`; raise ValueError."""
     if msgpack or call.id == "":
         raise RefusedError("a repair must be JSON and have an id")
     arguments = msgspec.json.decode(to_json(call.kwargs), type=Repair)
-    return Target(kind, _Method(name.removeprefix(REPAIR_PREFIX)), arguments)
+    method = BuiltInMethod(name.removeprefix(REPAIR_PREFIX))
+    needs_code = of in kinds or method.name in ("set", "run-reminder") or of == ENTRY_KIND
+    kind = kind_named(kinds, of) if needs_code else _Unserved(checked_name(of, "name of a kind"))
+    return Target(kind, method, arguments)
 
 
 @dataclass
@@ -122,14 +133,14 @@ class Repairs:
 
     async def _change_state(self, request: Request, effect: Effect) -> dict[str, str]:
         cell, kind, repair = request.cell, request.target.kind, request.target.arguments
-        is_set = request.target.method.name == "set"
+        is_set, is_served = request.target.method.name == "set", type(kind) is not _Unserved
         # Loading may convert a list to a log, which changes the revision that the operator saw.
         converts = is_set and kind.logs and not cell.state
         unconverted = (await self._saved_row(cell)).revision() if converts else None
         # After this, the entity is in memory unless it is unreadable. So no load that is under way
         # can bring the old state back.
         try:
-            await self.admission.prepare(request.message, cell, kind)
+            await self.admission.prepare(request.message, cell, kind if is_served else None)
         except GiveBack:
             raise
         except Exception as error:  # noqa: BLE001 - whatever makes the state unreadable
@@ -152,7 +163,8 @@ class Repairs:
             row = Row(None)
         effect.states[cell.id] = row.encoded()
         effect.size_bytes += len(row.state.data) if row.state else 0
-        return {"revision": row.revision(), "problem": self._replace(cell, kind, row, effect)}
+        problem = self._replace(cell, kind, row, effect) if is_served else ""
+        return {"revision": row.revision(), "problem": problem}
 
     async def _saved_row(self, cell: Cell) -> Row:
         """Return an entity's row from the database, after its earlier changes are saved."""

@@ -16,10 +16,10 @@ from msgspec import Raw
 from parti.entities import _limits as limits
 from parti.entities._model.answers import answer
 from parti.entities._model.saved_fields import SavedFields
-from parti.entities._model.wire import ANY, PLANS, Call, Plan, to_json
+from parti.entities._model.wire import ANY, PLANS, Call, Plan, checked_name, to_json
 from parti.entities._runtime.code import RefusedError, ServedKind, kind_named
 from parti.entities._runtime.common import Common, DatabaseUnavailableError
-from parti.entities._runtime.logs import Row, load_entries
+from parti.entities._runtime.logs import ENTRY_KIND, Row, load_entries
 from parti.entities.stores import Due, Saved
 
 PAGE_ROWS: Final = 100
@@ -47,11 +47,21 @@ async def inspect(common: Common, kinds: Mapping[str, ServedKind], call: Call) -
         raise RefusedError(f"the arguments of the inspection are wrong: {error}") from None
     if call.inspect == "kinds":
         return answer(msgpack=False, ok=[_kind(kind) for kind in kinds.values()])
-    kind_named(kinds, call.call)
     try:
+        if call.call not in kinds and not await _has_rows(common, call.call):
+            kind_named(kinds, call.call)  # raises the error that names the served kinds
         return answer(msgpack=False, ok=await _read(common, call.inspect, call.call, query))
     except DatabaseUnavailableError as error:
         return answer(msgpack=False, busy=str(error))
+
+
+async def _has_rows(common: Common, kind: str) -> bool:
+    """Return whether a kind has entities or reminders, as it may after its class was removed."""
+    if checked_name(kind, "name of a kind") == ENTRY_KIND:
+        return False
+    if await common.ask(common.database.keys(kind, limit=1)):
+        return True
+    return common.optional.has("pending") and bool(await pending(common, kind, ("", ""), 1))
 
 
 async def _read(common: Common, what: str | None, kind: str, query: Query) -> object:

@@ -1,0 +1,1 @@
+"""The parts of `parti entities` that talk to workers."""
