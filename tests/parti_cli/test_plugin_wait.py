@@ -58,7 +58,7 @@ def upgrading(operator="new", cluster="new", pinned=None, waits_for=None):
     resource["status"]["conditions"].append({**condition, "message": f"a slot: {waits_for}"})
     variables = [{"name": "PARTI_OPERATOR_SIDECAR_IMAGE", "value": operator}]
     deployment = {"spec": {"template": {"spec": {"containers": [{"env": variables}]}}}}
-    return found | ({"deployments.apps": deployment} if operator else {})
+    return found | {"deployments.apps": deployment if operator else "Error from server (Forbidden)"}
 
 
 @pytest.fixture
@@ -71,10 +71,10 @@ def wait(monkeypatch):
         monkeypatch.setattr(rollout, "time", clock)
 
         def get(_kubectl, kind, *_):
-            state = states[min(len(slept), len(states) - 1)]
-            if kind not in state:
-                raise CliError("Forbidden")
-            return state[kind]
+            answer = states[min(len(slept), len(states) - 1)][kind]
+            if isinstance(answer, str):
+                raise CliError(answer)
+            return answer
 
         monkeypatch.setattr(Kubectl, "get", get)
         return CliRunner().invoke(plugin, ["wait", "orders", "--timeout=10s"]), len(slept)
@@ -118,6 +118,11 @@ def test_wait_outlasts_each_incomplete_state(wait, before, shown):
 def test_an_upgrade_that_is_not_coming_is_not_awaited(wait, state):
     result, polls = wait(state)
     assert (result.exit_code, polls) == (0, 0), result.output
+
+
+def test_a_failed_read_of_the_operator_is_no_success(wait):
+    result, _ = wait(upgrading(cluster="old") | {"deployments.apps": "connection refused"})
+    assert (result.exit_code, "connection refused" in result.stderr) == (1, True)
 
 
 def test_a_timeout_names_what_degrades_the_cluster(wait):

@@ -72,7 +72,7 @@ def _pending_upgrade(
 
 
 def _default_image(kubectl: Kubectl, operator: str) -> str:
-    """Return the sidecar image in the operator's Deployment, or "" if that cannot be read.
+    """Return the sidecar image in the operator's Deployment, or "" if it is forbidden or absent.
 
     The status stays that of the former operator until the new one leads. Whoever has upgraded the
     operator may read its Deployment, and other users must not need that permission.
@@ -82,8 +82,10 @@ def _default_image(kubectl: Kubectl, operator: str) -> str:
         return ""
     try:
         deployment = replace(kubectl, namespace=namespace).get("deployments.apps", name)
-    except CliError:
-        return ""
+    except CliError as error:
+        if "(Forbidden)" in error.message or "(NotFound)" in error.message:
+            return ""
+        raise
     containers = deployment["spec"]["template"]["spec"]["containers"]
     variables = {row["name"]: row.get("value") for one in containers for row in one.get("env", ())}
     return variables.get(_IMAGE_VARIABLE) or ""
