@@ -115,5 +115,7 @@ def _steps(kubectl: Kubectl, source: Source, draft: Draft) -> Iterator[str]:
         yield command("patch", "service", service, "--patch", json.dumps(patch))
         yield "Only if you need to go back:"
         yield command("patch", "service", service, "--patch", json.dumps(undo))
+    if "gateway" in draft.spec and not draft.switches:
+        yield "Switch your Service. To get its patch, add its manifest to the input."
     yield "Delete the Deployment as soon as the new pods receive requests:"
     yield command("delete", "deployment", name_of(source.deployment))

@@ -306,7 +306,9 @@ def test_a_difference_gets_one_warning_with_its_remedy(objects, cause, remedy):
 
 
 def test_warnings_about_the_missing_service_and_the_missing_route():
-    assert "targetPort 5106" in warnings(run([deployment()], ROUTE))[0]
+    result = run([deployment()], ROUTE)
+    assert "targetPort 5106" in warnings(result)[0]
+    assert result.stderr.index("Switch your Service") < result.stderr.index("kubectl delete")
     result = run([deployment(affinity=APART), service()])
     route, affinity = warnings(result)
     assert ("--route" in route, "scale the Deployment down" in affinity) == (True, True)
