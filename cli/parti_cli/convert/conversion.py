@@ -26,6 +26,7 @@ NAME_LENGTH_MAX: Final = 52
 REPLICAS_MAX: Final = 200
 PARTITIONS_DEFAULT: Final = 64
 _PARTITIONS_PER_POD: Final = 10
+_UNAVAILABLE_DEFAULT: Final = "25%"
 _NAME: Final = re.compile(r"[a-z]([-a-z0-9]*[a-z0-9])?")
 # The marks by which tools recognize their own objects. Such a tool would prune a copy with them.
 _OF_TOOLS: Final = re.compile(
@@ -69,7 +70,7 @@ def convert(
     draft = Draft({"apiVersion": "parti.dev/v1alpha1", "kind": "PartiCluster"})
     _copy_metadata(draft, source, name or name_of(source.deployment))
     _copy_size(draft, source)
-    _copy_updates(draft, source.deployment["spec"])
+    _copy_updates(draft, source)
     names = dict.fromkeys(("service", "disruptionBudget", "podMonitor"), f"{draft.name}-parti")
     text = "The operator's objects get other names than yours, which stay."
     draft.write(("spec", "names"), names, text)
@@ -129,7 +130,7 @@ def _copy_size(draft: Draft, source: Source) -> None:
             f"With replicas: {replicas}, the cluster has one voter, and does not serve while that "
             "pod is down. An update starts no extra pod. Give it 3 or more replicas."
         )
-    most = min(max([replicas, *(each.get("maxReplicas", 0) for each in scalers)]), REPLICAS_MAX)
+    most = _most_pods(draft, source)
     if (wanted := most * _PARTITIONS_PER_POD) > PARTITIONS_DEFAULT:
         text = f"At least {_PARTITIONS_PER_POD} for each of {most} pods, for an even load."
         draft.write(("spec", "partitions"), 1 << (wanted - 1).bit_length(), text)
@@ -141,10 +142,19 @@ def _copy_size(draft: Draft, source: Source) -> None:
         )
 
 
-def _copy_updates(draft: Draft, spec: Object) -> None:
+def _most_pods(draft: Draft, source: Source) -> int:
+    limits = (each["spec"].get("maxReplicas", 0) for each in source.autoscalers)
+    return int(min(max([draft.spec["replicas"], *limits]), REPLICAS_MAX))
+
+
+def _copy_updates(draft: Draft, source: Source) -> None:
+    spec = source.deployment["spec"]
     if spec.get("minReadySeconds"):
         draft.spec["minReadySeconds"] = spec["minReadySeconds"]
-    if spec.get("strategy", {}).get("type") == "Recreate" and draft.spec["replicas"] > 1:
+    strategy = spec.get("strategy", {})
+    if strategy.get("type") != "Recreate":
+        _copy_pace(draft, source, strategy.get("rollingUpdate", {}))
+    elif draft.spec["replicas"] > 1:
         draft.warnings.append(
             "There is no strategy Recreate: old and new pods run side by side during an update. "
             "If they must not, delete the PartiCluster and apply it again."
@@ -153,6 +163,25 @@ def _copy_updates(draft: Draft, spec: Object) -> None:
         default, remedy = _LOST_FIELDS.get(field, (None, "Check its spelling and indentation."))
         if spec[field] != default:
             draft.warnings.append(f"The Deployment's field {field} is left out. {remedy}")
+
+
+def _copy_pace(draft: Draft, source: Source, rolling_update: Object) -> None:
+    """Let an update take as many pods as the Deployment's may, if that can be more than one."""
+    given = rolling_update.get("maxUnavailable", _UNAVAILABLE_DEFAULT)
+    if isinstance(given, int):
+        pods = given = min(given, REPLICAS_MAX)
+    elif re.fullmatch(r"(?:[1-9]?[0-9]|100)%", given):
+        pods = _most_pods(draft, source) * int(given[:-1]) // 100
+    else:
+        raise ValueError(f"maxUnavailable must be a number or a percentage, not {given!r}")
+    if given in {0, "0%"}:
+        draft.warnings.append(
+            f"There is no maxUnavailable: {given}, because an update starts no extra pod. Add one "
+            "to replicas if the other pods cannot carry the load of the one that is replaced."
+        )
+    elif pods > 1:
+        text = "As in the Deployment. By default, the operator replaces one pod at a time."
+        draft.write(("spec", "rollingUpdate", "maxUnavailable"), given, text)
 
 
 def _template(given: Object) -> Object:

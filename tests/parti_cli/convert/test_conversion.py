@@ -7,6 +7,7 @@ import shlex
 
 import pytest
 
+from tests.charts import crd
 from tests.manual.pages import DOCS, blocks
 from tests.parti_cli.convert.deployments import (
     ROUTE,
@@ -204,6 +205,32 @@ def test_a_field_follows_from_the_input(objects, path, value):
     assert found == value
 
 
+def paced(replicas, most):
+    strategy = {"rollingUpdate": {"maxUnavailable": most}}
+    return deployment(spec={"replicas": replicas, "strategy": strategy})
+
+
+@pytest.mark.parametrize(
+    ("objects", "most"),
+    [
+        ([paced(7, None)], None),
+        ([paced(8, None)], "25%"),
+        ([paced(3, None), SCALER], "25%"),
+        ([paced(9, "50%")], "50%"),
+        ([paced(9, 1)], None),
+        ([paced(9, 3)], 3),
+        ([paced(9, 1000)], 200),
+        ([paced(9, 0)], None),
+        ([deployment(spec={"replicas": 9, "strategy": {"type": "Recreate"}})], None),
+    ],
+)
+def test_an_update_may_replace_as_many_pods_as_before(objects, most):
+    cluster = cluster_of(run(objects))
+    parsed(cluster)
+    assert crd.unknown_fields({"spec": cluster["spec"]}, crd.schema()) == []
+    assert cluster["spec"].get("rollingUpdate", {}).get("maxUnavailable") == most
+
+
 def test_the_marks_of_deployment_tools_are_not_copied():
     labels = {"team": "shop", "app.kubernetes.io/instance": "a", "helm.sh/chart": "b"}
     annotations = {"meta.helm.sh/release-name": "a", "deployment.kubernetes.io/revision": "3"}
@@ -241,6 +268,7 @@ GROUP = {"securityContext": {"fsGroup": 1}}
             "volume ssh",
             "emptyDir",
         ),
+        ([paced(3, "0%")], "maxUnavailable: 0%", "Add one to replicas"),
         ([deployment(spec=ONE)], "replicas: 1", "3 or more"),
         ([deployment(spec={"strategy": {"type": "Recreate"}})], "Recreate", "apply it again"),
         (
@@ -364,6 +392,7 @@ SECURE = {"httpGet": {"port": 8080, "scheme": "HTTPS"}}
         ([deployment(annotations={"parti.dev/send-to": "carts"})], "sender for carts", "Remove"),
         ([deployment(dnsPolicy="Default")], "dnsPolicy Default", "ClusterFirst"),
         ([deployment(spec={"replicas": 0})], "0 replicas", "1 to 200"),
+        ([paced(3, "half")], "'half'", "a percentage"),
         ([deployment("2048")], "name 2048", "--name"),
         ([deployment("a" * 53)], "a" * 53, "--name"),
     ],
