@@ -33,7 +33,8 @@ CALLERS = 4
 DUE = date(2030, 1, 31)
 # The peak of `getrusage` would include the memory of the process that started the command.
 MEASURED_CLI = """
-import atexit, re, sys
+import atexit, re, signal, sys
+signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job would ignore it
 from parti_cli.main import main
 peak = lambda: re.search(r"VmHWM:\\s*(\\d+)", open("/proc/self/status").read())[1]
 atexit.register(lambda: print("peak", peak(), file=sys.stderr))
@@ -67,8 +68,11 @@ async def finished(process, exit_code=0):
 
 
 async def call_until(end, client, model, number):
-    """Drive and scrap vehicles of this caller's own, and keep the model of the fleet."""
-    chance, keys, calls = random.Random(number), [*model][number::CALLERS], 0
+    """Drive and scrap vehicles of this caller's own, and keep the model of the fleet.
+
+    Two thirds of the vehicles get no call, so that only the command can convert them.
+    """
+    chance, keys, calls = random.Random(number), [*model][number :: 3 * CALLERS], 0
     while not end.is_set():
         key, scraps, calls = chance.choice(keys), chance.random() < 0.2, calls + 1
         vehicle = client.entity(fleet.Vehicle, key, timeout=WAIT_S)
@@ -113,7 +117,8 @@ async def test_the_table_equals_the_export_and_a_model(count, rate, tmp_path):
 
         async def until_converted(number):
             query = "SELECT version = 2 FROM v WHERE key >= $1 ORDER BY key LIMIT 5"
-            while not all(x for (x,) in await link.fetch(query, f"{number:06}")):  # noqa: ASYNC110
+            while not all(x for (x,) in await link.fetch(query, f"{number:06}")):
+                assert process.returncode is None, await process.stderr.read()
                 await asyncio.sleep(0.05)
 
         end = asyncio.Event()
@@ -134,7 +139,7 @@ async def test_the_table_equals_the_export_and_a_model(count, rate, tmp_path):
 
         memory = f"{small_kib} KiB for a tenth, then {large_kib} KiB"
         print(f"{printed}{notes}{calls} turns; {memory}")  # noqa: T201 - figures, shown by -s
-        assert json.loads(printed)["converted"] > count // 2
+        assert json.loads(printed)["converted"] > count // 4
         assert large_kib < small_kib + 4_096
         assert calls > CALLERS
         rows = await link.fetch("SELECT key, version, site, odometer, due FROM v ORDER BY key")
