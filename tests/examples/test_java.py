@@ -13,7 +13,7 @@ import urllib.error
 import urllib.request
 from collections import Counter, defaultdict
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from urllib.parse import urlencode
 
@@ -306,6 +306,27 @@ def test_old_epochs_neither_write_nor_drop_newer_memory(java, tmp_path):
                 assert add(5) == (200, "51")
             finally:
                 server.kill()
+
+
+@with_processes
+def test_a_turn_keeps_the_other_fields_of_a_state_exactly(java, tmp_path):
+    kept = '"rates":[19.90,100.0,1234567890.123456789012345,123456789012345678901234567890]'
+    call = f'{{"n":1,"method":"add","key":"a","args":[2],"state":{{{kept}}}}}'
+    with claimed_base_port() as port, (tmp_path / "log").open("w") as log:
+        answers = []
+
+        def is_answered():
+            with suppress(OSError):
+                answers.append(request(f"http://127.0.0.1:{port}/parti/turns", body=call.encode()))
+            return bool(answers)
+
+        command = ["env", f"PORT={port}", *java]
+        with subprocess.Popen(command, cwd=tmp_path, stdout=log, stderr=log) as server:
+            try:
+                wait_until(is_answered)
+            finally:
+                server.kill()
+    assert f'{{{kept},"balance":2}}' in answers[0][2]
 
 
 DETAILS = {
