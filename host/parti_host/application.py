@@ -219,7 +219,7 @@ class Application:
             self._answered_s = self._loop.time()
         if request.status == HTTPStatus.CONFLICT:
             self._queue.extend(request.jobs.values())
-            self.close(_CHANGED)
+            self.close(f"{_CHANGED}, as its status 409 says")
         elif not request.status:
             self._doubt()
             for job in self._lose(request):
