@@ -76,8 +76,12 @@ class Voters:
         self._changing_until_ms = 0
 
     def act(self, now_ms: int) -> None:
-        """Carry out the next membership action, if any; at most once per CHECK_EVERY_MS."""
-        if now_ms - self._checked_at_ms < CHECK_EVERY_MS:
+        """Carry out the next membership action, if any, once per CHECK_EVERY_MS.
+
+        It also acts right after a removal, because a scale-down may remove hundreds of members.
+        """
+        has_removed = len(self._table.members) < len(self._active_at_ms)
+        if now_ms - self._checked_at_ms < CHECK_EVERY_MS and not has_removed:
             return
         self._checked_at_ms = now_ms
         action = next_action(self._membership(now_ms))

@@ -108,6 +108,18 @@ def test_the_number_of_voters_follows_the_policy() -> None:
     assert harness.leader == A
 
 
+def test_members_that_have_ended_are_removed_without_a_pause_between_them() -> None:
+    harness = grown(B, C, D, E)
+    harness.propose(A, "one", SetPolicy(Policy(voters_max=1)))
+    harness.wait(lambda: voters(harness) == {A}, 5_000)
+    table = harness.up(A).table
+    for member in (B, C, D, E):
+        harness.crash(member)
+    harness.wait(lambda: len(table.sessions) == 1 and set(table.owner) == {A}, 30_000)
+    harness.propose(A, "remove", *(SetIntent(member, Intent.REMOVE) for member in (B, C, D, E)))
+    harness.wait(lambda: list(table.members) == [A], 2 * CHECK_EVERY_MS)
+
+
 def test_a_member_that_never_answered_does_not_vote() -> None:
     """It is marked as active when it is added; as a second voter it would stop the cluster."""
     harness = Harness(A, policy=Policy(voters_max=3))
