@@ -40,6 +40,7 @@ RUN_BY = {
     "http_entry": "process/http_workers/test_bench.py",
     "items": "process/features/test_items.py",
     "long_calls": "process/partitions/test_long_calls.py",
+    "scaling": "kube/scenarios/test_scaling_bench.py",
     "tracing": "process/watching/test_cost.py",
 }
 # The programs of each benchmark, so that a missing program skips its test.

@@ -51,6 +51,7 @@ _ORDER = (
     "test_go_worker.py",
     "test_database.py",
     "test_autoscaling.py",
+    "test_scaling_bench.py",
     "test_operating.py",
     "test_encryption.py",
     "test_company_ca.py",

@@ -13,7 +13,7 @@ import sys
 import time
 import urllib.request
 
-PAUSE_S = 0.02
+PAUSE_S = float(os.environ.get("PAUSE_S", "0.02"))
 TIMEOUT_S = 30.0
 CARTS = 50
 
