@@ -147,7 +147,12 @@ class Harness(Kubernetes):
             "annotations", {}
         )
         alone = len(cluster.members) == 1
-        if cluster.owned(member_id) and not (skipped or alone):
+        # A member that was still joining may get partitions before the action; its pod drains them.
+        view = self.planned_from.view
+        is_new = view and not any(m.member_id == member_id and m.caught_up for m in view.members)
+        owners = {m.member_id for m in view.members if m.partitions_owned} if view else ()
+        was_idle = is_new and member_id not in owners
+        if cluster.owned(member_id) and not (skipped or alone or was_idle):
             raise ForbiddenError(f"{pod.name} is {how} though its member owns partitions")
         member = cluster.members[member_id]
         sole_vote = len(cluster.voters()) == 1 == self.spec.voters_for(self.spec.replicas)

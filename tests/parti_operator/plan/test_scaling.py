@@ -11,7 +11,7 @@ from parti_operator.names import EventReason
 from parti_operator.observed import Intent, Role
 from parti_operator.plan.membership.quorum import LOST_AFTER_MS
 from parti_operator.plan.membership.scaling import Scaling, plan_scaling
-from tests.parti_operator.plan.observations import UID, ago, claim, dead, member, state
+from tests.parti_operator.plan.observations import UID, ago, claim, dead, member, record, state
 
 DRAIN, REMOVE, CORDON = Intent.DRAIN, Intent.REMOVE, Intent.CORDON
 
@@ -305,3 +305,13 @@ def test_without_a_leader_nothing_shrinks() -> None:
     status = {"clusterID": UID, "members": rows}
     gone = state(view=False, status=status, stateful_set=None, spec={"replicas": 2})
     assert plan_scaling(gone).replicas == 5
+
+
+@pytest.mark.parametrize(
+    ("role", "intent", "replicas"),
+    [("learner", "remove", 3), ("voter", "remove", 4), ("learner", "drain", 4)],
+)
+def test_an_election_brings_back_no_pod_of_a_removed_learner(role, intent, replicas) -> None:
+    rows = [{"name": "orders-3", "memberID": f"{103:016x}", "role": role}]
+    status = {"clusterID": UID, "members": rows, "intents": [record(103, intent)]}
+    assert plan_scaling(state(view=False, status=status)).replicas == replicas

@@ -31,6 +31,7 @@ from parti_operator.observed import Intent, MemberSeen, Role
 from parti_operator.plan.membership.quorum import is_leaderless_for_long
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.progress import progress
+from parti_operator.plan.model.records import read_records
 from parti_operator.plan.model.values import Event
 
 JOINING = "Joining"
@@ -84,9 +85,14 @@ def _replicas_before_bootstrap(state: ClusterState) -> int:
 def _replicas_without_leader(state: ClusterState) -> int:
     """Return a replica count that covers all known members, even if the StatefulSet was deleted.
 
-    After a long time without a leader, it also covers retained disks, which may hold missing votes.
+    Removed learners are left out, or an election would bring back the pods of a scale-down. After a
+    long time without a leader, it also covers retained disks, which may hold missing votes.
     """
-    known = [names.ordinal(str(row["name"])) + 1 for row in state.status.get("members", ())]
+    records = read_records(state.status).values()
+    removed = {(f"{r.member_id:016x}", Role.LEARNER) for r in records if r.intent is Intent.REMOVE}
+    rows = state.status.get("members", ())
+    needed = (row for row in rows if (row.get("memberID"), row.get("role")) not in removed)
+    known = [names.ordinal(str(row["name"])) + 1 for row in needed]
     if is_leaderless_for_long(state):
         stay = (claim for claim in state.observed.claims if not claim.deleting)
         known += [claim.ordinal + 1 for claim in stay if state.owner_of(claim) == state.cluster_id]
