@@ -165,7 +165,7 @@ class DriverHarness:
         for member in list(self.runs):
             await self.stop(member)
 
-    async def join(self, _address: str, request: Any, _credentials: object) -> Admission:
+    async def join(self, _address: str, request: Any, *_options: object) -> Admission:
         """Replace the gRPC join call with a direct call to the leader."""
         leaders = [d for d in self.running.values() if d.member and d.member.is_leader]
         if not leaders:

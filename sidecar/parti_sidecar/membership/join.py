@@ -25,7 +25,7 @@ import grpc.aio
 from parti_common.logs import event
 from parti_common.net.addresses import host_of, is_ip, split_address
 from parti_common.net.backoff import Backoff, Schedule
-from parti_common.net.connecting import connect
+from parti_common.net.connecting import ATTEMPT_DELAY_S, connect
 from parti_common.net.credentials import Credentials
 from parti_common.net.grpc_transport import Purpose, open_channel
 from parti_common.net.unary_calls import call_unary
@@ -43,6 +43,7 @@ from parti_sidecar.running.sidecar import Admission
 
 CONNECT_TIMEOUT_S = 1.0
 ASK_TIMEOUT_S = 5.0
+HASTY_ADDRESSES_MAX = 4  # only so many get a short first try, since all peers may be far or busy
 # The first pause between rounds of join requests; it doubles with each round.
 ROUND_AGAIN_FIRST_MS = 100
 ROUND_AGAIN_LAST_MS = 1_500
@@ -152,13 +153,21 @@ class Joiner:
         return answer
 
     async def _ask_all(self) -> Answer:
-        """Ask each address in order; return the first admission, or else all refusals."""
+        """Ask each address in order; return the first admission, or else all refusals.
+
+        One that is slow to connect is asked last: DNS may still name a replaced pod's old address.
+        """
         refusals: Refusals = {}
-        for address in await self._addresses():
+        addresses = await self._addresses()
+        hasty = min(HASTY_ADDRESSES_MAX, len(addresses) - 1)
+        for at, address in enumerate(addresses):
             if not is_ip(host_of(self._request.address)):
                 self._request.from_ip = self._resolver.source_ip(host_of(address))
             try:
-                return await ask(address, self._request, self._credentials())
+                connect_s = ATTEMPT_DELAY_S if at < hasty else None
+                return await ask(address, self._request, self._credentials(), connect_s)
+            except TimeoutError:
+                addresses.append(address)
             except PartiError as error:
                 refusals[address] = error.failure
                 self._report(address, error.failure)
@@ -252,11 +261,18 @@ def refuse_without_cluster(
 
 
 async def ask(
-    address: str, request: peer_pb2.JoinRequest, credentials: Credentials | None = None
+    address: str,
+    request: peer_pb2.JoinRequest,
+    credentials: Credentials | None = None,
+    connect_s: float | None = None,
 ) -> Admission:
-    """Send one join request. Raises PartiError, with `executed` NO if nothing listens there."""
+    """Send one join request. Raises PartiError, with `executed` NO if nothing listens there.
+
+    Raises TimeoutError, and sends nothing, if connecting takes longer than `connect_s`.
+    """
     async with open_channel(address, Purpose.CALLS, credentials) as channel:
-        await _connect(channel, address)
+        async with asyncio.timeout(connect_s):
+            await _connect(channel, address)
         try:
             reply = await call_unary(
                 channel, JOIN_METHOD, request, peer_pb2.JoinReply, ASK_TIMEOUT_S

@@ -31,7 +31,7 @@ REQUEST = join_request(MemberId(9), name="nine", address=MINE, zone="z", cluster
 ADMITTED = Admission("c", {})
 UNREACHABLE = Failure(Reason.CONNECTION_LOST, Executed.NO, "nobody answers")
 NO_CLUSTER = Failure(Reason.NOT_READY, Executed.NO, "not part of a cluster")
-Answer = Reason | Failure | Admission
+Answer = Reason | Failure | Admission | TimeoutError
 
 
 class FakeResolver(Resolver):
@@ -59,13 +59,16 @@ class Script:
         self.asked: list[str] = []
 
     async def ask(
-        self, address: str, request: peer_pb2.JoinRequest, _credentials: object
+        self, address: str, request: peer_pb2.JoinRequest, _credentials: object, connect_s
     ) -> Admission:
         assert request is REQUEST
         self.asked.append(address)
         answer = self.answers.pop(0)
         if isinstance(answer, Admission):
             return answer
+        if isinstance(answer, TimeoutError):
+            assert connect_s, f"{address} has had its short try"
+            raise answer
         raise PartiError(answer if isinstance(answer, Failure) else no(answer))
 
 
@@ -96,6 +99,13 @@ async def test_the_first_admission_ends_the_round(play: Callable[..., Script]) -
     script = play(Reason.NO_LEADER, ADMITTED)
     assert await join("a", "b", "c") is ADMITTED
     assert script.asked == ["a", "b"]
+
+
+async def test_an_address_that_is_slow_to_connect_is_asked_last(play) -> None:
+    script = play(TimeoutError(), ADMITTED, TimeoutError(), TimeoutError(), *[UNREACHABLE] * 3)
+    assert await join("a", "b", "c") is ADMITTED
+    assert await joiner("a", "b", "c").announce_address() == dict.fromkeys("abc", UNREACHABLE)
+    assert script.asked == list("ababcab")
 
 
 async def test_transient_refusals_are_retried(play: Callable[..., Script]) -> None:
@@ -318,6 +328,11 @@ async def test_a_peer_that_accepts_and_stays_silent_may_belong_to_a_cluster(
         host, port = silent.getsockname()
         failure = await asyncio.wait_for(failure_of_asking(f"{host}:{port}"), 5)
     assert (failure.reason, failure.executed) == (Reason.CONNECTION_LOST, Executed.UNKNOWN)
+
+
+async def test_a_short_try_of_a_silent_peer_times_out() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent, pytest.raises(TimeoutError):
+        await ask(f"127.0.0.1:{silent.getsockname()[1]}", REQUEST, None, 0.05)
 
 
 async def test_a_member_without_a_cluster_says_so_at_once() -> None:

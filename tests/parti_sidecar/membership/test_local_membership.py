@@ -69,7 +69,7 @@ async def test_a_joining_member_does_not_bootstrap_beside_a_cluster(
 ) -> None:
     answers = [Failure(Reason.NO_LEADER, Executed.NO, "no leader now")]
 
-    async def ask(_address: str, _request: object, _credentials: object) -> None:
+    async def ask(_address: str, _request: object, *_options: object) -> None:
         raise PartiError(answers[-1])
 
     monkeypatch.setattr(join, "ask", ask)
@@ -88,7 +88,7 @@ async def test_a_member_admitted_during_a_bootstrap_call_stays_a_joiner(
     """The leader has committed the admission; a bootstrap would create a second cluster."""
     asked, answer = asyncio.Event(), asyncio.Event()
 
-    async def ask(_address: str, _request: object, _credentials: object) -> Admission:
+    async def ask(_address: str, _request: object, *_options: object) -> Admission:
         asked.set()
         await answer.wait()
         return Admission("c", {ME: "127.0.0.1:6001"})
@@ -110,7 +110,7 @@ async def test_a_member_admitted_during_a_bootstrap_call_stays_a_joiner(
 async def test_two_concurrent_bootstraps_do_not_create_two_clusters(
     harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def ask(address: str, request: object, _credentials: object) -> Admission:
+    async def ask(address: str, request: object, *_options: object) -> Admission:
         try:
             return await harness.running[MemberId(int(address[-1]))].membership.admit(
                 applicant_of(request)
@@ -132,7 +132,7 @@ async def test_two_concurrent_bootstraps_do_not_create_two_clusters(
 async def test_a_member_that_reaches_itself_under_another_name_can_bootstrap(
     harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def ask(_address: str, request: object, _credentials: object) -> Admission:
+    async def ask(_address: str, request: object, *_options: object) -> Admission:
         return await harness.running[ME].membership.admit(applicant_of(request))
 
     monkeypatch.setattr(join, "ask", ask)
