@@ -283,6 +283,7 @@ def _run_batch(seeds):
 if __name__ == "__main__":
     gc.disable()
     logging.disable(logging.WARNING)
+    warnings.filterwarnings("ignore", "Pydantic serializer")  # for a subclass in a union
     start, count = map(int, sys.argv[1:])
     # parti caches what it knows of each class, so a new process for each batch bounds the memory.
     batches = [range(x, min(x + 100, start + count)) for x in range(start, start + count, 100)]

@@ -8,9 +8,10 @@ import sys
 import pytest
 
 import parti
-from parti.entities._model.answers import ANSWERS, error_answer
+from parti.entities._model.answers import ANSWERS, error_answer, join_chunks, joined_size
 from parti.entities._model.kinds import kind_for
 from parti.entities._model.proxy import Proxy
+from parti.entities._model.wire import pack
 from parti.entities.testing import Sandbox, check_shapes
 from tests.parti.entities.versions.conftest import HEADER
 from tests.parti.entities.versions.series import imported
@@ -92,6 +93,13 @@ async def test_a_result_that_no_function_covers_waits_and_is_never_guessed(old, 
         with pytest.raises(parti.PartiError, match=r"version 1 .* no function covers") as raised:
             await box.entity(new, "a", call_id="first").summary()
         assert raised.value.executed == parti.Executed.YES
+
+
+def test_the_version_of_chunks_does_not_count_toward_their_limit(old):
+    trip = sys.modules["shop"].Trip(1)
+    chunk = kind_for(old).methods["replay"].answer(trip, msgpack=True)
+    assert joined_size(chunk, is_first=False) == len(pack({"ok": trip}))
+    assert len(join_chunks([chunk] * 100)) < 100 * len(pack({"ok": trip}))
 
 
 def chain(*sources):

@@ -6,6 +6,9 @@ import pytest
 
 import parti
 from parti.entities import _limits as limits
+from parti.entities._runtime.due.agenda import Agenda, Room
+from parti.entities._runtime.records import due_row
+from parti.entities.stores import Page
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import Log
 from tests.parti.entities.test_backlogs import DATABASES
@@ -124,3 +127,17 @@ async def test_tells_above_the_limit_keep_their_order(old, new, monkeypatch):
         await box.advance()
         for key in "abc":
             assert await box.entity(new, key).show("seen") == "[0, 1]"
+
+
+def test_a_poll_that_began_before_a_wait_lets_no_later_tell_overtake():
+    agenda, room = Agenda(), Room(10, 10)
+    first, second = (due_row(("K", "a", f"~{at_ms}"), at_ms, b"", 1) for at_ms in (5, 5_000))
+    (queue,) = agenda.claim(*agenda.begin_polls(4_000, room), Page([first], 5_000), room)
+    (poll,) = agenda.begin_polls(5_000, room)
+    agenda.wait(queue, 5_000)
+    assert agenda.claim(poll, Page([second], None), room) == []
+    agenda.between_polls()
+    agenda.end_waits(now_ms := 5_000 + limits.DUE_WAITING_MS)
+    (poll,) = agenda.begin_polls(now_ms, room)
+    assert poll.from_ms <= first.at_ms
+    assert poll.filter.accepts(queue.entity)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -114,6 +115,12 @@ def result_answer(ok: Raw, exact: bytes, members: bytes, version: int) -> bytes:
     if members:
         fields["members"] = members
     return within_limit(pack(fields), "answer")
+
+
+@functools.cache
+def result_start(version: int) -> bytes:
+    """Return what precedes the plain form in the answer for a result without further forms."""
+    return result_answer(Raw(pack(None)), b"", b"", version).removesuffix(pack(None))
 
 
 def as_asked(reply: bytes, *, msgpack: bool) -> bytes:

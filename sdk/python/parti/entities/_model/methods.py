@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Raw
 from xxhash import xxh3_64_digest
 
-from parti.entities._model.answers import ANSWERS, answer, result_answer
+from parti.entities._model.answers import ANSWERS, answer, result_answer, result_start
 from parti.entities._model.json_forms import checked_json
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms
 from parti.entities._model.values.compare import SCALARS
@@ -27,6 +27,7 @@ from parti.entities._model.wire import (
     Tables,
     checked_since,
     is_msgpack,
+    within_limit,
 )
 
 F = TypeVar("F", bound=Callable[..., Awaitable[object] | AsyncIterator[object]])
@@ -178,10 +179,11 @@ class Method:
     ) -> Encoded:
         """Encode arguments; raise TypeError if they do not fit the signature or cannot be sent."""
         self._bind(args, kwargs)
-        members: Tables = {**(self._plan_marks if is_plan else self._call_marks)}
+        marks = self._plan_marks if is_plan else self._call_marks
         if not kwargs and SCALARS.issuperset(map(type, args)):
-            return [*map(Raw, map(pack, args))], {}, {}, members
+            return [*map(Raw, map(pack, args))], {}, {}, marks
         exact: ExactForms = {}
+        members = {**marks}
 
         def encode(name: int | str, value: object) -> Raw:
             codec = self.codec(name)
@@ -273,7 +275,9 @@ class Method:
         if not msgpack:
             return answer(msgpack=False, ok=Raw(checked_json(result, self.result.title)))
         version = self.version if self._answers_with_version else 0
-        return result_answer(Raw(data), exact, self.result.unions.table, version)
+        if exact or self.result.unions.table:
+            return result_answer(Raw(data), exact, self.result.unions.table, version)
+        return within_limit(result_start(version) + data, "answer")
 
     def _chunk_value(self, chunk: bytes) -> Any:
         part = ANSWERS.read(chunk, msgpack=is_msgpack(chunk))

@@ -158,7 +158,9 @@ class Caller:
 def _received(data: bytes) -> Received:
     """Decode an answer; raise unless it is a result or the entity's own error."""
     msgpack = is_msgpack(data)
-    answer: Answer = ANSWERS.read(data, msgpack=msgpack)
+    answer: Answer = ANSWERS.unpack(data) if msgpack else ANSWERS.read(data, msgpack=False)
+    if answer.ok:
+        return Received(answer, msgpack)
     if answer.refused:
         raise NotExecuted(answer.refused, Reason.INVALID_ARGUMENT)
     if failure := failure_in(answer.busy, answer.unknown):

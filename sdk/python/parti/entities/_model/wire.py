@@ -120,15 +120,16 @@ def is_msgpack(data: bytes) -> bool:
 
 def read_call(payload: bytes) -> Call:
     """Decode a call; raise ValueError or `msgspec.DecodeError` if it is invalid."""
-    msgpack = is_msgpack(payload)
-    if not msgpack:
-        if not (payload.startswith(b'{"') and payload.isascii()):
-            payload = payload.decode(json.detect_encoding(payload)).encode()
-        # A misspelt "id" would silently let a repeated call run twice.
-        if not _CALL_FIELDS.issuperset(given := _json_object(payload)):
-            unknown = given.keys() - _CALL_FIELDS
-            raise ValueError(f"a call has call, args, kwargs and id, not {min(unknown)!r}")
-    call: Call = _CALLS.read(payload, msgpack=msgpack)
+    if is_msgpack(payload):
+        call: Call = _CALLS.unpack(payload)
+        return call
+    if not (payload.startswith(b'{"') and payload.isascii()):
+        payload = payload.decode(json.detect_encoding(payload)).encode()
+    # A misspelt "id" would silently let a repeated call run twice.
+    if not _CALL_FIELDS.issuperset(given := _json_object(payload)):
+        unknown = given.keys() - _CALL_FIELDS
+        raise ValueError(f"a call has call, args, kwargs and id, not {min(unknown)!r}")
+    call = _CALLS.read(payload, msgpack=False)
     return call
 
 
