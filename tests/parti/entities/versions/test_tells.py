@@ -141,3 +141,15 @@ def test_a_poll_that_began_before_a_wait_lets_no_later_tell_overtake():
     (poll,) = agenda.begin_polls(now_ms, room)
     assert poll.from_ms <= first.at_ms
     assert poll.filter.accepts(queue.entity)
+
+
+@pytest.mark.parametrize("url", DATABASES, indirect=True)
+async def test_more_entities_wait_than_can_run_and_delay_no_other(old, new, store):
+    keys = [str(number) for number in range(2 * limits.DUE_ENTITIES_PER_PARTITION_MAX)]
+    async with Sandbox(Sender, Log, old, store=store, partitions=1) as box:
+        await send(box, *((new.parked, key, 0) for key in keys), (Log.add, "b"))
+        await box.advance()
+        assert await box.entity(Log, "b").read() == ["x"]
+        await box.restart(Sender, new)
+        await box.advance()
+        assert box.worker.entity_counts.turns == len(keys)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from typing import Any, Final
 
 import msgspec
@@ -108,6 +109,7 @@ class Plan(msgspec.Struct, omit_defaults=True):
 ANY: Final = Reader(Any)
 PLANS: Final = Reader(Plan)
 _CALLS: Final = Reader(Call)
+_unpack_call: Final[Callable[[bytes], Call]] = _CALLS.unpack
 _FIELDS: Final = Reader(dict[str, Raw])
 _CALL_FIELDS: Final = frozenset(Call.__struct_fields__)
 _json_object: Final = msgspec.json.Decoder(dict[str, Any]).decode
@@ -121,15 +123,14 @@ def is_msgpack(data: bytes) -> bool:
 def read_call(payload: bytes) -> Call:
     """Decode a call; raise ValueError or `msgspec.DecodeError` if it is invalid."""
     if is_msgpack(payload):
-        call: Call = _CALLS.unpack(payload)
-        return call
+        return _unpack_call(payload)
     if not (payload.startswith(b'{"') and payload.isascii()):
         payload = payload.decode(json.detect_encoding(payload)).encode()
     # A misspelt "id" would silently let a repeated call run twice.
     if not _CALL_FIELDS.issuperset(given := _json_object(payload)):
         unknown = given.keys() - _CALL_FIELDS
         raise ValueError(f"a call has call, args, kwargs and id, not {min(unknown)!r}")
-    call = _CALLS.read(payload, msgpack=False)
+    call: Call = _CALLS.read(payload, msgpack=False)
     return call
 
 

@@ -44,6 +44,12 @@ has_function_privilege('pg_control_system()', 'EXECUTE')"""
 _SYSTEM: Final = "SELECT system_identifier FROM pg_control_system()"
 _OTHER_HOST_S_MAX: Final = 2.0  # for asking another host whether it is a primary too
 _DUE: Final = "SELECT * FROM {}.parti_due_rows($1, $2, $3, $4, $5, $6, $7, $8, $9)"
+# A generic plan compares each row with each skipped entity. A custom plan hashes them, from
+# PostgreSQL 15 on. The setting is part of an argument, so that it precedes the call.
+_DUE_SKIPPING_MANY: Final = _DUE.replace(
+    "$1", "$1 || left(set_config('plan_cache_mode', 'force_custom_plan', true), 0)"
+)
+_SKIPPED_FEW_MAX: Final = 128
 
 
 class _History(NamedTuple):
@@ -138,7 +144,8 @@ class PostgresStore:
         chosen = [one.only and _as_text(one.only) for one in filters]
         skipped = list({_as_text(entity) for one in filters for entity in one.skipped})
         pages = [Page([], None) for _ in windows]
-        found = await self._fetch(_DUE, *_columns(windows, 5), chosen, skipped, now_ms)
+        statement = _DUE if len(skipped) <= _SKIPPED_FEW_MAX else _DUE_SKIPPING_MANY
+        found = await self._fetch(statement, *_columns(windows, 5), chosen, skipped, now_ms)
         for number, *values in found:
             row, rows = Due(*values), pages[number - 1].rows
             if row.at_ms <= now_ms:
