@@ -8,8 +8,6 @@ import pytest
 
 from tests.overload.mixes import FOR_EVER_S, KEYS, Mix
 
-LARGE_REQUEST = {"request_bytes": 100_000}
-
 
 @pytest.mark.slow_cases
 @pytest.mark.parametrize("seed", range(6))
@@ -31,8 +29,8 @@ def test_every_client_and_key_of_an_overloaded_partition_gets_answers(seed):
 def test_a_hot_key_that_fills_its_clients_window_leaves_room_for_its_neighbours():
     mix = Mix(1, "key")
     hot, neighbour, *_ = KEYS[mix.partition(1)]
-    mix.add([hot], mix.steadily(400, 3), 4, FOR_EVER_S, **LARGE_REQUEST)
-    mix.add_bystander(neighbour, **LARGE_REQUEST)
+    mix.add([hot], mix.steadily(150, 4), 4, FOR_EVER_S, request_bytes=250_000)
+    mix.add_bystander(neighbour, request_bytes=250_000)
     mix.run()
 
 
@@ -40,6 +38,6 @@ def test_a_hot_key_that_fills_its_clients_window_leaves_room_for_its_neighbours(
 def test_a_slow_member_with_ever_new_keys_leaves_room_in_its_clients_window():
     mix = Mix(1, "partition")
     keys = [key for partition in mix.unused[3] for key in KEYS[partition]]
-    mix.add(keys, mix.steadily(400, 3), 4, FOR_EVER_S, **LARGE_REQUEST)
-    mix.add_bystander(KEYS[mix.partition()][0], **LARGE_REQUEST)
+    mix.add(keys, mix.steadily(400, 3), 4, FOR_EVER_S, request_bytes=100_000)
+    mix.add_bystander(KEYS[mix.partition()][0], request_bytes=100_000)
     mix.run()

@@ -207,6 +207,13 @@ def test_busy_keys_divide_the_places_whatever_their_calls_take(queue):
     assert judge.used_capacity(fast, 12, 5, 20) >= 0.3, summary(fast)
 
 
+@pytest.mark.parametrize(("queue", "places", "per_s"), [("gateway", 8, 2), ("no order", 64, 100)])
+def test_one_stuck_key_leaves_places_to_a_busy_one(queue, places, per_s):
+    stuck, calls = [Call("0", 0, 7, 3_600) for _ in range(100)], offered([1], per_s, 1, 6)
+    run_virtual(QUEUES[queue](places).play(stuck + calls))
+    assert all(call.timely for call in calls), summary(calls)
+
+
 def test_impatient_clients_do_not_shorten_the_wait_of_others():
     calls = [Call("1", 0, 30, 1) for _ in range(10)]
     impatient = [Call("1", 2.1, 0.3, 1) for _ in range(20)]

@@ -106,3 +106,18 @@ def test_a_fatal_call_within_a_backlog_is_found(seed):
     cluster.run()
     assert (fatal.outcome, fatal.detail) == (UNKNOWN, "HANDLER_FAILED")
     assert cluster.deaths <= 3
+
+
+@pytest.mark.parametrize(
+    ("concurrency", "work_s", "commit_ms", "position"),
+    [("partition", 0.2, 20, 5), ("key", 0.02, 60, 70), ("free", 5, 0, 20)],
+    ids=["behind an unsent answer", "behind uncommitted turns", "beside long calls"],
+)
+def test_a_fatal_call_that_looks_like_a_waiting_one_ends_only_two_workers(
+    concurrency, work_s, commit_ms, position
+):
+    calls = [Message(KEYS[0][0], 0.1, 60, work_s, idempotent=True) for _ in range(position + 5)]
+    calls[position].reply, calls[position].work_s = FATAL, 1.5 if concurrency == "free" else 0.01
+    cluster = MortalCluster(calls, concurrency, commit_ms)
+    cluster.run()
+    assert (calls[position].outcome, cluster.deaths) == (UNKNOWN, 2)

@@ -189,12 +189,9 @@ class ClientStream:
         self.answer_bytes = 0  # estimated size of an answer; 0 if unknown
 
     def answers_taken(self, count: int, size_bytes: int) -> None:
-        """Update the estimated answer size. It counts as seven answers, so one changes it little.
-
-        It falls slowly even after many small answers, because a low estimate can lose answers.
-        """
+        """Update the estimated answer size, an average in which it counts as seven answers."""
         earlier_bytes = 7 * (self.answer_bytes or size_bytes // count)
-        self.answer_bytes = max((earlier_bytes + size_bytes) // (7 + count), earlier_bytes // 8, 1)
+        self.answer_bytes = max((earlier_bytes + size_bytes) // (7 + count), 1)
 
 
 class OwnerLink:

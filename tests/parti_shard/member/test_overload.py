@@ -173,3 +173,16 @@ def test_an_origin_sheds_its_old_backlog_once_the_owner_has_shed_a_message_of_it
     bench.results(failed(2, failure=shed))
     assert payloads(bench.forwarded()) == [b"4"], "the last one displaces no other"
     assert bench.outcomes()[3] == "DEADLINE_EXCEEDED/NO"
+
+
+def test_a_hot_key_that_many_members_call_leaves_room_in_its_partitions_queue():
+    bench = make_bench(RouterLimits(intake_messages_per_partition=32), partitions=1)
+    bench.router.attach_worker(WORKER, "app", 4, 4, bench.now_ms, key_order=True)
+    bench.serve(0)
+    delivered = []
+    for number, key in enumerate([b"hot"] * 40 + [b"other"], 1):
+        batch = forward(key, epoch=1, first=number)
+        batch.keys = [key]
+        bench.arrive(batch)
+        delivered += payloads(bench.delivered())
+    assert delivered[-1] == b"other"

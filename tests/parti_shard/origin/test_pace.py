@@ -125,6 +125,14 @@ def test_an_owner_bounds_the_answers_for_an_origin_that_does_not_read() -> None:
     assert bench.answers() == {1: "ok@1", 2: "ok@1", 3: "OVERLOADED/YES"}
 
 
+def test_small_answers_pass_the_large_ones_that_have_filled_an_owners_buffer() -> None:
+    bench = serving(RouterLimits(answers_unread_bytes_max=60, answers_unread_max=6))
+    bench.arrive(forward(b"1", b"2", b"3", b"4", epoch=1, first=1))
+    ids = [item_id for item_id, _ in bench.delivered()]
+    bench.worker_sends(WorkerInput(results=WorkerResults(ids, [LARGE] * 3 + [b"small"])))
+    assert bench.answers() == {1: "ok@1", 2: "ok@1", 3: "OVERLOADED/YES", 4: "ok@1"}
+
+
 def with_large_answers() -> Bench:
     """Two clients have room for two answers each, and share a reserve for two more."""
     limits = RouterLimits(answers_bytes_max=100, answers_unread_bytes_max=200)
