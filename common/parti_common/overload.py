@@ -2,84 +2,70 @@
 
 A queue that always starts its oldest message starts each one just before its deadline. Its handlers
 are then busy, and no caller gets an answer. `Backlog` refuses such messages in favor of later ones.
-It never reorders, and it refuses nothing until a message of the queue has missed its deadline, so a
-wrong estimate cannot harm a queue that keeps up. The caller owns the queue and the clock.
+It never reorders, refuses nothing before a miss, and forgets everything with the backlog.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from typing import Final
 
-SAMPLES: Final = 32  # handler times from which the usual one is estimated
-MARGIN: Final = 12  # a message that has this many usual handler times left always starts
-RETURN_MS: Final = 20.0  # allowed for an answer's way to its caller
-WEIGHT: Final = 1 / 64  # of one message in the moving share of failed messages
-CALM_SHARE: Final = 1e-4  # below this share, which takes some 500 starts, shedding ends
-HEAVY_SHARE: Final = 0.25  # above this share, the queue is kept half as long
+SAMPLES: Final = 256  # handler times that a queue remembers
+# The longest of them, which the estimate leaves out. A few long calls are often what began the
+# backlog, and with them a queue that keeps up would look overloaded.
+OUTLIERS: Final = 5
+# A message is not at risk before it has waited this share of its timeout. The queue may be long
+# only because of other keys.
+PROMPT_SHARE: Final = 0.2
 REFUSAL: Final = "overloaded: it would probably end after its deadline, and later messages wait"
 
 
 class Backlog:
-    """The recent handler times of one first-in, first-out queue, and whether it is too slow.
+    """The recent handler times and misses of one queue. The caller owns the queue and the clock.
 
-    Times are in milliseconds. A message without a deadline has an infinite time left.
+    Times are in milliseconds. A message's timeout is the time that it had when it was queued.
+    Without a deadline, its timeout is 0 and it has an infinite time left.
     """
 
-    __slots__ = ("_count", "_failed", "_shortest_ms", "_times_ms", "_usual_ms")
+    __slots__ = ("_estimate_ms", "_times_ms", "missed_ms")
 
     def __init__(self) -> None:
-        self._times_ms: list[float] = []
-        self._count = 0
-        self._failed = 0.0
-        self._usual_ms = -1.0  # negative if it must be computed again
-        self._shortest_ms = 0.0
+        self._times_ms: deque[float] = deque(maxlen=SAMPLES)
+        self.missed_ms = 0.0  # the longest timeout of a message that has missed its deadline
+        self._estimate_ms: tuple[float, float, float] | None = None  # shortest, mean and longest
 
-    @property
-    def shedding(self) -> bool:
-        """Whether a message has recently missed its deadline or been refused."""
-        return self._failed > CALM_SHARE
+    def clear(self) -> None:
+        """Forget the backlog, because nothing waits and a place is free."""
+        self.missed_ms = 0.0
+        self._times_ms.clear()
 
-    def ended(self, took_ms: float, left_ms: float) -> None:
+    def ended(self, took_ms: float, left_ms: float, timeout_ms: float) -> None:
         """Record a handler's time, and the time that its message had left at the end."""
-        if self._count < SAMPLES:
+        if took_ms <= timeout_ms:  # a stall says nothing about the next message
             self._times_ms.append(took_ms)
-        else:
-            self._times_ms[self._count % SAMPLES] = took_ms
-        self._count += 1
-        self._usual_ms = -1.0
+            self._estimate_ms = None
         if left_ms <= 0:
-            self.missed()
+            self.missed(timeout_ms)
 
-    def missed(self) -> None:
-        """Record that a message's deadline has passed while it waited."""
-        self._failed += (1 - self._failed) * WEIGHT
+    def missed(self, timeout_ms: float) -> None:
+        """Record that a message got no answer in time."""
+        self.missed_ms = max(self.missed_ms, timeout_ms)
 
-    def refuses(self, left_ms: float, waiting: int, last_left_ms: float, slots: float = 1) -> bool:
+    def refuses(self, left_ms: float, timeout_ms: float, rounds: float, newest_ms: float) -> bool:
         """Return whether to refuse the oldest message, which could start now.
 
-        `waiting` messages are behind it, and the newest of them has `last_left_ms` left. The queue
-        runs `slots` messages at once. An expired message is always refused.
+        `rounds` messages wait behind it for each place, and the newest has `newest_ms` left.
         """
-        if left_ms <= 0 or (
-            waiting and self.shedding and self._too_late(left_ms, waiting / slots, last_left_ms)
-        ):
-            self.missed()
+        if left_ms <= 0:
+            self.missed(timeout_ms)
             return True
-        if self.shedding:
-            self._failed *= 1 - WEIGHT
-        return False
-
-    def _too_late(self, left_ms: float, rounds: float, last_left_ms: float) -> bool:
-        if self._count < 2:  # a single time may be the exception that began the queue
+        if not (rounds and self._times_ms and left_ms < min(self.missed_ms, newest_ms)):
             return False
-        if self._usual_ms < 0:
-            # Leave out the longest times: a rare long call says nothing about the next one.
-            times_ms = sorted(self._times_ms)[: len(self._times_ms) * 7 // 8]
-            self._usual_ms, self._shortest_ms = sum(times_ms) / len(times_ms), times_ms[0]
-        if left_ms < self._shortest_ms:
-            return True
-        at_risk = left_ms < MARGIN * self._usual_ms + RETURN_MS
-        # Some message must fail anyway, so let it be the one with less time.
-        work_ms = (rounds + 1) * self._usual_ms * (2 if self._failed > HEAVY_SHARE else 1)
-        surplus = last_left_ms < work_ms + RETURN_MS
-        return at_risk and surplus and left_ms <= last_left_ms
+        if self._estimate_ms is None:
+            times_ms = sorted(self._times_ms)[: max(1, len(self._times_ms) - OUTLIERS)]
+            self._estimate_ms = times_ms[0], sum(times_ms) / len(times_ms), times_ms[-1]
+        shortest_ms, mean_ms, longest_ms = self._estimate_ms
+        # If some message must fail anyway, let it be the one with less time.
+        is_surplus = rounds * mean_ms + longest_ms > newest_ms
+        at_risk = left_ms < min(self.missed_ms / 2, (1 - PROMPT_SHARE) * timeout_ms)
+        return left_ms < shortest_ms or (at_risk and is_surplus)

@@ -17,9 +17,6 @@ from parti_common.overload import Backlog
 Item = TypeVar("Item")
 
 RESERVED_SHARE: Final = 16  # one place of this many; more would waste too much of the capacity
-# A request is never shed before it has waited this share of its time. The queue may be long only
-# because of other groups.
-PROMPT_SHARE: Final = 0.2
 NOTICE_MS: Final = 80  # a tick of the caller, and a refusal's way back
 
 
@@ -44,8 +41,8 @@ class SlotQueue(Generic[Item]):
 
     def __init__(self, places: int, share_max: int) -> None:
         self.backlog = Backlog()
-        # With its group, its arrival and its deadline; oldest first.
-        self.waiting: OrderedDict[Item, tuple[_Group[Item], int, float]] = OrderedDict()
+        # With its group, its arrival, its deadline and its timeout; oldest first.
+        self.waiting: OrderedDict[Item, tuple[_Group[Item], int, float, float]] = OrderedDict()
         self.started: dict[Item, _Group[Item]] = {}
         self._places = places
         self._share_max = share_max
@@ -59,15 +56,27 @@ class SlotQueue(Generic[Item]):
         """Return how many requests of a group wait."""
         return len(self._groups[name].waiting) if name in self._groups else 0
 
-    def add(self, item: Item, name: Hashable, now_ms: int, deadline_ms: float, free: int) -> bool:
-        """Give a request one of the `free` places and return True, or let it wait."""
+    def add(
+        self,
+        item: Item,
+        name: Hashable,
+        now_ms: int,
+        deadline_ms: float,
+        free: int,
+        had_ms: int = 0,
+    ) -> bool:
+        """Give a request one of the `free` places and return True, or let it wait.
+
+        `had_ms` is its timeout, if it has used a part of that in another queue.
+        """
         group = self._groups.get(name)
         if group is None:
             group = self._groups[name] = _Group(name)
         if not self.waiting and self._fits(group.places, free):
             self._start(item, group, free)
+            self.backlog.clear()
             return True
-        self.waiting[item] = group, now_ms, deadline_ms
+        self.waiting[item] = group, now_ms, deadline_ms, had_ms or deadline_ms - now_ms
         group.waiting[item] = None
         self._rank(group)
         return False
@@ -124,12 +133,10 @@ class SlotQueue(Generic[Item]):
         group.places += 1
 
     def _is_too_late(self, item: Item, now_ms: int) -> bool:
-        _, since_ms, deadline_ms = self.waiting[item]
-        is_prompt = now_ms - since_ms < PROMPT_SHARE * (deadline_ms - since_ms)
-        others = 0 if is_prompt else len(self.waiting) - 1
+        _, _, deadline_ms, timeout_ms = self.waiting[item]
         last_left_ms = self.waiting[next(reversed(self.waiting))][2] - now_ms
-        usable = min(self._places, self._share_max * len(self._groups))
-        return self.backlog.refuses(deadline_ms - now_ms, others, last_left_ms, usable)
+        rounds = (len(self.waiting) - 1) / min(self._places, self._share_max * len(self._groups))
+        return self.backlog.refuses(deadline_ms - now_ms, timeout_ms, rounds, last_left_ms)
 
     def _rank(self, group: _Group[Item]) -> None:
         """Put a group among those of its rank. It keeps its turn if the rank is unchanged."""

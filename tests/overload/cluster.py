@@ -3,8 +3,6 @@
 The routers, the frames between members and the Python client's queue are the product's own. The
 worker is a model of the rule in `docs/protocol.md`, around the product's `Backlog`. There is no
 Raft, and no fault: `tests/sim` has those.
-
-This folder also runs against release 0.5, whose workers shed nothing and announce no key order.
 """
 
 from __future__ import annotations
@@ -12,17 +10,16 @@ from __future__ import annotations
 import heapq
 from collections import defaultdict, deque
 from dataclasses import dataclass, field
-from importlib import import_module
-from importlib.util import find_spec
 from itertools import count
 
 from parti import PartiError
 from parti._sending.pending import Item, Pending
+from parti_common.overload import Backlog
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import BY_KEY
 from parti_shard.limits import RouterLimits
 from parti_shard.member.router import Router
-from parti_shard.messages.batches import ResultBatch, WorkerInput, WorkerResults
+from parti_shard.messages.batches import WorkerInput, WorkerResults
 from parti_sidecar.rpc.frame_codec import forward_results, result_batch, result_frame, unpack_send
 from tests.overload.judge import ANSWERED, REFUSED, UNKNOWN, Call
 from tests.parti_shard.invariants import check_router
@@ -33,9 +30,6 @@ PARTITIONS = 192  # partition p begins at member p % 3 + 1
 STEP_MS, TICK_MS = 5, 50
 LIMITS = RouterLimits()
 
-_RULE = "parti_common.overload"
-Backlog = import_module(_RULE).Backlog if find_spec(_RULE) else None
-_HAS_KEY_ORDER = hasattr(ResultBatch([], [], []), "key_order")
 _SHED = Failure(Reason.DEADLINE_EXCEEDED, Executed.NO, "overloaded")
 _MOVED = Failure(Reason.STALE_EPOCH, Executed.NO, "revoked")
 
@@ -53,10 +47,10 @@ class Message(Call):
 
 @dataclass(eq=False)
 class Lane:
-    """The messages of a worker that run one at a time, as (id, deadline, message)."""
+    """The messages of a worker that run one at a time, as (id, deadline, timeout, message)."""
 
     partition: int
-    backlog: object
+    backlog: Backlog = field(default_factory=Backlog)
     waiting: deque = field(default_factory=deque)
     running: bool = False
 
@@ -70,8 +64,9 @@ class Worker:
         self.running = []  # a heap by the time at which each handler ends
         self.revoked = {}
         self.results = WorkerResults([], [])
-        options = {"key_order": concurrency == "key"} if _HAS_KEY_ORDER else {}
-        router.attach_worker(1, "app", credits_, min(256, credits_), 0, **options)
+        router.attach_worker(
+            1, "app", credits_, min(256, credits_), 0, key_order=concurrency == "key"
+        )
 
     def step(self, now_ms):
         started = []
@@ -81,10 +76,9 @@ class Worker:
                 self._accept(out.deliver, now_ms)
             self.revoked.update({partition: epoch for partition, epoch, _ in out.revoke})
         while self.running and self.running[0][0] <= now_ms:
-            _, item_id, deadline_ms, message, lane = heapq.heappop(self.running)
+            _, item_id, deadline_ms, timeout_ms, message, lane = heapq.heappop(self.running)
             self._answer(item_id, message.reply)
-            if Backlog:
-                lane.backlog.ended(message.work_s * 1000, deadline_ms - now_ms)
+            lane.backlog.ended(message.work_s * 1000, deadline_ms - now_ms, timeout_ms)
             lane.running = False
             self._start_next(lane, now_ms)
         if now_ms % 20 == 0:
@@ -101,9 +95,9 @@ class Worker:
             message = self.cluster.messages[int(payload[:8])]
             name = {"partition": partition, "key": message.key, "free": item_id}[self.concurrency]
             if name not in self.lanes:
-                self.lanes[name] = Lane(partition, Backlog and Backlog())
+                self.lanes[name] = Lane(partition)
             lanes[name] = self.lanes[name]
-            lanes[name].waiting.append((item_id, now_ms + left_ms, message))
+            lanes[name].waiting.append((item_id, now_ms + left_ms, left_ms, message))
         for lane in lanes.values():
             self._start_next(lane, now_ms)
 
@@ -111,22 +105,21 @@ class Worker:
         waiting = lane.waiting
         while waiting and not lane.running:
             newest_ms = waiting[-1][1] - now_ms
-            item_id, deadline_ms, message = waiting.popleft()
-            left_ms = deadline_ms - now_ms
-            if lane.backlog.refuses(left_ms, len(waiting), newest_ms) if Backlog else left_ms <= 0:
+            item_id, deadline_ms, timeout_ms, message = entry = waiting.popleft()
+            if lane.backlog.refuses(deadline_ms - now_ms, timeout_ms, len(waiting), newest_ms):
                 self._answer(item_id, failure=_SHED)
                 continue
             assert not message.ran, f"{message} runs twice"
             message.ran, lane.running = next(self.cluster.starts), True
             ends_ms = now_ms + round(message.work_s * 1000)
-            heapq.heappush(self.running, (ends_ms, item_id, deadline_ms, message, lane))
+            heapq.heappush(self.running, (ends_ms, *entry, lane))
 
     def _expire(self, now_ms):
         self.lanes = {name: lane for name, lane in self.lanes.items() if lane.running}
-        for lane in self.lanes.values() if Backlog else ():
+        for lane in self.lanes.values():
             for entry in [entry for entry in lane.waiting if entry[1] <= now_ms + 30]:
                 lane.waiting.remove(entry)
-                lane.backlog.missed()
+                lane.backlog.missed(entry[2])
                 self._answer(entry[0], failure=_SHED)
 
     def _hand_over(self, partition):

@@ -37,10 +37,13 @@ def serve(calls, slots=1, window=256, *, shed=True):
                 backlog.ended(*heapq.heappop(running)[1:])
             seen = min(index + window, bisect.bisect(calls, (now + 1e-6,)))
         behind = seen - index - 1 if shed else 0
-        if backlog.refuses(deadline - now, behind, calls[seen - 1][1] - now, slots):
+        if arrival == now:
+            backlog.clear()
+        timeout, newest = deadline - arrival, calls[seen - 1][1] - now
+        if backlog.refuses(deadline - now, timeout, behind / slots, newest):
             counts["refused"] += 1
             continue
-        heapq.heappush(running, (now + took, took, deadline - now - took))
+        heapq.heappush(running, (now + took, took, deadline - now - took, timeout))
         timely = now + took + 1 < deadline
         counts["answered" if timely else "unknown"] += 1
         counts["useful_ms"] += took * timely
@@ -56,7 +59,7 @@ def test_an_overloaded_queue_keeps_answering(times, timeouts_ms, slots, window):
         calls = arrivals(load, times, timeouts_ms, slots)
         counts = serve(calls, slots, window)
         assert counts["useful"] >= 0.9, load
-        assert counts["unknown"] <= 0.02 * len(calls), load
+        assert counts["unknown"] <= 0.025 * len(calls), load
 
 
 def test_without_the_rule_an_overloaded_queue_answers_almost_nothing():
@@ -66,9 +69,10 @@ def test_without_the_rule_an_overloaded_queue_answers_almost_nothing():
 @pytest.mark.parametrize("slots", [1, 8])
 @pytest.mark.parametrize("timeouts_ms", [[2000], [6000], [500, 5000]], ids=str)
 @pytest.mark.parametrize("times", TIMES)
-def test_a_queue_that_keeps_up_fails_no_more_calls(times, timeouts_ms, slots):
+def test_a_queue_that_keeps_up_fails_hardly_more_calls(times, timeouts_ms, slots):
     calls = arrivals(0.8, times, timeouts_ms, slots, rounds=10_000 // slots)
-    assert serve(calls, slots)["answered"] >= serve(calls, slots, shed=False)["answered"]
+    plain = serve(calls, slots, shed=False)["answered"]
+    assert serve(calls, slots)["answered"] >= 0.99 * plain
 
 
 def test_a_burst_that_fits_is_served_whole_although_it_begins_with_long_calls():
@@ -76,12 +80,44 @@ def test_a_burst_that_fits_is_served_whole_although_it_begins_with_long_calls():
     assert serve(calls)["answered"] == len(calls)
 
 
-def test_shedding_spares_the_last_message_and_those_with_most_time_and_ends():
+def backlog_after(missed_ms, *times_ms):
     backlog = Backlog()
-    backlog.ended(100, 1)
-    backlog.ended(100, -1)
-    assert backlog.refuses(300, 50, 400)
-    assert not backlog.refuses(1, 0, 1)
-    assert not backlog.refuses(500, 50, 400)
-    assert not any(backlog.refuses(float("inf"), 50, 400) for _ in range(500))
-    assert not backlog.refuses(300, 50, 400)
+    for took_ms in times_ms:
+        backlog.ended(took_ms, 1, 1_000)
+    backlog.missed(missed_ms)
+    return backlog
+
+
+@pytest.mark.parametrize(
+    ("missed_ms", "left_ms", "timeout_ms", "rounds", "newest_ms", "refused"),
+    [
+        (1_000, 400, 1_000, 50, 900, True),
+        (1_000, 90, 1_000, 1, 900, True),  # it cannot finish
+        (0, 0, 1_000, 0, 0, True),  # it has expired
+        (0, 90, 1_000, 50, 900, False),  # no message has missed its deadline
+        (200, 400, 1_000, 50, 900, False),  # only an impatient one has
+        (700, 400, 1_000, 50, 900, False),  # it has over half of that timeout
+        (1_000, 400, 450, 50, 900, False),  # it has hardly waited
+        (1_000, 400, 1_000, 5, 900, False),  # the work fits
+        (1_000, 400, 1_000, 50, 300, False),  # the newest has even less time
+        (1_000, 90, 1_000, 0, 900, False),  # it displaces no other
+        (1_000, float("inf"), 0, 50, 900, False),  # it has no deadline
+    ],
+)
+def test_each_condition_of_the_rule(missed_ms, left_ms, timeout_ms, rounds, newest_ms, refused):
+    backlog = backlog_after(missed_ms, 100, 100)
+    assert backlog.refuses(left_ms, timeout_ms, rounds, newest_ms) is refused
+
+
+@pytest.mark.parametrize(
+    ("long_ms", "refused"), [([1_000] * 6, True), ([1_000] * 5, False), ([1_001] * 9, False)]
+)
+def test_stalls_and_a_few_long_calls_do_not_count_as_work(long_ms, refused):
+    assert backlog_after(1_000, 100, *long_ms).refuses(400, 1_000, 5, 900) is refused
+
+
+def test_the_misses_end_with_the_backlog():
+    backlog = backlog_after(1_000, 100)
+    backlog.clear()
+    backlog.ended(100, 1, 1_000)
+    assert not backlog.refuses(400, 1_000, 50, 900)

@@ -30,7 +30,7 @@ class ServerLimit:
         self.queue: SlotQueue[OwnerEnd] = SlotQueue(self._places, max(1, self._places - 1))
         self._context = context
         self._start = start
-        self._waits_until_ms: dict[OwnerEnd, float] = {}
+        self._times_ms: dict[OwnerEnd, tuple[float, float]] = {}  # the end of its wait; its timeout
 
     def admit(self, end: OwnerEnd) -> None:
         """Start, hold or refuse a new stream."""
@@ -39,7 +39,8 @@ class ServerLimit:
             self._refuse(end, "too many requests wait for it")
             return
         deadline_ms, longest_ms = end.expires_ms or inf, now_ms + self._context.settings.wait_ms
-        self._waits_until_ms[end] = min(last_start_ms(now_ms, deadline_ms), longest_ms)
+        until_ms = min(last_start_ms(now_ms, deadline_ms), longest_ms)
+        self._times_ms[end] = until_ms, deadline_ms - now_ms
         if queue.add(end, end.key, now_ms, deadline_ms, self._free()):
             self._start(end)
         else:
@@ -47,20 +48,22 @@ class ServerLimit:
 
     def release(self, end: OwnerEnd) -> None:
         """Free the place of a stream whose response has begun, or that has closed."""
-        if self._waits_until_ms.pop(end, None) is None:
+        if (times_ms := self._times_ms.pop(end, None)) is None:
             return
         self.queue.remove(end)
         if end.started_ms:
-            now_ms = self._context.now_ms()
-            self.queue.backlog.ended(now_ms - end.started_ms, (end.expires_ms or inf) - now_ms)
+            now_ms, timeout_ms = self._context.now_ms(), times_ms[1]
+            # The server's time counts even if the deadline has cut the request off.
+            took_ms = min(now_ms - end.started_ms, timeout_ms)
+            self.queue.backlog.ended(took_ms, (end.expires_ms or inf) - now_ms, timeout_ms)
         if self.queue.waiting:
             # Not at once: the caller may be closing a whole epoch, with the streams that wait.
             asyncio.get_running_loop().call_soon(self._start_waiting)
 
     def tick(self, now_ms: int) -> None:
         """Refuse the streams that cannot wait any longer."""
-        for end in [e for e in self.queue.waiting if now_ms >= self._waits_until_ms[e]]:
-            self.queue.backlog.missed()
+        for end in [e for e in self.queue.waiting if now_ms >= self._times_ms[e][0]]:
+            self.queue.backlog.missed(self._times_ms[end][1])
             self._refuse(end, "the request cannot wait any longer")
 
     def _free(self) -> int:

@@ -25,28 +25,33 @@ SHED_KEPT_MS: Final = 10_000
 class Cutoff:
     """Decides when the queue of one partition refuses messages that have used half of their time.
 
-    It begins only when such a message was passed on and then missed its deadline or was shed, so a
-    backlog that fits its deadlines is served whole. It ends one timeout after its last refusal.
+    This is the rule of `parti_common.overload` for a queue that only passes messages on. It sees no
+    handler's time, so it measures the work by the answers since the last miss. `answered` is always
+    the queue's running total of them.
     """
 
-    __slots__ = ("_needed_ms", "_until_ms")
+    __slots__ = ("_answered", "_since_ms", "half_ms")
 
     def __init__(self) -> None:
-        self._needed_ms = 0
-        self._until_ms = 0
+        self.half_ms = 0  # half of the longest missed timeout; set it to 0 when a backlog begins
+        self._since_ms = 0
+        self._answered = 0
 
-    def missed(self, item: Arrival, now_ms: int) -> None:
+    def missed(self, item: Arrival, answered: int, now_ms: int) -> None:
         """Note that a message which had waited here for half of its time got no timely answer."""
-        earlier_ms = self._needed_ms if now_ms < self._until_ms else 0
-        self._needed_ms = max(earlier_ms, item.deadline_ms - item.half_time_ms)
-        self._until_ms = now_ms + 2 * self._needed_ms
+        half_ms = item.deadline_ms - item.half_time_ms
+        if 2 * half_ms > self.half_ms:  # an impatient caller's miss says nothing about the others
+            self.half_ms = max(self.half_ms, half_ms)
+            self._answered, self._since_ms = answered, now_ms
 
-    def refuses(self, item: Arrival, now_ms: int) -> bool:
+    def refuses(self, item: Arrival, unanswered: int, answered: int, now_ms: int) -> bool:
         """Decide on a message that has waited for half of its time, and has others behind it."""
-        if now_ms >= self._until_ms or item.deadline_ms - now_ms >= self._needed_ms:
+        if item.deadline_ms - now_ms >= self.half_ms:
             return False
-        self._until_ms = now_ms + 2 * self._needed_ms
-        return True
+        span_ms, timeout_ms = now_ms - self._since_ms, 2 * (item.deadline_ms - item.half_time_ms)
+        if span_ms < self.half_ms:  # answers come in bursts, so their rate is not known yet
+            return True
+        return unanswered * span_ms > (answered - self._answered) * timeout_ms
 
 
 class ShedMessage(NamedTuple):

@@ -101,7 +101,7 @@ class Dispatch:
         lane = message.lane
         if lane.probing or lane.unsettled + lane.waiting() < lane.window:
             return False
-        if is_too_late := message.is_too_late(now_ms):
+        if is_too_late := message.is_too_late(lane.waiting(), now_ms):
             self.shed(message, now_ms)
         return is_too_late
 

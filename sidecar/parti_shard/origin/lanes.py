@@ -101,15 +101,20 @@ class Outgoing(Arrival):
         """Return when the message entered this sidecar."""
         return 2 * self.half_time_ms - self.deadline_ms
 
-    def is_too_late(self, now_ms: int) -> bool:
+    def is_too_late(self, behind: int, now_ms: int) -> bool:
         """Decide on a message that has waited for half of its time, and has others behind it."""
         last_ms = min((self.deadline_ms - self.entered_ms()) // 10, _LAST_MS_MAX)
-        return self.lane.cutoff.refuses(self, now_ms) or self.deadline_ms - now_ms <= last_ms
+        lane = self.lane
+        return self.deadline_ms - now_ms <= last_ms or lane.cutoff.refuses(
+            self, behind + lane.unsettled, lane.answered, now_ms
+        )
 
     def missed(self, now_ms: int) -> None:
         """Note that this sent message timed out or was shed, if it had waited here for long."""
         if self.waited_long or self.entered_ms() - self.parked_ms >= self.half_time_ms:
-            self.lane.cutoff.missed(self, now_ms)
+            self.lane.cutoff.missed(self, self.lane.answered, now_ms)
+        else:
+            self.lane.answered -= 1
 
     def has_relayed(self) -> bool:
         """Return whether a chunk of this message's streamed reply was passed to the client."""
@@ -234,6 +239,7 @@ class Lane:
     """The messages of one partition at this origin."""
 
     __slots__ = (
+        "answered",
         "by_key",
         "cutoff",
         "epoch",
@@ -271,6 +277,7 @@ class Lane:
         self.parked_count = 0
         self.parked_bytes = 0
         self.cutoff = Cutoff()
+        self.answered = 0  # for `cutoff`; counted only while messages wait
         # After a refusal, nothing is sent until all is settled and this index or time is reached.
         self.held = False
         self.hold_index = LogIndex(0)
@@ -282,6 +289,7 @@ class Lane:
     def settle(self, message: Outgoing) -> None:
         """Free the place of a queued or sent message."""
         self.unsettled -= 1
+        self.answered += 1
         if self.by_key is not None:
             self.by_key.ended(message.key)
 

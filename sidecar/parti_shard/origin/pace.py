@@ -63,7 +63,10 @@ class Pace:
             held = HeldBack(self._core.table.splits.counts[0], now_ms)
             client.held = self.held[client] = held
         for message in messages:
-            held.queue.add(message.partition % held.modulus, message)
+            group = message.partition % held.modulus
+            if group not in held.queue.queues and not message.lane.waiting():
+                message.lane.cutoff.half_ms = 0
+            held.queue.add(group, message)
 
     def take(self, client: ClientStream, now_ms: int) -> tuple[list[Outgoing], list[Outgoing]]:
         """Remove and return the held-back messages that may be sent now, and those to shed."""
@@ -93,8 +96,8 @@ class Pace:
     def _is_too_late(self, held: HeldBack, message: Outgoing, now_ms: int) -> bool:
         """Return whether to refuse a message that has waited long, in favor of later ones (G8)."""
         message.waited_long = True
-        has_later = message.partition % held.modulus in held.queue.queues
-        return has_later and message.is_too_late(now_ms)
+        later = held.queue.queues.get(message.partition % held.modulus)
+        return later is not None and message.is_too_late(len(later), now_ms)
 
     def _release(self, client: ClientStream) -> None:
         client.held = None

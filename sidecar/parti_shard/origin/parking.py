@@ -38,6 +38,8 @@ class Parking:
             self._add_to_backlog(message)
         elif limit := self.limit_hit(lane, message.size_bytes, now_ms):
             return limit
+        if lane not in self.lanes:
+            lane.cutoff.half_ms = 0
         message.parked_ms += now_ms
         if lane.by_key is None:
             lane.parked.append(message)

@@ -154,6 +154,7 @@ class Delivery:
             worker.reserved -= min(count, own)
         holding.in_worker += count
         holding.load += count
+        holding.passed += count
         worker.credits -= count
         return size_bytes
 
@@ -162,7 +163,10 @@ class Delivery:
         if item.deadline_ms <= now_ms:
             self._intake.shed(item, LATE, now_ms)
             return True
-        if holding.waiting() and holding.cutoff.refuses(item, now_ms):
+        behind, inside = holding.waiting(), holding.in_worker
+        if behind and holding.cutoff.refuses(
+            item, behind + inside, holding.passed - inside, now_ms
+        ):
             self._intake.shed(item, SHED, now_ms)
             return True
         item.waited_long = True
@@ -253,14 +257,15 @@ class Delivery:
         self, holding: HeldPartition, item: Arrival, failure: Failure | None, now_ms: int
     ) -> None:
         """Note a message that the worker shed, or that ran too late because it had waited here."""
+        is_late = item.deadline_ms <= now_ms
         if failure is not None and failure.executed is Executed.NO:
-            if failure.reason is Reason.DEADLINE_EXCEEDED:
+            is_late = failure.reason is Reason.DEADLINE_EXCEEDED
+            if is_late:
                 self._core.count_shed(item, self._core.me, now_ms)
-                # Otherwise the worker gets later ones so late that even its refusals time out.
-                if item.waited_long:
-                    holding.cutoff.missed(item, now_ms)
-        elif item.waited_long and item.deadline_ms <= now_ms:
-            holding.cutoff.missed(item, now_ms)
+                holding.passed -= 1
+        # Otherwise the worker gets later ones so late that even its refusals time out.
+        if is_late and item.waited_long and holding.waiting():
+            holding.cutoff.missed(item, holding.passed - holding.in_worker, now_ms)
 
     def _count_unwanted(self, item: Arrival) -> None:
         if item.stream is None:

@@ -218,6 +218,8 @@ class Intake:
         ) and (limit := self._limit_hit(holding, item)):
             self._overloaded(item, limit)
             return
+        if not holding.queue and holding.cutoff.half_ms and not holding.waiting():
+            holding.cutoff.half_ms = 0
         holding.queue.append(item)
         stats.intake_messages += 1
         stats.intake_bytes += item.size_bytes

@@ -36,6 +36,7 @@ class Call:
     key: bytes = b""
     payload: bytes = b""
     header_lines: bytes = b""
+    timeout_ms: int = 0  # of a message: the time that it had when it was delivered
     streamed: bool = False
     running: bool = False
     pauses: int = 0

@@ -161,8 +161,8 @@ class Schedule:
             except DecodeError:
                 self._fail(message_id, _BAD_HEADERS)
                 continue
-            key, deadline_ms = batch.keys[at], now_ms + batch.timeouts_ms[at]
-            call = Call(POST, owned, deadline_ms, message_id, key, batch.payloads[at], lines)
+            key, data, left_ms = batch.keys[at], batch.payloads[at], batch.timeouts_ms[at]
+            call = Call(POST, owned, now_ms + left_ms, message_id, key, data, lines, left_ms)
             owned.calls[call] = None
             if at in batch.stream_at:
                 call.streamed, call.header_lines = True, lines + _ACCEPT_EVENTS

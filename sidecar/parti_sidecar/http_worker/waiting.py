@@ -78,16 +78,17 @@ class WaitingMessages:
         calls = [call for call, until_ms in self._until_ms.items() if now_ms >= until_ms]
         for call in calls:
             lane = self._lanes.get(self._lane_of(call))
-            (lane if lane is not None and call in lane.behind else self._queue).backlog.missed()
+            queue = lane if lane is not None and call in lane.behind else self._queue
+            queue.backlog.missed(call.timeout_ms)
         return calls
 
     def answered(self, call: Call, now_ms: int) -> None:
         """Record how long the worker took for a message."""
         took_ms, left_ms = now_ms - call.sent_ms, call.deadline_ms - now_ms
         if self._queue.waiting:
-            self._queue.backlog.ended(took_ms, left_ms)
+            self._queue.backlog.ended(took_ms, left_ms, call.timeout_ms)
         if (lane := self._lanes.get(self._lane_of(call))) is not None:
-            lane.backlog.ended(took_ms, left_ms)
+            lane.backlog.ended(took_ms, left_ms, call.timeout_ms)
 
     def remove(self, call: Call) -> None:
         """Forget a message that has its outcome."""
@@ -109,7 +110,8 @@ class WaitingMessages:
         assert lane is not None
         while behind := lane.behind:
             call, last_left_ms = next(iter(behind)), next(reversed(behind)).deadline_ms - now_ms
-            if lane.backlog.refuses(call.deadline_ms - now_ms, len(behind) - 1, last_left_ms):
+            left_ms = call.deadline_ms - now_ms
+            if lane.backlog.refuses(left_ms, call.timeout_ms, len(behind) - 1, last_left_ms):
                 yield call, False
                 continue
             del behind[call]
@@ -123,7 +125,8 @@ class WaitingMessages:
         return call.owned, call.key if self._by_key else b""
 
     def _ask_for_place(self, call: Call, now_ms: int, paused: int) -> bool:
-        return self._queue.add(call, call.owned, now_ms, call.deadline_ms, self._free(paused))
+        free = self._free(paused)
+        return self._queue.add(call, call.owned, now_ms, call.deadline_ms, free, call.timeout_ms)
 
     def _free(self, paused: int) -> int:
         """Count the free places. As many messages again may back off, which needs no connection."""

@@ -237,6 +237,7 @@ async def test_an_overloaded_entity_leaves_its_calls_time_for_the_commit(clock, 
 
     async def turn():
         message = parti.Message(0, 0, deadline_ms=_values.boottime_ms() + 300_000)
+        message._timeout_ms = 300_000
         with suppress(ShedError):
             await lock.acquire(message)
             left_s.append(message.remaining)

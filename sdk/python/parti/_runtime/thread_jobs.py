@@ -9,7 +9,7 @@ from concurrent.futures import Future
 from typing import Any, NamedTuple
 
 from parti import _limits as limits
-from parti._runtime.waiting import EXPIRED, ShedError, give_up_ms, left_ms
+from parti._runtime.waiting import EXPIRED, ShedError, give_up_ms, left_ms, timeout_of
 from parti._values import Message
 from parti_common.overload import REFUSAL, Backlog
 
@@ -56,20 +56,21 @@ class ThreadJobs:
         while self.waiting_count:
             job = self.pop()
             own_ms, last_ms = left_ms(job.message, now_ms), self._newest_deadline_ms - now_ms
-            if self._backlog.refuses(own_ms, self.waiting_count, last_ms, limits.HANDLER_THREADS):
+            rounds = self.waiting_count / limits.HANDLER_THREADS
+            if self._backlog.refuses(own_ms, timeout_of(job.message), rounds, last_ms):
                 job.fail(ShedError(REFUSAL))
             elif job.future.set_running_or_notify_cancel():
                 self._running[thread] = job.message, now_ms
                 return job
+        self._backlog.clear()
         return None
 
     def end(self, thread: object, now_ms: int) -> None:
         """Record the end of a thread's job, if it has one."""
         running = self._running.pop(thread, None)
         if running is not None and self.waiting_count:
-            self._backlog.ended(now_ms - running[1], left_ms(running[0], now_ms))
-        elif self._backlog.shedding and len(self._running) < limits.HANDLER_THREADS // 2:
-            self._backlog = Backlog()  # a job that finds a free thread must not be refused
+            message, began_ms = running
+            self._backlog.ended(now_ms - began_ms, left_ms(message, now_ms), timeout_of(message))
 
     def overdue_count(self, now_ms: int) -> int:
         """Return the number of jobs that still run long after their deadline."""
@@ -86,7 +87,7 @@ class ThreadJobs:
                     next_ms = min(next_ms, due_ms)
                 else:
                     self.waiting_count -= 1
-                    self._backlog.missed()
+                    self._backlog.missed(timeout_of(job.message))
                     job.fail(ShedError(EXPIRED))
             if not jobs:
                 del self._by_key[key]

@@ -23,6 +23,11 @@ def left_ms(message: Message, now_ms: float) -> float:
     return message.deadline_ms - now_ms if message.deadline_ms else math.inf
 
 
+def timeout_of(message: Message) -> int:
+    """Return the milliseconds that a message had when it arrived; 0 without a deadline."""
+    return message._timeout_ms  # noqa: SLF001 - hidden from handlers
+
+
 def notice_ms(timeout_ms: int) -> int:
     """Return how long before its deadline a waiting message is refused.
 
@@ -33,7 +38,7 @@ def notice_ms(timeout_ms: int) -> int:
 
 def give_up_ms(message: Message) -> float:
     """Return the time at which a message is refused if it still waits."""
-    return left_ms(message, notice_ms(message._timeout_ms))  # noqa: SLF001 - hidden from handlers
+    return left_ms(message, notice_ms(timeout_of(message)))
 
 
 class Expiry:

@@ -383,7 +383,7 @@ class Runners:
         if assignment.ending:
             reason, text = Reason.STALE_EPOCH, "its epoch ended before it could start"
         else:
-            self.shedding.missed(lane)
+            self.shedding.missed(lane, message)
         assignment.outbox.fail(message.id, reason, Executed.NO, text)
         assignment.count_answered()
 

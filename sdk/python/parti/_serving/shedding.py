@@ -10,24 +10,20 @@ import math
 from collections import deque
 from collections.abc import Iterable
 from time import perf_counter
-from typing import Final
 
 from parti._errors import Executed, Reason
-from parti._runtime.waiting import EXPIRED, give_up_ms, left_ms
+from parti._runtime.waiting import EXPIRED, give_up_ms, left_ms, timeout_of
 from parti._serving.assignment_state import Assignment, Lane
 from parti._serving.handler_threads import HandlerThreads
 from parti._values import Message
 from parti_common.overload import SAMPLES, Backlog
-
-# A lane records its handler's times once its oldest message has fewer than this many of them left.
-WATCH_WITHIN: Final = 2 * SAMPLES
 
 
 class Shedding:
     """The backlogs of one attachment. `ready` holds the lanes that wait for the event loop."""
 
     def __init__(self, ready: deque[Lane], threads: HandlerThreads) -> None:
-        self.crowded = False  # messages have recently expired while they waited for the loop
+        self.crowded = False  # a message has expired in the present backlog of the loop
         self._ready = ready
         self._threads = threads
         self._loop_backlog = Backlog()
@@ -39,13 +35,13 @@ class Shedding:
             return True
         return self.crowded and self._loop_refuses(message, now_ms)
 
-    def missed(self, lane: Lane) -> None:
+    def missed(self, lane: Lane, message: Message) -> None:
         """Record that a message of this lane has expired before it could start."""
         if lane.backlog is None:
             lane.backlog = Backlog()
-        lane.backlog.missed()
+        lane.backlog.missed(timeout_of(message))
         if self._ready and lane.message is None:
-            self._loop_backlog.missed()
+            self._loop_backlog.missed(timeout_of(message))
             self.crowded = True
 
     def expire(self, assignments: Iterable[Assignment], now_ms: int) -> float:
@@ -63,18 +59,20 @@ class Shedding:
                 queue.append(message)
                 next_ms = min(next_ms, due_ms if due_ms > now_ms else math.inf)
             else:
-                self.missed(lane)
+                self.missed(lane, message)
                 refuse(lane.assignment, message, EXPIRED)
         return next_ms
 
     def _loop_refuses(self, message: Message, now_ms: int) -> bool:
         backlog, ready, now_s = self._loop_backlog, self._ready, perf_counter()
         if self._began_s:
-            backlog.ended((now_s - self._began_s) * 1000, math.inf)
+            backlog.ended((now_s - self._began_s) * 1000, math.inf, math.inf)
         newest = ready[-1].queue[-1] if ready and ready[-1].queue else message
-        refused = backlog.refuses(left_ms(message, now_ms), len(ready), left_ms(newest, now_ms))
-        self.crowded = backlog.shedding
-        self._began_s = now_s if ready and self.crowded and not refused else 0.0
+        refused = _refuses(backlog, message, len(ready), newest, now_ms)
+        if not ready:
+            self.crowded = False
+            backlog.clear()
+        self._began_s = now_s if ready and not refused else 0.0
         return refused
 
 
@@ -85,12 +83,17 @@ def refuse(assignment: Assignment, message: Message, why: str) -> None:
 
 
 def _lane_refuses(lane: Lane, message: Message, now_ms: int) -> bool:
-    own_ms, queue = left_ms(message, now_ms), lane.queue
-    if lane.began_ms and lane.message is not None:
+    if lane.began_ms and (last := lane.message) is not None:
         took_ms, lane.began_ms = now_ms - lane.began_ms, 0
-        if lane.backlog is None and own_ms < WATCH_WITHIN * took_ms:
+        # To save time, a lane records nothing while its messages are far from their deadlines.
+        if lane.backlog is None and left_ms(message, now_ms) < SAMPLES * took_ms:
             lane.backlog = Backlog()
         if lane.backlog is not None:
-            lane.backlog.ended(took_ms, left_ms(lane.message, now_ms))
-    backlog = lane.backlog
-    return backlog is not None and backlog.refuses(own_ms, len(queue), left_ms(queue[-1], now_ms))
+            lane.backlog.ended(took_ms, left_ms(last, now_ms), timeout_of(last))
+    backlog, queue = lane.backlog, lane.queue
+    return backlog is not None and _refuses(backlog, message, len(queue), queue[-1], now_ms)
+
+
+def _refuses(backlog: Backlog, message: Message, behind: int, newest: Message, now_ms: int) -> bool:
+    own_ms, newest_ms = left_ms(message, now_ms), left_ms(newest, now_ms)
+    return backlog.refuses(own_ms, timeout_of(message), behind, newest_ms)

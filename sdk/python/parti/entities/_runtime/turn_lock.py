@@ -8,7 +8,7 @@ import math
 from collections import deque
 from typing import Final
 
-from parti._runtime.waiting import EXPIRED, Expiry, ShedError, give_up_ms, left_ms
+from parti._runtime.waiting import EXPIRED, Expiry, ShedError, give_up_ms, left_ms, timeout_of
 from parti._values import Message, boottime_ms
 from parti_common.overload import REFUSAL, Backlog
 
@@ -86,14 +86,15 @@ class _Waiters:
     def grant(self, saving_ms: float) -> bool:
         """Give the lock to the next call; return False if none is left."""
         queue, now_ms = self._queue, boottime_ms()
-        if self._holder is not None:
+        if (holder := self._holder) is not None:
             saved_ms = now_ms + saving_ms / 2  # at best, it waits only for its own commit
-            self._backlog.ended(now_ms - self._granted_ms, left_ms(self._holder, saved_ms))
+            took_ms = now_ms - self._granted_ms
+            self._backlog.ended(took_ms, left_ms(holder, saved_ms), timeout_of(holder))
         while queue:
             newest, (refusal, message) = queue[-1][1], queue.popleft()
             if refusal.cancelled():
                 continue
-            if self._backlog.shedding and self._refuses(message, newest, now_ms, saving_ms):
+            if self._backlog.missed_ms and self._refuses(message, newest, now_ms, saving_ms):
                 refusal.set_result(REFUSAL)
                 continue
             self._holder, self._granted_ms = message, now_ms
@@ -105,13 +106,13 @@ class _Waiters:
     def _refuses(self, message: Message, newest: Message, now_ms: int, saving_ms: float) -> bool:
         # The estimate is capped, so that a stalled database does not get every call refused.
         from_ms = now_ms + min(saving_ms, max(0, left_ms(newest, now_ms)) * _SAVING_SHARE_MAX)
-        waiting = len(self._queue)
-        return self._backlog.refuses(left_ms(message, from_ms), waiting, left_ms(newest, from_ms))
+        own_ms, newest_ms = left_ms(message, from_ms), left_ms(newest, from_ms)
+        return self._backlog.refuses(own_ms, timeout_of(message), len(self._queue), newest_ms)
 
     def _expire(self, now_ms: int) -> float:
         for refusal, message in self._queue:
             if give_up_ms(message) <= now_ms and not refusal.done():
-                self._backlog.missed()
+                self._backlog.missed(timeout_of(message))
                 refusal.set_result(EXPIRED)
         self._queue = deque(waiter for waiter in self._queue if not waiter[0].done())
         return min((give_up_ms(message) for _, message in self._queue), default=math.inf)
