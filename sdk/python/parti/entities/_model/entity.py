@@ -155,7 +155,10 @@ class Entity:
         timeout: float | timedelta = 30.0,
         headers: Mapping[str, str] | None = None,
     ) -> E:
-        """Return a proxy for an entity, as `Client.entity` does. A turn cannot await its calls."""
+        """Return a proxy for an entity, as `Client.entity` does. A turn cannot await its calls.
+
+        In a shared method, each call ends with that method's deadline at the latest.
+        """
         proxy = Proxy(self._parti_surroundings, kind, key, call_id, timeout, headers=headers)
         return cast("E", proxy)
 

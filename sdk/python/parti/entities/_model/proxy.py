@@ -84,7 +84,7 @@ class Proxy:
         try:
             if place is not None:
                 await self._wait(place, call)
-            received = await self._caller.ask(call)
+            received = await (self._nested_caller() if call.depth else self._caller).ask(call)
             if place is not None:
                 place.answered(other_arguments=received.answer.other_arguments)
         except _UNREADABLE as error:
@@ -103,7 +103,7 @@ class Proxy:
             if begun:
                 raise RuntimeError(f"this call of {method.title} has been read already")
             begun = True
-            call, caller = await self._new_call(method, args, kwargs), self._caller
+            call, caller = await self._new_call(method, args, kwargs), self._nested_caller()
             each = (
                 caller.subscribe(call, after or "") if method.shared else caller.follow(call, after)
             )
@@ -144,6 +144,18 @@ class Proxy:
         if not call.id:
             call.id, call.generated = os.urandom(12).hex(), True
         return call
+
+    def _nested_caller(self) -> Caller:
+        """Return a caller whose timeout ends with the running shared call, if there is one.
+
+        Otherwise the called entity would work for callers that have left, and shed nothing (G8).
+        """
+        outer = activity.current()
+        if not isinstance(outer, activity.SharedCall) or outer.message is None:
+            return self._caller
+        left_s = max(outer.message.remaining, 0.001)
+        caller = self._caller
+        return Caller(caller.transport, caller.key, min(caller.timeout_s, left_s), caller.headers)
 
     def _place(self, method: Method, call: Call) -> Place | None:
         """Return the place of a turn whose id is derived, or None for any other call."""

@@ -75,8 +75,8 @@ class SharedCalls:
             if not cell.holding.dropped and (receipt := self._repeats.arguments_receipt(request)):
                 self._admission.committer.remember(cell, receipt)
 
-        headers = request.message.headers
-        shared = SharedCall(call, cell.id[1], timeout_s, on_first_call, headers, logs)
+        sent = request.message
+        shared = SharedCall(call, cell.id[1], timeout_s, on_first_call, sent.headers, logs, sent)
         try:
             async with limit:
                 return await self._code.shared(cell, state, request.target, shared, msgpack=msgpack)
