@@ -144,11 +144,16 @@ external: test-deps ## Tests with brokers, PostgreSQL, a browser, other language
 SEEDS ?= 5000
 FIRST_SEED ?= $(shell date -u +%y%m%d)00000
 PROPERTIES = $(shell grep -rl --include='test_*.py' '^from hypothesis' tests | sort)
-explore: $(STAMP) ## Simulate SEEDS clusters with today's new seeds, and draw new examples for properties
+new_seeds = $(FIRST_SEED)-$$(($(FIRST_SEED) + $(1) - 1))
+explore: $(STAMP) ## Run the simulator and the other random tests with today's new seeds
 	@echo "Seeds from $(FIRST_SEED) on. Replay one: $(BIN)/python -m tests.sim --replay SEED --verbose"
 	$(BIN)/python -m tests.sim --seeds $(FIRST_SEED)..$$(($(FIRST_SEED) + $(SEEDS) - 1)) --jobs $$(nproc)
 	$(PYTEST) -n 2 $(SHARED) -m "hypothesis and not external" --timeout 600 \
 	  --hypothesis-profile explore --hypothesis-seed $(FIRST_SEED) $(PROPERTIES)
+	PARTI_HARM_SEEDS=$(call new_seeds,2000) $(PYTEST) -n 2 tests/overload/test_no_harm.py
+	PARTI_SEED=$(call new_seeds,100) $(PYTEST) -n 2 tests/parti_shard/member/test_router_harness.py \
+	  tests/overload/test_mixes.py::test_a_generated_mix_harms_no_bystander_and_does_useful_work
+	PARTI_ROLL_SEEDS=$(call new_seeds,500) $(PYTEST) -n 2 tests/parti_operator/plan/test_bad_releases.py
 
 long: test-deps ## Long fault scenarios with real processes, which run weekly
 	$(PYTEST) -m long --ignore=tests/kube

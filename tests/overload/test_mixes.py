@@ -1,8 +1,7 @@
-"""G6 and G8 in virtual time. `PARTI_SEED=N` replays a mix, and `PARTI_MIXES=N` runs N of them."""
+"""G6 and G8 in virtual time. `PARTI_SEED=7` replays a mix, and `PARTI_SEED=0-99` runs many."""
 
 from __future__ import annotations
 
-import os
 from functools import partial
 
 import pytest
@@ -10,10 +9,9 @@ import pytest
 from tests.overload import mixes
 from tests.overload.judge import assert_useful
 from tests.overload.mixes import FOR_EVER_S, KEYS, Mix
+from tests.support.seeds import seeds_from
 
-SEEDS = range(int(os.environ.get("PARTI_MIXES", "10")))
-if "PARTI_SEED" in os.environ:
-    SEEDS = [int(os.environ["PARTI_SEED"])]
+SEEDS = seeds_from("PARTI_SEED", 10)
 
 
 @pytest.mark.slow_cases

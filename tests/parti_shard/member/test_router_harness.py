@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
-
 import pytest
 
 from parti_shard.ids import PartitionId
 from tests.parti_shard.router_harness import MEMBERS, PARTITIONS, Harness
+from tests.support.seeds import seeds_from
 
-SEEDS = [int(os.environ["PARTI_SEED"])] if "PARTI_SEED" in os.environ else list(range(8))
+SEEDS = seeds_from("PARTI_SEED", 8)
 
 
 def event_logs(harness: Harness) -> str:

@@ -1,0 +1,49 @@
+"""Overload protection fails no work that plain queues serve, in any of the product's queues.
+
+`PARTI_HARM_SEEDS=0-1999` runs a range of seeds, and `PARTI_HARM_SEEDS=7` replays one.
+"""
+
+from __future__ import annotations
+
+import random
+import sys
+from functools import partial
+
+import pytest
+
+from tests.overload import cases, entity_queues, harm, queues
+from tests.support.seeds import seeds_from
+
+# Entities cost ten times as much as the others, so they get a third as many seeds.
+QUEUES = (*entity_queues.QUEUES, *queues.QUEUES * 3)
+PAIRS = [(queue, check) for queue in QUEUES for check in harm.PROPERTIES]
+SEEDS = seeds_from("PARTI_HARM_SEEDS", len(PAIRS))
+
+
+def name_of(seed):
+    queue, check = PAIRS[seed % len(PAIRS)]
+    return f"{seed}-{queue.__name__}-{check.__name__}"
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("seed", SEEDS, ids=name_of)
+def test_the_protection_does_no_harm(seed):
+    queue, check = PAIRS[seed % len(PAIRS)]
+    if queue is entity_queues.Hosted and sys.platform != "linux":
+        pytest.skip("virtual time needs a loopback that delivers at once")
+    if check is harm.recovery:
+        check = partial(check, kills=queue.kill is not None)
+    if check is harm.overload and queue is queues.EventLoop:
+        check = partial(check, onset=7)  # the loop records no times before its first miss
+    case = check(random.Random(seed), queue.slots, partial(queues.play, queue))
+    try:
+        queues.play(queue, case.callers)
+        case.check(queue)
+    except AssertionError as error:
+        error.add_note(f"replay: PARTI_HARM_SEEDS={seed}; {case.about}")
+        raise
+
+
+@pytest.mark.slow
+def test_the_cases_for_go_and_typescript_are_current():
+    assert cases.PATH.read_text() == cases.text(), "run: python -m tests.overload.cases"
