@@ -8,73 +8,52 @@ import (
 
 // These are the values of parti_common/overload.py, which explains the rule.
 const (
-	backlogSamples = 32                    // handler times from which the usual one is estimated
-	backlogMargin  = 12                    // a message that has this many usual handler times left always starts
-	returnTime     = 20 * time.Millisecond // allowed for an answer's way to its caller
-	failedWeight   = 1.0 / 64              // of one message in the moving share of failed messages
-	calmShare      = 1e-4                  // below this share, shedding ends
-	heavyShare     = 0.25                  // above this share, the queue is kept half as long
+	backlogSamples  = 256 // handler times that a lane remembers
+	backlogOutliers = 5   // the longest of them, which the estimate leaves out
+	promptShare     = 5   // a message is not at risk before it has waited a fifth of its timeout
 
 	forever time.Duration = math.MaxInt64 // the time left without a deadline
 )
 
 // backlog decides which messages an overloaded lane refuses. Without it, the lane would start each
 // message just before its deadline, and answer none. It refuses nothing until a message has missed
-// its deadline, so a wrong estimate cannot harm a lane that keeps up.
+// its deadline, and it ends with its lane.
 type backlog struct {
-	times  [backlogSamples]time.Duration
-	count  int
-	failed float64
+	times  []time.Duration
+	sorted []time.Duration // without the outliers; empty if it must be made again
+	missed time.Duration   // the longest timeout of a message that has missed its deadline
 }
 
 // ended records a handler's time, and the time that its message had left at the end.
-func (b *backlog) ended(took, left time.Duration) {
-	b.times[b.count%backlogSamples] = took
-	if b.count++; left <= 0 {
-		b.missed()
+func (b *backlog) ended(took, left, timeout time.Duration) {
+	if took <= timeout { // a stall says nothing about the next message
+		b.times, b.sorted = append(b.times[len(b.times)/backlogSamples:], took), b.sorted[:0]
+	}
+	if left <= 0 {
+		b.missed = max(b.missed, timeout)
 	}
 }
-
-// missed records that a message got no answer in time.
-func (b *backlog) missed() { b.failed += (1 - b.failed) * failedWeight }
 
 // refuses reports whether to refuse the oldest message, which could start now. Some messages are
 // waiting behind it, and the newest of them has lastLeft left. An expired message is always refused.
-func (b *backlog) refuses(left time.Duration, waiting int, lastLeft time.Duration) bool {
-	shedding := b.failed > calmShare
-	if left <= 0 || waiting > 0 && shedding && b.tooLate(left, waiting, lastLeft) {
-		b.missed()
+func (b *backlog) refuses(left, timeout time.Duration, waiting int, lastLeft time.Duration) bool {
+	if left <= 0 {
+		b.missed = max(b.missed, timeout)
 		return true
 	}
-	if shedding {
-		b.failed *= 1 - failedWeight
-	}
-	return false
-}
-
-func (b *backlog) tooLate(left time.Duration, waiting int, lastLeft time.Duration) bool {
-	if b.count < 2 { // a single time may be the exception that began the queue
+	if len(b.times) == 0 || left >= min(b.missed, lastLeft) {
 		return false
 	}
-	shortest, usual := b.estimate()
-	work := time.Duration(waiting+1) * usual
-	if b.failed > heavyShare {
-		work *= 2
+	if len(b.sorted) == 0 {
+		b.sorted = append(b.sorted, b.times...)
+		slices.Sort(b.sorted)
+		b.sorted = b.sorted[:max(1, len(b.sorted)-backlogOutliers)]
+	}
+	var sum time.Duration
+	for _, each := range b.sorted {
+		sum += each
 	}
 	// If some message must fail anyway, let it be the one with less time.
-	atRisk, surplus := left < backlogMargin*usual+returnTime, lastLeft < work+returnTime
-	return left < shortest || atRisk && surplus && left <= lastLeft
-}
-
-// estimate returns the shortest and the usual handler time. It leaves out the longest times,
-// because a rare long call says nothing about the next one.
-func (b *backlog) estimate() (shortest, usual time.Duration) {
-	copied := b.times
-	times := copied[:min(b.count, backlogSamples)]
-	slices.Sort(times)
-	times = times[:len(times)*7/8]
-	for _, each := range times {
-		usual += each
-	}
-	return times[0], usual / time.Duration(len(times))
+	surplus := sum/time.Duration(len(b.sorted))*time.Duration(waiting)+b.sorted[len(b.sorted)-1] > lastLeft
+	return left < b.sorted[0] || surplus && left < min(b.missed/2, timeout-timeout/promptShare)
 }

@@ -39,7 +39,7 @@ func (a *attachment) expire() {
 					return false
 				}
 				if l.backlog != nil {
-					l.backlog.missed()
+					l.backlog.missed = max(l.backlog.missed, m.timeout)
 				}
 				a.shed(m, text)
 				return true

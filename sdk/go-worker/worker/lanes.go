@@ -29,7 +29,7 @@ func (l *lane) refuses(m *Message, now time.Time) bool {
 	if len(l.queue) > 0 {
 		last = l.queue[len(l.queue)-1]
 	}
-	return l.backlog.refuses(m.left(now), len(l.queue), last.left(now))
+	return l.backlog.refuses(m.left(now), m.timeout, len(l.queue), last.left(now))
 }
 
 type laneName struct {
@@ -62,7 +62,8 @@ func (a *attachment) deliver(frame *pb.Deliver) error {
 			Key: string(element(frame.Key, at)), Data: element(frame.Payload, at),
 		}
 		if timeout := time.Duration(element(frame.TimeoutMs, at)) * time.Millisecond; timeout > 0 {
-			messages[at].deadline, messages[at].expires = now.Add(timeout), now.Add(timeout-min(timeout/5, expiryLeadMax))
+			m := messages[at]
+			m.timeout, m.deadline, m.expires = timeout, now.Add(timeout), now.Add(timeout-min(timeout/5, expiryLeadMax))
 		}
 	}
 	for number, at := range frame.HeadersAt {
@@ -231,7 +232,7 @@ func (e *epoch) answer(l *lane, m *Message, reply []byte, err error) {
 	}
 	now := time.Now()
 	if l.backlog != nil {
-		l.backlog.ended(now.Sub(m.began), m.left(now))
+		l.backlog.ended(now.Sub(m.began), m.left(now), m.timeout)
 	}
 	e.meter.advance(now, -1)
 	delete(e.streamed, m.id)

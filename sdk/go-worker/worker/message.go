@@ -23,8 +23,9 @@ type Message struct {
 	Grant *Grant
 
 	id       uint64
-	deadline time.Time // zero: none
-	expires  time.Time // it waits no longer than this
+	timeout  time.Duration // the time that it had when it arrived
+	deadline time.Time     // zero: none
+	expires  time.Time     // it waits no longer than this
 	began    time.Time
 	overdue  time.Duration // since its context has ended; server.watch writes it under server.mu
 	caller   caller

@@ -26,8 +26,9 @@ type pool struct {
 	mu      sync.Mutex
 	taken   int
 	targets map[string]*poolTarget
-	turns   list.List     // the targets with waiters, in the order in which they are served
-	missed  time.Duration // like that of a target, for those without a connection
+	turns   list.List // the targets with waiters, in the order in which they are served
+	waiting int
+	cutoff  cutoff // for the targets without a connection
 }
 
 type poolTarget struct {
@@ -35,7 +36,27 @@ type poolTarget struct {
 	taken   int
 	waiters list.List
 	turn    *list.Element
-	missed  time.Duration // the timeout of the last request that waited in vain; 0 once nothing waits
+	cutoff  cutoff
+}
+
+// cutoff decides when a queue refuses requests that have used half of their time. It is the rule of
+// parti_shard/messages/shedding.py, and ends when nothing waits.
+type cutoff struct {
+	timeout  time.Duration // the longest one that a request has missed after a long wait
+	since    time.Time
+	answered int
+}
+
+func (c *cutoff) missed(timeout time.Duration) {
+	if 2*timeout > c.timeout { // an impatient caller's miss says nothing about the others
+		*c = cutoff{timeout: max(c.timeout, timeout), since: time.Now()}
+	}
+}
+
+func (c *cutoff) refuses(w *poolWaiter, unanswered int) bool {
+	span := time.Since(c.since)
+	surplus := span < c.timeout/2 || float64(unanswered)*span.Seconds() > float64(c.answered)*w.timeout.Seconds()
+	return surplus && time.Until(w.deadline) <= min(w.timeout, c.timeout)/2
 }
 
 type poolWaiter struct {
@@ -62,24 +83,28 @@ func (p *pool) take(ctx context.Context, name string, deadline time.Time) (crowd
 	return p.taken > connectionsMax-connectionsReserved, ok
 }
 
-// release returns a connection, and serves the waiting targets in turn. If the request has waited
-// long and then missed its deadline, missed is its timeout.
-func (p *pool) release(name string, missed time.Duration) {
+// release returns a connection, and serves the waiting targets in turn. The request had left of its
+// timeout when it was sent, and is late if it was shed or has missed its deadline.
+func (p *pool) release(name string, timeout, left time.Duration, late bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if missed > 0 {
-		p.missed, p.targets[name].missed = missed, missed
+	for _, c := range []*cutoff{&p.cutoff, &p.targets[name].cutoff} {
+		if !late {
+			c.answered++
+		} else if left < timeout/2 {
+			c.missed(timeout)
+		}
 	}
 	p.taken--
 	p.targets[name].taken--
 	p.tidy(p.targets[name])
 	for t := p.next(); t != nil; t = p.next() {
-		w := t.waiters.Remove(t.waiters.Front()).(*poolWaiter)
+		c, unanswered := &t.cutoff, t.taken+t.waiters.Len()
 		if t.taken == 0 {
-			t.missed = p.missed
+			c, unanswered = &p.cutoff, p.taken+p.waiting
 		}
-		// Once requests wait in vain, the oldest would always be sent too late for an answer.
-		w.granted = time.Until(w.deadline) > min(w.timeout, t.missed)/2 && p.grant(t)
+		w := t.waiters.Remove(t.waiters.Front()).(*poolWaiter)
+		w.granted = !c.refuses(w, unanswered) && p.grant(t)
 		close(w.done)
 		p.turns.MoveToBack(t.turn)
 		p.tidy(t)
@@ -121,6 +146,7 @@ func (p *pool) wait(ctx context.Context, t *poolTarget, deadline time.Time) bool
 	if t.turn == nil {
 		t.turn = p.turns.PushBack(t)
 	}
+	p.waiting++
 	p.mu.Unlock()
 	select {
 	case <-w.done:
@@ -128,11 +154,13 @@ func (p *pool) wait(ctx context.Context, t *poolTarget, deadline time.Time) bool
 	case <-time.After(w.timeout - min(w.timeout/10, expiryLeadMax)):
 	}
 	p.mu.Lock()
+	p.waiting--
 	select {
 	case <-w.done:
 	default:
 		if ctx.Err() == nil {
-			p.missed, t.missed = w.timeout, w.timeout
+			p.cutoff.missed(w.timeout)
+			t.cutoff.missed(w.timeout)
 		}
 		t.waiters.Remove(queued)
 		p.tidy(t)
@@ -147,12 +175,12 @@ func (p *pool) tidy(t *poolTarget) {
 		t.turn = nil
 	}
 	if t.turn == nil {
-		t.missed = 0
+		t.cutoff = cutoff{}
 	}
 	if t.turn == nil && t.taken == 0 {
 		delete(p.targets, t.name)
 	}
 	if p.turns.Len() == 0 {
-		p.missed = 0
+		p.cutoff = cutoff{}
 	}
 }

@@ -79,7 +79,7 @@ func offer(t *testing.T, work time.Duration, count int, interval time.Duration, 
 			time.Sleep(interval)
 		}
 		calls.Wait()
-		if p := client.transport.pool; s.most > connectionsMax || p.taken+len(p.targets)+p.turns.Len() > 0 || p.missed != 0 {
+		if p := client.transport.pool; s.most > connectionsMax || p.taken+len(p.targets)+p.turns.Len() > 0 || p.cutoff != (cutoff{}) {
 			t.Errorf("%d requests ran at once, and %d of %d targets are left", s.most, p.taken, len(p.targets))
 		}
 	})

@@ -146,12 +146,9 @@ func (t *transport) attemptInTurn(ctx context.Context, r request, deadline time.
 		const format = "overloaded: it waited too long for one of this client's %d connections: %w"
 		return response{}, newError("DEADLINE_EXCEEDED", ExecutedNo, format, connectionsMax, context.DeadlineExceeded)
 	}
-	left, missed := time.Until(deadline), time.Duration(0)
+	left := time.Until(deadline)
 	got, failure := t.attempt(ctx, r, left)
-	if failure != nil && failure.Reason == "DEADLINE_EXCEEDED" && left < timeout/2 {
-		missed = timeout
-	}
-	t.pool.release(r.target, missed)
+	t.pool.release(r.target, timeout, left, failure != nil && failure.Reason == "DEADLINE_EXCEEDED")
 	return got, failure
 }
 

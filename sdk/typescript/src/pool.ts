@@ -20,19 +20,42 @@ interface Waiter {
   settle: (granted: boolean) => void;
 }
 
-interface Queue {
-  waiters: Set<Waiter>;
-  /** The timeout of the last request that waited in vain. */
-  missedMs: number;
+/**
+ * Decides when a queue refuses requests that have used half of their time. It is the rule of
+ * `parti_shard/messages/shedding.py`, and ends when nothing waits.
+ */
+class Cutoff {
+  answered = 0;
+  /** The longest timeout that a request has missed after a long wait. */
+  #timeoutMs = 0;
+  #since = 0;
+
+  missed(timeoutMs: number): void {
+    if (2 * timeoutMs <= this.#timeoutMs) return; // it says nothing about more patient callers
+    this.#timeoutMs = Math.max(this.#timeoutMs, timeoutMs);
+    [this.#since, this.answered] = [performance.now(), 0];
+  }
+
+  refuses({ deadline, timeoutMs }: Waiter, unanswered: number): boolean {
+    const spanMs = performance.now() - this.#since;
+    const surplus = spanMs < this.#timeoutMs / 2 || unanswered * spanMs > this.answered * timeoutMs;
+    return surplus && deadline - performance.now() <= Math.min(timeoutMs, this.#timeoutMs) / 2;
+  }
 }
 
 export class Pool {
-  #free = CONNECTIONS_MAX;
+  readonly #size: number;
+  #free: number;
   readonly #taken = new Map<string, number>();
   /** The targets with waiters, in the order in which they are served. */
-  readonly #waiting = new Map<string, Queue>();
-  /** Like that of a queue, for targets without a connection; 0 once nothing waits. */
-  #missedMs = 0;
+  readonly #waiting = new Map<string, { waiters: Set<Waiter>; cutoff: Cutoff }>();
+  #waitingCount = 0;
+  /** For the targets without a connection. */
+  #cutoff = new Cutoff();
+
+  constructor(size = CONNECTIONS_MAX) {
+    this.#size = this.#free = size;
+  }
 
   /** Whether reserved connections are in use. */
   get crowded(): boolean {
@@ -49,7 +72,7 @@ export class Pool {
   /** Waits for a connection after `take` has failed, at most until shortly before the deadline. */
   wait(target: string, deadline: number, signal?: AbortSignal): Promise<boolean> {
     const timeoutMs = deadline - performance.now();
-    const queue = this.#waiting.get(target) ?? { waiters: new Set(), missedMs: 0 };
+    const queue = this.#waiting.get(target) ?? { waiters: new Set(), cutoff: new Cutoff() };
     const { waiters } = queue;
     return new Promise((resolve) => {
       const settle = (granted: boolean) => {
@@ -57,12 +80,12 @@ export class Pool {
         signal?.removeEventListener("abort", abort);
         waiters.delete(waiter);
         if (!waiters.size) this.#waiting.delete(target);
-        if (!this.#waiting.size) this.#missedMs = 0;
+        this.#waitingCount--;
         resolve(granted);
       };
       const abort = () => settle(false);
       const expire = () => {
-        this.missed(target, timeoutMs);
+        for (const cutoff of [queue.cutoff, this.#cutoff]) cutoff.missed(timeoutMs);
         settle(false);
       };
       const leadMs = Math.min(timeoutMs / 10, EXPIRY_LEAD_MS_MAX);
@@ -70,31 +93,33 @@ export class Pool {
       const waiter = { deadline, timeoutMs, settle };
       signal?.addEventListener("abort", abort);
       waiters.add(waiter);
+      if (!this.#waitingCount++) this.#cutoff = new Cutoff();
       this.#waiting.set(target, queue);
     });
   }
 
-  /** Records that a request has waited long and missed its deadline. */
-  missed(target: string, timeoutMs: number): void {
-    const queue = this.#waiting.get(target);
-    if (queue) queue.missedMs = timeoutMs;
-    if (this.#waiting.size) this.#missedMs = timeoutMs;
-  }
-
-  /** Returns a connection, and serves the waiting targets in turn. */
-  release(released: string): void {
+  /**
+   * Returns a connection, and serves the waiting targets in turn. The request had `leftMs` of its
+   * timeout when it was sent, and is `late` if it was shed or has missed its deadline.
+   */
+  release(released: string, timeoutMs: number, leftMs: number, late: boolean): void {
+    for (const cutoff of [this.#waiting.get(released)?.cutoff, this.#cutoff]) {
+      if (cutoff && !late) cutoff.answered++;
+      else if (leftMs < timeoutMs / 2) cutoff?.missed(timeoutMs);
+    }
     this.#count(released, -1);
     for (const [target, queue] of this.#waiting) {
       if (!this.#free) return;
       if (!this.#hasRoom(target)) continue;
       this.#waiting.delete(target);
       this.#waiting.set(target, queue); // the loop comes to it again, after the others
-      if (!this.#taken.has(target)) queue.missedMs = this.#missedMs;
-      for (const { deadline, timeoutMs, settle } of queue.waiters) {
-        // Once requests wait in vain, the oldest would always be sent too late for an answer.
-        const timely = deadline - performance.now() > Math.min(timeoutMs, queue.missedMs) / 2;
-        settle(timely && this.take(target));
-        if (timely) break;
+      const taken = this.#taken.get(target);
+      for (const waiter of queue.waiters) {
+        const refused = taken
+          ? queue.cutoff.refuses(waiter, taken + queue.waiters.size)
+          : this.#cutoff.refuses(waiter, this.#size - this.#free + this.#waitingCount);
+        waiter.settle(!refused && this.take(target));
+        if (!refused) break;
       }
     }
   }

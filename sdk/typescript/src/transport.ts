@@ -130,14 +130,14 @@ export class Transport {
     }
     if (this.#pool.crowded) request = { ...request, headers: { ...headers, "parti-crowded": "1" } };
     const leftMs = deadline - performance.now();
+    let late = false;
     try {
       return await this.#attempt(request, leftMs, read);
     } catch (error) {
-      const late = error instanceof PartiError && error.reason === "DEADLINE_EXCEEDED";
-      if (late && leftMs < timeoutMs / 2) this.#pool.missed(target, timeoutMs);
+      late = error instanceof PartiError && error.reason === "DEADLINE_EXCEEDED";
       throw error;
     } finally {
-      this.#pool.release(target);
+      this.#pool.release(target, timeoutMs, leftMs, late);
     }
   }
 

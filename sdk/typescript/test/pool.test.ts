@@ -82,11 +82,11 @@ test("waiting targets are served in turn, without waiters that have left", async
   const waiting = ["a", "a", "b", "b"].map(async (target) => {
     assert.ok(await wait(target, 60_000));
     served.push(target);
-    pool.release(target);
+    pool.release(target, 1, 1, false);
   });
   leave.abort();
   assert.deepEqual(await Promise.all(left), [false, false]);
-  pool.release("0");
+  pool.release("0", 1, 1, false);
   await Promise.all(waiting);
   assert.deepEqual(served, ["a", "b", "a", "b"]);
 });
