@@ -13,7 +13,7 @@ import traceback
 from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from statistics import median
 from typing import Final
@@ -24,7 +24,7 @@ import parti
 from parti_cli.dev.processes import is_running
 from tests.bench.overload.service import CRASH, PARTITIONS, WAIT_S, Kind, Service, all_kinds
 from tests.overload import judge
-from tests.overload.judge import ANSWERED, UNKNOWN, Call, arrivals_s, summary
+from tests.overload.judge import ANSWERED, REFUSED, UNKNOWN, Call, arrivals_s, summary
 from tests.released.programs import RELEASE_0_5, TODAY, Programs, released
 
 TIMEOUT: Final = 20  # in mean handler times
@@ -33,6 +33,7 @@ TIMES: Final = {  # factors with a mean of 1
     "constant": lambda _: 1.0,
     "varying": lambda rng: rng.expovariate(1),
     "rarely long": lambda rng: (100 if rng.random() < 0.01 else 1) / 1.99,
+    "a tenth slow": lambda rng: 9.1 if rng.random() < 0.1 else 0.1,
 }
 KEYS = defaultdict(list)  # by partition
 for _key in map("k{}".format, range(4_096)):
@@ -105,6 +106,24 @@ async def overload(trial: Trial) -> None:
             trial.judge(figures, partial(judge.assert_useful, *period))
             if not all(call.timely for call in after):
                 trial.report(f"one timeout after {load}x, {times}: {summary(after)}", met=False)
+        if not trial.brief:
+            await _a_tenth_slow(trial, service)
+
+
+async def _a_tenth_slow(trial: Trial, service: Service) -> None:
+    """Offer twice the capacity in calls of which a tenth take a tenth of their timeout."""
+    kind = replace(trial.kind, work_s=trial.kind.work_s / 2)
+    timeout_s = 4 * TIMEOUT * kind.work_s
+    from_s, until_s = 3 * timeout_s, (6 if kind.slots else 10) * timeout_s
+    calls = offered(kind, 2, "a tenth slow", 0, until_s)
+    for call in calls:
+        call.timeout_s = timeout_s
+    await service.play(calls)
+    ran = [call for call in calls if call.ended_s > from_s and call.outcome != REFUSED]
+    useful = sum(call.work_s for call in ran if call.timely) / sum(call.work_s for call in ran)
+    used = judge.used_capacity(calls, _handlers(kind), from_s, until_s)
+    figures = f"2x, a tenth slow: {useful:.0%} of the handlers' time useful, {used:.0%} of capacity"
+    trial.report(figures, met=useful >= 0.9 and used >= 0.7)
 
 
 async def keeping_up(trial: Trial) -> None:

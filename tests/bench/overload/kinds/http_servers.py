@@ -18,7 +18,7 @@ from tests.released.programs import TODAY
 SERVER = "tests.bench.overload.sleeping_server"
 FEW, MANY = 4, 64  # requests at once
 TIMEOUTS_S = (2, 4, 8, 10, 30, 60, 120)  # those that the situations use; each has a route
-ROUTES = [*(f"/{each}/{{key}},timeout={each}s" for each in TIMEOUTS_S), "/untimed/{key}"]
+ROUTES = [f"/{each}/{{key}},timeout={each}s" for each in TIMEOUTS_S]
 
 
 def worker(order, threads, members, programs):
@@ -32,9 +32,9 @@ def worker(order, threads, members, programs):
     )
 
 
-async def get(address, call, *, is_timed):
-    """Make a call on a new connection. Unless it `is_timed`, only the client knows its timeout."""
-    target = f"/{round(call.timeout_s) if is_timed else 'untimed'}/{call.key}?{call.work_s}"
+async def get(address, call):
+    """Make a call on a new connection. Its route has its timeout."""
+    target = f"/{round(call.timeout_s)}/{call.key}?{call.work_s}"
     try:
         async with asyncio.timeout(call.timeout_s):
             reader, writer = await asyncio.open_connection(*split_address(address))
@@ -50,13 +50,13 @@ async def get(address, call, *, is_timed):
 
 
 @asynccontextmanager
-async def gateway(threads, members, programs, *, is_timed=True):
+async def gateway(threads, members, programs):
     flags = [*gateway_flags(ROUTES)]
     if programs == TODAY:
         flags.append(f"--gateway-requests-max={threads}")
     server = TODAY.with_sdk(SERVER, str(threads))
     async with cluster_of(members, programs, worker=server, sidecar_arguments=flags) as cluster:
-        yield Service(cluster, partial(get, cluster.addresses("m1").gateway, is_timed=is_timed))
+        yield Service(cluster, partial(get, cluster.addresses("m1").gateway))
 
 
 kind = partial(Kind, external=False)
@@ -66,6 +66,5 @@ KINDS = [
     kind("http-keys", partial(worker, "key", MANY), ("hot_key",)),
     pooled("http-pool", partial(worker, "none", FEW), ("overload",)),
     pooled("gateway", partial(gateway, FEW), ("overload", "keeping_up", "fatal_call")),
-    pooled("gateway-untimed", partial(gateway, FEW, is_timed=False), ("overload",)),
     kind("gateway-keys", partial(gateway, MANY), ISOLATION[:2], serial=""),
 ]
