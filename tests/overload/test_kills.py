@@ -37,7 +37,7 @@ class MortalWorker(Worker):
         for *_, lane in self.running:
             self.seconds[lane.partition] = self.seconds.get(lane.partition, 0) + STEP_MS / 1000
         is_killed = self.running and cluster.kills_ms and cluster.kills_ms[0] <= now_ms
-        ending = [each for ends_ms, _, _, each, _ in self.running if ends_ms <= now_ms + STEP_MS]
+        ending = [each for ends_ms, *_, each, _ in self.running if ends_ms <= now_ms + STEP_MS]
         is_crashing = any(message.reply == FATAL for message in ending)
         if is_killed or is_crashing:
             del cluster.kills_ms[:1]

@@ -78,8 +78,7 @@ func TestThePoolDoesNoHarm(t *testing.T) {
 	for _, c := range harmCases(t) {
 		synctest.Test(t, func(t *testing.T) {
 			p := newPool()
-			p.taken = connectionsMax - 2*c.Slots // a target gets half of the free connections
-			p.waiting = -p.taken                 // so that the others do not count as unanswered
+			p.size = 2 * c.Slots // a target gets half of the connections
 			c.replay(t, func(work, timeout time.Duration) <-chan bool {
 				answered, deadline := make(chan bool, 1), time.Now().Add(timeout)
 				go func() {

@@ -24,6 +24,7 @@ const (
 // Its repeats never take a reserved one.
 type pool struct {
 	mu      sync.Mutex
+	size    int
 	taken   int
 	targets map[string]*poolTarget
 	turns   list.List // the targets with waiters, in the order in which they are served
@@ -53,10 +54,12 @@ func (c *cutoff) missed(timeout time.Duration) {
 	}
 }
 
-func (c *cutoff) refuses(w *poolWaiter, unanswered int) bool {
-	span := time.Since(c.since)
-	surplus := span < c.timeout/2 || float64(unanswered)*span.Seconds() > float64(c.answered)*w.timeout.Seconds()
-	return surplus && time.Until(w.deadline) <= min(w.timeout, c.timeout)/2
+// refuses decides on the first of the waiting requests, while ahead others are unanswered.
+func (c *cutoff) refuses(w *poolWaiter, waiting, ahead int) bool {
+	span, left := time.Since(c.since), time.Until(w.deadline)
+	each := span / time.Duration(max(1, c.answered))
+	return left <= min(w.timeout, c.timeout)/2 &&
+		(span < c.timeout/2 || each*time.Duration(ahead+1) > left || each*time.Duration(ahead+waiting) > w.timeout)
 }
 
 type poolWaiter struct {
@@ -66,7 +69,7 @@ type poolWaiter struct {
 	granted  bool
 }
 
-func newPool() *pool { return &pool{targets: map[string]*poolTarget{}} }
+func newPool() *pool { return &pool{size: connectionsMax, targets: map[string]*poolTarget{}} }
 
 // take waits for a connection, at most until shortly before the deadline. After ok, call release.
 func (p *pool) take(ctx context.Context, name string, deadline time.Time) (crowded, ok bool) {
@@ -80,7 +83,7 @@ func (p *pool) take(ctx context.Context, name string, deadline time.Time) (crowd
 	if ok = p.grant(t); !ok {
 		ok = p.wait(ctx, t, deadline)
 	}
-	return p.taken > connectionsMax-connectionsReserved, ok
+	return p.taken > p.size-connectionsReserved, ok
 }
 
 // release returns a connection, and serves the waiting targets in turn. The request had left of its
@@ -99,12 +102,12 @@ func (p *pool) release(name string, timeout, left time.Duration, late bool) {
 	p.targets[name].taken--
 	p.tidy(p.targets[name])
 	for t := p.next(); t != nil; t = p.next() {
-		c, unanswered := &t.cutoff, t.taken+t.waiters.Len()
+		c, waiting, ahead := &t.cutoff, t.waiters.Len(), t.taken
 		if t.taken == 0 {
-			c, unanswered = &p.cutoff, p.taken+p.waiting
+			c, waiting, ahead = &p.cutoff, p.waiting, p.taken
 		}
 		w := t.waiters.Remove(t.waiters.Front()).(*poolWaiter)
-		w.granted = !c.refuses(w, unanswered) && p.grant(t)
+		w.granted = !c.refuses(w, waiting, ahead) && p.grant(t)
 		close(w.done)
 		p.turns.MoveToBack(t.turn)
 		p.tidy(t)
@@ -114,7 +117,7 @@ func (p *pool) release(name string, timeout, left time.Duration, late bool) {
 // The methods below need p.mu.
 
 func (p *pool) hasRoom(t *poolTarget) bool {
-	free := connectionsMax - p.taken
+	free := p.size - p.taken
 	if t.name == refusedTarget {
 		free -= connectionsReserved
 	}
@@ -131,7 +134,7 @@ func (p *pool) grant(t *poolTarget) bool {
 
 // next returns the first waiting target that has room, or nil.
 func (p *pool) next() *poolTarget {
-	for turn := p.turns.Front(); turn != nil && p.taken < connectionsMax; turn = turn.Next() {
+	for turn := p.turns.Front(); turn != nil && p.taken < p.size; turn = turn.Next() {
 		if t := turn.Value.(*poolTarget); p.hasRoom(t) {
 			return t
 		}

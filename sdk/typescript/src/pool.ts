@@ -36,10 +36,13 @@ class Cutoff {
     [this.#since, this.answered] = [performance.now(), 0];
   }
 
-  refuses({ deadline, timeoutMs }: Waiter, unanswered: number): boolean {
-    const spanMs = performance.now() - this.#since;
-    const surplus = spanMs < this.#timeoutMs / 2 || unanswered * spanMs > this.answered * timeoutMs;
-    return surplus && deadline - performance.now() <= Math.min(timeoutMs, this.#timeoutMs) / 2;
+  /** Decides on the first of the `waiting` requests, while `ahead` others are unanswered. */
+  refuses({ deadline, timeoutMs }: Waiter, waiting: number, ahead: number): boolean {
+    const [spanMs, leftMs] = [performance.now() - this.#since, deadline - performance.now()];
+    if (leftMs > Math.min(timeoutMs, this.#timeoutMs) / 2) return false;
+    if (leftMs <= 0 || spanMs < this.#timeoutMs / 2) return true;
+    const eachMs = spanMs / Math.max(1, this.answered);
+    return (ahead + 1) * eachMs > leftMs || (ahead + waiting) * eachMs > timeoutMs;
   }
 }
 
@@ -116,8 +119,8 @@ export class Pool {
       const taken = this.#taken.get(target);
       for (const waiter of queue.waiters) {
         const refused = taken
-          ? queue.cutoff.refuses(waiter, taken + queue.waiters.size)
-          : this.#cutoff.refuses(waiter, this.#size - this.#free + this.#waitingCount);
+          ? queue.cutoff.refuses(waiter, queue.waiters.size, taken)
+          : this.#cutoff.refuses(waiter, this.#waitingCount, this.#size - this.#free);
         waiter.settle(!refused && this.take(target));
         if (!refused) break;
       }

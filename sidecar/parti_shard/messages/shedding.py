@@ -44,14 +44,19 @@ class Cutoff:
             self.half_ms = max(self.half_ms, half_ms)
             self._answered, self._since_ms = answered, now_ms
 
-    def refuses(self, item: Arrival, unanswered: int, answered: int, now_ms: int) -> bool:
-        """Decide on a message that has waited for half of its time, and has others behind it."""
-        if item.deadline_ms - now_ms >= self.half_ms:
+    def refuses(self, item: Arrival, behind: int, ahead: int, answered: int, now_ms: int) -> bool:
+        """Decide on a message that has waited for half of its time, and has others `behind` it.
+
+        With it, `ahead` messages would be passed on and unanswered.
+        """
+        left_ms, span_ms = item.deadline_ms - now_ms, now_ms - self._since_ms
+        if left_ms >= self.half_ms:
             return False
-        span_ms, timeout_ms = now_ms - self._since_ms, 2 * (item.deadline_ms - item.half_time_ms)
         if span_ms < self.half_ms:  # answers come in bursts, so their rate is not known yet
             return True
-        return unanswered * span_ms > (answered - self._answered) * timeout_ms
+        each_ms = span_ms / max(1, answered - self._answered)
+        timeout_ms = 2 * (item.deadline_ms - item.half_time_ms)
+        return ahead * each_ms > left_ms or (ahead + behind) * each_ms > timeout_ms
 
 
 class ShedMessage(NamedTuple):

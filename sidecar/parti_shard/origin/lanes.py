@@ -106,7 +106,7 @@ class Outgoing(Arrival):
         last_ms = min((self.deadline_ms - self.entered_ms()) // 10, _LAST_MS_MAX)
         lane = self.lane
         return self.deadline_ms - now_ms <= last_ms or lane.cutoff.refuses(
-            self, behind + lane.unsettled, lane.answered, now_ms
+            self, behind, lane.unsettled + 1, lane.answered, now_ms
         )
 
     def missed(self, now_ms: int) -> None:

@@ -163,10 +163,8 @@ class Delivery:
         if item.deadline_ms <= now_ms:
             self._intake.shed(item, LATE, now_ms)
             return True
-        behind, inside = holding.waiting(), holding.in_worker
-        if behind and holding.cutoff.refuses(
-            item, behind + inside, holding.passed - inside, now_ms
-        ):
+        behind, answered = holding.waiting(), holding.passed - holding.in_worker
+        if behind and holding.cutoff.refuses(item, behind, holding.in_worker + 1, answered, now_ms):
             self._intake.shed(item, SHED, now_ms)
             return True
         item.waited_long = True
