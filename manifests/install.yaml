@@ -1827,16 +1827,27 @@ spec:
               networkPolicy:
                 type: object
                 default: {}
-                description: Who may reach the sidecars.
+                description: Who may reach the sidecars and the application.
                 properties:
                   enabled:
                     type: boolean
                     default: false
                     description: 'Make a NetworkPolicy: peer ports are open to the cluster''s pods and
                       senders, the admin port to its pods, backup jobs and the operator, the application''s
-                      ports to all. Declare those in the template''s containers: some network plugins
-                      know no ranges of ports, and there a port that is not declared is shut. The server
-                      behind a gateway is closed to all.'
+                      ports to all, even in a namespace that denies by default, unless `from` is set.
+                      Declare those in the template''s containers: some network plugins know no ranges
+                      of ports, and there a port that is not declared is shut. The server behind a gateway
+                      is closed to all.'
+                  from:
+                    type: array
+                    maxItems: 64
+                    description: Who may reach the gateway and the application's ports, besides the cluster's
+                      own pods. Not set means everyone. An empty list leaves it to your own NetworkPolicies.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                      description: A peer as in a NetworkPolicy, with podSelector, namespaceSelector or
+                        ipBlock.
               tls:
                 type: object
                 description: Encryption of the traffic between members, the operator and users. Nothing

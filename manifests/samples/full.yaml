@@ -123,6 +123,9 @@ spec:
     podMonitor: full-members
   networkPolicy:
     enabled: true
+    from:
+      - namespaceSelector:
+          matchLabels: {kubernetes.io/metadata.name: traefik}
   tls:
     enabled: true
     secretName: full-certificate

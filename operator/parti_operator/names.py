@@ -215,12 +215,12 @@ def config_map(cluster: str, config_hash: str = "") -> str:
 
 def tls_secret(cluster: str) -> str:
     """Return the name of the Secret with the members' certificate."""
-    return f"{cluster}-tls"
-
-
-def other_tls_secret(cluster: str) -> str:
-    """Return the fallback name for `tls_secret`, which Ingress certificates often occupy."""
     return f"{cluster}-parti-tls"
+
+
+def former_tls_secret(cluster: str) -> str:
+    """Return the name of `tls_secret` in clusters from before 0.7, which Ingresses often use."""
+    return f"{cluster}-tls"
 
 
 def admin_secret(cluster: str) -> str:

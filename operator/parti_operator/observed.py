@@ -89,6 +89,9 @@ class PodProblem:
     message: str = ""
     container: str = ""  # "" if it concerns the whole pod
     since: str = ""  # When the problem began; set only for problems that may resolve themselves.
+    # Set if the pod waits for something that another tool may yet supply, such as a Secret. That is
+    # reported at once, but a release fails only when the wait is long.
+    awaited_since: str = ""
 
     def __str__(self) -> str:
         return ": ".join(part for part in (self.container, self.reason, self.message) if part)
@@ -114,6 +117,10 @@ class PodSeen:
     application_runs: bool = False  # all regular (non-init) containers are running
     ready_since: str = ""  # "" while it is not ready
     last_exit: str = ""  # describes the last exit of one of its containers; "" if there was none
+    launched: str = ""  # when its last container was launched; "" unless all have started
+    unscheduled_since: str = ""  # its creation; "" once it has a node
+    node_is_silent: bool = False  # Kubernetes has marked it unready, since its kubelet is silent
+    is_gated: bool = False  # its containers are ready, but a readiness gate is not
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,6 +141,7 @@ class ClaimSeen:
     labels: Mapping[str, str] = field(default_factory=dict)
     annotations: Mapping[str, str] = field(default_factory=dict)
     storage_class: str | None = None  # None if it names no class, and no class is the default
+    provisioner: str = ""  # the driver that Kubernetes has asked for a volume; "" before that
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,6 +159,7 @@ class RefusedTemplate:
 
     template_hash: str
     message: str
+    is_final: bool = True  # False if its writes only keep failing, as while a webhook is down
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,7 +194,7 @@ class SecretSeen:
     name: str
     version: str = ""  # resourceVersion; "" if the Secret does not exist
     problem: str = ""  # why it is unusable; "" if it is usable
-    taken: bool = False  # a Secret of this name exists, but this PartiCluster does not control it
+    taken: bool = False  # a Secret of this name exists, but has another owner or another's content
     readable: bool = True
     certificate: str = ""  # digest of tls.crt
     trusted: str = ""  # digest of ca.crt
@@ -206,6 +215,8 @@ class TlsSeen:
     mounted_fault: SecretSeen | None = None  # the mounted Secret, if it is unusable
     # Whether pods of a deleted StatefulSet still run; their sidecars are not queried.
     has_orphans: bool = False
+    # The Secret that pods mount, if another tool has overwritten it. `mounted` is then `member`.
+    displaced: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -352,6 +363,7 @@ class Observed:
     tls: TlsSeen | None = None  # None if this operator does not manage TLS
     refused_template: RefusedTemplate | None = None
     other_services: tuple[ServiceSeen, ...] = ()  # read only for a cluster with a gateway
+    failed_reads: tuple[str, ...] = ()  # messages about reads that a pass can do without
 
     def node_is_gone(self, node: str) -> bool:
         """Return whether the node was deleted or marked out of service, so nothing runs on it."""

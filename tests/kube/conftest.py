@@ -30,6 +30,7 @@ _ORDER = (
     # These start without an operator, so no installation has to be restored after them.
     "test_upgrade.py",
     "test_upgrade_servers.py",
+    "test_upgrade_tls.py",
     "test_manual.py",
     "test_graceful.py",
     "test_applications.py",

@@ -88,7 +88,7 @@ def test_the_job_comes_and_goes_with_the_spec_and_replaces_no_pod():
     play(rig, script)
 
 
-@pytest.mark.parametrize(("enabled", "secrets"), [(False, []), (True, ["orders-tls"])])
+@pytest.mark.parametrize(("enabled", "secrets"), [(False, []), (True, ["orders-parti-tls"])])
 def test_the_job_never_mounts_a_foreign_admin_secret(enabled, secrets):
     rig = TlsRig()
 

@@ -35,6 +35,7 @@ OPAQUE = {
     "entities.resources",
     "entities.volumeMounts[]",
     "gateway.routes[]",  # parsed by the grammar that the sidecar uses too
+    "networkPolicy.from[]",
     "service.annotations",
     "service.labels",
     "service.ports[]",

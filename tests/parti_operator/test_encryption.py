@@ -61,7 +61,7 @@ def test_a_new_cluster_is_encrypted_from_the_start() -> None:
         await begun(rig)
         assert rig.harness.modes == ["require"]
         assert rig.harness.apart == []
-        member, admin = rig.secret("orders-tls"), rig.secret("orders-admin")
+        member, admin = rig.secret("orders-parti-tls"), rig.secret("orders-admin")
         assert member["metadata"]["ownerReferences"][0]["name"] == "orders"
         assert file_of(member, "ca.crt") == file_of(rig.secret(CA, "parti"), "tls.crt")
         assert file_of(admin, "tls.key") != file_of(member, "tls.key")
@@ -133,13 +133,13 @@ def test_certificates_are_renewed_with_no_pod_replaced() -> None:
 
     async def script() -> None:
         await begun(rig)
-        before, pods = rig.secret("orders-tls"), uids(rig)
+        before, pods = rig.secret("orders-parti-tls"), uids(rig)
         rig.days = 59
         await asyncio.sleep(200)
-        assert rig.secret("orders-tls") == before
+        assert rig.secret("orders-parti-tls") == before
         rig.days = 61
         await asyncio.sleep(200)
-        for name in ("orders-tls", "orders-admin"):
+        for name in ("orders-parti-tls", "orders-admin"):
             later = ends(file_of(rig.secret(name), "tls.crt")) - ends(file_of(before, "tls.crt"))
             assert later.days == 61
         await settled(rig)
@@ -153,13 +153,13 @@ def test_a_cluster_with_a_name_conflict_still_renews_its_certificate() -> None:
 
     async def script() -> None:
         await begun(rig)
-        before = rig.secret("orders-tls")
+        before = rig.secret("orders-parti-tls")
         rig.kube.remove(SERVICE, "shop", "orders")
         about = {"name": "orders", "namespace": "shop", "labels": {names.CLUSTER_LABEL: "orders"}}
         rig.kube.put({"apiVersion": "v1", "kind": "Service", "metadata": about, "spec": {}})
         await rig.until(lambda: rig.condition("Ready")[1] == "NameConflict", "held up")
         rig.days = 61
-        await rig.until(lambda: rig.secret("orders-tls") != before, "renewed")
+        await rig.until(lambda: rig.secret("orders-parti-tls") != before, "renewed")
 
     rig.play(script)
 
@@ -176,7 +176,7 @@ def test_a_cluster_that_was_off_for_longer_than_its_certificate_lives_comes_back
         await rig.operator()
         await rig.until(lambda: rig.condition("Ready")[0] != "True", "noticed")
         await settled(rig)
-        assert ends(file_of(rig.secret("orders-tls"), "tls.crt")).timestamp() * 1000 > (
+        assert ends(file_of(rig.secret("orders-parti-tls"), "tls.crt")).timestamp() * 1000 > (
             rig.certificates_ms()
         )
 
@@ -201,7 +201,7 @@ def test_a_ca_rotation_takes_three_steps_with_the_operator_killed_in_each(moment
         ask_for_another_ca(rig)
 
         def see(kind: Kind, object_: Object, _event: str) -> None:
-            if kind == SECRET and object_["metadata"]["name"] == "orders-tls":
+            if kind == SECRET and object_["metadata"]["name"] == "orders-parti-tls":
                 trusted = authorities_of(file_of(object_, "ca.crt"))
                 by_first = is_signed_by(file_of(object_, "tls.crt"), first)
                 steps.append((len(trusted), "first" if by_first else "second"))
@@ -234,7 +234,7 @@ def test_a_lost_ca_is_replaced() -> None:
         pods, first = uids(rig), file_of(rig.secret(CA, "parti"), "tls.crt")
         rig.kube.remove(SECRET, "parti", CA)
         await rig.operator()
-        trusted = lambda: authorities_of(file_of(rig.secret("orders-tls"), "ca.crt"))  # noqa: E731
+        trusted = lambda: authorities_of(file_of(rig.secret("orders-parti-tls"), "ca.crt"))  # noqa: E731
         await rig.until(lambda: first not in trusted(), "over", 600)
         await settled(rig)
         assert (uids(rig), rig.harness.apart) == (pods, [])
@@ -264,18 +264,18 @@ def test_an_unusable_secret_is_reissued(damage: str) -> None:
         run = await begun(rig)
         await run.end()
         if damage == "deleted":
-            rig.kube.remove(SECRET, "shop", "orders-tls")
+            rig.kube.remove(SECRET, "shop", "orders-parti-tls")
         elif damage == "emptied":
             files = {"tls.crt": "", "tls.key": "", "ca.crt": ""}
-            rig.kube.edit(SECRET, "shop", "orders-tls", {"data": files})
+            rig.kube.edit(SECRET, "shop", "orders-parti-tls", {"data": files})
         else:
             key = rig.secret("orders-admin")["data"]["tls.key"]
-            rig.kube.edit(SECRET, "shop", "orders-tls", {"data": {"tls.key": key}})
+            rig.kube.edit(SECRET, "shop", "orders-parti-tls", {"data": {"tls.key": key}})
         await rig.operator()
         await asyncio.sleep(100)
         await settled(rig)
         assert fits(
-            KeyPair(*(file_of(rig.secret("orders-tls"), f"tls.{e}") for e in ("crt", "key")))
+            KeyPair(*(file_of(rig.secret("orders-parti-tls"), f"tls.{e}") for e in ("crt", "key")))
         )
         assert rig.harness.apart == []
 

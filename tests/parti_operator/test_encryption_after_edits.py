@@ -97,7 +97,7 @@ def test_a_ca_rotation_waits_for_orphaned_pods() -> None:
     rig = TlsRig()
 
     def trusted() -> int:
-        return len(authorities_of(file_of(rig.secret("orders-tls"), "ca.crt")))
+        return len(authorities_of(file_of(rig.secret("orders-parti-tls"), "ca.crt")))
 
     async def script() -> None:
         await (await begun(rig)).end()

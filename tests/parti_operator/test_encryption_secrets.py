@@ -83,7 +83,7 @@ def test_a_secret_that_was_deleted_too_early_is_reported() -> None:
     rig.play(script)
 
 
-def test_members_keep_their_secret_when_the_usual_name_becomes_free() -> None:
+def test_members_keep_their_secret_when_the_former_name_becomes_free() -> None:
     rig = TlsRig()
 
     async def script() -> None:
@@ -107,15 +107,15 @@ def test_a_lost_secret_does_not_bring_a_retired_ca_back() -> None:
 
     async def script() -> None:
         await (await begun(rig)).end()
-        [retired] = trusted("orders-tls")
+        [retired] = trusted("orders-parti-tls")
         ask_for_another_ca(rig)
         run = await rig.operator()
         await rig.until(lambda: retired not in trusted("orders-admin"), "over", 600)
         await run.end()
-        rig.kube.remove(SECRET, "shop", "orders-tls")
+        rig.kube.remove(SECRET, "shop", "orders-parti-tls")
         await rig.operator()
-        await rig.until(lambda: bool(rig.kube.find(SECRET, "shop", "orders-tls")), "reissued")
-        assert retired not in trusted("orders-tls")
+        await rig.until(lambda: bool(rig.kube.find(SECRET, "shop", "orders-parti-tls")), "reissued")
+        assert retired not in trusted("orders-parti-tls")
 
     rig.play(script)
 

@@ -38,10 +38,10 @@ def test_a_pause_names_certificates_that_are_missing() -> None:
         rig.change(paused=True)
         await asyncio.sleep(100)
         assert "nothing is held back" in message_of(rig.status(), ConditionType.PAUSED)
-        rig.kube.remove(SECRET, "shop", "orders-tls")
+        rig.kube.remove(SECRET, "shop", "orders-parti-tls")
         rig.days = 1
         await asyncio.sleep(100)
-        assert "orders-tls" in message_of(rig.status(), ConditionType.PAUSED)
+        assert "orders-parti-tls" in message_of(rig.status(), ConditionType.PAUSED)
 
     rig.play(script)
 

@@ -30,7 +30,7 @@ def intents(rig: TlsRig) -> set[Intent]:
 
 
 def files(rig: TlsRig, name: str) -> set[bytes]:
-    return {file_of(rig.secret(secret), name) for secret in ("orders-tls", "orders-admin")}
+    return {file_of(rig.secret(secret), name) for secret in ("orders-parti-tls", "orders-admin")}
 
 
 async def draining(rig: TlsRig) -> None:
@@ -121,6 +121,6 @@ def test_a_pause_names_certificates_whose_ca_is_lost() -> None:
         await rig.operator()
         await asyncio.sleep(30)
         assert files(rig, "tls.crt") == before
-        assert "orders-tls" in message_of(rig.status(), ConditionType.PAUSED)
+        assert "orders-parti-tls" in message_of(rig.status(), ConditionType.PAUSED)
 
     rig.play(script)

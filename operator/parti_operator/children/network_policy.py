@@ -1,9 +1,9 @@
 """Build the NetworkPolicy that restricts access to the sidecars' ports. Pure.
 
-A policy applies to the whole pod and closes every port that it does not list. The application must
-not be affected, so all ports except the sidecar's stay open. Declared ports are also listed one by
-one, because some network plugins ignore `endPort`. The sidecar's HTTP port stays open too, since
-probes and metric scrapers come from many sources.
+A policy applies to the whole pod and closes every port that it does not list. So all ports except
+the sidecar's are opened: to everyone, or to the cluster's pods and `networkPolicy.from`. Declared
+ports are also listed one by one, because some network plugins ignore `endPort`. The sidecar's HTTP
+port is always open to everyone, since probes and metric scrapers come from many sources.
 
 The server behind a gateway is closed to all: a direct request would bypass the key's owner.
 """
@@ -40,6 +40,12 @@ def network_policy(
         admins.append({"podSelector": {"matchLabels": {names.BACKUP_LABEL: cluster.ref.name}}})
     links = closed & {names.GATEWAY_LINK_PORT}
     peer_ports = [names.PEER_PORT, names.PEER_STREAM_PORT, *links]
+    application = [*_declared_ports(cluster, derived), *_all_other_ports(closed)]
+    open_rules: list[dict[str, Any]] = [{"ports": [_tcp(names.HTTP_PORT), *application]}]
+    if cluster.application_peers is not None:
+        # The members keep `from` from being empty, which would admit everyone.
+        limited = {"from": [members, *cluster.application_peers], "ports": application}
+        open_rules = [{"ports": [_tcp(names.HTTP_PORT)]}, limited]
     return child(
         cluster.ref,
         kind=("networking.k8s.io/v1", "NetworkPolicy"),
@@ -52,13 +58,7 @@ def network_policy(
                 "ingress": [
                     {"from": [members, senders], "ports": [_tcp(port) for port in peer_ports]},
                     {"from": admins, "ports": [_tcp(names.ADMIN_PORT)]},
-                    {
-                        "ports": [
-                            _tcp(names.HTTP_PORT),
-                            *_declared_ports(cluster, derived),
-                            *_all_other_ports(closed),
-                        ]
-                    },
+                    *open_rules,
                 ],
             }
         },

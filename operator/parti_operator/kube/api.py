@@ -88,24 +88,46 @@ KINDS: Final = {
 
 
 class KubeError(Exception):
-    """An API request failed. `status` is the HTTP status, or 0 if there was no response."""
+    """An API request failed. `status` is the HTTP status, or 0 if there was no response.
 
-    def __init__(self, status: int, reason: str, message: str, retry_after_ms: int = 0) -> None:
+    `about_object` is False if the status says nothing about the object: an admission webhook may
+    choose any status, and a proxy or a starting API server answers 404 for a whole path.
+    """
+
+    def __init__(
+        self,
+        status: int,
+        reason: str,
+        message: str,
+        retry_after_ms: int = 0,
+        *,
+        about_object: bool = True,
+    ) -> None:
         super().__init__(f"{reason or 'no reason'} ({status}): {message}")
         self.status = status
         self.reason = reason
         self.message = message
         self.retry_after_ms = retry_after_ms
+        self.request = ""  # its verb and plural, which the client adds
+        self._about_object = about_object
+
+    def __str__(self) -> str:
+        return super().__str__() + (f" ({self.request})" if self.request else "")
 
     @property
     def is_missing(self) -> bool:
-        """Whether the object, its namespace or its kind does not exist."""
+        """Whether the object or its namespace does not exist."""
+        return self.status == 404 and self._about_object
+
+    @property
+    def is_unknown_kind(self) -> bool:
+        """Whether the kind may not be installed. Only `OPTIONAL_KINDS` allow that conclusion."""
         return self.status == 404
 
     @property
     def is_conflict(self) -> bool:
         """Whether the version, UID or field manager conflicts, or the object already exists."""
-        return self.status == 409
+        return self.status == 409 and self._about_object
 
     @property
     def is_no_answer(self) -> bool:
@@ -113,9 +135,9 @@ class KubeError(Exception):
         return self.status == 0 or self.status >= 500
 
     @property
-    def is_transient(self) -> bool:
-        """Whether the request can be retried unchanged: the API is down, busy or throttling."""
-        return self.is_no_answer or self.status in (408, 410, 429)
+    def is_refusal(self) -> bool:
+        """Whether the request itself is invalid or forbidden. Any other failure may be brief."""
+        return not self.is_no_answer and self.status not in (404, 408, 409, 410, 429)
 
 
 class KubeApi(Protocol):

@@ -28,17 +28,20 @@ LIST_PAGE = 500
 
 _APPLY = "application/apply-patch+yaml"
 _MERGE = "application/merge-patch+json"
+_NOT_FOUND: Final = 404
 _CONFLICT: Final = 409
 _INVALID: Final = 422
 _ANOTHER_UID: Final = "metadata.uid: Invalid value"
-# Messages of permanent failures that the API server nevertheless reports with status 500.
+_OF_WEBHOOK: Final = "admission webhook "  # begins the message of every denial by a webhook
+# Messages of refusals that the API server reports with status 500. One that is not listed here is
+# only reported later: see `reconcile.failures`.
 _PERMANENT_500S: Final = (
     # A misspelt field or a duplicate key in a list: see kubernetes/kubernetes#122480.
     "failed to create typed patch object",
     # A second budget selects the cluster's pods, which makes every eviction fail.
     "This pod has more than one PodDisruptionBudget",
-    # An admission webhook's server is down, possibly for a long time.
-    "Internal error occurred: failed calling webhook",
+    # A value that cannot be parsed, such as the quantity 1GB.
+    "failed to convert new object",
 )
 
 # Counts a request, given its verb, plural and HTTP status (0: no response).
@@ -149,6 +152,7 @@ class Kube:
             answer = await self._send(_METHODS[verb], path, params)
         except KubeError as error:
             self._meter(verb, kind.plural, error.status)
+            error.request = f"{verb} {kind.plural}"
             raise
         self._meter(verb, kind.plural, 200)
         return answer
@@ -222,10 +226,12 @@ def _delete_options(uid: str) -> Object:
 
 def _refusal(error: ApiException) -> KubeError:
     reason, message = str(error.reason or ""), str(error.body or "")
+    named = ""
     try:
         body = json.loads(message)
         reason = body.get("reason") or reason
         message = body.get("message") or message
+        named = (body.get("details") or {}).get("name") or ""
     except (ValueError, AttributeError):
         # The response is not a Kubernetes Status object, so it came from a proxy: truncate it.
         message = message[:200]
@@ -236,4 +242,6 @@ def _refusal(error: ApiException) -> KubeError:
     elif message.startswith(_PERMANENT_500S):
         status, reason = _INVALID, "Invalid"
     wait_s = str((error.headers or {}).get("Retry-After", ""))
-    return KubeError(status, reason, message, int(wait_s) * 1000 if wait_s.isdigit() else 0)
+    wait_ms = int(wait_s) * 1000 if wait_s.isdigit() else 0
+    about_object = not message.startswith(_OF_WEBHOOK) and (status != _NOT_FOUND or bool(named))
+    return KubeError(status, reason, message, wait_ms, about_object=about_object)

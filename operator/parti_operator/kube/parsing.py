@@ -6,6 +6,7 @@ Kubernetes default and is never an error, since a new object has no status yet.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final
@@ -41,6 +42,7 @@ _REVISION_LABEL: Final = "controller-revision-hash"
 _ZONE_LABEL: Final = "topology.kubernetes.io/zone"
 HOSTNAME_LABEL: Final = "kubernetes.io/hostname"
 _SELECTED_NODE: Final = "volume.kubernetes.io/selected-node"
+_PROVISIONER: Final = "volume.kubernetes.io/storage-provisioner"
 # Waiting reasons that are part of a normal container start.
 _STARTING: Final = frozenset({"ContainerCreating", "PodInitializing"})
 # Pod conditions that turn False when the containers have to be created again.
@@ -50,6 +52,9 @@ _CRASHING: Final = "CrashLoopBackOff"
 # The kubelet alternates between ErrImagePull and ImagePullBackOff while it retries. Report both as
 # the latter, so that the status stays stable.
 _ALIASES: Final = {"ErrImagePull": "ImagePullBackOff"}
+_GATED: Final = "ReadinessGatesNotReady"
+# The kubelet's messages for a Secret or ConfigMap, or one of its keys, that does not exist.
+_ABSENT: Final = re.compile(r'^(secret|configmap) ".*" not found|^couldn\'t find key ')
 
 
 def possible_children(cluster: str, chosen: ChildNames) -> tuple[tuple[Kind, str], ...]:
@@ -164,14 +169,17 @@ def stateful_set_seen(object_: Mapping[str, Any]) -> StatefulSetSeen:
 def pod_seen(object_: Mapping[str, Any]) -> PodSeen:
     metadata, status = object_["metadata"], object_.get("status") or {}
     labels = metadata.get("labels") or {}
+    node = (object_.get("spec") or {}).get("nodeName") or ""
+    ready = _condition(status, "Ready")
+    is_overruled = ready.get("status") == "False" and _holds(status, "ContainersReady")
     return PodSeen(
         name=metadata["name"],
         uid=metadata["uid"],
         ordinal=names.ordinal(metadata["name"]),
         revision=labels.get(_REVISION_LABEL, ""),
         config_hash=(metadata.get("annotations") or {}).get(names.CONFIG_HASH_ANNOTATION, ""),
-        node=(object_.get("spec") or {}).get("nodeName") or "",
-        ready=_condition(status, "Ready").get("status") == "True",
+        node=node,
+        ready=_holds(status, "Ready"),
         deleting="deletionTimestamp" in metadata,
         labels=labels,
         problem=_pod_problem(status),
@@ -181,6 +189,10 @@ def pod_seen(object_: Mapping[str, Any]) -> PodSeen:
         application_runs=_application_runs(status),
         ready_since=_ready_since(status),
         last_exit=_last_exit(status),
+        launched=_launched(status),
+        unscheduled_since="" if node else metadata.get("creationTimestamp") or "",
+        node_is_silent=is_overruled and ready.get("reason") != _GATED,
+        is_gated=is_overruled and ready.get("reason") == _GATED,
     )
 
 
@@ -227,6 +239,7 @@ def claim_seen(
         labels=metadata.get("labels") or {},
         annotations=metadata.get("annotations") or {},
         storage_class=object_["spec"].get("storageClassName"),
+        provisioner=(metadata.get("annotations") or {}).get(_PROVISIONER, ""),
     )
 
 
@@ -277,7 +290,7 @@ def _node_state(object_: Mapping[str, Any]) -> NodeState:
     taints = (object_.get("spec") or {}).get("taints") or ()
     if any(taint.get("key") == _OUT_OF_SERVICE for taint in taints):
         return NodeState.OUT_OF_SERVICE
-    ready = _condition(object_.get("status") or {}, "Ready").get("status") == "True"
+    ready = _holds(object_.get("status") or {}, "Ready")
     return NodeState.READY if ready else NodeState.UNREACHABLE
 
 
@@ -301,6 +314,10 @@ def _condition(status: Mapping[str, Any], kind: str) -> Mapping[str, Any]:
     return next((row for row in conditions if row["type"] == kind), {})
 
 
+def _holds(status: Mapping[str, Any], kind: str) -> bool:
+    return _condition(status, kind).get("status") == "True"
+
+
 def _pod_problem(status: Mapping[str, Any]) -> PodProblem | None:
     """Return why the pod is not running, or None if it is running or starting normally."""
     scheduled = _condition(status, "PodScheduled")
@@ -310,8 +327,16 @@ def _pod_problem(status: Mapping[str, Any]) -> PodProblem | None:
     for container in _containers(status):
         waiting = (container.get("state") or {}).get("waiting") or {}
         if waiting and waiting.get("reason") not in _STARTING:
-            return _waiting_problem(container, waiting)
+            return _with_wait(_waiting_problem(container, waiting), status)
     return _problem_of(status) if status.get("phase") == "Failed" else None
+
+
+def _with_wait(problem: PodProblem, status: Mapping[str, Any]) -> PodProblem:
+    """Add since when the container has waited, if it lacks only an image, Secret or ConfigMap."""
+    if problem.reason != "ImagePullBackOff" and not _ABSENT.match(problem.message):
+        return problem
+    moments = (status.get("startTime"), _condition(status, "Initialized").get("lastTransitionTime"))
+    return replace(problem, awaited_since=max(str(moment or "") for moment in moments))
 
 
 def _is_creating(status: Mapping[str, Any]) -> bool:
@@ -332,18 +357,22 @@ def _creating_since(status: Mapping[str, Any]) -> str:
 
 
 def _unready_since(status: Mapping[str, Any]) -> str:
-    """Return since when the pod has been unready with all containers started, or "".
+    """Return since when the pod has been unready, if all its containers have started, or "".
 
-    Time spent waiting for a startup probe does not count.
+    That includes the time of their startup probes, since the kubelet does not say when one passed.
     """
-    ready = _condition(status, "Ready")
+    ready, launched = _condition(status, "Ready"), _launched(status)
+    if ready.get("status") != "False" or not launched:
+        return ""
+    return max(str(ready.get("lastTransitionTime") or ""), launched)
+
+
+def _launched(status: Mapping[str, Any]) -> str:
+    """Return when the last container was launched, if all have passed their startup probes."""
     containers: list[Mapping[str, Any]] = status.get("containerStatuses") or []
     running = [(each.get("state") or {}).get("running") or {} for each in containers]
     started = all(each.get("started") for each in containers) and all(running)
-    if ready.get("status") != "False" or not containers or not started:
-        return ""
-    moments = (ready.get("lastTransitionTime"), *(each.get("startedAt") for each in running))
-    return max(str(moment or "") for moment in moments)
+    return max((str(each.get("startedAt") or "") for each in running if started), default="")
 
 
 def _ready_since(status: Mapping[str, Any]) -> str:

@@ -144,7 +144,9 @@ class Resync:
     async def once(self) -> None:
         """Resync every kind once. Raises KubeError, SilentWatchError."""
         known = [kind for kind in self._optional if await self._compare(kind, optional=True)]
-        self.known_optional = frozenset(kind.name for kind in known)
+        before, self.known_optional = self.known_optional, frozenset(kind.name for kind in known)
+        if before - self.known_optional:  # the refusal may be brief, so ask again soon
+            self._recovering_until_s = self._now_s() + RETURN_MS / 1000
         for kind in self._kinds:
             await self._compare(kind, optional=False)
         self.last_s = self._now_s()
@@ -157,7 +159,7 @@ class Resync:
             objects = await self._list(kind)
         except KubeError as error:
             # Treat an optional kind that the operator may not read as not installed.
-            if not (optional and (error.is_missing or error.status == _FORBIDDEN)):
+            if not (optional and (error.is_unknown_kind or error.status == _FORBIDDEN)):
                 raise
         finally:
             missed = self._cache.end_listing(listing, objects)

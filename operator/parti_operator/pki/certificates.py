@@ -111,6 +111,19 @@ def name_of(certificate: bytes) -> str:
     return next(iter(found.value.get_values_for_type(x509.DNSName)), "")
 
 
+def is_of_another_tool(certificate: bytes) -> bool:
+    """Return whether this is a certificate without the `parti:` URI of the operator's own."""
+    try:
+        read = x509.load_pem_x509_certificate(certificate)
+        found = read.extensions.get_extension_for_class(x509.SubjectAlternativeName)
+    except ValueError:
+        return False
+    except x509.ExtensionNotFound:
+        return True
+    uris = found.value.get_values_for_type(x509.UniformResourceIdentifier)
+    return not any(uri.startswith("parti://") for uri in uris)
+
+
 def is_signed_by(certificate: bytes, authority: bytes) -> bool:
     """Return whether the certificate was issued directly by `authority`."""
     read, ca = (x509.load_pem_x509_certificate(each) for each in (certificate, authority))

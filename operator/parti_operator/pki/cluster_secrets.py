@@ -2,6 +2,9 @@
 
 The operator may neither list nor watch Secrets, so it gets them by name: rarely for a cached
 observation, and always for a live one.
+
+A Secret that holds another tool's certificate is never written, even if the operator has created
+it. If pods mount it, they move to a new Secret from the same CA, which needs no step to plaintext.
 """
 
 from __future__ import annotations
@@ -26,6 +29,7 @@ from parti_operator.pki.certificates import (
     authorities_of,
     fits,
     is_due,
+    is_of_another_tool,
     is_signed_by,
     issue,
     name_of,
@@ -37,7 +41,8 @@ from parti_operator.spec import ClusterRef, read_ref, read_tls
 
 # Interval for rereading the operator's own Secrets; renewal is due weeks before expiry.
 READ_AGAIN_MS: Final = 3_600_000
-# Interval for rereading a user-supplied Secret, whose certificate may last only an hour.
+# Interval for rereading a user-supplied Secret, whose certificate may last only an hour, and
+# for asking again after a 403, which may be brief.
 READ_GIVEN_AGAIN_MS: Final = 60_000
 
 
@@ -73,7 +78,7 @@ class CertificateSecrets:
         held = self._held.get(key)
         if not live and held is not None and held.seen is not None:
             given_serves = held.seen.given is None or not held.seen.given.problem
-            again_ms = READ_GIVEN_AGAIN_MS if given else READ_AGAIN_MS
+            again_ms = READ_GIVEN_AGAIN_MS if given or held.forbidden else READ_AGAIN_MS
             is_new = given_serves and self._wall_ms() - held.at_ms < again_ms
             same = (held.seen.authorities, _name(held.seen.given)) == (authorities, given)
             if is_new and same and held.mounted == mounted and not held.seen.mounted_fault:
@@ -133,15 +138,13 @@ class CertificateSecrets:
 
     async def _read(self, ref: ClusterRef, given: str, mounted: str) -> _CachedSecrets:
         held = _CachedSecrets(self._wall_ms(), mounted)
-        own = [names.tls_secret(ref.name), names.admin_secret(ref.name)]
-        wanted = dict.fromkeys([*own, given, mounted])
+        own = (names.tls_secret, names.former_tls_secret, names.admin_secret)
+        wanted = dict.fromkeys([*(name_for(ref.name) for name_for in own), given, mounted])
         await asyncio.gather(*(self._get(ref, name, held) for name in wanted if name))
-        if _is_taken(ref, held.objects.get(own[0])):
-            await self._get(ref, names.other_tls_secret(ref.name), held)
         for name, secret in held.objects.items():
             if name == given or secret is None or not _is_taken(ref, secret):
                 continue
-            if facts.is_child_of(secret, ref.name, ref.uid):
+            if facts.is_child_of(secret, ref.name, ref.uid) and not _has_other_certificate(secret):
                 held.orphans.add(name)
                 held.objects[name] = _adopted(ref, secret)
         return held
@@ -159,19 +162,19 @@ class CertificateSecrets:
     def _seen(
         self, ref: ClusterRef, held: _CachedSecrets, given: str, authorities: tuple[str, ...]
     ) -> TlsSeen:
-        usual, admin = names.tls_secret(ref.name), names.admin_secret(ref.name)
-        other = names.other_tls_secret(ref.name)
-        keeps_other = held.mounted == other and not _is_taken(ref, held.objects[other])
-        member = other if keeps_other or _is_taken(ref, held.objects[usual]) else usual
+        member, admin = _member_secret(ref, held), names.admin_secret(ref.name)
         if member in held.forbidden or _is_taken(ref, held.objects[member]):
             authorities = ()
-        mounted = self._secret_seen(ref, held, held.mounted) if held.mounted else None
+        is_displaced = bool(authorities) and held.mounted != given and _is_overwritten(ref, held)
+        name = member if is_displaced else held.mounted
+        mounted = self._secret_seen(ref, held, name) if name else None
         return TlsSeen(
             authorities=authorities,
             member=self._secret_seen(ref, held, member),
             admin=self._secret_seen(ref, held, admin),
             given=self._secret_seen(ref, held, given, ours=False) if given else None,
             mounted_fault=mounted if mounted is not None and mounted.problem else None,
+            displaced=held.mounted if is_displaced else "",
         )
 
     def _secret_seen(
@@ -254,7 +257,36 @@ def _name(seen: SecretSeen | None) -> str:
 
 
 def _is_taken(ref: ClusterRef, secret: Object | None) -> bool:
-    return secret is not None and not facts.is_controlled_by(secret, ref.uid)
+    if secret is None:
+        return False
+    return not facts.is_controlled_by(secret, ref.uid) or _has_other_certificate(secret)
+
+
+def _has_other_certificate(secret: Object) -> bool:
+    """Return whether another tool has written the Secret. cert-manager keeps the owner as it is."""
+    return is_of_another_tool(file_of(secret, "tls.crt"))
+
+
+def _member_secret(ref: ClusterRef, held: _CachedSecrets) -> str:
+    """Return the name of the members' Secret. A cluster keeps the one that it has."""
+    usual, former = names.tls_secret(ref.name), names.former_tls_secret(ref.name)
+    free = [name for name in (usual, former) if not _is_taken(ref, held.objects[name])]
+    if held.mounted in free:
+        return held.mounted
+    existing = [name for name in free if held.objects[name] is not None]
+    return (*existing, *free, usual)[0]
+
+
+def _is_overwritten(ref: ClusterRef, held: _CachedSecrets) -> bool:
+    """Return whether the operator's Secret that pods mount now belongs to another tool.
+
+    If it has been created anew, only the lack of a CA tells it from one of `spec.tls.secretName`.
+    """
+    secret = held.objects.get(held.mounted)
+    is_own_name = held.mounted in (names.tls_secret(ref.name), names.former_tls_secret(ref.name))
+    if secret is None or not is_own_name or not _is_taken(ref, secret):
+        return False
+    return facts.is_controlled_by(secret, ref.uid) or not file_of(secret, "ca.crt")
 
 
 def _adopted(ref: ClusterRef, secret: Object) -> Object:

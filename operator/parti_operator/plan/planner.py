@@ -326,7 +326,8 @@ def _requeue_after_ms(
         return STEP_MS
     if not state.exists or state.view is None or state.view.partitions.unsplit:
         return STEP_MS
-    joined = all(map(state.has_joined, range(state.want)))
+    # A pod's problem becomes due for the status with time alone, so unready pods are polled.
+    joined = all(state.has_joined(o) and state.is_ready(o) for o in range(state.want))
     # Sidecars send no notification when partitions move, so keep polling after any change.
     rests = not (state.view.partitions.moving or found.encryption.waits or found.splitting.status)
     settled = joined and rests and status == state.status

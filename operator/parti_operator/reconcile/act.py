@@ -60,7 +60,7 @@ class ActionFailedError(Exception):
     """An action failed, or its outcome is unknown."""
 
     def __init__(self, action: Action, cause: Exception, retry_after_ms: int = 0) -> None:
-        super().__init__(f"{action.name}: {cause}")
+        super().__init__(f"{action.name}: {str(cause) or 'no answer in time'}")
         self.action = action
         self.retry_after_ms = retry_after_ms  # 0: use the queue's normal backoff
         self._cause = cause
@@ -71,7 +71,7 @@ class ActionFailedError(Exception):
         error = self._cause
         if not isinstance(error, KubeError):
             return _is_refused_by_cluster(self.action, error)
-        return not (error.is_transient or error.is_conflict or error.is_missing)
+        return error.is_refusal
 
 
 class Permission(Protocol):

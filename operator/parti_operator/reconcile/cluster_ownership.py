@@ -85,6 +85,11 @@ class ClusterOwnership:
         """Record from the resulting status whether the CRD stored the name that we patched in."""
         self._crd_lacks_field = OPERATOR in patch and OPERATOR not in status
 
+    def not_written(self, key: ClusterKey) -> None:
+        """Take back an attempt whose write failed, so that it does not count as rejected."""
+        attempts = self._attempts[key]
+        attempts.marks, attempts.claimed_ms = max(0, attempts.marks - 1), None
+
     def forget(self, key: ClusterKey) -> None:
         """Drop the state of a deleted PartiCluster."""
         self.known.pop(key, None)

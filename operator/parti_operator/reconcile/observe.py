@@ -118,9 +118,14 @@ class Observer:
         observation = self._observation(
             objects, await self._sidecars.observe(addresses), tls, valid=valid
         )
-        refused = await self._refused_pods.observe(observation.observed)
-        services = await self._other_services.observe(observation.observed.cluster)
-        observed = replace(observation.observed, refused_pods=refused, other_services=services)
+        refused, no_events = await self._refused_pods.observe(observation.observed)
+        services, no_services = await self._other_services.observe(observation.observed.cluster)
+        observed = replace(
+            observation.observed,
+            refused_pods=refused,
+            other_services=services,
+            failed_reads=tuple(filter(None, (no_events, no_services))),
+        )
         return replace(observation, observed=observed)
 
     async def observe_live(
@@ -143,6 +148,7 @@ class Observer:
             observation.observed,
             refused_pods=before.refused_pods,
             other_services=before.other_services,
+            failed_reads=before.failed_reads,
         )
         observation = replace(observation, observed=await self._node_verifier.observe(observed))
         if asyncio.get_running_loop().time() - began_s > ANSWERS_AGE_MS_MAX / 1000:
@@ -243,7 +249,7 @@ class Observer:
         try:
             return await self._kube.get(kind, key.namespace, name)
         except KubeError as error:
-            if error.is_missing:
+            if error.is_missing or (kind in OPTIONAL_KINDS and error.is_unknown_kind):
                 return None
             raise
 
@@ -258,6 +264,8 @@ class Observer:
         in_use = facts.accepts_tls(key.name, objects.children)
         mounted = facts.mounted_secret(objects.stateful_set, [*own, *orphans], in_use=in_use)
         seen = await secrets.observe(objects.resource, mounted or "", live=objects.live or starting)
+        if seen.displaced:
+            mounted = seen.member.name
         identity = secrets.identity(objects.resource, mounted) if mounted and in_use else None
         identities.update(key, _addresses(own).values(), identity)
         return replace(seen, mounted=mounted, has_orphans=bool(orphans))

@@ -20,6 +20,8 @@ PATIENCE_S = 3.0
 ASK_AGAIN_S = 10.0
 _FAILED = "FailedCreate"
 _OF_POD = re.compile(r"\bPod (\S+) in StatefulSet \S+ (?:failed error: )?(.*)", re.DOTALL)
+# Refusals that may end by themselves: a webhook is down, or a service account is yet to be created.
+_AWAITED = re.compile(r'failed calling webhook|serviceaccount ".*" not found')
 
 
 @dataclass(slots=True)
@@ -29,6 +31,7 @@ class _Missing:
     since_s: float
     asked_s: float | None = None
     refusals: Mapping[str, PodProblem] = field(default_factory=dict)
+    failure: str = ""  # why the last read failed
 
 
 class RefusedPods:
@@ -38,8 +41,8 @@ class RefusedPods:
         self._kube = kube
         self._missing: dict[ClusterKey, _Missing] = {}
 
-    async def observe(self, observed: Observed) -> Mapping[str, PodProblem]:
-        """Return the controller's creation error for each missing pod, by pod name."""
+    async def observe(self, observed: Observed) -> tuple[Mapping[str, PodProblem], str]:
+        """Return the last known creation error of each missing pod by name, and any read error."""
         ref, stateful_set = observed.cluster.ref, observed.stateful_set
         key = ClusterKey(ref.namespace, ref.name)
         there = {pod.name for pod in observed.pods}
@@ -47,7 +50,7 @@ class RefusedPods:
         missing = {names.pod(ref.name, ordinal) for ordinal in wanted} - there
         if not missing or stateful_set is None:
             self._missing.pop(key, None)
-            return {}
+            return {}, ""
         now_s = asyncio.get_running_loop().time()
         known = self._missing.setdefault(key, _Missing(now_s))
         due_s = known.since_s + PATIENCE_S
@@ -55,20 +58,21 @@ class RefusedPods:
             due_s = known.asked_s + ASK_AGAIN_S
         if now_s >= due_s:
             known.asked_s = now_s
-            known.refusals = await self._ask(ref.namespace, stateful_set.uid)
-        return {pod: why for pod, why in known.refusals.items() if pod in missing}
+            await self._ask(known, ref.namespace, stateful_set.uid)
+        return {pod: why for pod, why in known.refusals.items() if pod in missing}, known.failure
 
     def forget(self, key: ClusterKey) -> None:
         """Drop the state of a deleted PartiCluster."""
         self._missing.pop(key, None)
 
-    async def _ask(self, namespace: str, uid: str) -> Mapping[str, PodProblem]:
-        """Read the creation errors from the StatefulSet's Events; {} if the request fails."""
+    async def _ask(self, known: _Missing, namespace: str, uid: str) -> None:
+        """Update the creation errors from the StatefulSet's Events; keep them if that fails."""
         try:
             events = await self._kube.list(EVENT, namespace, fields=f"involvedObject.uid={uid}")
-        except KubeError:
-            return {}
-        return refusals(events)
+        except KubeError as error:
+            known.failure = f"cannot read why pods are not created: {error}"
+        else:
+            known.refusals, known.failure = refusals(events), ""
 
 
 def refusals(events: Iterable[Object]) -> dict[str, PodProblem]:
@@ -79,7 +83,8 @@ def refusals(events: Iterable[Object]) -> dict[str, PodProblem]:
         if found is None:
             continue
         refused = event.get("reason") == _FAILED
-        last[found[1]] = PodProblem(_FAILED, found[2]) if refused else None
+        since = (event.get("firstTimestamp") or "") if _AWAITED.search(found[2]) else ""
+        last[found[1]] = PodProblem(_FAILED, found[2], awaited_since=since) if refused else None
     return {pod: problem for pod, problem in last.items() if problem is not None}
 
 

@@ -8,7 +8,7 @@ one run. The contract:
 - Two runs of a key start at least `pace_ms` apart, so a storm of events (including those of our own
   writes) cannot cause a hot loop.
 - A failed run is retried with jittered exponential backoff. `add` cannot shorten the delay below
-  `pace_failed_ms`, and a success resets it.
+  `pace_failed_ms`, and a success resets it. `RunFailedError` can limit the delay.
 - A run may ask to be repeated after a delay; an earlier `add` takes precedence.
 - `drain` starts no more runs and gives the active ones a bounded time to finish.
 """
@@ -28,6 +28,14 @@ Key = TypeVar("Key", bound=Hashable)
 # The result of a run: the delay in milliseconds before it should be repeated, or None.
 RequeueMs = int | None
 _SLACK_S = 0.001  # timers may fire a little early
+
+
+class RunFailedError(Exception):
+    """A run failed. If `retry_within_ms` is given, it limits the backoff before the next."""
+
+    def __init__(self, retry_within_ms: int | None = None) -> None:
+        super().__init__()
+        self.retry_within_ms = retry_within_ms
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,8 +171,10 @@ class WorkQueue(Generic[Key]):
         try:
             requeue_ms = await self._work(key)
             self._failures.pop(key, None)
-        except Exception:  # noqa: BLE001  # `work` has logged it; retry this key
+        except Exception as error:  # noqa: BLE001  # `work` has logged it; retry this key
             requeue_ms = self._backoff_ms(key)
+            if isinstance(error, RunFailedError) and error.retry_within_ms is not None:
+                requeue_ms = min(requeue_ms, error.retry_within_ms)
         finally:
             del self._running[key]
             again_s = self._again.pop(key, None)

@@ -7,6 +7,8 @@ The status is written whenever it differs, even if an action failed. The write h
 resource version as a precondition; on a conflict, the next pass starts over. A cluster that another
 operator installation manages is left alone (see `cluster_ownership`).
 
+A failure that lasts is written to the status too, whatever has failed (see `failures`).
+
 A pass has a deadline. An exception ends only that pass, so other clusters are not affected.
 """
 
@@ -30,15 +32,20 @@ from parti_operator.observed import Observed, RefusedTemplate
 from parti_operator.plan.model.rollout_order import NOT_IN_ROLLOUT
 from parti_operator.plan.model.timestamps import read_ms
 from parti_operator.plan.model.values import Event, Plan
-from parti_operator.plan.planner import AGAIN_MS, STEP_MS
+from parti_operator.plan.planner import AGAIN_MS, STEP_MS, UNSETTLED_MS
 from parti_operator.plan.settings.items import with_previous_items
-from parti_operator.plan.status.refused_action import with_refused_action
+from parti_operator.plan.status.refused_action import (
+    reports_failure,
+    with_failed_pass,
+    with_refused_action,
+)
 from parti_operator.plan.upkeep import after_refusal, refused_template, with_upkeep
 from parti_operator.reconcile.act import ActionFailedError, Actor
 from parti_operator.reconcile.cluster_ownership import CLAIMED_BY, Standby
 from parti_operator.reconcile.events import Recorder
+from parti_operator.reconcile.failures import Failures
 from parti_operator.reconcile.observe import Observation, Observer
-from parti_operator.reconcile.queue import RequeueMs
+from parti_operator.reconcile.queue import RequeueMs, RunFailedError
 from parti_operator.reconcile.statuses import Statuses
 from parti_operator.spec import InvalidSpecError
 
@@ -50,7 +57,7 @@ FAST_POLL_MS = 2_000
 # Poll at the queue's pace for this long after a step of a change. A drain, a join or a transfer of
 # leadership usually ends within milliseconds, and changes no object that the operator watches.
 STEP_POLL_WINDOW_MS = 2_000
-GROW_AGAIN_MS = 300_000  # retry a rejected resize: the storage class or quota may have changed
+GROW_AGAIN_MS = 30_000  # retry a rejected resize: the storage class or quota may have changed
 TEMPLATE_AGAIN_MS = 30_000  # retry a rejected pod template: an admission policy may have changed
 
 # Errors that are not bugs in the operator: they are logged as warnings and the pass is retried.
@@ -63,7 +70,7 @@ Refuser = Callable[[Mapping[str, Any], InvalidSpecError, int], Plan]
 _log = logging.getLogger(__name__)
 
 
-class PassFailedError(Exception):
+class PassFailedError(RunFailedError):
     """A pass failed; the failure has already been logged and counted."""
 
 
@@ -73,6 +80,7 @@ class _RefusedGrowth:
 
     size: str
     text: str
+    patience_ms: int  # how long it may last before the change counts as failed
     until_ms: int  # when to try again
 
 
@@ -102,6 +110,7 @@ class Reconciler:
         self._wall_ms = wall_ms
         self._ownership = statuses.ownership
         self._began_s = wall_ms() / 1000
+        self._failures = Failures(wall_ms)
         self._refused_growths: dict[ClusterKey, _RefusedGrowth] = {}
         self._refused_templates: dict[ClusterKey, tuple[RefusedTemplate, int]] = {}  # until when
         self._changed_ms: dict[ClusterKey, int] = {}
@@ -125,7 +134,7 @@ class Reconciler:
                 reason=str(error) or type(error).__name__,
             )
             self._metrics.passes.labels("failed").inc()
-            raise PassFailedError from error
+            raise PassFailedError(self._failures.lasting_in_ms(key)) from error
         self._metrics.passes.labels("done").inc()
         return requeue_ms
 
@@ -137,24 +146,49 @@ class Reconciler:
         uid, status = resource["metadata"]["uid"], resource.get("status") or {}
         known = self._ownership.known.get(key)
         standby = self._ownership.standby(key, uid, status, self._wall_ms())
-        if standby is not None:
-            if standby.other_operator not in ("", known):
-                event(
-                    _log,
-                    "another operator manages this cluster",
-                    level=logging.WARNING,
-                    namespace=key.namespace,
-                    cluster=key.name,
-                    operator=standby.other_operator,
-                )
-            return await self._stand_by(key, resource, standby)
-        return await self._work(key)
+        if standby is not None and standby.other_operator not in ("", known):
+            event(
+                _log,
+                "another operator manages this cluster",
+                level=logging.WARNING,
+                namespace=key.namespace,
+                cluster=key.name,
+                operator=standby.other_operator,
+            )
+        try:
+            if standby is not None:
+                return await self._stand_by(key, resource, standby)
+            return await self._work(key)
+        except (ActionFailedError, LeaseLostError):
+            raise
+        except Exception as error:
+            await self._report_failed_pass(key, resource, error, is_ours=standby is None)
+            raise
+
+    async def _report_failed_pass(
+        self, key: ClusterKey, resource: Object, error: Exception, *, is_ours: bool
+    ) -> None:
+        """Report a lasting failure outside the actions: of a read, or of the status write."""
+        if not self._failures.note(key, resource):
+            return
+        text = f"cannot reconcile: {error if isinstance(error, KubeError) else repr(error)}"
+        if is_ours:
+            status = with_failed_pass(resource.get("status") or {}, text, self._wall_ms())
+            with suppress(KubeError):  # the Event may still get through
+                await self._report(key, resource, Plan((), status, (), 0), succeeded=False)
+        warning = Event(EventReason.ACTION_FAILED, text, warning=True)
+        await self._recorder.record(resource, (warning,))
 
     async def _stand_by(self, key: ClusterKey, resource: Object, standby: Standby) -> RequeueMs:
         """Write our claim to a cluster that we do not own, or report its other operator."""
         if standby.write is not None:
-            got = await self._statuses.patch(key, resource, standby.write)
+            try:
+                got = await self._statuses.patch(key, resource, standby.write)
+            except KubeError:
+                self._ownership.not_written(key)
+                raise
             self._ownership.written(standby.write, got)
+        self._failures.clear(key)
         if standby.other_operator or CLAIMED_BY in (standby.write or ()):
             self._fleet.update(key, NOT_IN_ROLLOUT)
         if standby.other_operator:
@@ -235,7 +269,9 @@ class Reconciler:
         else:
             claims = tuple(replace(claim, bound=False) for claim in observed.claims)
             plan = self._make_plan(replace(observed, claims=claims), now_ms)
-            plan = _with_refusal(observation.resource, plan, refused.text, now_ms)
+            plan = _with_refusal(
+                observation.resource, plan, refused.text, now_ms, refused.patience_ms
+            )
         self._fleet.update(key, plan.rollout)
         return plan
 
@@ -243,14 +279,16 @@ class Reconciler:
         try:
             await self._actor.carry_out(observation, plan.actions)
         except ActionFailedError as failure:
-            if failure.is_permanent and self._notes_template(key, observation, failure):
+            lasts = self._failures.note(key, observation.resource) or failure.is_permanent
+            if lasts and self._notes_template(key, observation, failure):
                 failure.retry_after_ms = AGAIN_MS
-            elif failure.is_permanent:
+            elif lasts:
                 withdrawn = after_refusal(failure.action, observation.observed, self._wall_ms())
                 with suppress(ActionFailedError):  # already counted; the next pass retries
                     await self._actor.carry_out(observation, withdrawn)
-            return await self._report_failure(key, observation.resource, plan, failure)
+            return await self._report_failure(key, observation, plan, failure, lasts=lasts)
         await self._report(key, observation.resource, plan)
+        self._failures.clear(key)
         return self._requeue_ms(key, plan)
 
     def _notes_template(
@@ -260,26 +298,35 @@ class Reconciler:
         refused = refused_template(failure.action, observation.observed, str(failure))
         if refused is None:
             return False
+        refused = replace(refused, is_final=failure.is_permanent)
         _, until_ms = self._refused_templates.get(key, (None, 0))
         self._refused_templates[key] = (refused, self._wall_ms() + TEMPLATE_AGAIN_MS)
         return self._wall_ms() >= until_ms
 
     async def _report_failure(
-        self, key: ClusterKey, resource: Object, plan: Plan, failure: ActionFailedError
+        self,
+        key: ClusterKey,
+        observation: Observation,
+        plan: Plan,
+        failure: ActionFailedError,
+        *,
+        lasts: bool,
     ) -> RequeueMs:
         """Report a failed action. Return its retry delay if it has one, otherwise re-raise."""
-        requeue_ms = failure.retry_after_ms
+        resource, requeue_ms = observation.resource, failure.retry_after_ms
         plan = replace(plan, events=plan.events_before(failure.action))
         plan = replace(plan, status=with_previous_items(plan.status, resource.get("status") or {}))
-        if failure.is_permanent:
+        if lasts:
             text, now_ms = str(failure), self._wall_ms()
-            plan = _with_refusal(resource, plan, text, now_ms)
+            timeouts = observation.observed.cluster.timeouts
+            patience_ms = 0 if failure.is_permanent else timeouts.failure_ms
+            plan = _with_refusal(resource, plan, text, now_ms, patience_ms)
             warning = Event(EventReason.ACTION_FAILED, text, warning=True)
             plan = replace(plan, events=(*plan.events, warning))
             if isinstance(failure.action, GrowClaim):
-                until_ms = now_ms + GROW_AGAIN_MS
-                self._refused_growths[key] = _RefusedGrowth(failure.action.size, text, until_ms)
-                requeue_ms = plan.requeue_after_ms
+                size, until_ms = failure.action.size, now_ms + GROW_AGAIN_MS
+                self._refused_growths[key] = _RefusedGrowth(size, text, patience_ms, until_ms)
+                requeue_ms = self._requeue_ms(key, plan)
         await self._report(key, resource, plan, succeeded=requeue_ms > 0)
         if requeue_ms:
             return requeue_ms
@@ -306,11 +353,14 @@ class Reconciler:
         plan = self._refuse(resource, error, self._wall_ms())
         self._fleet.update(key, plan.rollout)
         await self._report(key, resource, plan)
+        self._failures.clear(key)
         return plan.requeue_after_ms
 
     def _requeue_ms(self, key: ClusterKey, plan: Plan) -> int:
         changed_ms = self._changed_ms.get(key)
         if changed_ms is None or (since_ms := self._wall_ms() - changed_ms) >= FAST_POLL_WINDOW_MS:
+            if reports_failure(plan.status):  # a rejected write soon becomes due again
+                return min(plan.requeue_after_ms, UNSETTLED_MS)
             return plan.requeue_after_ms
         if plan.requeue_after_ms <= STEP_MS and since_ms < STEP_POLL_WINDOW_MS:
             return AGAIN_MS
@@ -321,14 +371,15 @@ class Reconciler:
         self._changed_ms.pop(key, None)
         self._metrics.clusters.pop(key, None)
         self._statuses.forget(key)
+        self._failures.clear(key)
         self._refused_growths.pop(key, None)
         self._refused_templates.pop(key, None)
         self._fleet.forget(key)
 
 
-def _with_refusal(resource: Object, plan: Plan, text: str, now_ms: int) -> Plan:
+def _with_refusal(resource: Object, plan: Plan, text: str, now_ms: int, patience_ms: int) -> Plan:
     before = resource.get("status") or {}
-    return replace(plan, status=with_refused_action(plan.status, before, text, now_ms))
+    return replace(plan, status=with_refused_action(plan.status, before, text, now_ms, patience_ms))
 
 
 def _reading(resource: Object, status: Mapping[str, Any], success_s: float) -> ClusterReading:

@@ -142,7 +142,12 @@ def _read(resource: Mapping[str, Any], sidecar_image: str) -> ClusterSpec:
         entities=read_entities(spec),
         min_ready_ms=_min_ready_ms(spec),
         roll_pods_max=_roll_pods_max(spec),
+        application_peers=_peers(spec.section("networkPolicy")),
     )
+
+
+def _peers(policy: Section) -> tuple[Mapping[str, Any], ...] | None:
+    return tuple(row.value for row in policy.objects("from")) if policy.has("from") else None
 
 
 def _roll_pods_max(spec: Section) -> int | None:

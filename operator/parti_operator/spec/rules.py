@@ -306,6 +306,24 @@ def _own_stop_hook(cluster: ClusterSpec) -> str:
     )
 
 
+def _account_without_token(cluster: ClusterSpec) -> str:
+    pod = _pod(cluster)
+    account = pod.get("serviceAccountName") or pod.get("serviceAccount")
+    projects_token = "serviceAccountToken" in str(pod.get("volumes"))
+    if not account or "automountServiceAccountToken" in pod or projects_token:
+        return ""
+    return (
+        f"pods get no token of the service account {account}, unlike those of a Deployment: set "
+        "template.spec.automountServiceAccountToken to true, or to false if they need none"
+    )
+
+
+def _peers_without_policy(cluster: ClusterSpec) -> str:
+    if cluster.network_policy or cluster.application_peers is None:
+        return ""
+    return "networkPolicy.from has no effect without networkPolicy.enabled"
+
+
 _WARNINGS = (
     _host_network,
     _cluster_dns,
@@ -313,4 +331,6 @@ _WARNINGS = (
     _budget_and_quorum,
     _own_stop_hook,
     unused_probe_warning,
+    _account_without_token,
+    _peers_without_policy,
 )

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from parti_common.formats.gateway_routes import Route
 from parti_common.timeouts import PATIENCE_MS, DerivedTimeouts, derive_timeouts
+from parti_operator.spec.start_time import start_ms
 
 VOTERS_ALLOWED = (1, 3, 5, 7)
 CAPACITY_DEFAULT = 100
@@ -336,6 +337,13 @@ class ClusterSpec:
     entities: Entities | None = None
     min_ready_ms: int = 0
     roll_pods_max: int | None = None  # `rollingUpdate.maxUnavailable`, as a number of pods
+    # The NetworkPolicy peers that may reach the application; None admits all.
+    application_peers: tuple[Mapping[str, Any], ...] | None = None
+
+    @property
+    def start_ms(self) -> int:
+        """How long the template's probes allow the application to start."""
+        return start_ms(self.template)
 
     @property
     def server(self) -> Http | None:

@@ -189,7 +189,7 @@ def _parti(
 
 def file_of(harness: Harness, name: str) -> bytes:
     """Return a file from the members' Secret."""
-    data = harness.child("api/v1", "secrets", f"{NAME}-tls")
+    data = harness.child("api/v1", "secrets", f"{NAME}-parti-tls")
     assert data is not None
     return base64.b64decode(data["data"][name])
 
@@ -225,7 +225,7 @@ def age_certificate(harness: Harness, installation: Installation, days: int) -> 
     then = datetime.now(UTC) - timedelta(days=days)
     made = issue(ca, then, dns=[host], uris=[f"parti://{host}/member"])
     patch = {"data": as_data({"tls.crt": made.certificate, "tls.key": made.key})}
-    harness.kubectl("patch", "secret", f"{NAME}-tls", f"--patch={json.dumps(patch)}")
+    harness.kubectl("patch", "secret", f"{NAME}-parti-tls", f"--patch={json.dumps(patch)}")
     return made.certificate
 
 

@@ -27,11 +27,23 @@ from tests.parti_operator.kstatus import verdict
 pytestmark = [pytest.mark.slow_on_kube, pytest.mark.timeout(1200)]
 GATEWAY = {"port": PORT, "routes": [{"path": "/carts/{key}"}]}
 HEALTH = {"Current": "Healthy", "InProgress": "Progressing", "Failed": "Degraded"}
-CRASHING = "crashing"
+CRASHING, SLOW, NEEDS_SECRET = "crashing", "slow", "needs-secret"
+# Only one pod starts slowly, which saves five minutes.
+SLOW_START = """\
+import os, runpy, time
+time.sleep(150 if os.environ["PARTI_POD_NAME"].endswith("-2") else 0)
+runpy.run_module("tests.kube.app.cart_server", run_name="__main__")
+"""
 
 
 def release(harness, version):
     pod = template(harness, "tests.kube.app.missing") if version == CRASHING else template(harness)
+    [server] = pod["spec"]["containers"]
+    if version == SLOW:
+        server |= {"command": ["python", "-c", SLOW_START], "args": []}
+        server["startupProbe"] = {**server["readinessProbe"], "failureThreshold": 150}
+    if version == NEEDS_SECRET:
+        server["envFrom"] = [{"secretRef": {"name": "late"}}]
     return {**pod, "metadata": {"labels": {"version": version}}}
 
 
@@ -51,7 +63,7 @@ def helm(harness, tmp_path):
     (tmp_path / "templates").mkdir()
     (tmp_path / "Chart.yaml").write_text("{apiVersion: v2, name: shop, version: 1.0.0}")
 
-    def run(command, version):
+    def run(command, version, meanwhile=lambda _resource: None):
         spec = {"template": release(harness, version), "gateway": GATEWAY, **PATIENT}
         (tmp_path / "templates" / "a.yaml").write_text(yaml.safe_dump(parti_cluster("", spec)))
         line = f"{command} shop . --wait --timeout 10m -n {harness.kubectl.namespace}"
@@ -61,6 +73,7 @@ def helm(harness, tmp_path):
             def has_ended():
                 if found := harness.child("apis/parti.dev/v1alpha1", "particlusters", NAME):
                     assert_argo_agrees(found)
+                    meanwhile(found)
                 return done.done()
 
             harness.wait("Helm", has_ended, 2 * DEADLINE_S)
@@ -86,11 +99,40 @@ def test_upgrade_returns_when_the_roll_has_ended(harness, helm):
 
 def test_a_crashing_release_is_taken_back_without_a_failed_request(harness, helm, record_property):
     before, began_s = {pod["metadata"]["uid"] for pod in harness.pods()}, time.monotonic()
-    assert "has been rolled back" in helm("! helm upgrade --rollback-on-failure", CRASHING)
+    seen_s = {}  # when each generation was first seen
+
+    def note(resource):
+        seen_s.setdefault(resource["metadata"]["generation"], time.monotonic())
+
+    assert "has been rolled back" in helm("! helm upgrade --rollback-on-failure", CRASHING, note)
+    released_s, taken_back_s = list(seen_s.values())[-2:]
+    record_property("seconds until the rollback", round(taken_back_s - released_s))
+    assert taken_back_s - released_s < 30
     record_property("seconds", round(time.monotonic() - began_s))
     assert ready_versions(harness) == ["two"] * 3
     assert len(before - {pod["metadata"]["uid"] for pod in harness.pods()}) == 1
     record_property("requests", assert_all_succeed(harness.kubectl, "shopper"))
+
+
+def test_a_secret_that_arrives_late_is_waited_for(harness, helm):
+    missed_s = []  # when the status said that the Secret is missing
+
+    def supply_late(resource):
+        if "CreateContainerConfigError" in str(resource["status"]):
+            missed_s.append(time.monotonic())
+        is_due = missed_s and time.monotonic() - missed_s[0] >= 30
+        if is_due and not harness.child("api/v1", "secrets", "late"):
+            harness.kubectl("create", "secret", "generic", "late")
+
+    helm("helm upgrade --rollback-on-failure", NEEDS_SECRET, supply_late)
+    assert ready_versions(harness) == [NEEDS_SECRET] * 3
+    assert_all_succeed(harness.kubectl, "shopper")
+
+
+def test_a_slow_start_within_its_probe_is_waited_for(harness, helm):
+    helm("helm upgrade --rollback-on-failure", SLOW)
+    assert ready_versions(harness) == [SLOW] * 3
+    assert_all_succeed(harness.kubectl, "shopper")
 
 
 def test_an_undo_of_the_stateful_set_gets_a_warning(harness):

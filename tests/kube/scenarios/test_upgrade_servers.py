@@ -5,7 +5,7 @@ The gateway has clients of its Service, and clients behind a real Traefik.
 
 from __future__ import annotations
 
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 
 import pytest
 
@@ -33,16 +33,16 @@ RELEASE = RELEASES["0.3.0"]
 VALUES = ("--set=watch.all=true", "--set=injection.enabled=true")
 
 
-@pytest.fixture(scope="module")
-def fleet(cluster, api, images, table, tmp_path_factory):
-    """The operator of 0.3 and two empty namespaces; any previous installation is removed."""
+@contextmanager
+def released_fleet(release, cluster, api, images, table, tmp_path_factory):
+    """Yield a release's operator and two empty namespaces; any previous installation is removed."""
     testbed = cluster.nodes()  # skips unless on a testbed: never empty a user's cluster
     operator = Installation(cluster.kubectl, api, images)
     was_there = operator.is_there()
     operator.uninstall()
     with ExitStack() as stack:
-        source = stack.enter_context(released_tree(RELEASE))
-        former = parti_images.load_released(testbed, source, RELEASE)
+        source = stack.enter_context(released_tree(release))
+        former = parti_images.load_released(testbed, source, release)
         worlds = []
         for name in ("gateway", "entities"):
             kubectl = stack.enter_context(scratch_namespace(cluster.kubectl))
@@ -58,6 +58,12 @@ def fleet(cluster, api, images, table, tmp_path_factory):
             operator.uninstall()
     if was_there:
         operator.install()
+
+
+@pytest.fixture(scope="module")
+def fleet(cluster, api, images, table, tmp_path_factory):
+    with released_fleet(RELEASE, cluster, api, images, table, tmp_path_factory) as found:
+        yield found
 
 
 @pytest.fixture

@@ -171,18 +171,18 @@ async def test_deletes_and_evictions_have_a_uid_precondition(tmp_path: Path) -> 
 @pytest.mark.parametrize("status", [404, 409])
 async def test_deleting_a_missing_or_replaced_object_succeeds(tmp_path: Path, status: int) -> None:
     async with _connected(tmp_path) as (server, kube):
-        server.answers = [(status, {"reason": "x"})] * 2
+        server.answers = [(status, {"reason": "x", "details": {"name": "orders-0"}})] * 2
         await kube.delete(POD, "shop", "orders-0", uid="u1")
         await kube.evict("shop", "orders-0", uid="u1")
     assert server.counted["delete", "pods", status] == 1
 
 
 @pytest.mark.parametrize(
-    ("status", "missing", "conflict", "transient"),
+    ("status", "missing", "conflict", "brief"),
     [
         (403, False, False, False),
-        (404, True, False, False),
-        (409, False, True, False),
+        (404, True, False, True),
+        (409, False, True, True),
         (410, False, False, True),
         (422, False, False, False),
         (429, False, False, True),
@@ -191,9 +191,10 @@ async def test_deleting_a_missing_or_replaced_object_succeeds(tmp_path: Path, st
     ],
 )
 async def test_api_errors_are_classified_by_status(
-    tmp_path: Path, status: int, *, missing: bool, conflict: bool, transient: bool
+    tmp_path: Path, status: int, *, missing: bool, conflict: bool, brief: bool
 ) -> None:
     words = {"kind": "Status", "reason": "SomeReason", "message": "pods are out"}
+    words["details"] = {"name": "orders-0"}
     async with _connected(tmp_path) as (server, kube):
         server.answers = [(status, words)]
         server.headers = {"Retry-After": "3"}
@@ -201,11 +202,7 @@ async def test_api_errors_are_classified_by_status(
             await kube.get(POD, "shop", "orders-0")
     error = failure.value
     assert (error.status, error.reason, error.retry_after_ms) == (status, "SomeReason", 3_000)
-    assert (error.is_missing, error.is_conflict, error.is_transient) == (
-        missing,
-        conflict,
-        transient,
-    )
+    assert (error.is_missing, error.is_conflict, not error.is_refusal) == (missing, conflict, brief)
     assert len(server.requests) == 1  # the work queue retries, not the library
     assert server.counted["get", "pods", status] == 1
 
@@ -230,7 +227,7 @@ async def test_a_500_for_a_misspelt_field_is_permanent(
         server.answers = [(500, {"kind": "Status", "message": message, "code": 500})]
         with pytest.raises(KubeError, match="hostNetwrok") as failure:
             await kube.apply(_pod())
-    assert (failure.value.status, failure.value.is_transient) == (422, False)
+    assert (failure.value.status, failure.value.is_refusal) == (422, True)
 
 
 async def test_a_500_for_a_pod_with_two_budgets_is_permanent(
@@ -244,19 +241,18 @@ async def test_a_500_for_a_pod_with_two_budgets_is_permanent(
         server.answers = [(500, {"kind": "Status", "message": message, "code": 500})]
         with pytest.raises(KubeError, match="more than one") as failure:
             await kube.evict("shop", "orders-0", uid="u")
-    assert (failure.value.status, failure.value.is_transient) == (422, False)
+    assert (failure.value.status, failure.value.is_refusal) == (422, True)
 
 
-async def test_a_500_for_an_unreachable_webhook_is_permanent(
+async def test_a_500_for_an_unparsable_quantity_is_permanent(
     tmp_path: Path,
 ) -> None:
-    """The webhook may stay down, and only permanent errors are shown in the status."""
-    message = 'Internal error occurred: failed calling webhook "validate.policy.example"'
+    message = "failed to convert new object (shop/orders) to proper version: quantities must match"
     async with _connected(tmp_path) as (server, kube):
         server.answers = [(500, {"kind": "Status", "message": message, "code": 500})]
-        with pytest.raises(KubeError, match=r"policy\.example") as failure:
+        with pytest.raises(KubeError, match="quantities") as failure:
             await kube.apply(_pod())
-    assert (failure.value.status, failure.value.is_transient) == (422, False)
+    assert (failure.value.status, failure.value.is_refusal) == (422, True)
 
 
 async def test_an_html_page_from_a_proxy_is_an_error(tmp_path: Path) -> None:
@@ -267,7 +263,7 @@ async def test_an_html_page_from_a_proxy_is_an_error(tmp_path: Path) -> None:
         assert len(failure.value.message) <= 200
         with pytest.raises(KubeError) as strange:
             await kube.get(POD, "shop", "orders-0")
-    assert strange.value.is_transient
+    assert strange.value.is_no_answer
 
 
 async def test_every_call_has_a_deadline(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -279,7 +275,7 @@ async def test_every_call_has_a_deadline(tmp_path: Path, monkeypatch: pytest.Mon
             with pytest.raises(KubeError, match="no answer within") as failure:
                 await call
             assert failure.value.status == 0
-            assert failure.value.is_transient
+            assert not failure.value.is_refusal
     assert server.counted["get", "pods", 0] == 1
 
 

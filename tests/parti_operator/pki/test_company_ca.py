@@ -117,7 +117,7 @@ def test_a_running_cluster_does_not_switch_to_an_expired_secret_and_reports_why(
         store(rig, expired)
         rig.change(tls=SPEC["tls"])
         await asyncio.sleep(100)
-        assert (mounted(rig), rig.harness.modes) == ({"orders-tls"}, ["require"])
+        assert (mounted(rig), rig.harness.modes) == ({"orders-parti-tls"}, ["require"])
         assert "expired at 2001-04-01" in message(rig)
 
     rig.play(script)

@@ -14,7 +14,17 @@ from parti_operator.plan.model.pod_problems import (
     failing_pods,
     listed,
 )
-from tests.parti_operator.plan.observations import NOW_MS, UID, ago, blank, pod, quiet, state
+from tests.parti_operator.plan.observations import (
+    NOW_MS,
+    UID,
+    ago,
+    blank,
+    dead,
+    member,
+    pod,
+    quiet,
+    state,
+)
 
 ROOT = PodProblem(
     "CreateContainerConfigError",
@@ -60,6 +70,29 @@ def test_conditions_show_the_reason_and_a_remedy(problem: PodProblem, advice: st
         assert found[kind][:2] == (status, problem.reason)
         assert problem.message in found[kind][2]
         assert advice in found[kind][2]
+
+
+@pytest.mark.parametrize(
+    ("message", "advice"),
+    [
+        ('violates PodSecurity "restricted:latest": runAsNonRoot != true', "set these fields"),
+        ("failed quota: team: must specify limits.cpu for: parti-sidecar", "sidecar.resources"),
+        ("maximum memory usage per Container is 128Mi, but limit is 1Gi", "sidecar.resources"),
+        ('serviceaccount "shop" not found', "serviceAccountName"),
+    ],
+)
+def test_a_refused_pod_gets_a_remedy(message: str, advice: str) -> None:
+    refused = {"orders-2": PodProblem("FailedCreate", message)}
+    [found] = failing_pods(state(pods=(pod(0), pod(1)), refused_pods=refused))
+    assert advice in found.advice
+
+
+@pytest.mark.parametrize("how", [{"view": False}, {"members": [member(0), dead(1), dead(2)]}])
+def test_no_claim_is_to_be_deleted_without_a_majority_of_other_voters(how: dict[str, Any]) -> None:
+    tied = PodProblem("Unschedulable", "2 node(s) had volume node affinity conflict")
+    [found] = failing_pods(state(pods=(pod(0), pod(1), failing(2, tied)), **how))
+    assert "Keep its claims" in found.advice
+    assert "delete" not in found.advice
 
 
 @pytest.mark.parametrize("number", range(1, len(FROM_BAD_TO_WORSE)))

@@ -43,6 +43,16 @@ def test_only_the_latest_event_of_a_pod_counts() -> None:
     assert list(refusals([again, made])) == ["a-0"]
 
 
+@pytest.mark.parametrize(
+    ("why", "is_awaited"),
+    [(QUOTA, False), ('failed calling webhook "a"', True), ('serviceaccount "a" not found', True)],
+)
+def test_a_refusal_that_may_end_by_itself_is_awaited(why: str, *, is_awaited: bool) -> None:
+    failed = event(9, "FailedCreate", f"create Pod a-0 in StatefulSet a failed error: {why}")
+    [problem] = refusals([{**failed, "firstTimestamp": "noon"}]).values()
+    assert problem.awaited_since == ("noon" if is_awaited else "")
+
+
 def conditions(rig: Rig) -> dict[str, dict[str, Any]]:
     return {row["type"]: row for row in rig.status().get("conditions", ())}
 

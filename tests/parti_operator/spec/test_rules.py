@@ -133,3 +133,23 @@ def test_warnings(spec: dict[str, Any], words: str) -> None:
 )
 def test_no_warnings(spec: dict[str, Any]) -> None:
     assert warnings(cluster_spec(**spec)) == ()
+
+
+TOKEN = {"name": "token", "projected": {"sources": [{"serviceAccountToken": {"path": "a"}}]}}
+
+
+@pytest.mark.parametrize(
+    ("pod", "warns"),
+    [
+        ({"serviceAccountName": "shop"}, True),
+        ({"serviceAccount": "shop"}, True),
+        ({"serviceAccountName": "shop", "automountServiceAccountToken": True}, False),
+        ({"serviceAccountName": "shop", "automountServiceAccountToken": False}, False),
+        ({"serviceAccountName": "shop", "volumes": [TOKEN]}, False),
+        ({}, False),
+    ],
+)
+def test_a_service_account_without_a_token_gets_a_warning(pod, warns) -> None:
+    template = {"spec": {"containers": [{"name": "app", "image": "app:1"}], **pod}}
+    found = warnings(cluster_spec(template=template))
+    assert ["service account shop" in text for text in found] == [True] * warns

@@ -31,6 +31,7 @@ from parti_operator.observed import (
     SidecarState,
 )
 from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.pod_remedies import NODE_REMEDY
 from parti_operator.plan.model.values import Event
 
 EXIT_CODE_DAMAGED = 3  # parti-sidecar's exit code for damaged stored state
@@ -191,12 +192,8 @@ def _loss_message(state: ClusterState, ordinal: int) -> str:
 
 
 def _circumstances(state: ClusterState, pod: PodSeen) -> str:
-    nodes = state.observed.nodes
-    if pod.deleting and nodes is not None and not state.observed.node_is_gone(pod.node):
-        return (
-            f"its pod waits for node {pod.node}. If nothing runs there any more, delete the node or"
-            " taint it node.kubernetes.io/out-of-service"
-        )
+    if pod.deleting and pod.node and not state.observed.node_is_gone(pod.node):
+        return f"its pod waits for node {pod.node}: {NODE_REMEDY}"
     if pod.problem:
         return str(pod.problem)
     return f"its pod is on node {pod.node or '-'}"

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from parti_operator.observed import PodSeen
 from parti_operator.plan.model.cluster_state import ClusterState
-from parti_operator.plan.model.pod_problems import lasting_problem
+from parti_operator.plan.model.pod_problems import is_awaited, lasting_problem
 from parti_operator.plan.model.worker_problems import worker_problem
 
 
@@ -65,9 +65,13 @@ def failure(state: ClusterState, ordinal: int, *, starting: bool, overdue: bool)
     """Return why the pod is failing, as a message, or "" if it is not.
 
     It is failing if Kubernetes or its worker reports a problem, if a container has exited after
-    the pod's start, or if it is still unhealthy when it is `overdue`.
+    the pod's start, or if it is still unhealthy when it is `overdue`. A short wait for an image or
+    a Secret does not count.
     """
-    if reported := lasting_problem(state, ordinal) or worker_problem(state, ordinal):
+    lasting = lasting_problem(state, ordinal)
+    if lasting is not None and is_awaited(state, lasting):
+        return ""
+    if reported := lasting or worker_problem(state, ordinal):
         return str(reported)
     pod, problem = state.pods.get(ordinal), health_problem(state, ordinal)
     if pod is None or pod.deleting or not problem:

@@ -1,4 +1,4 @@
-"""Find the pods that are not running, rank them, and suggest a remedy for each. Pure.
+"""Find the pods that are not running, and rank them. Pure.
 
 Kubernetes' own reasons become those of the Ready and Degraded conditions, so they match `kubectl
 get pods`. A problem that needs a user ranks above one that may resolve itself.
@@ -10,10 +10,11 @@ from dataclasses import dataclass
 
 from parti_operator.observed import NodeState, PodProblem, PodSeen
 from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.pod_remedies import remedy
 
 LISTED_MAX = 3  # pods to list in one message; the rest are only counted
 # How long normal waits may last before they are reported: for a volume, the network, a node from
-# the autoscaler, or a readiness probe.
+# the autoscaler, or a readiness probe. A release also waits that long for an image or a Secret.
 CREATING_MS_MAX = 120_000
 
 # Reasons, most severe first. Unlisted reasons come next, and `UNSCHEDULABLE` last.
@@ -28,26 +29,6 @@ _SEVERITY = (
     "CrashLoopBackOff",
 )
 UNSCHEDULABLE = "Unschedulable"
-_RUNS_AS_ROOT = "runAsNonRoot"  # appears in the kubelet's message
-_ROOT_ADVICE = (
-    "pods may not run as root by default, and the image's user is root or not numeric. Set"
-    " template.spec.securityContext.runAsUser to the numeric user ID, or set"
-    " runAsNonRoot: false there to allow root"
-)
-_IMAGE_ADVICE = "check the name of the image, and template.spec.imagePullSecrets"
-_ADVICE = {
-    "CreateContainerConfigError": "a ConfigMap or Secret that the container names may be missing",
-    "CreateContainerError": "check the container's command and volumes",
-    "RunContainerError": "check the container's command",
-    "InvalidImageName": _IMAGE_ADVICE,
-    "ErrImageNeverPull": _IMAGE_ADVICE,
-    "ImagePullBackOff": _IMAGE_ADVICE,
-    "NodeUnreachable": "if nothing runs there any more, delete the node or taint it"
-    " node.kubernetes.io/out-of-service",
-    "PodNotReady": "its readiness probe fails: see kubectl describe pod {pod}",
-    "ContainerCreating": "a volume or an image is missing: see kubectl describe pod {pod}",
-    "CrashLoopBackOff": "see its log: kubectl logs {pod} -c {container} --previous",
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +37,7 @@ class FailingPod:
 
     name: str
     problem: PodProblem
+    advice: str
 
     @property
     def headline(self) -> str:
@@ -69,14 +51,6 @@ class FailingPod:
         parts = (self.headline, self.problem.message, self.advice)
         return ": ".join(part for part in parts if part)
 
-    @property
-    def advice(self) -> str:
-        problem = self.problem
-        if _RUNS_AS_ROOT in problem.message:
-            return _ROOT_ADVICE
-        advice = _ADVICE.get(problem.reason, "")
-        return advice.format(pod=self.name, container=problem.container)
-
 
 def failing_pods(state: ClusterState) -> list[FailingPod]:
     """Return the desired pods whose failure Kubernetes reports, by severity, then by ordinal.
@@ -84,7 +58,11 @@ def failing_pods(state: ClusterState) -> list[FailingPod]:
     This is one case of `pod_health.failure`, which defines a failing pod.
     """
     problems = {o: lasting_problem(state, o) for o in range(state.want)}
-    found = [FailingPod(state.pod_name(o), each) for o, each in problems.items() if each]
+    found = [
+        FailingPod(state.pod_name(o), each, remedy(state, o, each))
+        for o, each in problems.items()
+        if each
+    ]
     return sorted(found, key=lambda each: _severity(each.problem))
 
 
@@ -98,17 +76,28 @@ def lasting_problem(state: ClusterState, ordinal: int) -> PodProblem | None:
         return lost
     if pod.problem is not None:
         return pod.problem if _lasts(state, pod.problem.since) else None
-    if pod.creating_since and _lasts(state, pod.creating_since):
-        return PodProblem("ContainerCreating", f"since {pod.creating_since}")
-    if pod.unready_since and _lasts(state, pod.unready_since):
-        return PodProblem("PodNotReady", f"since {pod.unready_since}")
-    return None
+    is_starting = bool(pod.launched) and not _lasts(state, pod.launched, state.spec.start_ms)
+    waits = {
+        "NotScheduled": pod.unscheduled_since,
+        "ContainerCreating": pod.creating_since,
+        "PodNotReady": "" if is_starting else pod.unready_since,
+    }
+    lasting = ((reason, since) for reason, since in waits.items() if since and _lasts(state, since))
+    return next((PodProblem(reason, f"since {since}") for reason, since in lasting), None)
+
+
+def is_awaited(state: ClusterState, problem: PodProblem) -> bool:
+    """Return whether what the pod lacks may still arrive in time."""
+    return not _lasts(state, problem.awaited_since)
 
 
 def _on_lost_node(state: ClusterState, pod: PodSeen) -> PodProblem | None:
     nodes = state.observed.nodes
-    if nodes is None or not pod.node or pod.ready:
+    if not pod.node or pod.ready:
         return None
+    if nodes is None:
+        text = f"node {pod.node} does not answer"
+        return PodProblem("NodeUnreachable", text) if pod.node_is_silent else None
     node = nodes.get(pod.node)
     # A new node may reach the cache after its pods; pods of a deleted node are terminating.
     healthy = not pod.deleting if node is None else node.state is NodeState.READY
@@ -119,9 +108,9 @@ def _on_lost_node(state: ClusterState, pod: PodSeen) -> PodProblem | None:
     )
 
 
-def _lasts(state: ClusterState, since: str) -> bool:
+def _lasts(state: ClusterState, since: str, extra_ms: int = 0) -> bool:
     """Return whether a problem is old enough to report; one without a start time always is."""
-    return not since or state.since_ms(since) >= CREATING_MS_MAX
+    return not since or state.since_ms(since) >= CREATING_MS_MAX + extra_ms
 
 
 def listed(failing: list[FailingPod]) -> str:

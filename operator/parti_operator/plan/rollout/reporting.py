@@ -59,6 +59,8 @@ def why_stalled(state: ClusterState, status: Mapping[str, Any]) -> str:
     """Return why the roll is stopped or overdue, as a message, or "" if it is neither."""
     moving = status["phase"] in (DRAINING, TRANSFERRING)
     limit_ms = state.spec.derived.stall_after_ms if moving else state.spec.timeouts.failure_ms
+    if not moving:
+        limit_ms += state.spec.start_ms
     if status["phase"] == WAITING:
         limit_ms += state.spec.min_ready_ms
     if "stopped" in status:

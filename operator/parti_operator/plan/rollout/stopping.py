@@ -118,5 +118,6 @@ def _failure(state: ClusterState, ordinal: int) -> str:
     roll = state.status.get("roll") or {}
     waited_ms = state.since_ms(roll.get("lastProgress"))
     starting = ordinal in recorded_ordinals(state.status)
-    overdue = waited_ms >= state.spec.timeouts.failure_ms and recorded_stop(state) is None
+    limit_ms = state.spec.timeouts.failure_ms + state.spec.start_ms
+    overdue = waited_ms >= limit_ms and recorded_stop(state) is None
     return failure(state, ordinal, starting=starting, overdue=overdue)

@@ -59,8 +59,9 @@ def _failure(state: ClusterState, found: Findings, degraded: Condition) -> _Caus
     cause = degraded.reason, degraded.message
     if found.refused is not None:
         return cause if _degraded_ms(state) >= CONFLICT_MS else None
-    if found.release.refusal:
-        return cause
+    if found.release.refusal and (refused := state.observed.refused_template) is not None:
+        is_overdue = _degraded_ms(state) >= state.spec.timeouts.failure_ms
+        return cause if refused.is_final or is_overdue else None
     return None if is_template_pending(state) else _failure_of_pods(state, found, cause)
 
 

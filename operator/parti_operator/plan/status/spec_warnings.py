@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.settings.voter_nodes import shared_node_warnings
 from parti_operator.plan.status.bypasses import bypass_warnings
@@ -16,7 +18,26 @@ def spec_warnings(state: ClusterState) -> list[str]:
         *shared_node_warnings(state),
         *class_warnings(state),
         *bypass_warnings(state),
+        *_of_secrets(state),
+        *state.observed.failed_reads,
     ]
+
+
+def _of_secrets(state: ClusterState) -> Iterator[str]:
+    """Yield a warning for each of the operator's Secrets that another tool has taken."""
+    tls = state.observed.tls
+    if tls is None or tls.mounted != tls.member.name or state.spec.tls.secret:
+        return
+    if tls.displaced:
+        yield (
+            f"another tool has overwritten the Secret {tls.displaced}, so the pods move to"
+            f" {tls.member.name}. Restart the pods of senders, and delete pods that stop answering"
+        )
+    if tls.admin.taken:
+        yield (
+            f"the Secret {tls.admin.name} belongs to another tool, so the operator issues no"
+            " certificate for kubectl parti: give that Secret another name"
+        )
 
 
 def _of_spec(state: ClusterState) -> list[str]:

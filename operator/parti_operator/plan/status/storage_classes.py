@@ -11,7 +11,8 @@ from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_problems import CREATING_MS_MAX, LISTED_MAX
 
 BINDING_MS = 10_000  # time for a claim without a class to be bound to an existing volume
-_UNBOUND = "unbound immediate PersistentVolumeClaims"  # appears in the scheduler's message
+# These appear in the scheduler's messages.
+_UNBOUND = ("unbound immediate PersistentVolumeClaims", "find available persistent volumes")
 
 
 def missing_volumes(state: ClusterState) -> str:
@@ -24,9 +25,11 @@ def missing_volumes(state: ClusterState) -> str:
         objects = " ".join(f"pvc/{c.name} pod/{state.pod_name(c.ordinal)}" for c in differing)
         return f"{_difference(state, differing)}. They are empty: run `{kubectl} delete {objects}`"
     if (name := claims[0].storage_class) is not None:
+        driver = claims[0].provisioner
+        check = f"its driver {driver} is installed" if driver else "it exists and has a provisioner"
         text = (
-            f"the storage class {name!r} has provided no volume: check that it exists and has a"
-            f" provisioner, with `{kubectl} describe pvc {claims[0].name}`"
+            f"the storage class {name!r} has provided no volume: check that {check},"
+            f" with `{kubectl} describe pvc {claims[0].name}`"
         )
     else:
         text = (
@@ -73,8 +76,17 @@ def _difference(state: ClusterState, claims: list[ClaimSeen]) -> str:
 
 
 def _gets_no_volume(state: ClusterState, claim: ClaimSeen) -> bool:
+    """Return whether the pod has waited too long for this claim.
+
+    With a class that binds at the first consumer, the scheduler waits ten minutes for the driver
+    and reports nothing. Only the claim shows that a driver has been asked.
+    """
     pod = state.pods.get(claim.ordinal)
-    if claim.bound or claim.volume or pod is None or pod.problem is None:
+    if claim.bound or claim.volume or pod is None:
+        return False
+    if claim.provisioner and state.since_ms(pod.unscheduled_since) >= CREATING_MS_MAX:
+        return True
+    if pod.problem is None or not any(words in pod.problem.message for words in _UNBOUND):
         return False
     patience_ms = CREATING_MS_MAX if claim.storage_class else BINDING_MS
-    return _UNBOUND in pod.problem.message and state.since_ms(pod.problem.since) >= patience_ms
+    return state.since_ms(pod.problem.since) >= patience_ms

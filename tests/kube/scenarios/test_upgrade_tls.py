@@ -1,0 +1,65 @@
+"""A cluster of 0.6 with TLS is upgraded by Helm under load, and later gets an Ingress's Secret."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.kube.scenarios.clients import DEADLINE_S, PATIENT
+from tests.kube.scenarios.encryption import encrypted, mode
+from tests.kube.scenarios.objects import NAME
+from tests.kube.scenarios.test_upgrade import CHART, images_of
+from tests.kube.scenarios.test_upgrade_servers import released_fleet
+from tests.parti_operator.test_shared_names import public_certificate
+from tests.parti_operator.tls_harness import sources_of
+from tests.released.programs import RELEASE_0_6
+
+pytestmark = [pytest.mark.slow_on_kube, pytest.mark.external, pytest.mark.timeout(1_200)]
+KINDS = "statefulset,pod,pvc,service,configmap,secret,pdb,networkpolicy"
+FORMER = f"{NAME}-tls"
+
+
+@pytest.fixture(scope="module")
+def fleet(cluster, api, images, table, tmp_path_factory):
+    with released_fleet(RELEASE_0_6, cluster, api, images, table, tmp_path_factory) as found:
+        yield found[:2]
+
+
+def objects(harness):
+    return set(harness.kubectl("get", KINDS, "--output=name").split())
+
+
+def mounted(harness):
+    return {sources_of(pod)[0] for pod in harness.pods()}
+
+
+def test_the_upgrade_fails_no_message_and_changes_no_name(fleet, images):
+    installed, harness = fleet
+    harness.apply(networkPolicy={"enabled": True}, **PATIENT)
+    harness.wait_whole(DEADLINE_S)
+    harness.wait("TLS", lambda: encrypted(harness)[0] == "True")
+    before = objects(harness)
+    assert (images_of(harness), mounted(harness)) == ({installed.former}, {FORMER})
+    with harness.scenario("helm upgrade from 0.6 with TLS", graceful=True):
+        installed.helm("upgrade", "parti", CHART, "--reuse-values")
+        harness.wait("new sidecars", lambda: images_of(harness) == {images.sidecar}, DEADLINE_S)
+    assert (objects(harness), mounted(harness)) == (before, {FORMER})
+    assert encrypted(harness)[0] == "True"
+
+
+def test_the_pods_leave_their_secret_to_an_ingress(fleet):
+    _, harness = fleet
+    data = public_certificate()
+
+    def has_moved():
+        assert mode(harness) == "require"
+        return mounted(harness) == {f"{NAME}-parti-tls"}
+
+    with harness.scenario("another tool overwrites the members' Secret", graceful=True):
+        harness.kubectl("patch", "secret", FORMER, f"--patch={json.dumps({'data': data})}")
+        # Any change makes the operator read its Secrets, which it otherwise does once an hour.
+        harness.change(networkPolicy={"from": [{"podSelector": {"matchLabels": {"app": "web"}}}]})
+        harness.wait("the other Secret", has_moved, DEADLINE_S)
+    assert data.items() <= harness.child("api/v1", "secrets", FORMER)["data"].items()
+    assert "'app': 'web'" in str(harness.kubectl.json("networkpolicy", NAME)["spec"]["ingress"])
