@@ -197,6 +197,8 @@ def told(rig, request, answer):
         return True  # the status has all that they say
     if (request, answer.status) == ("get cronjobs", 404):
         return True  # an optional kind may really be unknown
+    if (request, answer) == ("create secrets", Answer(409)):
+        return "parti-operator-ca" in str(rig.status())  # it is said to exist, and is not found
     if request == "merge particlusters/status":
         return answer.words in str(list(rig.kube.all(EVENT)))
     # A role may lack these rights on purpose. The status then says what that costs.

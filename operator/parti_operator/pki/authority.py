@@ -67,13 +67,13 @@ class Authority:
         """Make the next `load` read the Secret, since another replica may have rotated the CA."""
         self._read_at_ms = -READ_AGAIN_MS
 
-    async def _read(self) -> tuple[KeyPair, ...]:
+    async def _read(self, *, may_create: bool = True) -> tuple[KeyPair, ...]:
         try:
             found = await self._kube.get(SECRET, self._namespace, self._name)
         except KubeError as error:
             if error.status == HTTPStatus.FORBIDDEN:
                 return self._without_rights(error)
-            if not error.is_missing:
+            if not (error.is_missing and may_create):
                 raise
             return await self._create()
         pairs = tuple(pair for keys in (_NEWEST, _FORMER) if (pair := _pair(found, *keys)))
@@ -104,7 +104,7 @@ class Authority:
                 return self._without_rights(error)
             if not error.is_conflict:
                 raise
-            return await self._read()  # another replica was faster
+            return await self._read(may_create=False)  # another replica was faster
         event(_log, "CA created", secret=f"{self._namespace}/{self._name}")
         return pairs
 
