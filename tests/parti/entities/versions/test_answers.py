@@ -8,7 +8,14 @@ import sys
 import pytest
 
 import parti
-from parti.entities._model.answers import ANSWERS, error_answer, join_chunks, joined_size
+from parti.entities._model.answers import (
+    _DECLARED,
+    ANSWERS,
+    Answer,
+    error_answer,
+    join_chunks,
+    joined_size,
+)
 from parti.entities._model.kinds import kind_for
 from parti.entities._model.proxy import Proxy
 from parti.entities._model.wire import pack
@@ -155,6 +162,34 @@ def test_results_and_errors_pass_through_each_version_since_the_workers(hint):
         with pytest.raises(latest.TooFar) as raised:
             read(latest, worker, error)
         assert (raised.value.args, raised.value.longest) == (([expected],), expected)
+
+
+@pytest.mark.parametrize("version", [1, 2])
+def test_the_error_of_a_script_has_the_callers_own_classes(monkeypatch, version):
+    releases = chain(unit("km"), unit("m", "Trip", 1000, "km"))
+    worker, caller = releases[version - 1], releases[-1]
+    at = caller.datetime(2030, 1, 1)
+    for cls in (worker.Trip, worker.TooFar):
+        monkeypatch.setattr(cls, "__module__", "__main__")
+    with monkeypatch.context() as patch:
+        patch.setitem(sys.modules, "__main__", worker)
+        error = worker.TooFar(worker.Trip(2 if version == 1 else 2_000, at))
+        reply = ANSWERS.unpack(error_answer(error, version, msgpack=True))
+    monkeypatch.undo()
+    assert reply.module == "__main__"
+    method = kind_for(caller.Account).methods["last"]
+    with pytest.raises(caller.TooFar) as raised:
+        Proxy(None, caller.Account, "a", None, 1)._result(method, (reply, True))
+    assert raised.value.args == (caller.Trip(2_000, at),)
+
+
+@pytest.mark.parametrize("written", ["__main__", "shop_under_another_name"])
+def test_an_error_is_that_of_the_called_module_if_its_own_is_not_known(monkeypatch, written):
+    caller = chain(unit("km"), unit("km"))[-1]
+    monkeypatch.setitem(_DECLARED["TooFar"], "__main__", caller.v.TooFar)  # the caller's script
+    answer = Answer(error=("TooFar", []), module=written)
+    for module in (caller, caller.v):
+        assert type(answer.raised(module.Account)) is module.TooFar
 
 
 def test_a_method_that_is_kept_for_older_callers_is_accepted_and_not_converted(tmp_path):

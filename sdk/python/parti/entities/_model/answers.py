@@ -11,6 +11,7 @@ from msgspec import Raw
 
 from parti.entities._model.json_forms import checked_json
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, warn_once
+from parti.entities._model.values.exact import main_imported_as
 from parti.entities._model.values.paths import unsendable_part
 from parti.entities._model.wire import ANY, Reader, is_msgpack, pack, to_json, within_limit
 
@@ -68,23 +69,29 @@ class Answer(msgspec.Struct):
         return _ERROR_VALUES.read_exact(self.exact)
 
     def raised(self, called: type, read: Callable[[Answer], Any] = error_values) -> EntityError:
-        """Return the error to raise. Its constructor is not called, as its signature is unknown."""
+        """Return the error to raise. Its constructor is not called, as its signature is unknown.
+
+        If the worker runs as a script, the caller knows its `__main__` as the module of `called`.
+        """
         assert self.error is not None
         (name, arguments), attributes = self.error, self.attributes
         if self.exact:
             try:
-                arguments, attributes = read(self)
+                with main_imported_as(called.__module__):
+                    arguments, attributes = read(self)
             except VALUE_ERRORS as failure:
                 warn_once(f"the error {name} has only plain values, because {failure}")
         known = _DECLARED.get(name, {})
         if name == Cancelled.__name__:
             known = {**known, __name__: Cancelled}
-        kind = known.get(self.module) or next(iter(known.values()), EntityError)
+        beside = known.get(called.__module__)
+        module = called.__module__ if beside and self.module == "__main__" else self.module
+        kind = known.get(module) or beside or next(iter(known.values()), EntityError)
         own = getattr(called, name, None)  # Cart.NotFound and Order.NotFound may share a module
         if (
             isinstance(own, type)
             and issubclass(own, EntityError)
-            and (own.__module__ == self.module or self.module not in known)
+            and (own.__module__ == module or module not in known)
         ):
             kind = own
         error = kind.__new__(kind)

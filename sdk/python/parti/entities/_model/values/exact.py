@@ -45,7 +45,8 @@ from parti.entities._model.values.scalars import as_builtin, base_of, is_value_t
 Scope = tuple[type, ...]  # the classes that the annotation of the enclosing field names
 Named = dict[int, tuple[Any, str]]  # by id, the dicts of records, each with the name of its class
 
-# While a previous version reads its data: returns its class for a saved module and name.
+# Returns the class for a written module and name, if the reader has that module under another
+# name: as the copy of a previous version, or as an import of the writer's `__main__`.
 COPIED_CLASS: Final[ContextVar[Callable[[str, str], type | None] | None]] = ContextVar(
     "parti-copied-class", default=None
 )
@@ -163,6 +164,21 @@ class Writer:
                     if _annotation(described := _described(cls)) is cls:
                         node["g"] = described
         return node
+
+
+@contextlib.contextmanager
+def main_imported_as(module: str) -> Iterator[None]:
+    """Look for the classes of the writer's `__main__` in a module of the reader first."""
+
+    def lookup(written: str, qualname: str) -> type | None:
+        found = _loaded(module, qualname) if written == "__main__" else None
+        return found if isinstance(found, type) else None
+
+    token = COPIED_CLASS.set(lookup)
+    try:
+        yield
+    finally:
+        COPIED_CLASS.reset(token)
 
 
 def read(node: Any, scope: Scope) -> Any:
