@@ -57,6 +57,8 @@ def imported(monkeypatch, tmp_path, data, *encoding):
         [f"{TITLES}{ANN}".replace(",", "\t").encode("utf-16")],
         [f"{TITLES}{ANN}".encode("cp1252"), "cp1252"],
         ["sep=;\nAccounts\n\nKey;Email;Owed;Due\nänn;ann@example.com;19,9;2020-01-31"],
+        ['"key";"email";"owed";"due"\n"änn";"ann@example.com";"19,90";"2020-01-31"'],
+        [f'{TITLES[:-1]},note\n{ANN[:-1]},5" disk'],
         ['due , note, owed, email, key\n2020-01-31 , "a,\nb", "19,90", ann@example.com, änn'],
     ],
 )
@@ -70,6 +72,11 @@ def test_the_import_reads_a_file_as_people_save_it(monkeypatch, tmp_path, file):
     [
         (f"{TITLES}{ANN}".encode("cp1252"), "line 2 is not UTF-8"),
         (ANN, "titles key, email"),
+        (f'{TITLES[:-1]},note\n{ANN}{ANN[:-1]},"5 inch\n{ANN}{ANN}', "line 3: a quote"),
+        (f'{TITLES[:-1]},note\n{ANN[:-1]},"5 inch\n{ANN[:-1]},"7 inch\n', "line 2: a quote"),
+        (f'{TITLES[:-1]},"note\n{ANN}', "a quote is not closed"),
+        (TITLES + ANN.replace("änn", "ä" * 513), "line 2: the key .* 1,024 bytes"),
+        (TITLES + ANN.replace("änn", "a\0"), "line 2: the key .* NUL"),
         (f"{TITLES}\n{ANN.replace('2020-01-31', '01/02/2020')}", "line 3: due is '01/02/2020'"),
         (f"{TITLES}{ANN.replace('01-31', '02-31')}", "line 2: day"),
         (f"{TITLES}{ANN.replace('19.90', '1.234')}", "line 2: owed is '1.234'"),
@@ -84,6 +91,16 @@ def test_the_import_reads_a_file_as_people_save_it(monkeypatch, tmp_path, file):
 def test_the_import_names_each_line_that_it_cannot_read(monkeypatch, tmp_path, data, words):
     with pytest.raises(SystemExit, match=words):
         imported(monkeypatch, tmp_path, data)
+
+
+async def test_the_import_counts_existing_accounts_apart(monkeypatch, capsys):
+    account, load = recipe(monkeypatch, "billing").Account, recipe(monkeypatch, "load")
+    values = ("ann@example.com", Decimal(1), date(2020, 1, 31))
+    async with Sandbox(account) as sandbox:
+        monkeypatch.setenv("PARTI_ADDRESS", sandbox.sidecar.address)
+        await sandbox.entity(account, "a").create("old@example.com", *values[1:])
+        await load.load_all(dict.fromkeys("abc", values))
+    assert "2 accounts imported, 1 existing" in capsys.readouterr().out
 
 
 async def test_a_session_expires_after_thirty_days_without_a_visit(monkeypatch):
