@@ -6,6 +6,8 @@ import asyncio
 import itertools
 import json
 import shlex
+import signal
+import sys
 from types import SimpleNamespace
 
 import pytest
@@ -184,6 +186,34 @@ async def test_a_conversion_waits_for_a_turn_and_does_not_bring_a_deleted_entity
     reply = await box.client.send(key="gone", payload=b'{"call": "Log.|convert"}')
     assert json.loads(reply.payload)["ok"]["converted"] is False
     assert await select(url, "SELECT key FROM parti_entity") == [("a",)]
+
+
+@pytest.mark.process
+@on_sqlite
+async def test_a_terminated_run_says_how_to_continue(box):
+    await box.restart(Log)
+    for key in "ab":
+        await box.entity(Log, key).add()
+    turn = asyncio.ensure_future(box.entity(Log, "b").add_slowly("g"))  # holds the command up
+    await GATES["g"].reached.wait()
+    program = (
+        "from parti_cli.entities import conversion; conversion.PROGRESS_EVERY_S = 0; "
+        "from parti_cli.main import root; root()"
+    )
+    options = ("--addr", box.sidecar.address, "--timeout", "60")
+    process = await asyncio.create_subprocess_exec(
+        *(sys.executable, "-c", program, "entities", "convert", "Log", *options),
+        stderr=asyncio.subprocess.PIPE,
+    )
+    try:
+        await process.stderr.readuntil(b"up to the key 'a'")
+    finally:
+        process.terminate()
+        _, notes = await process.communicate()
+        GATES["g"].open.set()
+        await turn
+    assert b"--after=a" in notes
+    assert process.returncode == 128 + signal.SIGTERM
 
 
 async def test_the_host_converts_only_if_the_application_offers_it(box, app):

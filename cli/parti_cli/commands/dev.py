@@ -22,12 +22,12 @@ from parti_cli.dev.logs import PARTS, check_members, show_logs
 from parti_cli.dev.processes import is_paused, is_running
 from parti_cli.dev.settings import extra_stop_s, sidecar_flags
 from parti_cli.dev.state import DEFAULT_DIRECTORY, MemberState, nearest_directory
-from parti_cli.dev.termination import raise_on_termination
 from parti_cli.errors import CliError, DevClusterError, ExitCode
 from parti_cli.lock.exec_child import become
 from parti_cli.lock.shebang import explain_script
 from parti_cli.params.numbers import Whole
 from parti_cli.params.paths import HomePath
+from parti_cli.termination import raise_on_termination
 from parti_common.extras import extra_missing, missing_packages
 
 __all__ = ["dev"]

@@ -21,6 +21,7 @@ from parti_cli.entities.conversion import Conversion
 from parti_cli.errors import CliError, UsageError
 from parti_cli.params.numbers import Whole
 from parti_cli.params.options import Settings, app_options
+from parti_cli.termination import raise_on_termination
 from parti_common.formats.entity_calls import REPAIR_PREFIX
 
 __all__ = ["entities"]
@@ -239,6 +240,7 @@ def convert(settings: Settings, kind: str, rate: int, after: str) -> None:
     continue meanwhile. It can be interrupted and repeated. It exits with 1 if an entity cannot be
     converted. JSON: {version, converted, unchanged, failed}.
     """
+    raise_on_termination(click.get_current_context())
     with settings.app() as app:
         result = Conversion(app, settings, kind, rate, after).run()
     _report(settings, asdict(result), f"{kind}, version {result.version}: {result}")

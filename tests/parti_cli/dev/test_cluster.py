@@ -20,9 +20,9 @@ from parti_cli.dev import launching
 from parti_cli.dev.cluster import DevCluster, Part
 from parti_cli.dev.launching import import_path_environment
 from parti_cli.dev.processes import Process, is_paused, is_running, wait_ended
-from parti_cli.dev.termination import TERMINATION_SIGNALS
 from parti_cli.errors import DevClusterError
 from parti_cli.main import root
+from parti_cli.termination import TERMINATION_SIGNALS
 
 _STUB = (sys.executable, str(Path(__file__).parents[1] / "stub_sidecar.py"))
 _SLEEPER = (sys.executable, "-c", "import signal; signal.pause()")

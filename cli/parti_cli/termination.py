@@ -1,9 +1,10 @@
-"""Turn termination signals into exceptions, so that `parti dev` can roll back what it began."""
+"""Turn termination signals into exceptions, so that a command can clean up before it exits."""
 
 from __future__ import annotations
 
 import signal
 import sys
+import threading
 from collections.abc import Callable
 from functools import partial
 from types import FrameType
@@ -17,7 +18,9 @@ TERMINATION_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 def raise_on_termination(context: click.Context) -> None:
-    """Install the signal handlers until the context closes."""
+    """Install the signal handlers until the context closes. Only the main thread gets signals."""
+    if threading.current_thread() is not threading.main_thread():
+        return
     for number in TERMINATION_SIGNALS:
         before = signal.getsignal(number)
         # Keep SIGHUP ignored under nohup. Handle SIGINT even if it is ignored, as it is for a
