@@ -6,6 +6,7 @@ from collections import Counter
 
 import pytest
 
+from tests.overload import mixes
 from tests.overload.mixes import FOR_EVER_S, KEYS, Mix
 
 
@@ -40,4 +41,12 @@ def test_a_slow_member_with_ever_new_keys_leaves_room_in_its_clients_window():
     keys = [key for partition in mix.unused[3] for key in KEYS[partition]]
     mix.add(keys, mix.steadily(400, 3), 4, FOR_EVER_S, request_bytes=100_000)
     mix.add_bystander(KEYS[mix.partition()][0], request_bytes=100_000)
+    mix.run()
+
+
+@pytest.mark.slow
+def test_clients_that_do_not_read_leave_others_their_reserve_for_large_replies():
+    mix = Mix(11, "key")
+    for situation in (mixes.long_calls, mixes.slow_reader, mixes.large_replies):
+        situation(mix)
     mix.run()

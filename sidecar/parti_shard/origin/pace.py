@@ -71,7 +71,9 @@ class Pace:
     def take(self, client: ClientStream, now_ms: int) -> tuple[list[Outgoing], list[Outgoing]]:
         """Remove and return the held-back messages that may be sent now, and those to shed."""
         held, room = self.held[client], self._room(client)
-        reserve = max(0, room // 4 + (room // len(self.held) if client.answer_bytes else 0))
+        # The shared part does not shrink when other clients leave their answers unread.
+        shared = room * self._core.limits.answers_bytes_max // self._room_bytes // len(self.held)
+        reserve = max(0, room // 4 + (shared if client.answer_bytes else 0))
         awaited = len(client.in_flight) - client.streaming - held.queue.count
         messages: list[Outgoing] = []
         late: list[Outgoing] = []
