@@ -14,6 +14,7 @@ import pytest
 from msgspec.structs import fields
 
 import parti.feeds
+from parti.entities.testing import check_shapes
 from parti_cli.main import root as cli_root
 from parti_host.lines import Line
 from parti_host.manifest import Resumable
@@ -136,6 +137,7 @@ def test_settings_and_fields_named_on_pages_exist() -> None:
     known |= {"now_ms", "can_erase"}  # of the host's request lines, which are written as bytes
     known |= {"client_min_messages", "max_standby_streaming_delay", "parti_entity"}  # in PostgreSQL
     known |= {"autoload_with", "include_name", "pg_restore"}  # of SQLAlchemy, Alembic, PostgreSQL
+    known |= {"slow_cases"}  # a marker of the tests
     known |= {"autovacuum_vacuum_scale_factor"}  # of PostgreSQL
     known |= {"java_package", "omit_defaults"}  # options of protobuf and msgspec
     known |= {"hot_standby_feedback", "max_connections", "pg_dump", "statement_timeout"}
@@ -147,7 +149,8 @@ def test_settings_and_fields_named_on_pages_exist() -> None:
             known |= {field.name for field in message.fields}
     known |= {"on_assigned", "on_revoked", *PACKAGES, *product_strings().splitlines()}
     known |= {*dir(parti.feeds.Source), *dir(parti.entities.EntityCounts), "model_fields_set"}
-    for call in (parti.Worker, parti.Client.lock, parti.feeds.Feed):
+    known |= set(dir(parti.Client))
+    for call in (parti.Worker, parti.Client.lock, parti.feeds.Feed, check_shapes):
         known |= set(inspect.signature(call).parameters)
     named = {
         word
