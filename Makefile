@@ -59,7 +59,7 @@ check: $(STAMP) ## Lint, types and the tests of the files that differ from SINCE
 ALL_SUITES = $(BIN)/python tools/beside.py "$(MAKE) pure" "$(MAKE) quick smoke"
 # The budget is far above the 0.3 s from which a test is marked, so that a slow machine fails none.
 test: verify ## All checks, and the quicker tests that need only the virtual environment
-	PARTI_CPU_BUDGET_S=5 SELECTED="and not slow" $(ALL_SUITES)
+	PARTI_CPU_BUDGET_S=10 SELECTED="and not slow" $(ALL_SUITES)
 
 slow: $(STAMP) ## The tests of quick, pure and smoke that `make test` leaves out
 	SELECTED="and slow" $(ALL_SUITES)

@@ -159,6 +159,7 @@ def test_the_operator_understands_its_settings(
         assert load_config([], {name: value}) != load_config([], {}), f"nobody reads {name}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["2024", "on"])
 def test_a_namespace_whose_name_looks_like_a_value_of_yaml_stays_a_text(name: str) -> None:
     for values in ({}, {"watch": {"namespaces": [name]}}, chart.EVERYTHING):
@@ -363,6 +364,7 @@ def test_the_chart_can_be_packaged(tmp_path: Path) -> None:
         assert len(loaded.templates) > 10
 
 
+@pytest.mark.slow
 def test_a_section_that_is_null_is_left_out_or_refused_with_its_name() -> None:
     refusals = {}
     for section, value in yaml.safe_load((CHART / "values.yaml").read_text()).items():

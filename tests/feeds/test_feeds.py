@@ -25,6 +25,7 @@ from tests.feeds.memory import Memory, Seen, checkpoints, stored
 from tests.process.harness import eventually
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("concurrency", ["partition", "key"])
 async def test_moves_splits_and_a_failing_broker_lose_and_repeat_nothing(concurrency: Any) -> None:
     source, seen, chance = Memory(2, seed=1), Seen(), random.Random(2)

@@ -15,6 +15,7 @@ TOKENS = st.lists(st.sampled_from(PIECES), min_size=1, max_size=6).map("".join)
 SEEDED = settings(derandomize=True, deadline=None, suppress_health_check=list(HealthCheck))
 
 
+@pytest.mark.slow
 @SEEDED
 @given(st.binary(min_size=1) | TOKENS.map(str.encode), TOKENS)
 def test_keys_and_tokens_correspond_one_to_one(key: bytes, token: str) -> None:

@@ -81,6 +81,7 @@ def test_every_file_and_name_of_the_page_exists() -> None:
     assert sorted(filter(None, map(complaint, mentioned))) == []
 
 
+@pytest.mark.slow
 def test_every_class_in_the_drawings_exists() -> None:
     drawings = "".join(re.findall(r"```text\n(.*?)```", PAGE.read_text(), re.DOTALL))
     names = set(re.findall(r"\b[A-Z][a-z]+(?:[A-Z][a-z]+)*(?:\.\w*[a-z]\b)?\b", drawings))

@@ -154,6 +154,7 @@ def test_a_bad_command_in_the_prose_is_noticed(command: str) -> None:
     assert len(list(unchecked(f"Run `{command}`.", {}))) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("language", "code", "complaint"),
     [

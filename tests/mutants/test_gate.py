@@ -290,6 +290,7 @@ def test_the_line_is_there_once_and_what_replaces_it_is_python(each: Mutant) -> 
         compile(changed, each.file, "exec")
 
 
+@pytest.mark.slow
 def test_the_tests_that_shall_notice_exist() -> None:
     assert unknown_tests(ROOT, [test for each in MUTANTS for test in each.killers]) == []
     assert all(each.killers for each in MUTANTS)

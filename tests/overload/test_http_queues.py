@@ -186,6 +186,7 @@ def test_slow_keys_do_not_delay_the_others(queue, keys, count, work_s):
     assert summary(slow).get(UNKNOWN, 0) <= 2 * 64
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("places", "polls"), [(8, 1), (8, 3), (64, 1), (64, 20)])
 @pytest.mark.parametrize("queue", ["gateway", "no order"])
 def test_a_key_with_long_requests_open_gets_its_share_beside_many_keys(queue, places, polls):
@@ -199,6 +200,7 @@ def test_a_key_with_long_requests_open_gets_its_share_beside_many_keys(queue, pl
     assert answered >= expected / 2 >= 2, (summary(polling), summary(other))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("queue", ["gateway", "no order"])
 def test_busy_keys_divide_the_places_whatever_their_calls_take(queue):
     slow = offered([0, 1], 30, 0, 20, lambda _rng: 10, timeout_s=5)

@@ -139,6 +139,7 @@ async def test_a_forked_process_can_open_clients_only_if_none_was_open(address: 
     assert parent == "b'still here'"
 
 
+@pytest.mark.slow
 async def test_a_fork_without_the_hooks_of_python_is_noticed_too(address: str) -> None:
     script = FORK.replace("os.fork()", "ctypes.PyDLL(None).fork()").replace("in_child(use)  #", "#")
     inherited, beside_open, parent = (await run(f"import ctypes{script}", address)).splitlines()
@@ -257,6 +258,7 @@ print("main is over", flush=True)
 """
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("how", "last_line"),
     [

@@ -85,6 +85,7 @@ with parti.SyncClient() as client:
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [50, pytest.param(500, marks=pytest.mark.long)])
 @pytest.mark.parametrize("patched", ["all", "all but threads"])
 async def test_programs_start_beside_an_open_client(address: str, patched: str, count: int) -> None:
@@ -309,6 +310,7 @@ except RuntimeError as error:
 """
 
 
+@pytest.mark.slow
 async def test_eventlet_is_refused_with_a_remedy(address: str) -> None:
     """A stub of eventlet's module behaves like the real one after `monkey_patch()`."""
     assert "use gevent or ordinary threads" in await run(EVENTLET, address)

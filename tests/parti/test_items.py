@@ -115,6 +115,7 @@ def beside(name: str, sidecar: FakeSidecar) -> str:
     return next(one for one in names if sidecar.partition_of(one) == sidecar.partition_of(name))
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("seed", range(3))
 async def test_items_added_removed_and_added_again_while_their_partition_moves(
     database: Database, app: App, sidecar: FakeSidecar, eventually: Eventually, seed: int
@@ -161,6 +162,7 @@ async def test_a_removed_item_does_not_start_at_an_owner_whose_watch_lags(
     assert list(app.running) == [stays]
 
 
+@pytest.mark.slow
 async def test_items_follow_their_names_through_splits(
     app: App, sidecar: FakeSidecar, eventually: Eventually
 ) -> None:

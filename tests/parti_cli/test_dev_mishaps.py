@@ -58,6 +58,7 @@ def test_status_finds_the_ports_after_an_interrupted_add(
     assert dev("status").stdout.count("http://127.0.0.1:3") == 2
 
 
+@pytest.mark.slow
 def test_status_shows_no_ports_of_a_member_that_never_listened(
     cluster: DevCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -175,6 +176,7 @@ def test_a_copy_leaves_the_original_cluster_alone(
     assert dev("up", "-n", "1").exit_code == 0
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("copied", [False, True])
 def test_workers_start_in_the_new_folder(
     cluster: DevCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, copied: bool
@@ -212,6 +214,7 @@ def test_a_missing_folder_is_not_blamed_on_the_program(cluster: DevCluster) -> N
     assert f"cannot run sleep in {gone}: No such" in dev("reload").stderr
 
 
+@pytest.mark.slow
 def test_up_continues_when_stderr_is_a_closed_pipe(cluster: DevCluster) -> None:
     program = f"""
 from functools import partial
@@ -226,6 +229,7 @@ dev.dev(["up", "-n", "1"])
     assert cluster.running() == ["m1"]
 
 
+@pytest.mark.slow
 def test_paths_in_settings_mean_the_same_from_a_subfolder(
     cluster: DevCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -133,6 +133,7 @@ def test_ambiguous_input_is_refused_with_its_position(text: str, words: str) -> 
         read_items(text)
 
 
+@pytest.mark.slow
 async def test_add_list_explain_remove(fake: FakeSidecar, tmp_path: Path) -> None:
     path = tmp_path / "tenants.txt"
     path.write_bytes("".join(f"é{number}\r\n" for number in range(1_100)).encode("utf-16"))

@@ -307,6 +307,7 @@ def test_a_command_dies_when_parti_lock_is_killed(served: Served) -> None:
     wait_until(lambda: not served.running.store.locks.queues)
 
 
+@pytest.mark.slow
 def test_an_exec_failure_is_reported(served: Served, tmp_path: Path) -> None:
     program = tmp_path / "program"
     program.write_bytes(b"\x7fELF that is none")

@@ -32,6 +32,7 @@ def test_what_the_encoding_lacks_is_escaped_and_stays_json(
 ANY_TEXT = st.text(st.characters(exclude_characters="\\"))
 
 
+@pytest.mark.slow
 @given(ANY_TEXT)
 def test_shown_text_is_printable_and_its_escapes_name_the_original(text: str) -> None:
     shown = visible(text)

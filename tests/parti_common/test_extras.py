@@ -40,6 +40,7 @@ def run(code: str, program: str, *arguments: str, directory: Path) -> tuple[int,
     return done.returncode, done.stderr.splitlines()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("program", "arguments", "code", "says"),
     [

@@ -28,6 +28,7 @@ def list_bytes(fields):
     return sum(len(name) + len(value) + 32 for name, value in fields)
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.binary(min_size=1, max_size=2), st.binary(max_size=200))), st.data())
 def test_a_block_fits_if_its_header_list_does(fields, data):
     fields = fields * data.draw(st.integers(1, 50))

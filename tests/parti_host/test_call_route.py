@@ -128,6 +128,7 @@ async def test_a_repeated_shared_call_has_no_second_effect(box, app):
     assert [line["method"] for line in app.seen] == ["chain", "add", "chain"]
 
 
+@pytest.mark.slow
 async def test_nested_calls_finish_when_their_callers_hold_every_place(box, app):
     async def chain(turn, keys):
         await GATES["g"].pass_through()

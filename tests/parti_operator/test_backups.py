@@ -59,6 +59,7 @@ def refuse_cron_jobs(rig, status, verbs):
     rig.kube.rules.append(rule)
 
 
+@pytest.mark.slow
 def test_the_job_comes_and_goes_with_the_spec_and_replaces_no_pod():
     rig = TlsRig()
 

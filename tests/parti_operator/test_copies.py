@@ -104,6 +104,7 @@ def lose_disks(rig: Rig, *ordinals: int) -> None:
         rig.harness.lose_disk("shop", f"orders-{each}", names.data_claim("orders", each))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("new_rig", [Rig, TlsRig])
 def test_a_copy_names_the_step_that_continues_it_once_the_original_is_gone(new_rig) -> None:
     rig = guarded(new_rig())
@@ -148,6 +149,7 @@ def test_a_restore_in_place_is_adopted_and_continues() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_restore_without_volumes_becomes_a_new_cluster_beside_the_original() -> None:
     rig = guarded(TlsRig())
 
@@ -176,6 +178,7 @@ def test_an_orphan_that_the_spec_does_not_need_is_left_alone() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("failpoint", ["", "after:LabelClaim"])
 def test_a_cluster_recreated_on_empty_claims_gets_a_fresh_id(failpoint: str) -> None:
     rig = guarded(Rig())
@@ -200,6 +203,7 @@ def test_a_cluster_recreated_on_empty_claims_gets_a_fresh_id(failpoint: str) -> 
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_with_two_claims_lost_no_event_promises_that_nothing_is_lost() -> None:
     rig = Rig()
 

@@ -282,6 +282,7 @@ def test_an_unusable_secret_is_reissued(damage: str) -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", ["deleted", "edited"])
 def test_a_deleted_or_edited_mode_is_restored(damage: str) -> None:
     rig = TlsRig()
@@ -305,6 +306,7 @@ def test_a_deleted_or_edited_mode_is_restored(damage: str) -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_certificate_that_never_served_can_be_replaced() -> None:
     """The pods do not start, so none of them can report that it dials in plaintext."""
     rig = TlsRig()

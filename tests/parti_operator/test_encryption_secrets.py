@@ -146,6 +146,7 @@ def test_rights_that_arrive_late_are_noticed_soon() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_users_secret_that_is_forbidden_once_does_not_lower_the_mode() -> None:
     rig = TlsRig()
 

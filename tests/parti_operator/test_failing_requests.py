@@ -208,6 +208,7 @@ def told(rig, request, answer):
     return any(words and words in str(rig.status()) for words in expected)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("request_", "answer", "for_ms"), list(cases()))
 def test_a_failure_is_reported_if_it_lasts_and_then_work_continues(request_, answer, for_ms):
     rig = TlsRig() if "secrets" in request_ else Rig()

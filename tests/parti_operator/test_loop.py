@@ -252,6 +252,7 @@ def test_changes_of_a_mutating_webhook_are_not_reverted() -> None:
     _play(rig, script)
 
 
+@pytest.mark.slow
 def test_a_template_that_the_api_server_refuses_degrades_until_it_is_corrected() -> None:
     rig = Rig()
 

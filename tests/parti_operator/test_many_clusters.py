@@ -40,6 +40,7 @@ async def _idle(rig: Rig, run: OperatorRun, seconds: int) -> tuple[int, int]:
     return rig.kube.requests() - requests, run.queue.stats.runs - passes
 
 
+@pytest.mark.slow
 def test_one_idle_cluster_costs_few_requests() -> None:
     rig = Rig(sidecars=InstantSidecars())
     run_pods(rig.kube)

@@ -64,6 +64,7 @@ def test_new_settings_reach_no_pod_before_it_is_replaced(spec: dict[str, Any]) -
     rig.play(main)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "failpoint",
     ["before:ApplyChild", "after:ApplyChild", "after:ApplyChild#2", "after:EvictPod#2"],

@@ -58,6 +58,7 @@ def test_a_cluster_keeps_the_name_of_its_secret_even_if_that_is_deleted():
     rig.play(script)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("is_created_anew", [False, True])
 def test_pods_leave_an_overwritten_secret_without_a_step_to_plaintext(is_created_anew):
     rig = TlsRig()

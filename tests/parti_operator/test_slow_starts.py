@@ -61,6 +61,7 @@ def startup(seconds):
     return {"startupProbe": {"failureThreshold": seconds // 10}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("probes", "life", "fails_after_s"),
     [
@@ -121,6 +122,7 @@ DRIVER = {"volume.kubernetes.io/storage-provisioner": "ebs.csi.aws.com"}
 KILLED = {"exitCode": 137, "reason": "OOMKilled"}
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("node", "status", "claim_notes", "remedy"),
     [

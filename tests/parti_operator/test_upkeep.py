@@ -87,6 +87,7 @@ def test_a_rejected_child_during_a_roll_leaves_no_member_drained() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "spec", [{"paused": True}, {"paused": True, "tls": {"enabled": False}}, UNREADABLE], ids=str
 )

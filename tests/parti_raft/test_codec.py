@@ -51,6 +51,7 @@ messages = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(messages)
 def test_a_message_round_trips(message: Message) -> None:
     assert decode_message(encode_message(message)) == message
@@ -61,6 +62,7 @@ def test_a_membership_round_trips(conf: ConfState) -> None:
     assert decode_conf_state(encode_conf_state(conf)) == conf
 
 
+@pytest.mark.slow
 @given(messages, st.data())
 def test_a_message_cut_short_is_refused(message: Message, data: st.DataObject) -> None:
     whole = encode_message(message)
@@ -69,6 +71,7 @@ def test_a_message_cut_short_is_refused(message: Message, data: st.DataObject) -
         decode_message(whole[:cut])
 
 
+@pytest.mark.slow
 @given(messages, st.binary(min_size=1, max_size=9))
 def test_bytes_left_over_are_refused(message: Message, extra: bytes) -> None:
     with pytest.raises(MalformedMessageError):

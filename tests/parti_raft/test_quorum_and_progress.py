@@ -22,6 +22,7 @@ ACKS = st.dictionaries(st.integers(1, 9).map(MemberId), st.integers(0, 12))
 VOTES = st.dictionaries(st.integers(1, 9).map(MemberId), st.booleans())
 
 
+@pytest.mark.slow
 @given(IDS, ACKS)
 def test_a_majority_holds_the_committed_index_and_none_a_larger_one(
     voters: set[MemberId], acked: dict[MemberId, int]
@@ -57,6 +58,7 @@ def test_an_election_is_decided_exactly_when_no_answer_can_change_it(
     assert result is expected
 
 
+@pytest.mark.slow
 @given(IDS, IDS, VOTES)
 def test_a_joint_election_needs_both_halves(
     one: set[MemberId], other: set[MemberId], votes: dict[MemberId, bool]

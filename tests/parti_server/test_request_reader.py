@@ -121,6 +121,7 @@ def test_requests_that_h11_refuses_are_refused(form: str) -> None:
     assert ours([REFUSED[form]]) == released(REFUSED[form]) == ["refused"]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("seed", range(4))
 def test_mutated_requests_are_parsed_like_h11(seed: int) -> None:
     rng, forms = random.Random(seed), list(ACCEPTED.values())

@@ -142,6 +142,7 @@ def test_a_directory_of_something_else_is_not_called_damaged(tmp_path: Path) -> 
     ]
 
 
+@pytest.mark.slow
 def test_damaged_state_is_refused_with_its_own_code(tmp_path: Path) -> None:
     make_member(tmp_path, "blue")
     (tmp_path / DATABASE_NAME).write_bytes(b"not a database" * 1000)

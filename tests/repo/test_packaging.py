@@ -62,6 +62,7 @@ def test_the_source_distribution_and_the_wheel_have_the_protocol(built: Path) ->
     assert protocol <= carried
 
 
+@pytest.mark.slow
 def test_a_release_has_its_files_and_their_sums(built: Path) -> None:
     sums = dict(line.split()[::-1] for line in (built / "SHA256SUMS").read_text().splitlines())
     chart = f"parti-{VERSION.replace('.dev', '-dev')}.tgz"

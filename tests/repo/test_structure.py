@@ -6,6 +6,7 @@ import graphlib
 from collections import Counter
 
 import grimp
+import pytest
 
 from tests.support.layout import ROOT, SOURCE_FOLDERS
 
@@ -20,6 +21,7 @@ def test_no_source_folder_has_too_many_modules():
     assert {str(folder): count for folder, count in counts.items() if count > MODULES_MAX} == {}
 
 
+@pytest.mark.slow
 def test_modules_import_without_cycles():
     """Imports under `TYPE_CHECKING` and inside functions count too."""
     names = [package.name for package in PACKAGES if (package / "__init__.py").exists()]

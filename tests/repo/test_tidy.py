@@ -48,6 +48,7 @@ def _broken(rule: Rule, texts: dict[str, str]) -> list[str]:
     return [line for name, text in texts.items() for line in rules.told(name, rule(text))]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rule", "suffixes"),
     [

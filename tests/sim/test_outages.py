@@ -58,6 +58,7 @@ def test_partitions_are_served_during_faults(seed):
     assert result.counts["availability: probe served"]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("together", [True, False], ids=["together", "in turn"])
 @pytest.mark.parametrize(
     ("members", "votes", "stops"), [(5, 3, 2), (6, 3, 3), (7, 7, 4), (2, 1, 1)]
@@ -73,6 +74,7 @@ def test_stopping_voters_fail_no_request(members, votes, stops, together):
         assert set(sim.message_checks.outcomes) <= {"OK", "gone"}
 
 
+@pytest.mark.slow
 def test_a_learner_that_is_promoted_as_it_stops_hands_the_vote_on():
     with simulated(usual_plan(1, 5, 3)) as sim:
         run_for(sim, 2 * S)

@@ -90,6 +90,7 @@ def test_closed_client_raises() -> None:
     client.close()
 
 
+@pytest.mark.slow
 async def test_consecutive_clients_leave_no_state_behind(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

@@ -62,6 +62,7 @@ async def test_a_backlog_hides_nothing_in_a_store_that_ignores_filters(box, stor
     await flood_and_check_neighbor(box)
 
 
+@pytest.mark.slow
 async def test_tells_keep_their_order_when_their_messages_time_out(box, monkeypatch):
     monkeypatch.setattr(limits, "DUE_MESSAGE_TIMEOUT_S", 0.2)
     await box.entity(Sender, "s").flood("a")

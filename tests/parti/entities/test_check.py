@@ -115,6 +115,7 @@ async def test_the_shapes_refuse_a_rename_that_the_data_allows(tmp_path):
     assert having(lines, "fails") == having(lines, "fails", "Account.owner is gone")
 
 
+@pytest.mark.slow
 async def test_a_missing_database_is_an_error_and_is_not_created(tmp_path):
     status, lines = await check(tmp_path, "sqlite:///missing.db")
     assert status == 2

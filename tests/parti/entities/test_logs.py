@@ -248,6 +248,7 @@ async def test_an_entity_with_only_entries_keeps_them_and_its_defaults(box: Sand
     assert await ledger.audit() == (0, 0, [0, 0])
 
 
+@pytest.mark.slow
 async def test_a_sliding_window_keeps_few_reminders_and_no_old_rows(
     box: Sandbox, store: Tapped
 ) -> None:
@@ -318,6 +319,7 @@ async def test_a_frozen_owner_cannot_append_over_the_entries_of_its_successor(
     assert await store.load([*theirs]) == theirs
 
 
+@pytest.mark.slow
 async def test_moves_and_splits_lose_and_repeat_no_entry(box: Sandbox) -> None:
     keys = "abcdef"
 

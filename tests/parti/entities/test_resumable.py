@@ -138,6 +138,7 @@ async def test_a_move_waits_for_a_run_without_readers(box: Sandbox) -> None:
     assert RUNS == {"begun": 1}
 
 
+@pytest.mark.slow
 async def test_partitions_that_wait_for_runs_do_not_delay_other_moves() -> None:
     GATES.clear()
     count = CALLBACKS_MAX + 1

@@ -173,6 +173,7 @@ async def test_a_password_that_breaks_the_url_is_not_quoted() -> None:
     assert "secret" not in str(raised.value)
 
 
+@pytest.mark.slow
 def test_entities_need_no_database_until_one_is_named() -> None:
     code = (
         "import sys; sys.modules.update(sqlite3=None, asyncpg=None); import parti;"

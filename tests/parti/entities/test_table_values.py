@@ -118,6 +118,7 @@ async def columns_of(url, table):
     }
 
 
+@pytest.mark.slow
 @on_both
 async def test_edge_and_random_values_arrive_by_a_commit_and_by_a_fill(url):
     chance = random.Random(1)

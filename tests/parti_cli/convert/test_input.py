@@ -107,6 +107,7 @@ def test_plain_values_have_the_types_of_kubectl(text, value):
     assert [repr(each) for each in load_all(f"a: {text}")] == [repr({"a": value})]
 
 
+@pytest.mark.slow
 @settings(max_examples=150)
 @given(st.sampled_from([*PLAIN_VALUES]) | st.text() | st.text("a \n#:-0.e"), st.text(min_size=1))
 def test_any_text_and_any_comment_leave_the_document_unchanged(text, comment):

@@ -110,6 +110,7 @@ def assert_same_pods(original, cluster):
     assert cluster["spec"]["replicas"] == original["spec"].get("replicas", 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), (ROUTE,)], ids=["worker", "gateway"])
 def test_public_deployments_keep_their_pods_or_are_refused_with_a_remedy(options):
     validator, refused = jsonschema.Draft4Validator(crd.schema()), {}
@@ -141,6 +142,7 @@ SECURITY = {
 CLAIM = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
 
 
+@pytest.mark.slow
 @settings(max_examples=100)
 @given(
     of_pod=some(**SECURITY, fsGroup=[0, 2000], fsGroupChangePolicy=["Always", "OnRootMismatch"]),

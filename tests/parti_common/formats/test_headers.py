@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from google.protobuf.message import DecodeError
 from hypothesis import example, given
 from hypothesis import strategies as st
@@ -19,6 +20,7 @@ def by_protobuf(data: bytes) -> dict[str, str] | None:
         return None
 
 
+@pytest.mark.slow
 @given(HEADERS)
 @example({"a": "b" * 122})
 @example({"a": "b" * 123})

@@ -272,6 +272,7 @@ def test_only_routes_that_change_a_key_cause_a_warning(
     assert (named in warning, bool(warning)) == (True, bool(named)), warning
 
 
+@pytest.mark.slow
 def test_a_roll_that_changes_a_key_is_reported_and_completes() -> None:
     rig = Rig()
 

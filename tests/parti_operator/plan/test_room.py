@@ -37,6 +37,7 @@ def full(request):
     return harness
 
 
+@pytest.mark.slow_cases
 def test_a_good_release_reaches_the_same_pods_and_the_scale_up_resumes_with_it(full):
     full.set_image("app:2")
     assert work(full, 70) == 2

@@ -54,6 +54,7 @@ def test_pods_that_are_created_without_the_operator_get_the_revision_that_served
     assert (updated(stopped), stopped.is_ready(stopped.pods[1])) == ([2], True)
 
 
+@pytest.mark.slow
 def test_a_recovered_pod_continues_the_roll_once_it_has_stayed_healthy(stopped):
     stopped.bad_images.clear()
     stopped.pods[2].broken = False
@@ -203,6 +204,7 @@ def test_a_drain_is_lifted_when_the_wait_for_another_old_pod_lasts(waited_ms, st
     assert plan_rolling(seen, scaling_down=False).wanted == ({102: Intent.DRAIN} if stays else {})
 
 
+@pytest.mark.slow
 def test_a_new_pod_serves_for_min_ready_seconds_before_the_next_is_replaced(harness):
     harness.edit(minReadySeconds=60)
     harness.set_image("app:2")

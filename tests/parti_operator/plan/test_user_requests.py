@@ -81,6 +81,7 @@ def test_a_force_request_with_the_uid_forms_a_new_quorum_of_all_pods(harness: Ha
     assert "forcedQuorum" not in harness.status
 
 
+@pytest.mark.slow
 def test_a_former_voter_that_comes_back_after_the_force_gets_a_new_disk(harness: Harness) -> None:
     away = {harness.pods[o].node for o in (1, 2)}
     for node in away:
@@ -96,6 +97,7 @@ def test_a_former_voter_that_comes_back_after_the_force_gets_a_new_disk(harness:
     assert len(harness.cluster.members) == 3
 
 
+@pytest.mark.slow
 def test_a_force_request_with_another_value_is_ignored(harness: Harness) -> None:
     lose(harness, 1, 2)
     work(harness, 80)
@@ -112,6 +114,7 @@ def test_a_force_request_is_dropped_when_there_is_a_quorum(harness: Harness) -> 
     assert FORCE not in harness.resource["metadata"]["annotations"]
 
 
+@pytest.mark.slow
 def test_a_force_request_can_be_withdrawn_before_it_runs(
     harness: Harness,
 ) -> None:

@@ -123,6 +123,7 @@ def test_failed_calls_of_sidecars_are_counted_from_zero(method: str) -> None:
     assert value("parti_operator_sidecar_calls_failed_total", labels) == 0
 
 
+@pytest.mark.slow
 def test_every_request_of_the_operator_has_a_403_series_at_zero() -> None:
     rig, value = TlsRig(), Metrics().registry.get_sample_value
 

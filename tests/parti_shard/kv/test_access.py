@@ -308,6 +308,7 @@ def test_a_silent_session_expires_after_its_ttl_and_not_before(harness: Harness)
     assert outcome(harness, B, "late") == (False,)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("at", [A, B])
 def test_a_session_kept_alive_lives_on_and_writes_nothing(harness: Harness, at: MemberId) -> None:
     session = open_session(harness, at)

@@ -250,6 +250,7 @@ def test_a_leader_does_nothing_before_it_knows_all_that_was_committed(harness: H
     assert not successor.coordinator.leading
 
 
+@pytest.mark.slow
 def test_a_batch_that_did_not_reach_the_log_is_decided_again(
     harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -88,6 +88,7 @@ def test_a_quiet_learner_replaces_a_voter_that_leaves() -> None:
     harness.wait(lambda: harness.up(A).voters == (A, B, D), 1_000)
 
 
+@pytest.mark.slow
 def test_members_keep_their_leases_while_their_renewals_share_read_rounds(monkeypatch) -> None:
     monkeypatch.setattr(lease, "ROUNDS_PER_INTERVAL", 2)  # so that four sessions are many
     harness = with_learner(4)

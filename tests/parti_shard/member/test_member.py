@@ -108,6 +108,7 @@ def test_a_single_member_serves_everything() -> None:
     assert harness.up(A).lease_remaining_ms(harness.clock(A)) > 0
 
 
+@pytest.mark.slow
 def test_renewals_keep_leases_live_and_write_nothing() -> None:
     harness = settled()
     writes = {member: node.writes for member, node in harness.nodes.items()}
@@ -414,6 +415,7 @@ def test_available_mode_admits_for_exactly_its_overtime_and_counts_it() -> None:
     assert harness.up(A).available_mode
 
 
+@pytest.mark.slow
 def test_policies_and_sessions_of_a_quiet_cluster_do_not_move() -> None:
     harness = settled(policy=Policy(voters_max=3))
     digest = harness.up(A).table.digest()

@@ -84,6 +84,7 @@ def test_a_killed_member_is_not_ready_until_it_reports_again(harness: Harness) -
     harness.wait(lambda: ready() == [True, True, True], 10_000)
 
 
+@pytest.mark.slow
 def test_the_page_shows_members_and_partitions(harness: Harness) -> None:
     harness.propose(A, "drain", SetIntent(C, Intent.DRAIN))
     harness.detach(B)

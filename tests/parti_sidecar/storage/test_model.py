@@ -171,6 +171,7 @@ def test_memory_stores_any_history(group: bool, history: list[tuple[str, int, in
         run(open_storage, history, group=group)
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(
     history=st.lists(

@@ -59,6 +59,7 @@ def test_log_state_comes_back(state: LogState) -> None:
     assert decode_log_state(encode_log_state(state)) == state
 
 
+@pytest.mark.slow
 @given(
     st.builds(
         SnapshotRecord,

@@ -51,6 +51,7 @@ def test_little_traffic_is_counted_exactly() -> None:
     assert traffic.p50_us == pytest.approx(20_000, rel=0.045)
 
 
+@pytest.mark.slow
 def test_a_hot_key_is_found_among_many_with_few_samples() -> None:
     sampled = Sampled()
     keys = [b"%d" % each if each % 4 else b"hot" for each in range(20_000)]

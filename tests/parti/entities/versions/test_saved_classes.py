@@ -50,6 +50,7 @@ def with_coupons(hint, library="pydantic"):
     return COUPONS[library] + ACCOUNT.replace("HINT", hint)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 800])
 @pytest.mark.parametrize("hint", ["Coupon", "Coupon | Nothing"])
 @pytest.mark.parametrize("library", COUPONS)

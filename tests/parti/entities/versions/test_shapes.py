@@ -135,6 +135,7 @@ def test_another_encoding_is_read_and_a_merge_conflict_is_named(release, file):
         check_shapes(file, account, record=True)
 
 
+@pytest.mark.slow
 def test_the_messages_of_an_agent_library_take_few_lines(release, file):
     source = "from pydantic_ai.messages import ModelMessage\n"
     account = release(source + "class Account:\n    messages: parti.Log[ModelMessage]")

@@ -62,6 +62,7 @@ def new(release, old):
     return release(NEW, FUNCTION, previous=OLD)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("url", DATABASES, indirect=True)
 async def test_tells_wait_through_moves_without_failing_or_hiding_others(old, new, store, caplog):
     count = limits.DUE_PER_ENTITY_MAX + 20
@@ -143,6 +144,7 @@ def test_a_poll_that_began_before_a_wait_lets_no_later_tell_overtake():
     assert poll.filter.accepts(queue.entity)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("url", DATABASES, indirect=True)
 async def test_more_entities_wait_than_can_run_and_delay_no_other(old, new, store):
     keys = [str(number) for number in range(2 * limits.DUE_ENTITIES_PER_PARTITION_MAX)]
