@@ -208,7 +208,7 @@ parti-clusters:
     expr: >-
       (sum by (namespace, parti_dev_cluster) (rate(parti_messages_abandoned_total[2m]))
       + (sum by (namespace, parti_dev_cluster) (rate(parti_messages_failed_total{reason="deadline_exceeded"}[2m]))
-      or 0 * sum by (namespace, parti_dev_cluster) (parti_messages_abandoned_total)))
+      or 0 * sum by (namespace, parti_dev_cluster) (rate(parti_messages_abandoned_total[2m]))))
       / (sum by (namespace, parti_dev_cluster) (rate(parti_messages_accepted_total[2m])) > 1) > 0.5
       or sum by (namespace, parti_dev_cluster) (rate(parti_gateway_requests_total{outcome=~"abandoned|timed_out"}[2m]))
       / (sum by (namespace, parti_dev_cluster) (rate(parti_gateway_requests_total[2m])) > 1) > 0.5
