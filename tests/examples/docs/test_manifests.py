@@ -19,7 +19,8 @@ ROUTES, OUTSIDE, *EXCERPTS = blocks(DOCS / "gateway.md", "yaml")
 @pytest.mark.parametrize("excerpt", ["spec: {gateway: {}}", ROUTES, *EXCERPTS])
 def test_the_ingress_and_the_route_lead_to_a_port_of_the_service(excerpt):
     resource = yaml.safe_load((ROOT / "examples/docs/cluster.yaml").read_text())
-    resource["spec"]["gateway"] |= yaml.safe_load(excerpt)["spec"]["gateway"]
+    for field, value in yaml.safe_load(excerpt)["spec"].items():
+        resource["spec"][field] = resource["spec"].get(field, {}) | value
     jsonschema.Draft202012Validator(crd.schema()).validate(resource)
     resource["metadata"] |= {"uid": "a-uid", "generation": 1, "namespace": "default"}
     ports = {
