@@ -146,6 +146,22 @@ def _check_server(draft: Draft, server: Object, port: int) -> None:
         )
 
 
+def _port_patches(ports: list[Object], switched: list[Object]) -> tuple[list[Object], list[Object]]:
+    """Return the patches of a Service's ports that lead to the gateway, and back.
+
+    Kubernetes merges ports by number and ignores the protocol. So if a switched port shares its
+    number, the patches replace the whole list.
+    """
+    numbers = [each["port"] for each in ports]
+    if all(numbers.count(each["port"]) == 1 for each in switched):
+        return (
+            [{"port": each["port"], "targetPort": GATEWAY_PORT} for each in switched],
+            [{"port": each["port"], "targetPort": _target(each)} for each in switched],
+        )
+    new = [{**each, "targetPort": GATEWAY_PORT} if each in switched else each for each in ports]
+    return [*new, {"$patch": "replace"}], [*ports, {"$patch": "replace"}]
+
+
 def _patch_services(draft: Draft, source: Source, port: int) -> None:
     """Record a strategic merge patch that leads each Service to the new pods."""
     for service in source.services:
@@ -153,8 +169,7 @@ def _patch_services(draft: Draft, source: Source, port: int) -> None:
         new: Object = {"selector": {**dict.fromkeys(selector), CLUSTER_LABEL: draft.name}}
         old: Object = {"selector": {**selector, CLUSTER_LABEL: None}}
         if ports := [each for each, at in _targets(draft, service) if at == port]:
-            new["ports"] = [{"port": each["port"], "targetPort": GATEWAY_PORT} for each in ports]
-            old["ports"] = [{"port": each["port"], "targetPort": _target(each)} for each in ports]
+            new["ports"], old["ports"] = _port_patches(service["spec"]["ports"], ports)
         draft.switches.append(Switch(name, {"spec": new}, {"spec": old}))
         if ports and service["spec"].get("clusterIP") == "None":
             draft.warnings.append(

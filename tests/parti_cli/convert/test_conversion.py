@@ -104,6 +104,15 @@ def test_each_service_of_the_pods_is_patched_and_only_the_servers_ports_change()
     ]
 
 
+@pytest.mark.parametrize("order", [1, -1])
+def test_ports_that_share_a_number_are_replaced_and_not_merged(order):
+    udp, tcp = {"name": "quic", "port": 8080, "protocol": "UDP"}, {"name": "web", "port": 8080}
+    result = run([deployment(), service(ports=[udp, tcp][::order])], ROUTE)
+    new, old = (spec["ports"] for _, spec in patches(result))
+    assert new == [*[udp, {**tcp, "targetPort": 5106}][::order], {"$patch": "replace"}]
+    assert old == [*[udp, tcp][::order], {"$patch": "replace"}]
+
+
 @pytest.mark.parametrize("has_service", [True, False])
 def test_the_operators_own_labels_do_not_match_the_service(has_service):
     labels = {"app.kubernetes.io/instance": "orders"}
