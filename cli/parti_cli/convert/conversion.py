@@ -7,7 +7,7 @@ added to it has a comment.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 from typing import Any, Final
 
@@ -17,7 +17,7 @@ from parti_cli.convert.labels import follow_selectors, leave_out_labels
 from parti_cli.convert.manifests import Object
 from parti_cli.convert.obstacles import name_obstacles
 from parti_cli.convert.pod_defaults import keep_defaults
-from parti_cli.convert.source import Source, name_of
+from parti_cli.convert.source import Autoscaler, Source, name_of
 from parti_common.formats.gateway_routes import Route
 
 __all__ = ["convert"]
@@ -114,11 +114,10 @@ def _copy_metadata(draft: Draft, source: Source, name: str) -> None:
 
 
 def _copy_size(draft: Draft, source: Source) -> None:
-    scalers = [each["spec"] for each in source.autoscalers]
     replicas = source.deployment["spec"].get("replicas")
     draft.cluster["spec"] = {"replicas": replicas}
     if replicas is None:
-        replicas = max((each.get("minReplicas", 1) for each in scalers), default=1)
+        replicas = max([1, *(each.least.pods for each in source.autoscalers)])
         text = "The Deployment names no number and starts this many. The operator's default is 3."
         draft.write(("spec", "replicas"), replicas, text)
     if not 1 <= replicas <= REPLICAS_MAX:
@@ -135,15 +134,29 @@ def _copy_size(draft: Draft, source: Source) -> None:
         text = f"At least {_PARTITIONS_PER_POD} for each of {most} pods, for an even load."
         draft.write(("spec", "partitions"), 1 << (wanted - 1).bit_length(), text)
     for scaler in source.autoscalers:
-        draft.warnings.append(
-            f"The HorizontalPodAutoscaler {name_of(scaler)} scales the Deployment. When that is "
-            "gone, give it the scaleTargetRef {apiVersion: parti.dev/v1alpha1, "
-            f"kind: PartiCluster, name: {draft.name}}}."
+        draft.warnings.append(" ".join(_autoscaler_advice(draft, scaler)))
+
+
+def _autoscaler_advice(draft: Draft, scaler: Autoscaler) -> Iterator[str]:
+    manifest, least, most = scaler
+    yield (
+        f"The {manifest['kind']} {name_of(manifest)} scales the Deployment. When that is gone, "
+        "give it the scaleTargetRef {apiVersion: parti.dev/v1alpha1, "
+        f"kind: PartiCluster, name: {draft.name}}}."
+    )
+    if least.pods < 3:
+        yield (
+            f"Raise its {least.field} from {least.pods} to 3 or more, or it may shrink the "
+            "cluster to one voter."
         )
+    if most.pods > REPLICAS_MAX:
+        yield f"Lower its {most.field} from {most.pods} to {REPLICAS_MAX}, a cluster's limit."
+    if "idleReplicaCount" in manifest["spec"]:
+        yield "Remove its idleReplicaCount, because a cluster cannot be scaled to zero."
 
 
 def _most_pods(draft: Draft, source: Source) -> int:
-    limits = (each["spec"].get("maxReplicas", 0) for each in source.autoscalers)
+    limits = (each.most.pods for each in source.autoscalers)
     return int(min(max([draft.spec["replicas"], *limits]), REPLICAS_MAX))
 
 

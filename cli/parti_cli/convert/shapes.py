@@ -14,6 +14,7 @@ class _Metadata(TypedDict, total=False):
     namespace: str
     labels: _Texts
     annotations: _Texts
+    ownerReferences: list[dict[str, Any]]
 
 
 class Named(TypedDict):
@@ -137,6 +138,8 @@ class _OtherSpec(TypedDict, total=False):
     scaleTargetRef: _Texts
     minReplicas: int
     maxReplicas: int
+    minReplicaCount: int
+    maxReplicaCount: int
 
 
 class _Other(TypedDict, total=False):
@@ -150,6 +153,7 @@ SHAPES: Final[dict[str, Any]] = {
     "ServiceAccount": _Other,
     "PersistentVolumeClaim": _Other,
     "HorizontalPodAutoscaler": _Other,
+    "ScaledObject": _Other,
     "PodDisruptionBudget": _Other,
     "NetworkPolicy": _Other,
     "PodMonitor": _Other,

@@ -4,11 +4,34 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import Final, NamedTuple
 
 from parti_cli.convert.manifests import Object, check_shape
 from parti_cli.convert.shapes import SHAPES
 
-__all__ = ["Source", "choose_source", "labels_of", "name_of"]
+__all__ = ["Autoscaler", "Source", "choose_source", "labels_of", "name_of"]
+
+
+class Limit(NamedTuple):
+    """A field of an autoscaler that limits the number of pods, and its value."""
+
+    field: str
+    pods: int
+
+
+class Autoscaler(NamedTuple):
+    """A HorizontalPodAutoscaler or a ScaledObject of KEDA."""
+
+    manifest: Object
+    least: Limit
+    most: Limit
+
+
+# The limits of each kind of autoscaler, with their defaults.
+_AUTOSCALER_LIMITS: Final = {
+    "HorizontalPodAutoscaler": (Limit("minReplicas", 1), Limit("maxReplicas", 0)),
+    "ScaledObject": (Limit("minReplicaCount", 0), Limit("maxReplicaCount", 100)),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,14 +59,21 @@ class Source:
         ]
 
     @property
-    def autoscalers(self) -> list[Object]:
-        """The HorizontalPodAutoscalers that scale the Deployment."""
-        target = {"kind": "Deployment", "name": name_of(self.deployment)}.items()
-        return [
-            each
-            for each in self.of_kind("HorizontalPodAutoscaler")
-            if target <= each.get("spec", {}).get("scaleTargetRef", {}).items()
-        ]
+    def autoscalers(self) -> list[Autoscaler]:
+        """The autoscalers of the Deployment, except those that KEDA creates for a ScaledObject."""
+        found = []
+        for kind, limits in _AUTOSCALER_LIMITS.items():
+            for each in self.of_kind(kind):
+                spec, owners = each.get("spec", {}), each["metadata"].get("ownerReferences", ())
+                target = spec.get("scaleTargetRef", {})
+                if (
+                    target.get("kind", "Deployment") == "Deployment"
+                    and target.get("name") == name_of(self.deployment)
+                    and all(owner.get("kind") != "ScaledObject" for owner in owners)
+                ):
+                    least, most = (Limit(field, spec.get(field, pods)) for field, pods in limits)
+                    found.append(Autoscaler(each, least, most))
+        return found
 
     @property
     def namespace_labels(self) -> dict[str, str]:

@@ -34,7 +34,7 @@ _NEIGHBOURS: Final = (
     *("horizontalpodautoscalers.autoscaling", "poddisruptionbudgets.policy"),
     "networkpolicies.networking.k8s.io",
 )
-_POD_MONITORS: Final = "podmonitors.monitoring.coreos.com"
+_CUSTOM_KINDS: Final = ("podmonitors.monitoring.coreos.com", "scaledobjects.keda.sh")
 
 
 def print_conversion(
@@ -85,7 +85,7 @@ def _of_cluster(kubectl: Kubectl, name: str) -> Iterator[Object]:
     [deployment] = objects_of(kubectl.get(_DEPLOYMENTS, name))
     yield deployment
     namespace = ("namespaces", deployment["metadata"]["namespace"])
-    for arguments in (*((kind,) for kind in (*_NEIGHBOURS, _POD_MONITORS)), namespace):
+    for arguments in (*((kind,) for kind in (*_NEIGHBOURS, *_CUSTOM_KINDS)), namespace):
         try:
             found = objects_of(kubectl.get(*arguments))
         except CliError as error:

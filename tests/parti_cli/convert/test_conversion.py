@@ -30,6 +30,7 @@ REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 APART = {"podAntiAffinity": {REQUIRED: [{"labelSelector": OWN, "topologyKey": "zone"}]}}
 TARGET = {"scaleTargetRef": {"kind": "Deployment", "name": "orders"}}
 SCALER = thing("HorizontalPodAutoscaler", "load", {**TARGET, "minReplicas": 4, "maxReplicas": 20})
+KEDA = thing("ScaledObject", "queue", {"scaleTargetRef": {"name": "orders"}})
 ONE = {"replicas": 1}
 
 
@@ -165,7 +166,9 @@ def test_the_templates_rules_follow_the_pods_but_those_for_others_stay():
         ),
         ([deployment(spec={"replicas": None})], "replicas", 1),
         ([deployment(spec={"replicas": None}), SCALER], "replicas", 4),
+        ([deployment(spec={"replicas": None}), KEDA], "replicas", 1),
         ([deployment(), SCALER], "partitions", 256),
+        ([deployment(), KEDA], "partitions", 1024),
         ([deployment(spec={"minReadySeconds": 9})], "minReadySeconds", 9),
         ([deployment(spec={"paused": True})], "paused", None),
         ([deployment(hostname="a")], "template.spec.hostname", None),
@@ -340,6 +343,36 @@ def test_a_difference_gets_one_warning_with_its_remedy(objects, cause, remedy):
     [warning] = warnings(run([*objects, service()], "orders", ROUTE, "-n", "shop"))
     assert cause in warning
     assert remedy in warning
+
+
+@pytest.mark.parametrize(
+    ("kind", "limits", "advice"),
+    [
+        ("HorizontalPodAutoscaler", {}, "minReplicas from 1 to 3"),
+        ("HorizontalPodAutoscaler", {"minReplicas": 2}, "minReplicas from 2 to 3"),
+        ("HorizontalPodAutoscaler", {"minReplicas": 3, "maxReplicas": 200}, ""),
+        ("HorizontalPodAutoscaler", {"minReplicas": 3, "maxReplicas": 201}, "from 201 to 200"),
+        ("ScaledObject", {}, "minReplicaCount from 0 to 3"),
+        ("ScaledObject", {"minReplicaCount": 3}, ""),
+        ("ScaledObject", {"minReplicaCount": 3, "maxReplicaCount": 300}, "Count from 300 to 200"),
+        ("ScaledObject", {"minReplicaCount": 3, "idleReplicaCount": 0}, "its idleReplicaCount"),
+    ],
+)
+def test_an_autoscaler_is_told_the_limits_of_a_cluster(kind, limits, advice):
+    scaler = thing(kind, "load", {**TARGET, **limits})
+    [warning] = warnings(run([deployment(), service(), scaler], ROUTE))
+    _, target, rest = warning.partition("kind: PartiCluster, name: orders}.")
+    assert target
+    assert advice in rest
+    assert rest.count(".") == bool(advice)
+
+
+def test_autoscalers_of_other_workloads_and_those_that_keda_owns_get_no_warning():
+    owned = {**SCALER, "metadata": {"name": "a", "ownerReferences": [{"kind": "ScaledObject"}]}}
+    targets = [{"name": "carts"}, {"kind": "StatefulSet", "name": "orders"}]
+    others = [thing("ScaledObject", "other", {"scaleTargetRef": each}) for each in targets]
+    [warning] = warnings(run([deployment(), service(), KEDA, owned, *others], ROUTE))
+    assert "ScaledObject queue" in warning
 
 
 def test_warnings_about_the_missing_service_and_the_missing_route():

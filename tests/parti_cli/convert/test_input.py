@@ -149,6 +149,13 @@ def test_the_steps_address_the_cluster_that_was_read(cluster):
     assert "warning" not in result.stderr
 
 
+def test_a_scaled_object_is_read_from_the_cluster(cluster):
+    spec = {"scaleTargetRef": {"name": "orders"}}
+    scaler = {"kind": "ScaledObject", "metadata": {"name": "queue"}, "spec": spec}
+    cluster["scaledobjects.keda.sh"] = {"kind": "List", "items": [scaler]}
+    assert "ScaledObject queue" in CliRunner().invoke(plugin, ["convert", "orders", ROUTE]).stderr
+
+
 def test_a_kind_that_cannot_be_read_is_named(cluster):
     cluster["serviceaccounts"] = "Error from server (Forbidden)"
     result = CliRunner().invoke(plugin, ["convert", "orders", ROUTE])
