@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
@@ -21,6 +22,10 @@ _SERVICE_PORT: Final = 80
 _GATEWAY: Final = ("spec", "gateway")
 _PROBES: Final = ("readinessProbe", "livenessProbe", "startupProbe")
 _HTTP2: Final = ("grpc", "kubernetes.io/h2c")
+# The names of options and variables that say where a server listens.
+_LISTENS: Final = re.compile(
+    r"(?i).*(?:bind|listen).*|-[bh]|-*(?:(?:grpc|http|server)[-_.])?(?:host|addr|address)"
+)
 
 
 def add_gateway(
@@ -139,11 +144,32 @@ def _check_server(draft: Draft, server: Object, port: int) -> None:
             "GET of http://127.0.0.1:5103/wait-for-drain?pause=true&begin=true, or requests fail "
             "when a pod stops."
         )
+    for variable in _pod_address_variables(server):
+        draft.warnings.append(
+            f"{subject} seems to listen only at the pod's address, through the variable "
+            f"{variable}, but the gateway calls 127.0.0.1. If so, let it listen at 0.0.0.0."
+        )
     if server.get("envFrom") and not any(each["name"] == "PORT" for each in server.get("env", ())):
         draft.warnings.append(
             f"{subject} gets the variable PORT={port}, which overrides one from its envFrom. If "
             "that has another PORT, name it in env too."
         )
+
+
+def _pod_address_variables(server: Object) -> Iterator[str]:
+    """Yield the variables with the pod's address that seem to say where the server listens.
+
+    Many servers only advertise that address, so a name or an option must suggest listening.
+    """
+    env = server.get("env", ())
+    settings = [f"{each['name']}={each.get('value', '')}" for each in env]
+    text = " ".join(map(str, [*server.get("command", ()), *server.get("args", ()), *settings]))
+    for each in env:
+        if each.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath") == "status.podIP":
+            name = each["name"]
+            uses = re.findall(rf"([\w.-]+)[= ]+[^\s=$]*\$[({{]?{re.escape(name)}\b", text)
+            if any(_LISTENS.fullmatch(setting) for setting in (name, *uses)):
+                yield name
 
 
 def _port_patches(ports: list[Object], switched: list[Object]) -> tuple[list[Object], list[Object]]:

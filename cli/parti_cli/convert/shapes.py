@@ -51,8 +51,9 @@ class _Probe(TypedDict, total=False):
     grpc: _Request
 
 
-class _Item(TypedDict):
-    name: str
+class _Variable(TypedDict, total=False):
+    name: Required[str]
+    valueFrom: dict[str, dict[str, Any]]
 
 
 class _Resources(TypedDict, total=False):
@@ -64,7 +65,9 @@ class _Container(TypedDict, total=False):
     name: Required[str]
     image: Required[str]
     ports: list[_Port]
-    env: list[_Item]
+    command: list[Any]
+    args: list[Any]
+    env: list[_Variable]
     resources: _Resources
     securityContext: dict[str, Any]
     lifecycle: dict[str, Any]

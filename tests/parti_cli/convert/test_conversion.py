@@ -375,6 +375,26 @@ def test_autoscalers_of_other_workloads_and_those_that_keda_owns_get_no_warning(
     assert "ScaledObject queue" in warning
 
 
+@pytest.mark.parametrize(
+    ("name", "fields", "is_warned"),
+    [
+        ("IP", {"args": ["--host=$(IP)"]}, True),
+        ("IP", {"args": ["--bind", "$(IP):8080"]}, True),
+        ("IP", {"command": ["sh", "-c", 'serve --listen "http://${IP}:8080"']}, True),
+        ("IP", {"env": [{"name": "HTTP_ADDR", "value": "$(IP):8080"}]}, True),
+        ("HOST", {}, True),
+        ("IP", {}, False),
+        ("IP", {"args": ["--host=0.0.0.0", "--advertise-address=$(IP)"]}, False),
+        ("IP", {"args": ["--host=$(IP_ANY)"]}, False),
+    ],
+)
+def test_a_server_that_listens_at_the_pods_address_gets_a_warning(name, fields, is_warned):
+    variable = {"name": name, "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}
+    server = app(**{**fields, "env": [variable, *fields.get("env", ())]})
+    found = warnings(run([deployment(containers=[server]), service()], ROUTE))
+    assert [f"variable {name}," in each and "0.0.0.0" in each for each in found] == [True] * is_warned
+
+
 def test_warnings_about_the_missing_service_and_the_missing_route():
     result = run([deployment()], ROUTE)
     assert "targetPort 5106" in warnings(result)[0]
