@@ -5,6 +5,7 @@ A part is refused if the cluster would not start with it. Otherwise the user get
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from parti_cli.convert.draft import Draft
@@ -16,6 +17,7 @@ SIDECAR_PORTS: Final = range(5100, 5105)
 SIDECAR_AND_GATEWAY_PORTS: Final = range(5100, 5107)
 _SIDECAR: Final = "parti-sidecar"
 _VOLUME_PREFIX: Final = "parti-"
+_QUANTITY: Final = re.compile(r"[+-]?(?:\d+\.?\d*|\.\d+)(?:[eE][+-]?\d+|[KMGTPE]i|[numkMGTPE])?")
 _SHARED_MODES: Final = {"ReadWriteMany", "ReadOnlyMany"}
 # The disks that one node attaches, and those that several nodes may attach only to read them.
 _DISKS: Final = ("awsElasticBlockStore", "azureDisk", "cinder", "portworxVolume", "vsphereVolume")
@@ -37,6 +39,7 @@ def name_obstacles(draft: Draft, source: Source) -> None:
     """Add the refusals and warnings about the template, and remove the fields it cannot have."""
     _check_reserved(draft)
     _check_volumes(draft, source)
+    _check_quantities(draft)
     _check_network(draft)
     _check_mesh(draft, source)
     for field in ("hostname", "subdomain"):
@@ -115,6 +118,17 @@ def _check_volumes(draft: Draft, source: Source) -> None:
                 f"Only one node may mount {subject}. So stop the Deployment before you start the "
                 f"cluster, which cannot grow with this volume. {_VOLUME_REMEDY}"
             )
+
+
+def _check_quantities(draft: Draft) -> None:
+    for container in draft.containers:
+        for field in ("requests", "limits"):
+            for name, value in container.get("resources", {}).get(field, {}).items():
+                if not _QUANTITY.fullmatch(str(value).strip()):
+                    draft.refusals.append(
+                        f"The container {container['name']} has `{name}: {value}` in its {field}, "
+                        "which Kubernetes rejects. Write a quantity such as 500m, 1G or 1Gi."
+                    )
 
 
 def _check_network(draft: Draft) -> None:

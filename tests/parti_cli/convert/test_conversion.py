@@ -392,7 +392,9 @@ def test_a_server_that_listens_at_the_pods_address_gets_a_warning(name, fields, 
     variable = {"name": name, "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}
     server = app(**{**fields, "env": [variable, *fields.get("env", ())]})
     found = warnings(run([deployment(containers=[server]), service()], ROUTE))
-    assert [f"variable {name}," in each and "0.0.0.0" in each for each in found] == [True] * is_warned
+    assert [f"variable {name}," in each and "0.0.0.0" in each for each in found] == [
+        True
+    ] * is_warned
 
 
 def test_warnings_about_the_missing_service_and_the_missing_route():
@@ -408,6 +410,13 @@ def test_warnings_about_the_missing_service_and_the_missing_route():
 def test_a_single_pod_may_keep_a_volume_of_one_node():
     result = run([deployment(spec=ONE, volumes=CLAIMED), claim("ReadWriteOnce")])
     assert "stop the Deployment before" in warnings(result)[-1]
+
+
+@pytest.mark.parametrize("value", [1, 0.5, ".5", "100m", "1k", "1G", "1.5Gi", "129e6"])
+def test_a_valid_quantity_is_copied(value):
+    resources = {"requests": {"memory": value}}
+    cluster = cluster_of(run([deployment(containers=[app(resources=resources)])], ROUTE))
+    assert cluster["spec"]["template"]["spec"]["containers"][0]["resources"] == resources
 
 
 SECURE = {"httpGet": {"port": 8080, "scheme": "HTTPS"}}
@@ -454,6 +463,8 @@ SECURE = {"httpGet": {"port": 8080, "scheme": "HTTPS"}}
         ([deployment(annotations={"parti.dev/send-to": "carts"})], "sender for carts", "Remove"),
         ([deployment(dnsPolicy="Default")], "dnsPolicy Default", "ClusterFirst"),
         ([deployment(spec={"replicas": 0})], "0 replicas", "1 to 200"),
+        ([deployment(containers=[app(resources={"limits": {"memory": "1GB"}})])], "1GB", "1Gi"),
+        ([deployment(containers=[app(resources={"requests": {"cpu": "0,5"}})])], "0,5", "500m"),
         ([paced(3, "half")], "'half'", "a percentage"),
         ([deployment("2048")], "name 2048", "--name"),
         ([deployment("a" * 53)], "a" * 53, "--name"),
