@@ -16,7 +16,8 @@ from parti_shard.messages.arrival import Arrival
 SHED: Final = Failure(
     Reason.DEADLINE_EXCEEDED,
     Executed.NO,
-    "its partition is overloaded: it waited too long to end before its deadline. See `parti top`.",
+    "its partition is overloaded or not being served: it waited too long to end before its "
+    "deadline. See `parti top`.",
 )
 SHED_KEPT_MAX: Final = 256
 SHED_KEPT_MS: Final = 10_000
