@@ -805,12 +805,9 @@ ENTITIES = (
     ),
     row(
         "Calls that wait for one entity",
-        f"{entities.CALLS_PER_ENTITY_MAX:,}; only {entities.CALLS_PER_SLOW_ENTITY_MAX} if a call "
-        f"has had to wait for {span(entities.SLOW_ENTITY_WAIT_S * 1000)}",
+        f"{entities.CALLS_PER_ENTITY_MAX:,}",
         _RETRIED,
         "parti/entities/test_calls.py::test_the_caller_retries_while_a_limit_is_exceeded",
-        "parti/entities/test_backlogs.py::"
-        "test_a_slow_entity_sends_surplus_calls_back_to_their_callers",
     ),
     row(
         "Shared methods that run at once",

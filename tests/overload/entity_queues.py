@@ -13,7 +13,6 @@ from unittest.mock import AsyncMock, patch
 
 import parti
 from parti import _worker
-from parti.entities import _limits as limits
 from parti.entities._model.proxy import Proxy
 from parti.entities._runtime import database_health
 from parti.entities._runtime.database_check import DatabaseCheck
@@ -105,17 +104,14 @@ class Checkout(parti.Entity):
 
 
 class Entity(Queue):
-    """Beyond the limit of a slow entity, calls wait at their callers, in any order."""
+    """The turns of one entity in a Python worker."""
 
-    in_order_up_to = limits.CALLS_PER_SLOW_ENTITY_MAX
     current = None
 
     @classmethod
-    def patches(cls, *, plain):
-        unlimited = (limits, "CALLS_PER_SLOW_ENTITY_MAX", limits.CALLS_PER_ENTITY_MAX)
+    def patches(cls):
         nothing = AsyncMock(return_value="")  # in place of two questions to the sidecar
-        questions = (database_health, "_cluster_id", nothing), (DatabaseCheck, "conflict", nothing)
-        return [*questions, *[unlimited] * plain]
+        return [(database_health, "_cluster_id", nothing), (DatabaseCheck, "conflict", nothing)]
 
     @asynccontextmanager
     async def serving(self):

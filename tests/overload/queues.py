@@ -69,7 +69,7 @@ def play(kind, callers):
             (random, "random", random.Random(0).random),  # the jitter of repeats
         )
         with ExitStack() as patches:
-            for change in (*clocks, *kind.patches(plain=calls[0].timeout_s == PLAIN_S)):
+            for change in (*clocks, *kind.patches()):
                 patches.enter_context(patch.object(*change))
             async with (queue := kind()).serving():
                 await Playing(queue).play(callers)
@@ -89,7 +89,7 @@ class Queue:
         self.calls, self.ends, self._starts = [None], [None], itertools.count(1)
 
     @classmethod
-    def patches(cls, *, plain):
+    def patches(cls):
         return ()
 
     @asynccontextmanager
@@ -176,7 +176,7 @@ class Threads(Queue):
         self._expiry = Expiry(self._jobs.expire)
 
     @classmethod
-    def patches(cls, *, plain):
+    def patches(cls):
         return [(_limits, "HANDLER_THREADS", cls.slots)]
 
     def arrive(self, number, key, timeout_ms):

@@ -12,6 +12,7 @@ from functools import partial
 import pytest
 
 from tests.overload import cases, entity_queues, harm, queues
+from tests.overload.workloads import Caller, Job
 from tests.support.seeds import seeds_from
 
 # Entities cost ten times as much as the others, so they get a third as many seeds.
@@ -42,6 +43,14 @@ def test_the_protection_does_no_harm(seed):
     except AssertionError as error:
         error.add_note(f"replay: PARTI_HARM_SEEDS={seed}; {case.about}")
         raise
+
+
+@pytest.mark.slow
+def test_a_long_backlog_of_an_entity_that_fits_is_served_whole_and_in_order():
+    batch = Caller("batch", [Job("0", 0, 18, 0.1) for _ in range(140)])
+    later = Caller("later", [Job("0", 1 + number / 8, 30, 0.1) for number in range(130)])
+    calls = queues.play(entity_queues.Entity, [batch, later])
+    harm.Case("a batch, then patient calls", [batch, later], calls).check(entity_queues.Entity)
 
 
 @pytest.mark.slow

@@ -13,7 +13,7 @@ from parti_common.net.backoff import Backoff, Schedule
 from parti_proto import errors_pb2 as errors
 
 PAUSES: Final = Schedule(20, 1_000)
-SLOW_ENTITY: Final = "this entity is slow"  # released workers also begin that refusal with this
+SLOW_ENTITY: Final = "this entity is slow"  # workers up to 0.6 begin a refusal with this
 # Such an entity has over a second of work. Quick repeats would only take the CPU from other calls.
 SLOW_ENTITY_PAUSES: Final = Schedule(2_000, 8_000, jitter=(0.25, 1.0))
 # An attempt with less time is not made: its timeout would turn "not executed" into "unknown".

@@ -97,9 +97,7 @@ async def test_an_overloaded_queue_answers_in_time(sidecar, clock, monkeypatch, 
         await assert_sheds(sidecar, worker, call)
 
 
-async def test_an_overloaded_entity_answers_in_time_and_loses_no_tell(clock, monkeypatch):
-    monkeypatch.setattr("parti.entities._limits.SLOW_ENTITY_WAIT_S", 600)
-
+async def test_an_overloaded_entity_answers_in_time_and_loses_no_tell(clock):
     class Slow(parti.Entity):
         owed: int = 0
 

@@ -83,19 +83,7 @@ def test_a_poll_overlaps_the_last_one_to_find_tells_that_were_committed_late():
     assert 0 < poll.from_ms < 50_000
 
 
-@pytest.mark.slow
-async def test_a_slow_entity_sends_surplus_calls_back_to_their_callers(box, monkeypatch):
-    monkeypatch.setattr(limits, "SLOW_ENTITY_WAIT_S", 0.05)
-    log = box.entity(Log, "a", timeout=90)
-    calls = gather(log.add_slowly("g"), *(log.add() for _ in range(99)))
-    await until(lambda: box.worker.entity_counts.busy >= 100 - limits.CALLS_PER_SLOW_ENTITY_MAX)
-    await until(lambda: box.sidecar.running_count == limits.CALLS_PER_SLOW_ENTITY_MAX)
-    GATES["g"].open.set()
-    assert sorted(await calls) == list(range(1, 101))
-
-
-async def test_a_burst_of_calls_to_a_quick_entity_keeps_its_order(box, monkeypatch):
-    monkeypatch.setattr(limits, "SLOW_ENTITY_WAIT_S", 90)
+async def test_a_burst_of_calls_to_a_quick_entity_keeps_its_order(box):
     await gather(*map(box.entity(Log, "a").add, LINES[:200]))
     assert await box.entity(Log, "a").read() == LINES[:200]
 
@@ -107,19 +95,3 @@ async def test_slow_shared_calls_of_one_entity_are_limited(box, monkeypatch):
     assert await box.entity(Sender, "b").read() == []
     GATES["g"].open.set()
     await calls
-
-
-async def test_running_shared_calls_do_not_keep_an_entity_marked_as_slow(box, monkeypatch):
-    monkeypatch.setattr(limits, "SLOW_ENTITY_WAIT_S", 0.01)
-    monkeypatch.setattr(limits, "CALLS_PER_SLOW_ENTITY_MAX", 2)
-    sender, counts = box.entity(Sender, "a", timeout=10), box.worker.entity_counts
-    listeners = gather(*(box.entity(Sender, "a", timeout=90).wait() for _ in range(3)))
-    await until(lambda: box.sidecar.running_count == 3)
-    turns = gather(sender.add_slowly("slow"), *(sender.add() for _ in range(3)))
-    await until(lambda: counts.busy)
-    GATES["slow"].open.set()
-    try:
-        assert sorted(await turns) == [1, 2, 3, 4]
-    finally:
-        GATES["g"].open.set()
-        await listeners

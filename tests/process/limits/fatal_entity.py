@@ -21,6 +21,10 @@ class Fatal(parti.Entity):
     async def hang(self) -> None:
         await asyncio.Event().wait()
 
+    async def wait_for(self, path: str) -> None:
+        while not await asyncio.to_thread(os.access, path, os.F_OK):  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+
     @parti.shared
     async def follow(self) -> AsyncIterator[int]:
         async for _ in self.changes():

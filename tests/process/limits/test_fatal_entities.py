@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 from contextlib import suppress
 
@@ -57,6 +58,27 @@ async def test_a_fatal_subscription_ends_only_two_of_three_workers(tmp_path):
             _ = [count async for count in entity.follow()]
         assert await entity.add() == 1
         assert await workers_lost(harness) == 2
+
+
+async def test_the_backlog_of_a_stuck_entity_keeps_its_order_and_lets_a_neighbor_pass(tmp_path):
+    partition, gate = parti.partition_of("a", PARTITIONS), tmp_path / "gate"
+    keys = map(str, itertools.count())
+    neighbor = next(key for key in keys if parti.partition_of(key, PARTITIONS) == partition)
+    async with (
+        cluster_of(tmp_path, 1) as harness,
+        parti.Client(harness.cluster.addresses("m1").app) as client,
+    ):
+        entity = client.entity(Fatal, "a", timeout=120)
+        assert await entity.add() == 1
+        # These calls are more than the partition's window holds, also when it is doubled.
+        backlog = asyncio.gather(entity.wait_for(str(gate)), *(entity.add() for _ in range(600)))
+        try:
+            for count in (1, 2):  # the first call may be sent before the backlog
+                assert await client.entity(Fatal, neighbor, timeout=30).add() == count
+        finally:
+            gate.touch()
+            results = await backlog
+        assert results == [None, *range(2, 602)]
 
 
 async def test_http_callers_leave_room_beside_a_stuck_entity_and_learn_of_a_death(tmp_path):

@@ -45,9 +45,6 @@ RESUMABLE_TURNS_MAX: Final = 2_048
 CREDITS: Final = PLACES * (DEPTH_MAX + 2) + SUBSCRIPTIONS_MAX
 # One entity may occupy at most half of the messages that a worker accepts at once.
 CALLS_PER_ENTITY_MAX: Final = 2_048
-# A slow entity may occupy a quarter of the messages that a sidecar keeps in flight per partition.
-CALLS_PER_SLOW_ENTITY_MAX: Final = 64
-SLOW_ENTITY_WAIT_S: Final = 1.0  # an entity is slow when a call beyond that limit waits this long
 # Most read-only calls running on one entity; each nesting level allows as many more.
 SHARED_PER_ENTITY_MAX: Final = 128
 # After this time, a turn is assumed to be waiting for an entity call made by one of its tasks.

@@ -1,7 +1,7 @@
-"""Decides when a call may begin, and limits how many messages one slow entity occupies.
+"""Decides when a call may begin, and limits how many messages one entity occupies.
 
-A sidecar has at most 256 unanswered messages in flight for a partition. An entity that held them
-all would block its neighbors, so its surplus calls are answered "busy" and wait at their callers.
+The worker announces key order, so the sidecars let other keys pass the backlog of a slow entity.
+That backlog can therefore wait here, in order.
 """
 
 from __future__ import annotations
@@ -19,7 +19,6 @@ from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.memory import Memory
 from parti.entities._runtime.records import Cell, until_saved
 from parti.entities._runtime.request import Request
-from parti_common.entities.attempts import SLOW_ENTITY
 
 
 class BusyError(Exception):
@@ -67,28 +66,15 @@ class Admission:
 
 
 async def acquire_turn(request: Request, *, despite_cancellation: bool = False) -> None:
-    """Acquire an entity's lock, or raise BusyError if its queue is both long and slow.
+    """Acquire an entity's lock, or raise BusyError if its queue is full.
 
-    A long queue that moves quickly is admitted, so that a burst of calls keeps its order. Raises
-    ShedError if the call's turn would come too late.
+    Raises ShedError if the call's turn would come too late.
     """
     cell = request.cell
     assert cell.lock is not None
     if cell.users - cell.subscriptions > limits.CALLS_PER_ENTITY_MAX:
         raise BusyError(f"{limits.CALLS_PER_ENTITY_MAX} calls wait for this entity already")
-    # Do not count running read-only calls as waiting: one may be waiting for this turn.
-    waiting = cell.users - cell.shared_calls - cell.subscriptions
-    if waiting <= limits.CALLS_PER_SLOW_ENTITY_MAX:
-        cell.slow = cell.slow and 2 * waiting > limits.CALLS_PER_SLOW_ENTITY_MAX
-        await cell.lock.acquire(request.message, despite_cancellation=despite_cancellation)
-        return
-    if not cell.slow:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(limits.SLOW_ENTITY_WAIT_S):
-                await cell.lock.acquire(request.message)
-            return
-        cell.slow = True
-    raise BusyError(f"{SLOW_ENTITY}, and {limits.CALLS_PER_SLOW_ENTITY_MAX} calls wait for it")
+    await cell.lock.acquire(request.message, despite_cancellation=despite_cancellation)
 
 
 @contextlib.contextmanager

@@ -67,7 +67,6 @@ class Cell:
     users: int = 0
     turns: int = 0  # calls that wait for their turn, run it, or wait for its commit
     shared_calls: int = 0  # number of read-only calls that are running
-    slow: bool = False  # a call recently gave up waiting for the lock
     lock: TurnLock | None = None  # serializes turns; exists only while calls use the entity
     turn: Turn | None = None  # the turn whose code is running
     subscriptions: int = 0
