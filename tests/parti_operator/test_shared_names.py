@@ -59,15 +59,15 @@ def test_a_cluster_keeps_the_name_of_its_secret_even_if_that_is_deleted():
 
 
 @pytest.mark.slow_cases
-@pytest.mark.parametrize("is_created_anew", [False, True])
-def test_pods_leave_an_overwritten_secret_without_a_step_to_plaintext(is_created_anew):
+@pytest.mark.parametrize("is_recreated", [False, True])
+def test_pods_leave_an_overwritten_secret_without_a_step_to_plaintext(is_recreated):
     rig = TlsRig()
 
     async def script():
         await begun_before_0_7(rig)
         data = public_certificate()
         theirs = rig.kube.edit(SECRET, "shop", "orders-tls", {"data": data})
-        if is_created_anew:
+        if is_recreated:
             rig.kube.remove(SECRET, "shop", "orders-tls")
             theirs = rig.kube.put({**secret("orders-tls", {}), "data": data})
         await rig.until(lambda: mounted(rig) == {"orders-parti-tls"}, "moved")

@@ -280,7 +280,7 @@ def _member_secret(ref: ClusterRef, held: _CachedSecrets) -> str:
 def _is_overwritten(ref: ClusterRef, held: _CachedSecrets) -> bool:
     """Return whether the operator's Secret that pods mount now belongs to another tool.
 
-    If it has been created anew, only the lack of a CA tells it from one of `spec.tls.secretName`.
+    If it has been recreated, only the lack of a CA tells it from one of `spec.tls.secretName`.
     """
     secret = held.objects.get(held.mounted)
     is_own_name = held.mounted in (names.tls_secret(ref.name), names.former_tls_secret(ref.name))

@@ -336,7 +336,7 @@ def _disturbance(chance: Random) -> Named:
 
 
 def _pass(chance: Random) -> list[Named]:
-    """Return a pass. It asks the sidecars anew, so their replies age only after its start."""
+    """Return a pass. It asks the sidecars again, so their replies age only after its start."""
     if chance.random() < 0.7:
         return [operate()]
     ages = chance.randint(0, 4), chance.randint(0, 2)
