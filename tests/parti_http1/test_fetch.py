@@ -15,13 +15,13 @@ REQUEST = b"GET / HTTP/1.1\r\n\r\n"
 
 
 @contextlib.asynccontextmanager
-async def answering(response: bytes, host: str = "127.0.0.1"):
+async def answering(response: bytes, host: str = "127.0.0.1", port: int = 0):
     async def serve(reader, writer):
         await reader.readuntil(b"\r\n\r\n")
         writer.write(response)
         writer.close()
 
-    async with await asyncio.start_server(serve, host, 0) as server:
+    async with await asyncio.start_server(serve, host, port) as server:
         yield Endpoint("localhost", server.sockets[0].getsockname()[1])
 
 
@@ -47,8 +47,13 @@ async def test_localhost_reaches_a_server_that_bound_it_as_ipv6():
         socket.create_server(("::1", 0), family=socket.AF_INET6).close()
     except OSError:
         pytest.skip("this machine has no IPv6 loopback")
-    async with answering(b"HTTP/1.1 204 No Content\r\n\r\n", "::1") as endpoint:
-        assert (await fetch(endpoint, REQUEST, 60)).status == 204
+    # `fetch` tries 127.0.0.1 first, where another test could listen at the same port.
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        port = refusing.getsockname()[1]
+        async with answering(b"HTTP/1.1 204 No Content\r\n\r\n", "::1", port) as endpoint:
+            response = await fetch(endpoint, REQUEST, 60)
+    assert response.status == 204, response.text
 
 
 async def test_a_refusal_differs_from_silence():
