@@ -191,7 +191,7 @@ def docs_example() -> Built:
 
 
 def java_example() -> Built:
-    """The jar of examples/java, built in a copy with the command that docs/java.md gives."""
+    """The jar of examples/java, built in a copy with the command that docs/build/java.md gives."""
     files = [ROOT / "examples/java/pom.xml", *sorted(ROOT.glob("examples/java/src/**/*.*"))]
     files += sorted(ROOT.glob("proto/parti/v1/*.proto"))
 

@@ -1,8 +1,8 @@
 """Build the manual as a site: `python -m tools.build_site FOLDER`.
 
 The pages are written to be read as files, so they are first copied into a project for Zensical. The
-README becomes the front page and its table the navigation. Pages outside `docs/` join the site, and
-so does each source file that a page links to, as plain text.
+README becomes the front page, and `docs/README.md` the navigation. Pages outside `docs/` join the
+site, and so does each source file that a page links to, as plain text.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ import yaml
 ROOT = Path(__file__).resolve().parent.parent
 BUILD_S = 300
 _SOURCES = ("*.md", "docs/**/*.*", "charts/*/README.md", "examples/*/README.md", "sdk/*/README.md")
+_RENAMED = {"README.md": "index.md", "docs/README.md": "contents.md"}
 _CODE_OR_LINK = re.compile(r"^```.*?^```$|\]\((?![a-z]+:)([^)#\s]+)", re.MULTILINE | re.DOTALL)
 _ENTRY = re.compile(r"\[([^]]+)\]\(([^)]+)\)")
 
@@ -27,18 +28,21 @@ _ENTRY = re.compile(r"\[([^]]+)\]\(([^)]+)\)")
 def address(path: str) -> str:
     """Return the site's path for a file of the repository."""
     if path.endswith(".md") or path.startswith("docs/"):
-        return "index.md" if path == "README.md" else path.removeprefix("docs/")
+        return _RENAMED.get(path, path.removeprefix("docs/"))
     return f"source/{path}.txt"  # so that a browser shows the file instead of downloading it
 
 
-def navigation(readme: str) -> list[dict[str, list[dict[str, str]]]]:
-    """Return the navigation: a section for each row of the README's table of pages."""
-    rows = re.findall(
-        r"^\|([^|]+)\|( *\[.*)\|$", readme.partition("\n## Manual\n")[2], re.MULTILINE
-    )
+def navigation(contents: str) -> list[dict[str, list[dict[str, str]]]]:
+    """Return the navigation: a section for each heading of the table of contents."""
+    sections = (part.partition("\n") for part in contents.split("\n## ")[1:])
     return [
-        {topic.strip(): [{title: address(path)} for title, path in _ENTRY.findall(pages)]}
-        for topic, pages in rows
+        {
+            topic: [
+                {title: address(posixpath.normpath(f"docs/{path}"))}
+                for title, path in _ENTRY.findall(pages)
+            ]
+        }
+        for topic, _, pages in sections
     ]
 
 
@@ -69,7 +73,8 @@ def write_project(folder: Path) -> Path:
         else:
             shutil.copyfile(ROOT / path, target)
     config = yaml.safe_load(_read("tools/site.yml").replace("$ROOT", str(ROOT)))
-    config["nav"] = [{"Home": "index.md"}, *navigation(_read("README.md"))]
+    sections = navigation(_read("docs/README.md"))
+    config["nav"] = [{"Home": "index.md"}, {"Contents": "contents.md"}, *sections]
     (folder / "mkdocs.yml").write_text(yaml.safe_dump(config), encoding="utf-8")
     return folder / "mkdocs.yml"
 

@@ -1,6 +1,6 @@
 """Build what a release publishes: `python -m tools.dist`. It uploads nothing.
 
-See docs/releasing.md for the files and where each of them goes.
+See docs/internals/releasing.md for the files and where each of them goes.
 """
 
 from __future__ import annotations

@@ -203,7 +203,7 @@ MESSAGES = (
         f"{_SIDECAR}[table watches]",
     ),
     row(
-        "[Senders](senders.md) of one cluster",
+        "[Senders](../run/senders.md) of one cluster",
         SENDERS_MAX,
         "A further sender cannot join.",
         "parti_sidecar/membership/test_senders.py::"
@@ -488,7 +488,7 @@ STORE = (
         f"{_WATCHES}a_waiter_beyond_the_limit_raises_and_leaves_the_queue",
     ),
     row(
-        "[Backups](backup.md) that one sidecar sends at once",
+        "[Backups](../run/backups.md) that one sidecar sends at once",
         backups.RUNNING_MAX,
         _OVERLOADED,
         "parti_sidecar/membership/test_restore.py::"
@@ -617,7 +617,7 @@ HTTP = (
         f"{_SLOW}a_connection_stays_open_while_its_requests_follow_in_time",
     ),
     row(
-        "Viewers of the [live page](live-page.md) at one sidecar",
+        "Viewers of the [live page](../run/monitoring.md) at one sidecar",
         VIEWERS_MAX,
         "503",
         "parti_sidecar/http_api/test_live.py::test_viewers_are_limited",

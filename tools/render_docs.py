@@ -1,4 +1,4 @@
-"""Write the generated parts of `docs/*.md` from the tables that the program itself uses.
+"""Write the generated parts of the manual from the tables that the program itself uses.
 
 The text between `<!-- generated: NAME -->` and `<!-- end -->` is replaced by the section of that
 name, so these tables cannot differ from the code. The rest of a page is hand-written.

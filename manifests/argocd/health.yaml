@@ -1,5 +1,5 @@
 # Argo CD's health check for PartiClusters: a patch of the ConfigMap argocd-cm.
-# docs/kubernetes.md explains it.
+# docs/run/kubernetes.md explains it.
 apiVersion: v1
 kind: ConfigMap
 metadata:

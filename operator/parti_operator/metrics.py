@@ -101,7 +101,9 @@ class Metrics:
     def __init__(self) -> None:
         self.registry = CollectorRegistry()
         self.clusters: dict[ClusterKey, ClusterReading] = {}
-        self.catalog: list[Described] = []  # descriptions of all metrics, for docs/metrics.md
+        self.catalog: list[
+            Described
+        ] = []  # descriptions of all metrics, for docs/reference/metrics.md
         self._define_work()
         self._define_kubernetes()
         self._count_calls_from_zero()

@@ -1,4 +1,4 @@
-"""The results of a benchmark run, as JSON and as the tables of docs/performance.md."""
+"""The results of a benchmark run, as JSON and as the tables of docs/reference/performance.md."""
 
 from __future__ import annotations
 

@@ -27,7 +27,7 @@ from tests.process.harness import Harness, running_cluster
 
 MEMBERS = ("m1", "m2", "m3")
 PARTITIONS = 64
-LIMIT_MIB = 256  # as docs/sizing.md says
+LIMIT_MIB = 256  # as docs/run/sizing.md says
 GROWTH_MAX_MIB = 4
 SUCCEEDED_MIN = 0.9  # the share of each kind of work; the kills make some fail
 SAMPLE_S = 5.0

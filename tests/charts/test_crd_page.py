@@ -13,7 +13,7 @@ from tests.parti_operator.defaults import SIDECAR_IMAGE, particluster
 
 
 def test_the_examples_are_valid() -> None:
-    page = (crd.ROOT / "docs" / "crd.md").read_text(encoding="utf-8")
+    page = (crd.ROOT / "docs" / "reference/particluster.md").read_text(encoding="utf-8")
     blocks = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)
     assert blocks
     for block in blocks:

@@ -48,7 +48,7 @@ def test_the_webhook_is_refused_without_a_ca() -> None:
 
 
 def test_the_documented_command_enables_the_webhook() -> None:
-    page = (crd.ROOT / "docs" / "senders.md").read_text(encoding="utf-8")
+    page = (crd.ROOT / "docs" / "run/senders.md").read_text(encoding="utf-8")
     path, _, value = page.partition("--set ")[2].split()[0].partition("=")
     section, name = path.split(".")
     assert chart.one(chart.rendered({section: {name: value == "true"}}), WEBHOOKS.name)

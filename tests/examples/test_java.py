@@ -1,4 +1,4 @@
-"""examples/java keeps its balances through changes of members, and docs/java.md tells the truth."""
+"""examples/java keeps its balances through changes of members, and its page tells the truth."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ from tests.programs import program
 from tests.sdks.deployment import WAIT_S, wait_until
 from tests.support.postgres import running_postgres
 
-EXAMPLE, PAGE = ROOT / "examples/java", DOCS / "java.md"
+EXAMPLE, PAGE = ROOT / "examples/java", DOCS / "build/java.md"
 QUICK_START = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx256m"
 MESSAGES = ("worker_partitions_path=/partitions", "worker_health_path=/readyz")
 PARTITIONS, ACCOUNTS, ROUND = 6, 12, 40

@@ -1,4 +1,4 @@
-"""The quota example, and docs/gateway-grpc.md, which runs it."""
+"""The quota example, and docs/build/gateway/grpc.md, which runs it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.manual.pages import DOCS, ROOT, blocks, written
 from tests.manual.terminal import type_in
 from tests.parti_operator.defaults import SIDECAR_IMAGE, with_defaults
 
-PAGE, EXAMPLE = DOCS / "gateway-grpc.md", ROOT / "examples/quota"
+PAGE, EXAMPLE = DOCS / "build/gateway/grpc.md", ROOT / "examples/quota"
 
 
 def test_the_programs_know_nothing_of_parti():

@@ -1,4 +1,4 @@
-"""The fenced database of docs/streams.md, with the statements of that page, in SQLite."""
+"""The fenced database of docs/build/feeds.md, with the statements of that page, in SQLite."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 from parti.feeds import FeedMessage
 
-PAGE = Path(__file__).parents[2] / "docs" / "streams.md"
+PAGE = Path(__file__).parents[2] / "docs" / "build/feeds.md"
 CREATE, TAKE_OVER, ADVANCE = re.findall(r"```sql\n(.*?)```", PAGE.read_text(), re.DOTALL)
 
 

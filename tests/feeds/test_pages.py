@@ -1,4 +1,4 @@
-"""Run the code of docs/streams.md and the bridge example unchanged."""
+"""Run the code of docs/build/feeds.md and the bridge example unchanged."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ from tests.kube.testbed import host, programs
 from tests.kube.testbed.kubectl import Kubectl
 from tools.render_manifests import ROOT
 
-PAGE = (ROOT / "docs" / "kubernetes.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs" / "run/kubernetes.md").read_text(encoding="utf-8")
 OVERLAY = yaml.safe_load(
     PAGE.partition("## Kustomize")[2].partition("```yaml\n")[2].partition("```")[0]
 )
@@ -75,7 +75,7 @@ def patch(api_version: str, kind: str, name: str, **spec: object) -> dict[str, s
 
 @pytest.fixture(scope="module", params=["with the operator", "the component alone"])
 def built(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> dict:
-    """The objects of the overlay in docs/kubernetes.md with some patches, by their names."""
+    """The objects of the overlay in docs/run/kubernetes.md with some patches, by their names."""
     overlay = OVERLAY | {
         "images": [*OVERLAY["images"], {"name": "redis", "newTag": "8"}],
         "replicas": [{"name": "orders", "count": 5}],

@@ -1,4 +1,4 @@
-"""`make images REGISTRY=...` of docs/kubernetes.md, with buildah and a registry on loopback."""
+"""`make images REGISTRY=...` of docs/run/kubernetes.md, with buildah and a registry on loopback."""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ def _in(files: str, pattern: str) -> Callable[[str], bool]:
 
 def _is_pod(name: str) -> bool:
     """Return whether `name` is a pod of the example cluster in the PartiCluster reference."""
-    cluster = yaml.safe_load(blocks(DOCS / "crd.md", "yaml")[0])
+    cluster = yaml.safe_load(blocks(DOCS / "reference/particluster.md", "yaml")[0])
     return name in {
         f"{cluster['metadata']['name']}-{n}" for n in range(cluster["spec"]["replicas"])
     }
@@ -47,7 +47,7 @@ def _is_pod(name: str) -> bool:
 def _is_secret(name: str) -> bool:
     """Return whether the cart's manifest or that of the page on backups uses this Secret."""
     in_cart = f"secretKeyRef: {{name: {name}," in _text(_CART)
-    return in_cart or f"secretName: {name}\n" in _text("docs/backup.md")
+    return in_cart or f"secretName: {name}\n" in _text("docs/run/backups.md")
 
 
 def _is_call(name: str) -> bool:
@@ -76,7 +76,7 @@ _MENTIONS: dict[str, tuple[str, Callable[[str], bool]]] = {
     "configured tool": (r"^pipx run (\S+)$", _in("pyproject.toml", "[tool.{}]")),
     "target": (r"^make ([a-z-]+)", _in("Makefile", "\n{}:")),
     "extra": (r"^pip install \S+\[(\w+)\]", _PROJECT["optional-dependencies"].__contains__),
-    "release": (r"^helm (?:upgrade|rollback) (\S+)", _in("docs/kubernetes.md", "install {} ")),
+    "release": (r"^helm (?:upgrade|rollback) (\S+)", _in("docs/run/kubernetes.md", "install {} ")),
     "stage": (r"--target (\S+)", _in("Dockerfile", " AS {}\n")),
     "build argument": (r"--build-arg (\w+)=", _in("Dockerfile", "\nARG {}=")),
     "file in the image": (r"^docker .* (/opt/\S+)", _in("Dockerfile", "{}")),

@@ -30,62 +30,74 @@ _HERE = "manual/test_examples.py"
 # Other blocks must be shell commands or YAML that can be compared with the project.
 RUN: dict[str, dict[str, str]] = {
     "README.md": {"python": _HERE, "console": _HERE},
-    "docs/any-language.md": dict.fromkeys(("js", "console"), "parti_host/test_pages.py"),
-    "docs/configuration.md": {"console": _HERE},
-    "docs/entities.md": dict.fromkeys(("python", "console"), "manual/test_entity_pages.py"),
-    "docs/entity-operation.md": dict.fromkeys(("python", "console"), "manual/test_entity_pages.py"),
-    "docs/entity-state.md": dict.fromkeys(("python", "console"), "manual/test_entity_pages.py"),
-    "docs/entity-host.md": dict.fromkeys(("python", "console", "json"), "parti_host/test_pages.py"),
-    "docs/entity-recipes.md": dict.fromkeys(("python", "console"), "manual/test_recipes.py"),
-    "docs/query-tables.md": {"sql": "manual/test_recipes.py"},
+    "docs/build/entities/languages.md": dict.fromkeys(
+        ("js", "console"), "parti_host/test_pages.py"
+    ),
+    "docs/reference/settings.md": {"console": _HERE},
+    "docs/build/entities/index.md": dict.fromkeys(
+        ("python", "console"), "manual/test_entity_pages.py"
+    ),
+    "docs/run/database.md": dict.fromkeys(("python", "console"), "manual/test_entity_pages.py"),
+    "docs/build/entities/versions.md": dict.fromkeys(
+        ("python", "console"), "manual/test_entity_pages.py"
+    ),
+    "docs/reference/entity-host.md": dict.fromkeys(
+        ("python", "console", "json"), "parti_host/test_pages.py"
+    ),
+    "docs/build/entities/recipes.md": dict.fromkeys(
+        ("python", "console"), "manual/test_recipes.py"
+    ),
+    "docs/build/entities/query-tables.md": {"sql": "manual/test_recipes.py"},
     "examples/shop/README.md": {"console": "manual/test_recipes.py"},
-    "docs/fencing.md": {
+    "docs/build/fencing.md": {
         "sql": _HERE,
         "python": _HERE,
         "postgresql": "parti/entities/test_frozen.py",
     },
-    "docs/from-a-deployment.md": dict.fromkeys(
+    "docs/build/from-a-deployment.md": dict.fromkeys(
         ("yaml", "console"), "kube/scenarios/test_from_deployment.py"
     ),
-    "docs/from-arloliu-parti.md": {"console": "feeds/test_pages.py"},
-    "docs/gateway.md": {
+    "docs/build/from-arloliu-parti.md": {"console": "feeds/test_pages.py"},
+    "docs/build/gateway/index.md": {
         "yaml": "examples/docs/test_manifests.py",
         **dict.fromkeys(("python", "console"), "process/gateway/test_manual.py"),
     },
-    "docs/gateway-grpc.md": dict.fromkeys(("python", "console"), "examples/test_quota.py"),
-    "docs/getting-started.md": {
+    "docs/build/gateway/grpc.md": dict.fromkeys(("python", "console"), "examples/test_quota.py"),
+    "docs/start/getting-started.md": {
         "python": _HERE,
         "console": _HERE,
         "sh": "repo/test_packaging.py",
     },
-    "docs/http.md": {
+    "docs/build/http.md": {
         "go": "process/http_workers/test_hello.py",
         "console": "process/http_workers/test_hello.py",
     },
-    "docs/items.md": {"python": "parti/test_items.py"},
-    "docs/java.md": dict.fromkeys(("java", "console"), "examples/test_java.py"),
-    "docs/kubernetes.md": {
+    "docs/build/items.md": {"python": "parti/test_items.py"},
+    "docs/build/java.md": dict.fromkeys(("java", "console"), "examples/test_java.py"),
+    "docs/run/kubernetes.md": {
         "console": "kube/scenarios/test_manual.py",
         "yaml": "kube/test_kustomize.py",
     },
-    "docs/kv.md": {"python": _HERE, "console": _HERE},
-    "docs/meshes.md": {"yaml": "parti_operator/injection/test_meshes.py"},
-    "docs/moves.md": {"python": "parti/test_warm.py", "console": "manual/test_moves_page.py"},
-    "docs/protocol.md": {"sh": "manual/test_protocol_page.py"},
-    "docs/releasing.md": {"sh": "repo/test_packaging.py"},
+    "docs/build/store.md": {"python": _HERE, "console": _HERE},
+    "docs/run/meshes.md": {"yaml": "parti_operator/injection/test_meshes.py"},
+    "docs/run/moves.md": {"python": "parti/test_warm.py", "console": "manual/test_moves_page.py"},
+    "docs/reference/protocol.md": {"sh": "manual/test_protocol_page.py"},
+    "docs/internals/releasing.md": {"sh": "repo/test_packaging.py"},
     "docs/runbooks.md": {"sh": _HERE},
-    "docs/sdk.md": {"python": _HERE, "console": _HERE},
-    "docs/security.md": {"bash": "parti_cli/test_tls.py"},
-    "docs/senders.md": {"yaml": "parti_operator/injection/test_review.py"},
-    "docs/split.md": {"python": "parti/test_split.py"},
-    "docs/streaming.md": dict.fromkeys(("python", "console"), "process/features/test_streaming.py"),
-    "docs/streams.md": {
+    "docs/build/workers.md": {"python": _HERE, "console": _HERE},
+    "docs/run/security.md": {"bash": "parti_cli/test_tls.py"},
+    "docs/run/senders.md": {"yaml": "parti_operator/injection/test_review.py"},
+    "docs/run/split.md": {"python": "parti/test_split.py"},
+    "docs/build/streaming.md": dict.fromkeys(
+        ("python", "console"), "process/features/test_streaming.py"
+    ),
+    "docs/build/feeds.md": {
         "python": "feeds/test_pages.py",
         "sql": "feeds/test_pages.py",
         "console": "feeds/test_pages.py",
     },
-    "docs/tracing.md": {"python": "process/watching/test_traces.py"},
-    "docs/tutorial.md": {
+    "docs/run/tracing.md": {"python": "process/watching/test_traces.py"},
+    "docs/start/tutorial.md": {
         "python": "examples/test_tutorial.py",
         "console": "examples/test_tutorial.py",
     },

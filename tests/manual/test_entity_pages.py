@@ -24,7 +24,11 @@ def module(monkeypatch: pytest.MonkeyPatch, name: str, code: str) -> ModuleType:
 
 
 def from_guide(monkeypatch: pytest.MonkeyPatch, name: str) -> ModuleType:
-    (code,) = (x for x in blocks(DOCS / "entities.md", "python") if x.startswith(f"# {name}.py"))
+    (code,) = (
+        x
+        for x in blocks(DOCS / "build/entities/index.md", "python")
+        if x.startswith(f"# {name}.py")
+    )
     return module(monkeypatch, name, code)
 
 
@@ -32,8 +36,8 @@ def from_guide(monkeypatch: pytest.MonkeyPatch, name: str) -> ModuleType:
 @pytest.mark.timeout(300)
 def test_the_shop_and_its_repair_print_what_is_shown(tmp_path: Path) -> None:
     with DevCluster(tmp_path / ".parti" / "dev"):  # stops the cluster if a step fails
-        follow(DOCS / "entities.md", tmp_path)
-        for pasted in commands(written(DOCS / "entity-operation.md")):
+        follow(DOCS / "build/entities/index.md", tmp_path)
+        for pasted in commands(written(DOCS / "run/database.md")):
             assert not difference(pasted, type_in(tmp_path, pasted.command))
 
 
@@ -67,7 +71,7 @@ async def test_the_room_returns_its_latest_posts_and_pages(monkeypatch) -> None:
 
 @pytest.mark.process
 def test_an_attribute_is_renamed_as_shown(tmp_path: Path) -> None:
-    follow(DOCS / "entity-state.md", tmp_path)
+    follow(DOCS / "build/entities/versions.md", tmp_path)
     careless = (tmp_path / "shop_v1.py").read_text().replace("rebate", "discount")
     (tmp_path / "shop.py").write_text(careless)
     assert "Order.rebate is gone" in type_in(tmp_path, "python test_shapes.py", exit_code=1)
@@ -75,5 +79,5 @@ def test_an_attribute_is_renamed_as_shown(tmp_path: Path) -> None:
 
 @pytest.mark.process
 def test_the_contract_of_a_store_runs_as_shown(tmp_path: Path) -> None:
-    (tmp_path / "test_store.py").write_text(*blocks(DOCS / "entity-operation.md", "python"))
+    (tmp_path / "test_store.py").write_text(*blocks(DOCS / "run/database.md", "python"))
     assert " passed" in type_in(tmp_path, "python -m pytest -q -o asyncio_mode=auto test_store.py")

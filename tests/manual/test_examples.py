@@ -24,7 +24,9 @@ from tests.programs import program
 
 @pytest.mark.process
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("page", ["README.md", "docs/getting-started.md", "docs/sdk.md"])
+@pytest.mark.parametrize(
+    "page", ["README.md", "docs/start/getting-started.md", "docs/build/workers.md"]
+)
 def test_a_first_session_prints_what_it_shows(page: str, tmp_path: Path) -> None:
     on_the_testbed = "On Kubernetes" if page == "README.md" else ""
     with DevCluster(tmp_path / ".parti" / "dev"):  # stops the cluster if a step fails
@@ -40,13 +42,13 @@ def test_the_commands_of_the_store(tmp_path: Path) -> None:
     program("curl")
     with DevCluster(tmp_path / ".parti" / "dev"):
         type_in(tmp_path, "parti dev up -n 1")
-        for pasted in commands(written(DOCS / "kv.md")):
+        for pasted in commands(written(DOCS / "build/store.md")):
             printed = type_in(tmp_path, f"parti dev run -- sh -c {shlex.quote(pasted.command)}")
             assert not difference(pasted, printed)
 
 
 def test_wrong_settings_are_named_as_shown(tmp_path: Path) -> None:
-    [pasted] = commands(written(DOCS / "configuration.md"))
+    [pasted] = commands(written(DOCS / "reference/settings.md"))
     assert not difference(pasted, type_in(tmp_path, pasted.command, exit_code=2))
 
 
@@ -55,7 +57,7 @@ def test_the_runbook_reads_the_expiry_of_a_certificate(tmp_path: Path) -> None:
     [pipeline] = blocks(DOCS / "runbooks.md", "sh")
     fetch, _, decode = pipeline.partition("|")
     [file] = re.findall(r"jsonpath='\{\.data\.(\w+\\\.\w+)\}'", fetch)
-    type_in(tmp_path, blocks(DOCS / "security.md", "bash")[0])
+    type_in(tmp_path, blocks(DOCS / "run/security.md", "bash")[0])
     assert type_in(tmp_path, f"base64 {file} | {decode}").startswith("notAfter=")
 
 
@@ -63,7 +65,7 @@ def test_the_runbook_reads_the_expiry_of_a_certificate(tmp_path: Path) -> None:
 async def test_the_programs_of_the_store(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    calls, locks, blocking, test = blocks(DOCS / "kv.md", "python")
+    calls, locks, blocking, test = blocks(DOCS / "build/store.md", "python")
     found: dict[str, Any] = {}
     exec(calls + locks + test, found)
     async with FakeSidecar() as sidecar, parti.Client(sidecar.address) as client:
@@ -88,14 +90,14 @@ async def test_the_fencing_page_reads_after_it_has_raised_the_fence() -> None:
 
     found: dict[str, Any] = {"raise_fence": raise_fence, "load": load, "state": {}}
     found["database"] = SimpleNamespace(transaction=nullcontext)
-    exec(blocks(DOCS / "fencing.md", "python")[0], found)
+    exec(blocks(DOCS / "build/fencing.md", "python")[0], found)
     await found["on_assigned"](7, 3)
     assert found["state"] == {7: 3}
 
 
 async def test_typed_keys_are_one_key_after_the_page_has_normalized_them() -> None:
     found: dict[str, Any] = {}
-    exec(next(x for x in blocks(DOCS / "sdk.md", "python") if "def key_of" in x), found)
+    exec(next(x for x in blocks(DOCS / "build/workers.md", "python") if "def key_of" in x), found)
     mac, windows = "cafe\u0301", "caf\u00e9"
     partition_of = FakeSidecar(partitions=65_536).partition_of
     assert partition_of(mac) != partition_of(windows)
@@ -103,7 +105,7 @@ async def test_typed_keys_are_one_key_after_the_page_has_normalized_them() -> No
 
 
 def test_the_sql_of_the_fencing_page_fences() -> None:
-    create, fence, update, seen = blocks(DOCS / "fencing.md", "sql")
+    create, fence, update, seen = blocks(DOCS / "build/fencing.md", "sql")
     database = sqlite3.connect(":memory:", isolation_level=None)
     try:
         database.execute(create)

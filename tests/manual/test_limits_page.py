@@ -190,7 +190,7 @@ def test_typescript_and_go_accept_what_the_host_and_the_sidecar_send(folder, bod
 
 
 def test_the_page_names_the_limits_that_only_typescript_and_go_have() -> None:
-    page = (ROOT / "docs/limits.md").read_text()
+    page = (ROOT / "docs/reference/limits.md").read_text()
     depth, requests_max = constant(GO, "depthMax"), constant(GO, "connectionsMax")
     assert f"DEPTH_MAX = {depth};" in (ROOT / "sdk" / TYPESCRIPT / "values.ts").read_text()
     assert constant(TYPESCRIPT, "CONNECTIONS_MAX") == requests_max

@@ -1,4 +1,4 @@
-"""The session and the figures of docs/moves.md. tests/parti/test_warm.py runs its warm worker."""
+"""The session and figures of docs/run/moves.md. tests/parti/test_warm.py runs its warm worker."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.manual.pages import DOCS, blocks, written
 from tests.manual.terminal import follow
 from tests.parti_operator.defaults import cluster_spec
 
-PAGE = DOCS / "moves.md"
+PAGE = DOCS / "run/moves.md"
 
 
 @pytest.mark.process

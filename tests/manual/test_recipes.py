@@ -21,7 +21,7 @@ from tests.parti.entities.tapped import select
 from tests.parti.entities.test_tables import PAST, Account, command
 from tests.support.postgres import running_postgres
 
-RECIPES = DOCS / "entity-recipes.md"
+RECIPES = DOCS / "build/entities/recipes.md"
 
 
 def recipe(monkeypatch, name):
@@ -129,7 +129,7 @@ async def test_an_event_is_published_again_under_the_same_id(monkeypatch):
 @pytest.mark.process
 @pytest.mark.external
 async def test_the_query_table_finds_overdue_accounts_on_postgres():
-    page = DOCS / "query-tables.md"
+    page = DOCS / "build/entities/query-tables.md"
     lines = [x for x in "".join(blocks(page, "sh")).splitlines() if x.startswith("python")]
     index, query = "".join(blocks(page, "sql")).splitlines()
     with running_postgres() as server:

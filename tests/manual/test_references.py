@@ -48,7 +48,7 @@ def test_every_section_is_on_exactly_one_page() -> None:
 
 @pytest.mark.slow
 def test_the_drift_check_notices_a_change_inside_a_section_only(tmp_path: Path) -> None:
-    for page in render_docs.DOCS.glob("*.md"):
+    for page in render_docs.DOCS.rglob("*.md"):
         shutil.copy(page, tmp_path)
     metrics = tmp_path / "metrics.md"
     metrics.write_text(metrics.read_text().replace("Raft's term.", "A lie."))
@@ -95,7 +95,7 @@ def test_tables_hold_what_the_code_holds() -> None:
 
 
 def test_every_command_has_its_help_on_the_page() -> None:
-    page = (render_docs.DOCS / "cli.md").read_text()
+    page = (render_docs.DOCS / "reference/commands.md").read_text()
     for name in cli_root.list_commands(click.Context(cli_root)):
         assert f"\n## parti {name}\n" in page
     assert "\n## kubectl parti report\n" in page

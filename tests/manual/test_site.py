@@ -18,14 +18,15 @@ from tests.programs import program
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
 WAIT_MS = 90_000
 ONLY_LOOPBACK = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
+SECTIONS = ["Start", "Build", "Run", "On call", "Reference", "Internals", "Examples"]
 FIRST_RESULTS = {
-    "backup": "backup",
+    "backup": "backups",
     "Istio": "meshes",
     "debugger": "getting-started",
     "macOS": "getting-started",
     "autoscaling": "moves",
     "streaming": "streaming",
-    "WebSocket": "gateway",
+    "WebSocket": "gateway/index",
     "agent": "examples/agent/index",
 }
 
@@ -63,6 +64,8 @@ async def test_a_reader_finds_an_answer_without_a_network(page: Page) -> None:
 
     await page.goto("index.html")
     assert await page.locator("article img").first.evaluate("image => image.naturalWidth")
+    sections = page.locator(".md-nav--primary .md-nav__item--section > .md-nav__link")
+    await expect(sections).to_have_text(SECTIONS)
     await page.get_by_role("button", name="Search").first.click()
     search = page.get_by_placeholder("Search")
     for word, name in FIRST_RESULTS.items():
@@ -90,5 +93,5 @@ async def test_no_table_is_cut_off_on_a_laptop(page: Page, site: Path) -> None:
         if "<table>" in path.read_text(encoding="utf-8"):
             await page.goto(name := str(path.relative_to(site)))
             overflows[name] = max(await page.locator("article table").evaluate_all(overflow_px))
-    assert "crd.html" in overflows
+    assert "reference/particluster.html" in overflows
     assert {name: pixels for name, pixels in overflows.items() if pixels > 1} == {}

@@ -14,7 +14,7 @@ def test_the_figures_of_the_readme_are_the_measured_ones() -> None:
     figure = re.compile(r"\d+\.\d+ to \d+\.\d+|^\| [\w ]+ \| \d\.\d+ \|.*", re.MULTILINE)
     quoted = set(figure.findall(written(ROOT / "README.md")))
     assert quoted
-    assert quoted <= set(figure.findall(written(DOCS / "performance.md")))
+    assert quoted <= set(figure.findall(written(DOCS / "reference/performance.md")))
 
 
 _TIMES = {"ms": 1, "s": 1_000, "second": 1_000, "minute": 60_000, "hour": 3_600_000}
@@ -58,12 +58,12 @@ def test_the_defaults_in_guides_are_those_of_the_settings() -> None:
 
 
 def test_troubleshooting_quotes_real_messages() -> None:
-    cells = re.findall(r"^\| (`.*?) \|", written(DOCS / "troubleshooting.md"), re.MULTILINE)
+    cells = re.findall(r"^\| (`.*?) \|", written(DOCS / "on-call/troubleshooting.md"), re.MULTILINE)
     quoted = set(re.findall(r"`(.*?)`", " ".join(cells))) - set(parti.Reason.__members__)
     assert quoted
     assert [text for text in quoted if text not in product_strings()] == []
 
 
 def test_the_reference_has_every_public_name() -> None:
-    listed = re.findall(r"^::: parti\.(\w+)$", written(DOCS / "api.md"), re.MULTILINE)
+    listed = re.findall(r"^::: parti\.(\w+)$", written(DOCS / "reference/python.md"), re.MULTILINE)
     assert set(parti.__all__) - set(listed) == set()

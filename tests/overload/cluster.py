@@ -1,8 +1,8 @@
 """Three members under load in virtual time, with the product's default limits.
 
 The routers, the frames between members and the Python client's queue are the product's own. The
-worker is a model of the rule in `docs/protocol.md`, around the product's `Backlog`. There is no
-Raft, and no fault: `tests/sim` has those.
+worker is a model of the rule in `docs/reference/protocol.md`, around the product's `Backlog`.
+There is no Raft, and no fault: `tests/sim` has those.
 """
 
 from __future__ import annotations

@@ -399,7 +399,9 @@ async def test_the_blocking_client_has_the_same_calls(sidecar: FakeSidecar) -> N
 @pytest.mark.slow
 async def test_the_examples_of_the_items_page_run(sidecar: FakeSidecar, tmp_path: Path) -> None:
     worker, client = tmp_path / "worker.py", tmp_path / "client.py"
-    for path, code in zip((worker, client), blocks(ROOT / "docs/items.md", "python"), strict=True):
+    for path, code in zip(
+        (worker, client), blocks(ROOT / "docs/build/items.md", "python"), strict=True
+    ):
         path.write_text(code)
     environment = os.environ | {"PARTI_ADDRESS": sidecar.address}
     start = partial(asyncio.create_subprocess_exec, sys.executable, stdout=PIPE, env=environment)

@@ -1,4 +1,4 @@
-"""A worker's lineage in a split, and the fencing recipe of docs/split.md."""
+"""A worker's lineage in a split, and the fencing recipe of docs/run/split.md."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ async def nothing(_message: parti.Message) -> None:
 def page() -> dict[str, Any]:
     """Run all Python blocks of the page."""
     names: dict[str, Any] = {}
-    for code in re.findall(r"```python\n(.*?)```", (DOCS / "split.md").read_text(), re.DOTALL):
+    for code in re.findall(r"```python\n(.*?)```", (DOCS / "run/split.md").read_text(), re.DOTALL):
         exec(code, names)
     return names
 

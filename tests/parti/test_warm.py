@@ -171,7 +171,7 @@ async def test_the_example_of_the_manual_loads_each_cart_once(
     sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PARTI_ADDRESS", sidecar.address)
-    page = (Path(__file__).parents[2] / "docs/moves.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[2] / "docs/run/moves.md").read_text(encoding="utf-8")
     load_carts, load_model = AsyncMock(return_value={"ann": 1}), AsyncMock(return_value="model")
     names: dict[str, Any] = {"json": json, "parti": parti, "handle": nothing}
     names |= {"load_carts": load_carts, "load_model": load_model}

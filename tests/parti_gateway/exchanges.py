@@ -15,7 +15,7 @@ WEBSOCKET = ("Connection: keep-alive, Upgrade", "Upgrade: WebSocket")
 PREFLIGHT = ("Origin: http://a", "Access-Control-Request-Method: PUT")
 ZIPPED = gzip.compress(b"text", mtime=0)
 
-# The deliberate differences, by the first cell of their row in the table of docs/gateway.md.
+# The deliberate differences, by the first cell of their row in the table of the gateway's page.
 TRAILERS = "Trailers"
 INTERIM = "Interim responses, such as 103"
 EARLY_ANSWER = "An answer below 400 before the end of the upload"

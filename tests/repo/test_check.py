@@ -24,7 +24,7 @@ TESTS = {
         ("sdk/python/parti/entities/_runtime/turns.py", {"calls"}),
         ("tests/parti/entities/kinds.py", {"calls"}),
         ("tests/parti/test_client.py", {"client"}),
-        ("docs/kv.md", {"blocks", "text"}),
+        ("docs/build/store.md", {"blocks", "text"}),
         ("LICENSE", set()),
     ],
 )

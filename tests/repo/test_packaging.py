@@ -82,7 +82,7 @@ def test_the_first_page_installs_working_programs(built: Path, tmp_path: Path) -
         if not re.match(r"(parti|pip|setuptools)\b", path.name):
             (tmp_path / "packages" / path.name).symlink_to(path)
     offline = f"export PIP_NO_INDEX=1 PIP_NO_BUILD_ISOLATION=0 PYTHONPATH='{tmp_path}/packages'"
-    [steps] = blocks(DOCS / "getting-started.md", "sh")
+    [steps] = blocks(DOCS / "start/getting-started.md", "sh")
     # Without a pip of the new environment, the steps must not change the one that runs the tests.
     guard = 'pip() { test "$VIRTUAL_ENV" -ef .venv && command pip "$@"; }'
     printed = type_in(tmp_path / "clone", f"set -e; exec 2>&1; {offline}; {guard}\n{steps}")
@@ -153,7 +153,7 @@ def test_the_release_page_publishes_what_was_built(
     saved = re.findall(r"save --output .*/(dist/\S+) (\S+)", calls.read_text())
     registry = saved[0][1].rpartition("/")[0]
     calls.unlink()
-    [steps] = blocks(DOCS / "releasing.md", "sh")
+    [steps] = blocks(DOCS / "internals/releasing.md", "sh")
     before = f"""set -e; V={VERSION}; REGISTRY={registry}; PATH="$PWD:$PATH"
         mkdir wheelhouse; touch wheelhouse/a.whl
         unset GIT_DIR GIT_INDEX_FILE; export GIT_CONFIG_GLOBAL=/dev/null

@@ -97,10 +97,11 @@ def test_links_of_every_page_lead_somewhere() -> None:
     assert broken == []
 
 
-def test_every_page_of_docs_can_be_reached_from_the_readme() -> None:
-    readme = (ROOT / "README.md").read_text()
+def test_every_page_of_docs_can_be_reached_from_the_table_of_contents() -> None:
+    contents = (ROOT / "docs/README.md").read_text()
     pages = [name for name in _tracked() if name.startswith("docs/") and name.endswith(".md")]
-    assert [name for name in pages if f"({name})" not in readme] == []
+    missing = [name for name in pages if f"({name.removeprefix('docs/')})" not in contents]
+    assert missing == ["docs/README.md"]
 
 
 def test_every_dependency_has_its_reason_and_every_reason_its_dependency() -> None:

@@ -1,4 +1,4 @@
-"""Builds `examples/grpc-go` as docs/protocol.md says: plain `protoc`, without mapped imports."""
+"""Builds `examples/grpc-go` as the manual says: plain `protoc`, without mapped imports."""
 
 from __future__ import annotations
 

@@ -14,18 +14,19 @@ _ANNOTATION: Final = re.compile(r"\bparti\.dev/[a-z][a-z-]+")
 
 
 def facts(tree: Path) -> Iterator[str]:
-    pages = tree / "docs"
-    yield from _settings(_generated(pages / "configuration.md", "settings"))
+    """Yield the facts of a tree. Until 0.6, all pages but the internals were in one folder."""
+    pages = [page for page in (tree / "docs").rglob("*.md") if page.parent.name != "internals"]
+    manual = "".join(page.read_text() for page in pages)
+    yield from _settings(_generated(manual, "settings"))
     for section in ("metrics", "operator-metrics"):
-        yield from _metrics(_generated(pages / "metrics.md", section))
+        yield from _metrics(_generated(manual, section))
     alerts = (tree / "charts" / "parti" / "files" / "alerts.yaml").read_text()
     yield from (f"alert {name}" for name in _ALERT.findall(alerts))
-    for page in pages.glob("*.md"):
-        yield from (f"annotation or label {each}" for each in _ANNOTATION.findall(page.read_text()))
+    yield from (f"annotation or label {each}" for each in _ANNOTATION.findall(manual))
 
 
-def _generated(page: Path, section: str) -> str:
-    return page.read_text().partition(f"<!-- generated: {section} -->")[2].partition("<!-- end")[0]
+def _generated(manual: str, section: str) -> str:
+    return manual.partition(f"<!-- generated: {section} -->")[2].partition("<!-- end")[0]
 
 
 def _settings(table: str) -> Iterator[str]:

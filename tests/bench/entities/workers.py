@@ -99,7 +99,7 @@ class Basket(parti.Entity):
         return sum(self.items.values())
 
 
-# The handwritten counter of docs/fencing.md: fence, id and effect in one transaction per message.
+# The handwritten counter of docs/build/fencing.md: fence, id and effect in one transaction.
 # Keys that begin with "tuned" do the same in a single statement.
 TABLES = """
 CREATE TABLE IF NOT EXISTS fences (partition INTEGER PRIMARY KEY, epoch BIGINT NOT NULL);

@@ -1,4 +1,4 @@
-"""The example's PartiCluster, and the manifests of docs/gateway.md, against the operator."""
+"""The example's PartiCluster, and the manifests of the gateway's page, against the operator."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.manual.pages import DOCS, ROOT, blocks
 from tests.parti_operator import kubernetes_schemas
 from tests.parti_operator.defaults import SIDECAR_IMAGE, with_defaults
 
-ROUTES, OUTSIDE, *EXCERPTS = blocks(DOCS / "gateway.md", "yaml")
+ROUTES, OUTSIDE, *EXCERPTS = blocks(DOCS / "build/gateway/index.md", "yaml")
 
 
 @pytest.mark.parametrize("excerpt", ["spec: {gateway: {}}", ROUTES, *EXCERPTS])

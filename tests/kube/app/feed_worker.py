@@ -1,4 +1,4 @@
-"""Read an endless feed, and write each record to a database that is fenced as in docs/fencing.md.
+"""Read an endless feed, and write each record to a database, with the fence of the manual.
 
 `python -m tests.kube.app.feed_worker FILE PARTITIONS`, beside a sidecar. FILE gets a line for each
 record: its partition, position and epoch, and 1 if the database accepted it, otherwise 0. The

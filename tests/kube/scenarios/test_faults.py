@@ -60,7 +60,7 @@ def test_the_successor_of_a_force_deleted_pod_waits_for_its_exit(harness: Harnes
 
 
 def advised_connect_timeout_s() -> str:
-    manual = "".join(page.read_text("utf-8") for page in (REPOSITORY / "docs").glob("*.md"))
+    manual = "".join(page.read_text("utf-8") for page in (REPOSITORY / "docs").rglob("*.md"))
     advice = re.search(r"connect timeout of about ([\d.]+) s", manual)
     assert advice, "no page tells clients how to get past a dead pod"
     return advice[1]

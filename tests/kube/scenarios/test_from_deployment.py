@@ -1,4 +1,4 @@
-"""The commands of docs/from-a-deployment.md convert a running Deployment, and then operate it."""
+"""The commands of docs/build/from-a-deployment.md convert a running Deployment and operate it."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.kube.testbed import buildah, layout
 from tests.manual.pages import DOCS, blocks
 
 pytestmark = [pytest.mark.slow_on_kube, pytest.mark.timeout(1500)]
-PAGE = DOCS / "from-a-deployment.md"
+PAGE = DOCS / "build/from-a-deployment.md"
 TEXT = PAGE.read_text(encoding="utf-8")
 IMAGE = "localhost/parti/root:test"
 ENFORCED = "pod-security.kubernetes.io/enforce"

@@ -1,4 +1,4 @@
-"""A namespace is deleted, and its cluster returns from a bucket, as docs/backup.md describes.
+"""A namespace is deleted, and its cluster returns from a bucket, as docs/run/backups.md describes.
 
 The S3 server and the entities' PostgreSQL run outside Kubernetes, so they outlive the namespace.
 """
@@ -51,7 +51,7 @@ def secret(name, values):
 @pytest.fixture
 def manifests(harness, endpoint, counter_image, database):
     """What a user keeps in Git, with the page's `backup` and `restore`."""
-    documented = yaml.safe_load(blocks(DOCS / "backup.md", "yaml")[0])["spec"]
+    documented = yaml.safe_load(blocks(DOCS / "run/backups.md", "yaml")[0])["spec"]
     documented["backup"]["schedule"] = "* * * * *"
     spec = {
         "partitions": 8,

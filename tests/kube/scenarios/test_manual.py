@@ -1,4 +1,4 @@
-"""The first clusters of README.md and docs/kubernetes.md, pasted into a shell."""
+"""The first clusters of README.md and docs/run/kubernetes.md, pasted into a shell."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def folder(tmp_path: Path) -> Path:
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     ("page", "title"),
-    [("README.md", "On Kubernetes"), ("docs/kubernetes.md", "Your first cluster")],
+    [("README.md", "On Kubernetes"), ("docs/run/kubernetes.md", "Your first cluster")],
 )
 def test_every_command_works_as_written_and_prints_what_the_page_says(
     bare: Kubectl, folder: Path, page: str, title: str

@@ -1,4 +1,4 @@
-"""Upgrade from the released chart and roll back, under load, as in docs/upgrades.md.
+"""Upgrade from the released chart and roll back, under load, as in docs/run/upgrades.md.
 
 One cluster pins its sidecar image, and one does not.
 """

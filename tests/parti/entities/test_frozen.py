@@ -16,7 +16,7 @@ from tests.support.postgres import Postgres
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.process
-PAGE = (Path(__file__).parents[3] / "docs" / "fencing.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs" / "build/fencing.md").read_text()
 WAITING = "SELECT 1 FROM pg_locks WHERE NOT granted"
 LOCK = "BEGIN; LOCK parti_entity"
 FIRST, SECOND = Fence(1, 0, 1, 10), Fence(1, 0, 2, 20)

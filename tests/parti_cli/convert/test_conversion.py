@@ -21,7 +21,7 @@ from tests.parti_cli.convert.deployments import (
     thing,
 )
 
-PAGE = DOCS / "from-a-deployment.md"
+PAGE = DOCS / "build/from-a-deployment.md"
 OWN = {"matchLabels": {"app": "orders"}}
 NEW = {"parti.dev/cluster": "orders"}
 CLAIMED = [{"name": "data", "persistentVolumeClaim": {"claimName": "files"}}]

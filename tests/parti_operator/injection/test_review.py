@@ -21,7 +21,7 @@ from parti_sidecar.config.sources import load_config, parse_arguments
 from tests.parti_operator.defaults import SIDECAR_IMAGE, TEMPLATE, cluster_spec, particluster
 from tests.parti_operator.kubernetes_schemas import validate
 
-PAGE = Path(__file__).parents[3] / "docs" / "senders.md"
+PAGE = Path(__file__).parents[3] / "docs" / "run/senders.md"
 
 
 def running(
@@ -40,7 +40,7 @@ def running(
 
 
 def pod(**spec: Any) -> Object:
-    """Return a pod of the example Deployment in docs/senders.md."""
+    """Return a pod of the example Deployment in docs/run/senders.md."""
     block = PAGE.read_text(encoding="utf-8").split("```yaml\n")[1].partition("```")[0]
     template = yaml.safe_load(block)["spec"]["template"]
     metadata = {"name": "web-1", **template["metadata"]}

@@ -168,7 +168,12 @@ def test_every_reason_has_a_situation() -> None:
 
 
 def test_the_page_lists_every_reason_and_no_other() -> None:
-    page = Path(__file__).parents[3].joinpath("docs", "crd.md").read_text(encoding="utf-8")
+    page = (
+        Path(__file__)
+        .parents[3]
+        .joinpath("docs", "reference/particluster.md")
+        .read_text(encoding="utf-8")
+    )
     section = page.partition("### Events\n")[2].partition("\n## ")[0]
     cells = [line.split(" | ")[0] for line in section.splitlines() if line.startswith("| `")]
     assert sorted(re.findall(r"`(\w+)`", " ".join(cells))) == sorted(EventReason)

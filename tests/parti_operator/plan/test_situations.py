@@ -1,4 +1,4 @@
-"""The phase and conditions in each situation match the table in docs/crd.md."""
+"""The phase and conditions in each situation match the table in docs/reference/particluster.md."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from tests.parti_operator.plan.observations import (
     sidecar,
 )
 
-PAGE = Path(__file__).parents[3] / "docs" / "crd.md"
+PAGE = Path(__file__).parents[3] / "docs" / "reference/particluster.md"
 COLUMNS = ("Ready", "Progressing", "Degraded", "QuorumHealthy", "Rebalancing")
 LONG_MS, MOMENT_MS = 180_000, 5_000
 
@@ -161,7 +161,7 @@ SITUATIONS: dict[str, Observed] = {
 
 
 def page() -> dict[str, list[str]]:
-    """Return the rows of the table in docs/crd.md, by situation."""
+    """Return the rows of the table in docs/reference/particluster.md, by situation."""
     section = PAGE.read_text(encoding="utf-8").partition("### What the conditions say\n")[2]
     rows = [line for line in section.partition("\n### ")[0].splitlines() if line[:2] == "| "]
     cells = [[cell.strip() for cell in row.strip("|").split(" | ")] for row in rows]

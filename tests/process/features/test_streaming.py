@@ -38,7 +38,7 @@ parti.Worker(handle).run_forever()
 def test_the_page_prints_what_it_shows(tmp_path: Path) -> None:
     program("curl")
     with DevCluster(tmp_path / ".parti" / "dev"):  # stops the cluster if a step fails
-        follow(DOCS / "streaming.md", tmp_path)
+        follow(DOCS / "build/streaming.md", tmp_path)
 
 
 @pytest.mark.external

@@ -1,4 +1,4 @@
-"""What docs/gateway.md shows: its first server, and stock servers that create ids."""
+"""What docs/build/gateway/index.md shows: its first server, and stock servers that create ids."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.programs import program
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(600)]
 
-PAGE = DOCS / "gateway.md"
+PAGE = DOCS / "build/gateway/index.md"
 TUS = "Tus-Resumable: 1.0.0\r\n"
 MCP = "Content-Type: application/json\r\nAccept: application/json, text/event-stream\r\n"
 CLIENT = {"name": "test", "version": "1"}

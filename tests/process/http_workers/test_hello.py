@@ -1,4 +1,4 @@
-"""The hello application in each language, in its own runtime, and the session of docs/http.md."""
+"""The hello application in each language, in its own runtime, and the session of its page."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def test_the_hello_example_counts_visits(language: str, tmp_path: Path) ->
 
 
 def test_the_session_in_the_docs_gives_the_documented_output(tmp_path: Path) -> None:
-    page = (ROOT / "docs/http.md").read_text()
+    page = (ROOT / "docs/build/http.md").read_text()
     assert (EXAMPLES / "go/main.go").read_text() in page
     program("curl")
     session = "".join(re.findall(r"^```console\n(.*?)^```", page, re.DOTALL | re.MULTILINE))

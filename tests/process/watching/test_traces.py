@@ -80,7 +80,7 @@ async def test_the_documented_example_produces_one_trace(
     provider.add_span_processor(SimpleSpanProcessor(own))
     monkeypatch.setattr(trace, "get_tracer", provider.get_tracer)
     example: dict[str, Any] = {}
-    exec(blocks(ROOT / "docs" / "tracing.md", "python")[0], example)
+    exec(blocks(ROOT / "docs" / "run/tracing.md", "python")[0], example)
     async with (
         traced(tmp_path) as (cluster, collector),
         Worker(example["handle"], cluster.addresses("m2").app),
