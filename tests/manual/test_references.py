@@ -52,7 +52,7 @@ def test_the_drift_check_notices_a_change_inside_a_section_only(tmp_path: Path) 
         shutil.copy(page, tmp_path)
     metrics = tmp_path / "metrics.md"
     metrics.write_text(metrics.read_text().replace("Raft's term.", "A lie."))
-    glossary = tmp_path / "concepts.md"
+    glossary = tmp_path / "glossary.md"
     glossary.write_text(glossary.read_text() + "More.\n")
     assert [path.name for path in render_docs.stale(tmp_path)] == ["metrics.md"]
 
