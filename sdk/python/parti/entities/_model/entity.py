@@ -180,8 +180,9 @@ class Entity:
         *args: P.args,
         **kwargs: P.kwargs,
     ) -> None:
-        """Schedule a turn of any entity to run once after this turn is saved; discard its
-        result.
+        """Schedule a turn of any entity to run after this turn is saved, and discard its result.
+
+        The told turn takes effect once, but its code may run again after a crash or a move.
         """
         turn, target = _turn("tell"), _method(method)
         plan = _plan(target, args, kwargs, self._parti_surroundings.now_ms())
