@@ -37,7 +37,7 @@ RUN: dict[str, dict[str, str]] = {
     "docs/build/entities/index.md": dict.fromkeys(
         ("python", "console"), "manual/test_entity_pages.py"
     ),
-    "docs/run/database.md": dict.fromkeys(("python", "console"), "manual/test_entity_pages.py"),
+    "docs/on-call/repairs.md": {"console": "manual/test_entity_pages.py"},
     "docs/build/entities/versions.md": dict.fromkeys(
         ("python", "console"), "manual/test_entity_pages.py"
     ),

@@ -37,7 +37,7 @@ def from_guide(monkeypatch: pytest.MonkeyPatch, name: str) -> ModuleType:
 def test_the_shop_and_its_repair_print_what_is_shown(tmp_path: Path) -> None:
     with DevCluster(tmp_path / ".parti" / "dev"):  # stops the cluster if a step fails
         follow(DOCS / "build/entities/index.md", tmp_path)
-        for pasted in commands(written(DOCS / "run/database.md")):
+        for pasted in commands(written(DOCS / "on-call/repairs.md")):
             assert not difference(pasted, type_in(tmp_path, pasted.command))
 
 
@@ -75,9 +75,3 @@ def test_an_attribute_is_renamed_as_shown(tmp_path: Path) -> None:
     careless = (tmp_path / "shop_v1.py").read_text().replace("rebate", "discount")
     (tmp_path / "shop.py").write_text(careless)
     assert "Order.rebate is gone" in type_in(tmp_path, "python test_shapes.py", exit_code=1)
-
-
-@pytest.mark.process
-def test_the_contract_of_a_store_runs_as_shown(tmp_path: Path) -> None:
-    (tmp_path / "test_store.py").write_text(*blocks(DOCS / "run/database.md", "python"))
-    assert " passed" in type_in(tmp_path, "python -m pytest -q -o asyncio_mode=auto test_store.py")

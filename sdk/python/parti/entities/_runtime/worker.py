@@ -66,7 +66,10 @@ class EntityWorker(Worker):
 
         Args:
             *kinds: the entity classes; every worker of a cluster needs all of them.
-            store: `postgresql://...`, `sqlite:///file.db`, or a `Store`.
+            store: `postgresql://...`, `sqlite:///file.db`, or a `Store`. Options in the URL that
+                tune another driver's pool, such as `pool_size` and `connection_limit`, have no
+                effect. Those that cannot be honored, such as `channel_binding=require`, are
+                refused at the start.
             address: the sidecar's address; default `$PARTI_ADDRESS`, then 127.0.0.1:5100.
             sleep_after: seconds without a call after which an entity is evicted from memory.
             awake_max: the most idle entities in memory; the least recently used is evicted.

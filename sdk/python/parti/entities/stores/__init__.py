@@ -2,6 +2,15 @@
 
 `SqliteStore` and `MemoryStore` are in `.sqlite`, `PostgresStore` is in `.postgres`. Neither module
 is imported before it is used.
+
+A `Store` is the driver through which a worker reads and writes its database, and has nothing to do
+with the key-value store. To use another database, or to encrypt what is saved, implement `Store` or
+wrap a built-in one, and pass the object as the `store` of `EntityWorker`. It must save the kinds,
+versions and data that it is given without interpreting them. `OptionalMethods` says what each
+further method enables, and `keys` lets your own tools list entities page by page.
+
+The rules for fences are easy to get wrong, so run the tests that the built-in stores pass. Subclass
+`parti.entities.stores.testing.StoreContract`, and give it a fixture `store` with an empty database.
 """
 
 from parti.entities.stores._interface import (
