@@ -1,7 +1,7 @@
 """Compares two shapes, and finds every difference that is not on the list of safe changes.
 
 A change is safe if the newer code reads all older data unchanged, and if the older code reads newer
-data as the same classes and values, or refuses it. `docs/build/entities/versions.md` has the list.
+data as the same classes and values, or refuses it. `docs/reference/entity-classes.md` lists them.
 """
 
 from __future__ import annotations
