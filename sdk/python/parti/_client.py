@@ -129,14 +129,16 @@ class Client:
     ) -> E:
         """Return a proxy for an entity: `await client.entity(Cart, "alice").add("apple")`.
 
-        Each call is retried until it is answered, and takes effect once. It raises the entity's
-        `EntityError`, or any error of `send`.
+        Each call is retried until it is answered, and takes effect once. The retries stop at its
+        timeout, or when two workers have died with the call. It raises the entity's `EntityError`,
+        or any error of `send`.
 
         Args:
             kind: a subclass of `Entity`.
             key: the entity's key.
             call_id: an idempotency key for retries of your own. Calling the same method of the
-                same entity with the same id returns the first result and does not run again.
+                same entity with the same id returns the first result and does not run again. That
+                also holds if its arguments differ, which makes the worker log a warning.
             timeout: seconds allowed for each call.
             headers: sent with each call beside the current trace; the method's `self.headers`.
         """

@@ -30,7 +30,10 @@ E = TypeVar("E", bound=Entity)
 
 
 class Sandbox:
-    """A cluster of one member in this process. `options` are passed to `EntityWorker`."""
+    """A cluster of one member in this process. `options` are passed to `EntityWorker`.
+
+    Its `client` is a `parti.Client`, with which a test can also cancel a turn.
+    """
 
     client: Client
     worker: EntityWorker

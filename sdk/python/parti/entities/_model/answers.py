@@ -23,7 +23,9 @@ class EntityError(Exception):
     """Base class of expected errors: the turn changes nothing, and the caller gets the same error.
 
     Its arguments and attributes are sent like results. A caller that has not imported the class
-    gets an `EntityError` with the class's name as its first argument.
+    gets an `EntityError` with the class's name as its first argument. If it has not imported the
+    class of one of the values, all of them arrive as plain texts, numbers, lists and dicts, with a
+    warning.
     """
 
     def __init_subclass__(cls) -> None:

@@ -59,7 +59,11 @@ class Entity:
 
     A method is a *turn* unless it is marked `@shared`. Turns of one entity run one at a time. A
     turn's state, answer, tells and reminders are saved in one transaction; if it raises, none of
-    them is saved. A method that yields streams its chunks to its caller.
+    them is saved. The next turn may start while that commit is under way, but its own answer also
+    waits until its changes are saved. A method that yields streams its chunks to its caller.
+
+    A tell or reminder that raises is tried again, after a pause that doubles from 1 second to 512
+    seconds. An `EntityError` is only logged.
 
     Attributes that begin with an underscore are not saved. They and the entity's tasks last until
     the entity leaves memory, or until a turn fails after changing a field. `class Cart(Entity,
@@ -128,19 +132,28 @@ class Entity:
 
     @property
     def missed_ticks(self) -> int:
-        """In the turn of a periodic reminder, the number of runs that were skipped before this
-        one.
+        """In the turn of a periodic reminder, the number of runs that were skipped before this one.
+
+        For `cron`, it counts up to 1,000. Skipped runs do not shift the schedule.
         """
         return _turn("missed_ticks").missed_ticks
 
     @property
     def turn_id(self) -> str:
-        """An idempotency key: the same in every attempt of this call, tell or reminder tick."""
+        """An idempotency key: the same in every attempt of this call, tell or reminder tick.
+
+        A `call_id` that is reused after its answer is forgotten gives the same turn id as before.
+        """
         return _turn("turn_id").id
 
     @property
     def headers(self) -> Mapping[str, str]:
-        """The headers of this call. A tell has only trace headers, and a reminder has none."""
+        """The headers of this call: small texts beside its arguments, such as a tenant's name.
+
+        The caller sets them with `client.entity(..., headers={"tenant": "north"})`. A tell inherits
+        only the trace headers of the turn that sent it, because it is saved in the database and the
+        others might hold credentials. A reminder has none.
+        """
         call = activity.current()
         if call is None:
             raise RuntimeError("only a turn or shared method has headers, not a task after it")
@@ -157,7 +170,16 @@ class Entity:
     ) -> E:
         """Return a proxy for an entity, as `Client.entity` does. A turn cannot await its calls.
 
-        In a shared method, each call ends with that method's deadline at the latest.
+        In a shared method, each call ends with that method's deadline at the latest. A repeat of
+        the method gives its calls the same ids again. Calls of one method of one entity are told
+        apart only by their order, so they are sent one after the other.
+
+        If a repeat notices that it calls one turn of one entity in another order or with other
+        arguments, it fails with `CONFLICT` instead of taking one call for another. A single call
+        may vary, as one with a timestamp does, and gets its first answer. For calls that vary, pass
+        a `call_id` that is the same in every repeat, such as an order's number with an article's.
+        Only calls of turns are checked, so also give ids to shared methods that go on to call
+        turns.
         """
         proxy = Proxy(self._parti_surroundings, kind, key, call_id, timeout, headers=headers)
         return cast("E", proxy)

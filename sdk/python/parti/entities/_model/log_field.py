@@ -19,7 +19,13 @@ class Log(Generic[T]):
     """A field to which turns append entries, at a cost that does not depend on its length.
 
     Declare it without a default, as `messages: parti.Log[str]`. Entries never change, and each
-    keeps its position. Only a running turn or shared method of its entity can use it.
+    keeps its position. Only a running turn or shared method of its entity can use it. A shared
+    method sees the log and the other fields as of the same commit. `len(log)` is the number of
+    entries that are kept. `delete_state` empties all logs, and their positions start at 0 again.
+
+    Put things that are only useful together into one entry. For example, a chat with a language
+    model should save a whole exchange as one entry, so that reading the last entries never
+    separates a tool call from its result.
     """
 
     __slots__ = ("_field", "_key")
@@ -44,7 +50,11 @@ class Log(Generic[T]):
         return self.end - self.first
 
     def append(self, entry: T) -> int:
-        """Add a copy of an entry, which is saved with the turn, and return its position."""
+        """Add a copy of an entry, which is saved with the turn, and return its position.
+
+        If that would exceed a limit, it raises an error. A turn that catches the error keeps its
+        other changes.
+        """
         return self._logs().append(self._field.name, self._field.encode(entry))
 
     def extend(self, entries: Iterable[T]) -> None:
@@ -54,6 +64,9 @@ class Log(Generic[T]):
     async def read(self, start: int, limit: int | None = None) -> list[T]:
         """Return copies of the entries from a position on, including those of this turn.
 
+        Each entry counts toward the size limit of a read with 256 more bytes. A read above that
+        limit raises an error after loading at most 33 MiB, so read a long log in pages.
+
         Args:
             start: a position from `first` to `end`; -20 means the last 20 entries, or fewer.
             limit: the most entries to return; by default, all up to the end.
@@ -62,7 +75,11 @@ class Log(Generic[T]):
         return [*map(self._field.decode, entries)]
 
     def drop_before(self, position: int) -> None:
-        """Delete the entries below a position. The others keep their positions."""
+        """Delete the entries below a position. The others keep their positions.
+
+        A shared method that is already running can read the deleted entries for 60 more seconds.
+        After that it gets an error, and never a list with a gap, so call it again.
+        """
         self._logs().drop_before(self._field.name, position)
 
     def _logs(self) -> Logs:

@@ -55,7 +55,11 @@ def is_generator(function: Any) -> bool:
 
 
 def shared(method: F) -> F:
-    """Mark a method as read-only: it runs concurrently with others and may call entities."""
+    """Mark a method as read-only: it runs concurrently with others and may call entities.
+
+    It gets a copy of the state that the last finished turn left. If that state is still being
+    saved, it waits for the commit. Its time limit is the caller's timeout.
+    """
     if not is_async(inspect.unwrap(method)):
         raise TypeError(f"a shared method must be `async def`, and {method.__name__} is not")
     if hasattr(method, _RESUMABLE):
