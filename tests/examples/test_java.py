@@ -39,6 +39,7 @@ from tests.sdks.deployment import WAIT_S, wait_until
 from tests.support.postgres import running_postgres
 
 EXAMPLE, PAGE = ROOT / "examples/java", DOCS / "build/java.md"
+README = EXAMPLE / "README.md"
 QUICK_START = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx256m"
 MESSAGES = ("worker_partitions_path=/partitions", "worker_health_path=/readyz")
 PARTITIONS, ACCOUNTS, ROUND = 6, 12, 40
@@ -51,9 +52,10 @@ def container_of(manifest):
     return resource["spec"]["template"]["spec"]["containers"][0]
 
 
-def test_the_page_quotes_the_example():
+@pytest.mark.parametrize("page", [PAGE, README], ids=lambda page: page.name)
+def test_the_page_quotes_the_example(page):
     sources = [path.read_text() for path in EXAMPLE.glob("src/main/java/accounts/*.java")]
-    quoted = blocks(PAGE, "java")
+    quoted = blocks(page, "java")
     assert quoted
     for code in quoted:
         indented = [textwrap.indent(code, " " * depth) for depth in (0, 2, 4, 6)]
@@ -90,7 +92,7 @@ def test_the_sessions_of_the_page_print_what_they_show(java, tmp_path):
     (tmp_path / "examples").symlink_to(program("example-java").with_name("examples"))
     exports = ""
     with DevCluster(tmp_path / ".parti" / "dev"):
-        for pasted in commands(written(PAGE)):
+        for pasted in commands(written(PAGE) + written(README)):
             if pasted.command.startswith("export "):
                 [name, value] = pasted.command.removeprefix("export ").split("=", 1)
                 exports = f"{name}={shlex.quote(type_in(tmp_path, f'echo {value}').strip())}; "

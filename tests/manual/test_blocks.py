@@ -74,6 +74,7 @@ RUN: dict[str, dict[str, str]] = {
     },
     "docs/build/items.md": {"python": "parti/test_items.py"},
     "docs/build/java.md": dict.fromkeys(("java", "console"), "examples/test_java.py"),
+    "examples/java/README.md": dict.fromkeys(("java", "console"), "examples/test_java.py"),
     "docs/run/kubernetes.md": {
         "console": "kube/scenarios/test_manual.py",
         "yaml": "kube/test_kustomize.py",
