@@ -6,13 +6,13 @@ import re
 
 import parti
 from parti_sidecar.config.settings import SETTINGS
+from tests.kube.scenarios.console import section
 from tests.manual.pages import DOCS, PAGES, ROOT, product_strings, written
 
 
 def test_the_figures_of_the_readme_are_the_measured_ones() -> None:
-    # A range, or a whole row of ratios.
-    figure = re.compile(r"\d+\.\d+ to \d+\.\d+|^\| [\w ]+ \| \d\.\d+ \|.*", re.MULTILINE)
-    quoted = set(figure.findall(written(ROOT / "README.md")))
+    figure = re.compile(r"\d+(?:\.\d+)? m?s\b|\d+\.\d+")  # a time or a ratio
+    quoted = set(figure.findall(section(written(ROOT / "README.md"), "Figures")))
     assert quoted
     assert quoted <= set(figure.findall(written(DOCS / "reference/performance.md")))
 
