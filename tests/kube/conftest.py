@@ -32,6 +32,7 @@ _ORDER = (
     "test_upgrade_servers.py",
     "test_upgrade_tls.py",
     "test_manual.py",
+    "test_to_production.py",
     "test_graceful.py",
     "test_applications.py",
     "test_cart.py",

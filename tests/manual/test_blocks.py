@@ -26,6 +26,7 @@ from tests.manual.pages import (
 from tests.manual.parsers import is_parsed
 
 _HERE = "manual/test_examples.py"
+_TO_PRODUCTION = "kube/scenarios/test_to_production.py"
 # For a page and a language: the file below tests/ that runs those blocks.
 # Other blocks must be shell commands or YAML that can be compared with the project.
 RUN: dict[str, dict[str, str]] = {
@@ -98,6 +99,11 @@ RUN: dict[str, dict[str, str]] = {
         "console": "feeds/test_pages.py",
     },
     "docs/run/tracing.md": {"python": "process/watching/test_traces.py"},
+    "docs/start/deploy.md": dict.fromkeys(
+        ("python", "dockerfile", "yaml", "console"), _TO_PRODUCTION
+    ),
+    "docs/start/production.md": dict.fromkeys(("yaml", "console"), _TO_PRODUCTION),
+    "docs/run/backups.md": {"console": _TO_PRODUCTION},
     "docs/start/tutorial.md": {
         "python": "examples/test_tutorial.py",
         "console": "examples/test_tutorial.py",
