@@ -302,7 +302,10 @@ def backup(kubectl: Kubectl, name: str, file: str, keep: str | None, form: str) 
 def restore(kubectl: Kubectl, name: str, file: str, *, yes: bool, **options: Any) -> None:
     """Create NAME from the backup FILE, named as for `parti backup show` and read on this machine.
 
-    An existing NAME is deleted first, with its members' disks.
+    An existing NAME is deleted first, with its members' disks. Before that, the command checks the
+    sidecar's version, kv_bytes_max, storage.size, the spec and your permissions, and saves the spec
+    in a temporary file. It cannot check the nodes' clocks, or whether the operator accepts a spec
+    given with -f. Helm and server-side apply own the same fields afterwards.
     """
     restore_cluster(kubectl, name, file, ask=not yes, **options)
     if options["dry_run"]:

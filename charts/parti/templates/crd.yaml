@@ -1409,19 +1409,26 @@ spec:
                       type: string
                       maxLength: 253
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
-                      description: Your PersistentVolumeClaim. Files go into a directory named after this resource.
+                      description: >-
+                        Your PersistentVolumeClaim. Files go into a directory named after this resource.
+                        Only one pod mounts the claim at a time, so ReadWriteOnce is enough.
                     url:
                       type: string
                       maxLength: 1024
                       pattern: ^(s3|gs|az)://[^/:@?]+(/[^?]*)?$
-                      description: A directory in object storage, as s3://BUCKET/PATH, gs://... or az://...
+                      description: >-
+                        A directory in object storage, as s3://BUCKET/PATH, gs://... or az://... Here and in
+                        restore.url, Kubernetes replaces $(NAME) with that entry of the Secret; write $$ for
+                        a literal $.
                     secretName:
                       type: string
                       maxLength: 253
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                       description: >-
                         A Secret whose keys are the provider's environment variables for url, such as
-                        AWS_ACCESS_KEY_ID. Not set means the pod's workload identity.
+                        AWS_ACCESS_KEY_ID. Not set means the pod's workload identity. Azure's identity still
+                        needs AZURE_STORAGE_ACCOUNT_NAME, and the label azure.workload.identity/use with the
+                        value "true" in the pod template.
                     keep:
                       type: integer
                       format: int32
@@ -1461,7 +1468,9 @@ spec:
                       maxItems: 32
                       description: >-
                         Volumes of the template that the job mounts, as in any container, such as the CA
-                        certificate of an object store.
+                        certificate of an object store. Name that file in the Secret's AWS_CA_BUNDLE, or for
+                        Google and Azure in SSL_CERT_FILE, which replaces the system's CAs. Mount it in
+                        sidecar.volumeMounts too, or backups succeed and the restore fails.
                       items:
                         type: object
                         required: [name, mountPath]

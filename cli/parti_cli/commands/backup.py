@@ -52,9 +52,17 @@ def backup() -> None:
 def save(settings: Settings, file: str, keep: int | None) -> None:
     """Write a consistent backup of the running cluster to FILE; - is standard output.
 
-    FILE may be an s3://, gs:// or az:// URL, which names a directory unless it ends in .backup. In
-    a directory, the file is named parti-TIME.backup. A failed backup replaces and deletes nothing.
-    With TLS it needs the role admin. JSON: as for `show`.
+    FILE may be an s3://, gs:// or az:// URL, which names a directory unless it ends in .backup or
+    .gz. In a directory, the file is named parti-TIME.backup. A file whose name ends in .gz is
+    written with gzip. A failed backup replaces and deletes nothing.
+
+    A bucket's credentials come from environment variables; profiles in ~/.aws are not read. Amazon
+    always gets the checksum that Object Lock demands. Another S3 service gets it after it has
+    refused an upload, or at once with AWS_CHECKSUM_ALGORITHM=sha256.
+
+    The file has every write that was acknowledged before the command began, so saving needs a
+    majority of the voters. With TLS it needs the role admin. This command and a restore hold the
+    whole backup in memory. JSON: as for `show`.
     """
     with _reported():
         target = _target(file, keep)

@@ -54,7 +54,11 @@ _container_option = click.option(
 def adopt(target: tuple[Kubectl, str], store_variable: str | None, container: str | None) -> None:
     """Transfer the entities' database to this cluster; its former cluster can no longer write.
 
-    A restored cluster needs this once. With spec.entities, it takes no options.
+    A restored cluster needs this once. With spec.entities, it takes no options. The transfer is
+    never automatic, because the former cluster may still be running.
+
+    The command runs in one of the cluster's pods, which need not be ready, and waits up to two
+    minutes for its container. Calls succeed within 10 s afterwards.
     """
     kubectl, name = target
     cluster = kubectl.get(PARTI_CLUSTERS, name)

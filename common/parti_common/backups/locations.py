@@ -220,6 +220,7 @@ def _exists(location: Location) -> bool:
 
     S3 refuses the request for a missing file too, unless the key may list the directory. A key that
     may do neither is confined to writing, or to the directories below. It cannot reach the file.
+    With such a key, two clusters that save in the same second replace each other's backup.
     """
     directory, name = location
     try:

@@ -1,4 +1,4 @@
-"""A namespace is deleted, and its cluster returns from a bucket, as docs/run/backups.md describes.
+"""A namespace is deleted, and its cluster returns from a bucket, as docs/on-call/restore.md says.
 
 The S3 server and the entities' PostgreSQL run outside Kubernetes, so they outlive the namespace.
 """
