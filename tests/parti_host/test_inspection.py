@@ -17,7 +17,7 @@ from parti_cli.main import root
 from parti_proto import app_pb2
 from parti_server.http.exchange import HttpRequest
 from parti_sidecar.http_api.live.entities import EntitiesSection
-from parti_sidecar.rpc.meter import RpcMeter
+from parti_sidecar.metrics.entities import EntityMeter
 from tests.parti.entities import test_traps
 from tests.parti.entities.kinds import Log
 from tests.parti_host.application import call
@@ -126,17 +126,17 @@ async def test_the_page_sends_nothing_to_other_workers_or_without_controls(serve
 
 
 def test_the_sidecar_adds_up_counters_and_replaces_gauges():
-    meter = RpcMeter()
+    meter = EntityMeter()
     for _ in range(2):
-        meter.entities_reported(app_pb2.EntityCounts(turns=2, awake=5))
-    assert (meter.entities["turns"], meter.entities["awake"]) == (4, 5)
+        meter.counts_reported(app_pb2.EntityCounts(turns=2, awake=5))
+    assert (meter.counts["turns"], meter.counts["awake"]) == (4, 5)
 
 
 def test_the_sidecar_forgets_a_database_problem_that_is_not_repeated(monkeypatch):
-    meter = RpcMeter()
+    meter = EntityMeter()
     meter.database_reported("away")
     assert meter.database_problem == "away"
-    monkeypatch.setattr("parti_sidecar.rpc.meter.DATABASE_REPORT_SECONDS", 0)
+    monkeypatch.setattr("parti_sidecar.metrics.entities.DATABASE_REPORT_SECONDS", 0)
     meter.database_reported("away")
     assert meter.database_problem == ""
 

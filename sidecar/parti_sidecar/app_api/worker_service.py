@@ -16,7 +16,7 @@ from parti_shard.owner.memory import FORMAT_CHARACTERS_MAX, is_format
 from parti_sidecar.app_api.grpc_wire import GrpcWire
 from parti_sidecar.app_api.router_service import make_welcome
 from parti_sidecar.app_api.stream_transports import Wire
-from parti_sidecar.app_api.worker_stream import AttachedWorker
+from parti_sidecar.app_api.worker_stream import AttachedWorker, EntityReports
 from parti_sidecar.rpc.grpc_streams import first_frame
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.running.sidecar import NOT_READY, RunningSidecar
@@ -32,12 +32,14 @@ class WorkerService:
         self,
         sidecar: RunningSidecar,
         meter: RpcMeter,
+        entities: EntityReports,
         limits: RouterLimits,
         *,
         refused_because: str = "",
     ) -> None:
         self._sidecar = sidecar
         self._meter = meter
+        self._entities = entities
         self._limits = limits
         self._refused_because = refused_because
 
@@ -50,7 +52,7 @@ class WorkerService:
         self, request: app_pb2.ReportDatabaseRequest, _context: grpc.aio.ServicerContext
     ) -> app_pb2.ReportDatabaseReply:
         """Keep an entity worker's report for the status and the metrics."""
-        self._meter.database_reported(request.problem)
+        self._entities.database_reported(request.problem)
         return app_pb2.ReportDatabaseReply()
 
     def open_stream(self, first: app_pb2.WorkerFrame, wire: Wire) -> AttachedWorker:
@@ -64,9 +66,9 @@ class WorkerService:
         welcome = make_welcome(self._sidecar, self._limits)
         welcome.memory_bytes_max = self._limits.memory_bytes_max
         welcome.worker_silence_ms = self._limits.worker_silence_ms
-        worker = AttachedWorker(self._sidecar, router, self._meter, wire, welcome)
+        worker = AttachedWorker(self._sidecar, router, self._meter, self._entities, wire, welcome)
         worker.begin(hello)
-        self._meter.database_reported("")  # the report was about an earlier state or process
+        self._entities.database_reported("")  # the report was about an earlier state or process
         return worker
 
 

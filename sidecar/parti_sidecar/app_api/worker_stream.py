@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from typing import Protocol
 
 from parti_common.logs import event
 from parti_proto import app_pb2
@@ -23,6 +24,14 @@ _log = logging.getLogger(__name__)
 ITEM_SETS_BYTES_MAX = 64 << 10
 
 
+class EntityReports(Protocol):
+    """Receives what an entity worker reports. `metrics/entities.py` implements it."""
+
+    def counts_reported(self, counts: app_pb2.EntityCounts) -> None: ...
+
+    def database_reported(self, problem: str) -> None: ...
+
+
 class AttachedWorker:
     """The stream between the router and one attached worker."""
 
@@ -33,12 +42,14 @@ class AttachedWorker:
         sidecar: RunningSidecar,
         router: Router,
         meter: RpcMeter,
+        entities: EntityReports,
         wire: Wire,
         welcome: app_pb2.Welcome,
     ) -> None:
         self._sidecar = sidecar
         self._router = router
         self._meter = meter
+        self._entities = entities
         self._wire = wire
         self._welcome: app_pb2.Welcome | None = welcome
         self._worker: WorkerId = sidecar.new_worker_id()
@@ -78,7 +89,7 @@ class AttachedWorker:
         self._pass_on(worker_input(frame))
         if frame.HasField("entity_counts"):
             self._serves_entities = True
-            self._meter.entities_reported(frame.entity_counts)
+            self._entities.counts_reported(frame.entity_counts)
 
     def received_packed(self, body: bytes) -> None:
         """Pass a packed frame of results to the router."""
@@ -134,7 +145,7 @@ class AttachedWorker:
         """Detach the worker from the router after its stream has ended."""
         self._sidecar.remove_writer(self._destination)
         if self._serves_entities:
-            self._meter.entities_reported(app_pb2.EntityCounts())  # sets the gauges to 0
+            self._entities.counts_reported(app_pb2.EntityCounts())  # sets the gauges to 0
         self._router.detach_worker(self._worker, self._sidecar.now_ms())
         event(_log, "worker left", worker=self._name, reason=self._left_because)
         self._sidecar.settle()

@@ -519,19 +519,19 @@ FEEDS = (
 
 
 def _reported(name: str) -> Read:
-    return of_process_by(lambda x: [((), x.rpc.entities[name])] if x.rpc.entities else [])
+    return of_process_by(lambda x: [((), x.entities.counts[name])] if x.entities.counts else [])
 
 
 def _entity_crashes(readings: Readings) -> list[Sample]:
     """Add the crashes that this sidecar's calls met, because a dead worker reports nothing."""
     seen = 0 if readings.member is None else readings.member.router.calls_crashing
-    reported = readings.sources.rpc.entities
+    reported = readings.sources.entities.counts
     return [((), reported["crashes"] + seen)] if reported else []
 
 
 def _database_failing(sources: Sources) -> list[Sample]:
-    failing = bool(sources.rpc.database_problem)
-    return [((), int(failing))] if failing or sources.rpc.entities else []
+    failing = bool(sources.entities.database_problem)
+    return [((), int(failing))] if failing or sources.entities.counts else []
 
 
 _COUNTERS = {
@@ -564,7 +564,7 @@ ENTITIES = (
     gauge(
         "parti_entity_due_failing",
         "Reminders and tells at the worker that have failed at least three times in a row.",
-        of_process_by(lambda sources: by_name(sources.rpc.due_failing)),
+        of_process_by(lambda sources: by_name(sources.entities.due_failing)),
         "kind",
     ),
     gauge(

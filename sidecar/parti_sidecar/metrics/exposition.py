@@ -16,6 +16,7 @@ import msgspec
 
 from parti_common.formats.checkpoints import Checkpoint
 from parti_shard.member.router import RouterStats
+from parti_sidecar.metrics.entities import EntityMeter
 from parti_sidecar.metrics.loop_lag import LoopLagProbe
 from parti_sidecar.metrics.meters import DiskMeter, GatewayMeter, SpanCounts, TableMeter
 from parti_sidecar.rpc.meter import RpcMeter
@@ -132,6 +133,7 @@ class Sources(msgspec.Struct, frozen=True):
     worker_requests: Counter[str] = msgspec.field(default_factory=Counter)
     spans: SpanCounts = msgspec.field(default_factory=SpanCounts)
     gateway: GatewayMeter = msgspec.field(default_factory=GatewayMeter)
+    entities: EntityMeter = msgspec.field(default_factory=EntityMeter)
 
 
 class Readings(msgspec.Struct, frozen=True):

@@ -17,6 +17,7 @@ from parti_shard.limits import CLOCK_RATE_ERROR
 from parti_shard.state_machine.commands import Cause
 from parti_shard.state_machine.history import Change, PartitionChange
 from parti_shard.state_machine.table import Phase, Table
+from parti_sidecar.metrics.entities import EntityMeter
 from parti_sidecar.metrics.loop_lag import LoopLagProbe
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.storage.writer import CommitStats
@@ -96,6 +97,7 @@ class Meters:
     worker_requests: Counter[str] = field(default_factory=Counter)
     spans: SpanCounts = field(default_factory=SpanCounts)
     gateway: GatewayMeter = field(default_factory=GatewayMeter)
+    entities: EntityMeter = field(default_factory=EntityMeter)
 
 
 class Handover(NamedTuple):

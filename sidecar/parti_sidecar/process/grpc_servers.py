@@ -52,6 +52,7 @@ from parti_sidecar.config.connections import Connections
 from parti_sidecar.config.settings import GrpcServer
 from parti_sidecar.kv_api.service import KvService
 from parti_sidecar.kv_api.watches import history_id_of
+from parti_sidecar.metrics.entities import EntityMeter
 from parti_sidecar.peer_api.dialling import STREAM_LIMITS
 from parti_sidecar.peer_api.inbound_streams import Members
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
@@ -102,6 +103,7 @@ class ApiSettings(msgspec.Struct, frozen=True):
     tls_listeners: TlsListeners | None = None  # None without certificates
     gateway_port: int = 0  # where the gateway accepts links; 0 without one
     survey: Survey | None = None  # shared by the admin API and the live page
+    entities: EntityMeter = msgspec.field(default_factory=EntityMeter)  # gets the worker's reports
     app_server: GrpcServer = GrpcServer.BUILTIN
     peer_server: GrpcServer = GrpcServer.BUILTIN
 
@@ -203,7 +205,7 @@ class ApiServers:
             settings.version,
             self._tls_listeners,
             settings.survey,
-            lambda: meter.database_problem,
+            lambda: settings.entities.database_problem,
         )
         self._members = Members(sidecar, meter)
         listener = self._listener(self._members, meter, limits.peer_streams)
@@ -238,7 +240,11 @@ class ApiServers:
     ) -> str:
         """Set up the app API and its streams; return its bound address."""
         worker = WorkerService(
-            sidecar, meter, settings.limits, refused_because=settings.workers_refused_because
+            sidecar,
+            meter,
+            settings.entities,
+            settings.limits,
+            refused_because=settings.workers_refused_because,
         )
         kv = self._kv = KvService(sidecar, meter, lambda: history_id_of(sidecar))
         address = app_pb2.StreamAddressReply()

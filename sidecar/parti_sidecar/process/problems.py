@@ -14,8 +14,8 @@ from parti_common.text.problems import ProblemKind
 from parti_proto import admin_pb2
 from parti_shard.ids import NO_MEMBER
 from parti_shard.member.member import Member
+from parti_sidecar.metrics.entities import EntityMeter
 from parti_sidecar.metrics.feeds import feeds_of
-from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.running.member_states import has_lost_worker
 from parti_sidecar.running.sidecar import RunningSidecar
 
@@ -28,10 +28,13 @@ class OwnProblems:
     """Builds this member's `Health`. `failing_links` returns each link's failure by peer name."""
 
     def __init__(
-        self, sidecar: RunningSidecar, meter: RpcMeter, failing_links: Callable[[], dict[str, str]]
+        self,
+        sidecar: RunningSidecar,
+        entities: EntityMeter,
+        failing_links: Callable[[], dict[str, str]],
     ) -> None:
         self._sidecar = sidecar
-        self._meter = meter
+        self._entities = entities
         self._failing_links = failing_links
         self._stalled: list[str] = []
         self._stalled_until_ms = 0
@@ -56,13 +59,13 @@ class OwnProblems:
             yield ProblemKind.NO_LEASE, "no lease: no leader has confirmed it lately"
         if has_lost_worker(member):
             yield ProblemKind.NO_WORKER, "no worker: the application has gone and is not back"
-        if problem := self._meter.database_problem:
+        if problem := self._entities.database_problem:
             yield ProblemKind.DATABASE, f"the database of entities fails: {problem}"
         for peer, failure in sorted(self._failing_links().items()):
             yield ProblemKind.LINK, f"the link to {peer} {failure}"
         for feed in self._stalled_feeds(member):
             yield ProblemKind.FEED, f"feed {feed} is stalled: see `parti feeds list {feed}`"
-        for kind, count in sorted(self._meter.due_failing.items()):
+        for kind, count in sorted(self._entities.due_failing.items()):
             if count:
                 text = f"reminders or tells of {kind} keep failing"
                 yield ProblemKind.REMINDERS, f"{text}: see `parti entities reminders {kind}`"

@@ -114,7 +114,8 @@ class Sidecar:
         self._data_paths = DataPaths(KvCalls(driver), UnarySends(driver), self._http.local.held_max)
         self._watches = Watches(driver, lambda: history_id_of(driver))
         self._ownership = Ownership(driver.now_ms, has_worker=bool(config.worker_url))
-        self._survey = Survey(driver, OwnProblems(driver, meters.rpc, driver.failing_links).health)
+        problems = OwnProblems(driver, meters.entities, driver.failing_links)
+        self._survey = Survey(driver, problems.health)
         self._flush_spans: Callable[[], None] | None = None
         self._add_routes(self._http)
 
@@ -145,6 +146,7 @@ class Sidecar:
                 connections=self._connections,
                 tls_listeners=self._new_tls_listeners(),
                 survey=self._survey,
+                entities=self._meters.entities,
                 gateway_port=gateway.link_port if gateway else 0,
                 app_server=config.app_server,
                 peer_server=config.peer_server,
@@ -244,7 +246,7 @@ class Sidecar:
         section = EntitiesSection(
             UnarySends(self._driver),
             calls.post,
-            lambda: bool(self._meters.rpc.entities),
+            lambda: bool(self._meters.entities.counts),
             controls=self._config.page_accepts_commands,
         )
         server.add_routes({**calls.routes, **section.routes})
@@ -262,6 +264,7 @@ class Sidecar:
             tls=self._tls,
             spans=self._meters.spans,
             gateway=self._meters.gateway,
+            entities=self._meters.entities,
         )
         pages = Scrapes(sources).answer
         guarded = self._tls is not None

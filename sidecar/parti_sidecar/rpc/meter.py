@@ -11,14 +11,6 @@ from bisect import bisect_left
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
-from parti_common.formats.entity_calls import (
-    DATABASE_PROBLEM_CHARS_MAX,
-    ENTITY_GAUGES,
-    ENTITY_NUMBERS,
-)
-from parti_proto import app_pb2
-
-DATABASE_REPORT_SECONDS = 60  # a worker whose database hangs reports about every 35 s
 BUCKET_BOUNDS_SECONDS = (
     0.0005,
     0.001,
@@ -79,10 +71,6 @@ class RpcMeter:
         # How often the built-in gRPC server reached each limit, by name.
         self.limits_reached: dict[str, int] = Counter()
         self.bugs = 0  # handlers that raised an unexpected exception
-        # What entity workers have reported, by field of `EntityCounts`; empty for other workers.
-        self.entities: dict[str, int] = {}
-        self.due_failing: dict[str, int] = {}  # reminders and tells that keep failing, by kind
-        self._database_report = ("", 0.0)  # the problem, and the time at which it expires
 
     @property
     def frames(self) -> dict[tuple[str, str], int]:
@@ -97,24 +85,6 @@ class RpcMeter:
     def _traffic(self) -> dict[tuple[str, str], _Traffic]:
         received = {(rpc, "in"): each for rpc, each in self._in.items()}
         return received | {(rpc, "out"): each for rpc, each in self._out.items()}
-
-    @property
-    def database_problem(self) -> str:
-        """Why the entity worker cannot use its database; empty if it can, or has fallen silent."""
-        problem, until = self._database_report
-        return problem if time.monotonic() < until else ""
-
-    def database_reported(self, problem: str) -> None:
-        """Replace the entity worker's report about its database."""
-        until = time.monotonic() + DATABASE_REPORT_SECONDS
-        self._database_report = (problem[:DATABASE_PROBLEM_CHARS_MAX], until)
-
-    def entities_reported(self, counts: app_pb2.EntityCounts) -> None:
-        """Add the increases of an entity worker's counters, and replace its gauges."""
-        self.due_failing = dict(counts.due_failing)
-        for name in ENTITY_NUMBERS:
-            before = 0 if name in ENTITY_GAUGES else self.entities.get(name, 0)
-            self.entities[name] = before + getattr(counts, name)
 
     def begin(self, rpc: str) -> float:
         """Count a request and return its start time, for `finish`."""
