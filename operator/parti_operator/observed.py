@@ -118,7 +118,8 @@ class PodSeen:
     ready_since: str = ""  # "" while it is not ready
     last_exit: str = ""  # describes the last exit of one of its containers; "" if there was none
     launched: str = ""  # when its last container was launched; "" unless all have started
-    unscheduled_since: str = ""  # its creation; "" once it has a node
+    # The time of the pod's creation while it has no node, and "" afterwards.
+    unscheduled_since: str = ""
     node_is_silent: bool = False  # Kubernetes has marked it unready, since its kubelet is silent
     is_gated: bool = False  # its containers are ready, but a readiness gate is not
 

@@ -28,7 +28,8 @@ PARTITIONS_DEFAULT: Final = 64
 _PARTITIONS_PER_POD: Final = 10
 _UNAVAILABLE_DEFAULT: Final = "25%"
 _NAME: Final = re.compile(r"[a-z]([-a-z0-9]*[a-z0-9])?")
-# The marks by which tools recognize their own objects. Such a tool would prune a copy with them.
+# The labels and annotations by which deployment tools recognize their own objects. If the
+# PartiCluster had them, such a tool would prune it.
 _OF_TOOLS: Final = re.compile(
     r"app\.kubernetes\.io/(?:instance|managed-by)|heritage|(?:.*\.)?(?:helm\.sh|argoproj\.io"
     r"|fluxcd\.io|k14s\.io|(?:applyset|config|deployment|kubectl)\.kubernetes\.io)/.*"
@@ -36,7 +37,8 @@ _OF_TOOLS: Final = re.compile(
 )
 # `kubectl rollout restart` sets this annotation on the StatefulSet, so a template must not.
 _RESTARTED: Final = "kubectl.kubernetes.io/restartedAt"
-# What the API server has filled in, and fills in again.
+# Defaults that the API server adds to a pod template. They can be left out, because it adds them
+# again.
 _POD_DEFAULTS: Final[Mapping[str, Any]] = {
     "dnsPolicy": "ClusterFirst",
     "restartPolicy": "Always",

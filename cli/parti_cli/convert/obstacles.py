@@ -153,7 +153,10 @@ def _check_network(draft: Draft) -> None:
 
 
 def _check_mesh(draft: Draft, source: Source) -> None:
-    """Ask for the mesh's annotation. It is not set here, because it takes ports out of the mesh."""
+    """Ask the user to add the annotation that the service mesh needs.
+
+    The conversion does not add it by itself, because it takes ports out of the mesh.
+    """
     template = source.deployment["spec"]["template"].get("metadata", {})
     namespace = (source.find("Namespace", source.namespace) or {}).get("metadata", {})
     marks = {

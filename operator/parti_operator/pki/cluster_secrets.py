@@ -263,7 +263,10 @@ def _is_taken(ref: ClusterRef, secret: Object | None) -> bool:
 
 
 def _has_other_certificate(secret: Object) -> bool:
-    """Return whether another tool has written the Secret. cert-manager keeps the owner as it is."""
+    """Return whether another tool has written the Secret.
+
+    Its owner reference does not show that, because cert-manager leaves the reference unchanged.
+    """
     return is_of_another_tool(file_of(secret, "tls.crt"))
 
 
@@ -280,7 +283,8 @@ def _member_secret(ref: ClusterRef, held: _CachedSecrets) -> str:
 def _is_overwritten(ref: ClusterRef, held: _CachedSecrets) -> bool:
     """Return whether the operator's Secret that pods mount now belongs to another tool.
 
-    If it has been recreated, only the lack of a CA tells it from one of `spec.tls.secretName`.
+    If that tool has recreated the Secret, it looks like one that the user has named in
+    `spec.tls.secretName`, except that it lacks a CA.
     """
     secret = held.objects.get(held.mounted)
     is_own_name = held.mounted in (names.tls_secret(ref.name), names.former_tls_secret(ref.name))

@@ -15,7 +15,10 @@ from parti_shard.state_machine.table import Table
 
 
 def may_hand_over_vote(me: MemberId, conf: ConfState, table: Table) -> bool:
-    """Return whether this member votes, and the leader may yet make that unnecessary."""
+    """Return whether this member is a voter whose vote the leader may still take away.
+
+    The leader can give the vote to a learner, or reduce the number of voters.
+    """
     if me in conf.voters_outgoing:
         return True  # a joint change needs a majority of the old voters until it ends
     if me not in conf.voters:
@@ -30,6 +33,7 @@ def may_hand_over_vote(me: MemberId, conf: ConfState, table: Table) -> bool:
     }
     if not others.isdisjoint(conf.learners):
         return True
-    # Without a learner, the voters can only become fewer. That helps if one vote is missing.
+    # Without a learner, the leader can only reduce the number of voters. That helps if the voters
+    # that stay are one short of a majority.
     voters, staying = len(conf.voters), len(others.intersection(conf.voters))
     return voters != VOTERS_DESPITE_DEATHS and 0 < staying == voters // 2

@@ -30,7 +30,11 @@ HEAVY_PERCENT = 50  # a member makes room for a displaced partition of this perc
 def with_returns(
     balancer: Balancer, slots: Slots, weights: list[int], reluctant: list[bool]
 ) -> list[MemberId]:
-    """Return an owner for each partition: by returning, by moving displaced ones, then any."""
+    """Return an owner for each partition, chosen in three steps.
+
+    First, displaced partitions return to former owners that have room. Then the balancer may move
+    only the remaining displaced ones. Last, it may move others to even out the rest.
+    """
     if not slots.former:
         return balancer(slots, weights, reluctant)
     per_capacity = sum(weights) / sum(slots.capacity.values())
@@ -38,7 +42,8 @@ def with_returns(
     slots = replace(slots, chosen=_returned(slots, weights, shares))
     fixed = [stays or slot not in slots.former for slot, stays in enumerate(reluctant)]
     placed = balancer(slots, weights, fixed)
-    # These members are within one light partition of the others, or it would have moved.
+    # The balancer was free to move a light partition away from each of these members, but did not.
+    # So they exceed the others by less than that partition, and may keep what they have.
     even_enough = {
         placed[slot]
         for slot in slots.former
@@ -49,7 +54,10 @@ def with_returns(
 
 
 def _returned(slots: Slots, weights: list[int], shares: dict[MemberId, float]) -> list[MemberId]:
-    """Return the pins, and the former owners that have room, lightest partitions first."""
+    """Return the member that each partition must get, if any: its pin, or its former owner.
+
+    A former owner takes back its lightest partitions first, as long as it has room.
+    """
     chosen = list(slots.chosen)
     carried: Counter[MemberId] = Counter()
     for slot, weight in enumerate(weights):

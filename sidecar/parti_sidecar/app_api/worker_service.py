@@ -68,7 +68,8 @@ class WorkerService:
         welcome.worker_silence_ms = self._limits.worker_silence_ms
         worker = AttachedWorker(self._sidecar, router, self._meter, self._entities, wire, welcome)
         worker.begin(hello)
-        self._entities.database_reported("")  # the report was about an earlier state or process
+        # Clear any database problem, because it was reported before this worker attached.
+        self._entities.database_reported("")
         return worker
 
 

@@ -21,7 +21,10 @@ _FULL_QUOTA = "exceeded quota"  # appears in the API server's refusal
 
 
 def room_of(state: ClusterState) -> int | None:
-    """Return `status.roll.room`, or None if all pods are expected to fit. Needs a leader."""
+    """Return how many pods fit, for `status.roll.room`, or None if all are expected to fit.
+
+    Call it only while the cluster has a leader.
+    """
     replicas = state.spec.replicas
     room: int = (state.status.get("roll") or {}).get("room", replicas)
     if lacking := sum(_lacks_room_anyway(state, ordinal) for ordinal in range(state.want)):
@@ -43,7 +46,7 @@ def excused(state: ClusterState) -> frozenset[int]:
 
 
 def never_had_room(state: ClusterState, ordinal: int) -> bool:
-    """Return whether the pod has no member and waits for room, however briefly."""
+    """Return whether the pod has never joined and lacks room, even if only for a moment."""
     return state.member_at(ordinal) is None and _lacks_room(state, ordinal)
 
 
@@ -57,9 +60,10 @@ def _lacks_room(state: ClusterState, ordinal: int) -> bool:
 
 
 def _lacks_room_anyway(state: ClusterState, ordinal: int) -> bool:
-    """Return whether the pod lacks room, and no release has taken that room from it.
+    """Return whether the pod lacks room for a reason other than the new release.
 
-    An added pod first gets the usual time for an autoscaler to bring a node.
+    A pod that a scale-up has added counts only after the usual wait for a problem, because an
+    autoscaler may still bring a node.
     """
     pod, seen, roll = state.pods.get(ordinal), state.observed.stateful_set, state.status.get("roll")
     if seen is None or not _lacks_room(state, ordinal):

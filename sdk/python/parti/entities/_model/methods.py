@@ -139,7 +139,8 @@ class Method:
         self.title = f"{kind}.{name}"
         self.version = 1  # of its kind
         self.since = 0  # the last version that converts the arguments of the one before it
-        self.plans_need = 0  # the lowest version that may run a tell or reminder of this one
+        # The lowest version that may run a tell or reminder that this version has saved for it.
+        self.plans_need = 0
         self._call_marks: Tables = {}
         self._plan_marks: Tables = {}
         self.read_older: Callable[[Call | Plan], Arguments] | None = None  # set with `previous`
@@ -167,7 +168,7 @@ class Method:
         self._takes_records = any(codec.has_records for codec in self._by_position)
 
     def set_marks(self, arguments: int, result: int, unconverted_result: int) -> None:
-        """Note the last versions that have changed the method, which its calls tell the worker.
+        """Record which versions last changed the method. Each call sends them to the worker.
 
         A call waits for a version whose answer it can convert. A worker of 0.6 does not say which
         version answers, so there the call waits for one whose answer needs no conversion.

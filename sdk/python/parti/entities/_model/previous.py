@@ -34,7 +34,7 @@ from parti.entities._model.wire import Call, Plan
 
 
 class Version(Protocol):
-    """What a step uses of a `Kind`."""
+    """The part of `Kind` that `Step` needs."""
 
     cls: Any
     name: str
@@ -52,7 +52,10 @@ class Version(Protocol):
 
 
 class Step:
-    """The conversion from a kind's previous version. Raises TypeError if it is incomplete."""
+    """The conversion from a kind's previous version to this one.
+
+    Creating it raises TypeError if a change needs a `converts` function and has none.
+    """
 
     def __init__(self, old: Version, new: Version, functions: Iterable[tuple[str, Any]]) -> None:
         if old.name != new.name or old.version >= new.version:
@@ -63,7 +66,8 @@ class Step:
                 text = "leave it in the oldest class, and use `parti.converts` here"
                 raise TypeError(f"{new.name} has `previous`, so its `{hook}` never runs: {text}")
         self._old, self._new = old, new
-        self._by_name: dict[str, Any] = {}  # the functions for logs and methods
+        # The `converts` functions that were registered for a log or a method, by its name.
+        self._by_name: dict[str, Any] = {}
         self._of_state: Function | None = None
         self._of_classes: list[Function] = []
         for name, function in functions:
@@ -89,7 +93,10 @@ class Step:
             method.set_marks(self._plans_need(method), result.since, result.unconverted_since)
 
     def check_lists(self, logs: Collection[str]) -> None:
-        """Raise TypeError if a function could miss the items of a list that has become a log."""
+        """Raise TypeError if a list has become a log, and a function converts the entity's fields.
+
+        That function would not get the list's items, so it could compute wrong values.
+        """
         lists = {*self._old.fields, *self._new.fields} & {*logs}
         if lists and self._of_state:
             raise TypeError(
@@ -127,7 +134,10 @@ class Step:
         return {x: _checked(new.state.codecs[x], y) for x, y in (defaults | vars(draft)).items()}
 
     def entry(self, field: LogField, entry: Entry) -> Any:
-        """Return the value of an entry that an earlier version has appended, or had in a list."""
+        """Return the converted value of a log entry that an earlier version has saved.
+
+        The entry may also be an item of the list that the log has replaced.
+        """
         self._check_covered(entry.version)
         old, saved = self._old.entries_of(field.name), saved_fields.SavedFields(entry.data)
         with self.conversion.reading_old():
@@ -147,7 +157,8 @@ class Step:
         if old is None or answer.version >= result.read_since:
             return method.result.receive(answer.ok, answer.exact, answer.members, msgpack=True)
         conversion, step = self.results.conversion or self.conversion, self._old.step
-        # The classes of a result that the previous version has kept are older than its own.
+        # If the previous version still returns the classes of an even older one, the saved class
+        # names must not be read as the previous version's own.
         was_kept = step is not None and step.results.of(method.name).is_kept
         with contextlib.nullcontext() if was_kept else conversion.reading_old():
             if step is not None and answer.version < old.version:
@@ -172,14 +183,20 @@ class Step:
         return [option.cls for one in self._of_classes for option in options(one.source)]
 
     def functions(self) -> list[str]:
-        """Return the names of all that have a function: classes, the kind, its logs and methods."""
+        """Return the name of everything that has a `converts` function.
+
+        That can be a class, the kind's own fields, a log or a method.
+        """
         kind = self._new.name
         classes = (self.conversion.old.names[cls] for cls in self.converted_classes())
         own = [f"the fields of {kind}"] if self._of_state else []
         return sorted([*classes, *own, *(f"{kind}.{name}" for name in self._by_name)])
 
     def _conversion(self, old_hints: Iterable[Any], new_hints: Iterable[Any]) -> Conversion:
-        """Return the conversion of all that the versions save, and of further annotations."""
+        """Return the conversion of everything that the two versions save.
+
+        It also covers the classes in `old_hints` and `new_hints`, such as those of results.
+        """
         return Conversion(
             self._old.described([*(x.source for x in self._of_classes), *old_hints]),
             self._new.described([*(x.result for x in self._of_classes), *new_hints]),
@@ -267,7 +284,10 @@ class Step:
         return self._new.version if is_changed else self._old.methods[name].since
 
     def _plans_need(self, method: Method) -> int:
-        """Return the last version that has added a method or changed its arguments in any way."""
+        """Return the lowest version that may run a tell or reminder of this method.
+
+        That is the last version that has added the method or changed its arguments in any way.
+        """
         old, owner = self._old.methods.get(method.name), [Choice(f"{method.name}()")]
         if old is None or self.conversion.differs(owner, owner):
             return self._new.version
@@ -303,7 +323,10 @@ def _detached(cls: Any, key: str, fields: Values) -> Any:
 
 
 def _checked(codec: Codec, value: Any, *, within_models: bool = False) -> Any:
-    """Return a converted value as annotated. Only encoding it checks the fields of its models."""
+    """Return a converted value in its annotated type; raise TypeError if it does not fit.
+
+    With `within_models`, the value is also encoded, because only that checks its models' fields.
+    """
     try:
         value = Conformer(keep_classes=True).conform(value, codec.hint)
         if within_models and codec.has_records:

@@ -173,7 +173,10 @@ class Code(Protocol):
         ...
 
     async def convert(self, effect: Effect, kind: Any, turn: Turn, /) -> None:
-        """Do what `turn` does for a method without any effect, but run no method."""
+        """Save the entity in the current version, as a turn that changes nothing would.
+
+        No method of the application runs.
+        """
         ...
 
     async def shared(

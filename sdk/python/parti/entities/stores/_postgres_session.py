@@ -44,7 +44,8 @@ SELECT quote_ident(name), to_regproc(quote_ident(name) || '.parti_commit') IS NO
     obj_description(to_regproc(quote_ident(name) || '.parti_run_commit'), 'pg_proc') IS NOT NULL
 FROM unnest(current_schemas(false)) AS name
 """
-# A restore creates the primary keys after it has loaded the rows.
+# Whether the tables have their primary keys. A restore creates those after it has loaded the rows,
+# so tables without them are still being filled.
 _HAS_KEYS: Final = """
 SELECT bool_and(EXISTS (
     SELECT FROM pg_index WHERE indisunique AND indrelid = to_regclass($1 || '.parti_' || name)))
@@ -145,13 +146,19 @@ class Session:
             if error.sqlstate.startswith(_DATA_ERRORS):
                 raise StoreRefusedError(str(error)) from error
             raise
-        # PostgreSQL reports success. A retry locks its fences, and so waits for the standby again.
+        # If the wait for the synchronous standby is cancelled, PostgreSQL only warns, and reports
+        # the commit as successful. Raise instead, so that the commit is repeated. The repeat locks
+        # its fences, and so waits for the standby again.
         if self._unreplicated:
             raise ConnectionError("the wait for the synchronous standby was cancelled")
         return rows
 
     async def has_room(self) -> bool:
-        """Return whether the server can spare connections. Those to a pooler take none of its."""
+        """Return whether the server can spare connections.
+
+        Behind a pooler it always can, because an idle connection to the pooler uses none of its
+        own.
+        """
         try:
             return self._pooled or bool(await self.connection.fetchval(_HAS_ROOM))
         except asyncpg.InsufficientPrivilegeError:

@@ -237,7 +237,8 @@ class PostgresStore:
     async def _check_identity(self, session: Session) -> None:
         """Refuse another database, whose entities would all seem new: no fence guards a read."""
         own = self._taken_in or self._identity[0]
-        if not await session.is_complete():  # and creating the tables would make a restore fail
+        # Missing tables are not created again here, because that would make a restore fail.
+        if not await session.is_complete():
             raise ConnectionError(
                 f"the URL now leads to an empty or partly restored database, but this worker uses "
                 f"database {own}: bring that database back, correct the URL, or restart the worker"

@@ -1,4 +1,4 @@
-"""Creates the new object of a conversion, as loading it with these values would."""
+"""Creates the object that a conversion returns, as if it were loaded with the given values."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ Values = dict[str, Any]
 
 
 class Draft:
-    """The argument `new` of a function. Its class's object cannot exist before it is complete."""
+    """The argument `new` of a `converts` function, which collects the assigned fields.
+
+    It stands in for the real object, which cannot be created until all its fields are known.
+    """
 
     __slots__ = ("__dict__", "_parti_default", "_parti_title")
 
@@ -43,13 +46,18 @@ def default_of(cls: Any, name: str) -> Any:
         return getattr(cls, "_field_defaults", {}).get(name, records.MISSING)
     field = (records.fields(cls) or {}).get(name)
     if field is not None and not field.required:
-        with contextlib.suppress(AttributeError, KeyError):  # its factory reads other fields
+        # A default factory that reads other fields fails here, and then there is no default.
+        with contextlib.suppress(AttributeError, KeyError):
             return records.default(cls, name, {})
     return records.MISSING
 
 
 def built(cls: Any, values: Values) -> Any:
-    """Return a record. Its hooks derive what `values` lacks, and cannot change or refuse them."""
+    """Return a record of class `cls` with these values.
+
+    Its validators and post-init hooks may fill in what `values` lacks. They can neither change nor
+    refuse the given values.
+    """
     if issubclass(cls, tuple):
         return cls(**values)
     if not _derives(cls):
@@ -99,7 +107,10 @@ def _validated(cls: Any, values: Values) -> Any:
 
 
 def _backup(value: Any) -> Any:
-    """Return a copy that a hook does not see. An object with a lock cannot be copied."""
+    """Return a deep copy of a value, so that a hook's changes to the original can be undone.
+
+    A value that cannot be copied, such as an object with a lock, is returned as it is.
+    """
     with contextlib.suppress(TypeError):
         return value if type(value) in SCALARS else copy.deepcopy(value)
     return value

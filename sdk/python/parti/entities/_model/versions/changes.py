@@ -38,7 +38,8 @@ class Change(NamedTuple):
     owner: str
     member: str
     text: str
-    needs_function: bool = True  # otherwise a conversion carries the old objects over by name
+    # If False, a conversion can copy the old objects by name, without a `converts` function.
+    needs_function: bool = True
 
     def describe(self, kind: str) -> str:
         """Return a sentence such as "Order.rebate is gone"."""
@@ -52,7 +53,10 @@ class Change(NamedTuple):
 
 @dataclass
 class Comparison:
-    """Two shapes. `becomes` has the type into which a function converts each old class."""
+    """The comparison of an old shape with a new one.
+
+    `becomes` maps each old class that has a `converts` function to that function's result type.
+    """
 
     old: Shape
     new: Shape
@@ -63,7 +67,9 @@ class Comparison:
         for owner, before in self.old.items():
             if owner in self.new:
                 yield from self._of_definition(owner, before, self.new[owner])
-            else:  # the members that named the class report it, but none names a subclass
+            else:
+                # A field that named this class reports its own change. But no field names a
+                # subclass, so a subclass needs a function here if its base class remains.
                 is_held = any(x in self.new or x in self.becomes for x in before.bases)
                 yield Change(owner, "", "is gone", needs_function=is_held)
 
@@ -122,7 +128,8 @@ class Comparison:
             for x, y in zip(ours, theirs, strict=False):
                 if not (_is_same(x, y) and all(map(self._reads_alike, x.args, y.args))):
                     return False
-        # Among members with one encoding, only trying them shows which one a value has.
+        # If several members of a union are saved in the same form, loading tries them in order. Any
+        # change among them could then select another member.
         for group, is_ambiguous in (
             (("enum", "literal"), len(after["scalar"]) + bool(after["enum"] and after["literal"])),
             (("list",), len(after["list"]) > 1),
@@ -149,7 +156,8 @@ class Comparison:
             return True
         if not (_has_table([*before.values()]) and _has_table([*after.values()])):
             return False
-        # A table has only names. Of members with the same names, the first that fits is taken.
+        # A union's table tells its members apart only by their field names. Among members with the
+        # same names, loading takes the first whose types fit.
         for one, other in combinations(after, 2):
             pairs = [(x[one], x[other]) for x in (before, after) if one in x and other in x]
             is_alike = any(x.keys() == y.keys() for x, y in pairs)

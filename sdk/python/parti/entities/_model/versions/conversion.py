@@ -33,7 +33,8 @@ class Compared(NamedTuple):
     """How the values of an annotation differ from those of its predecessor."""
 
     is_changed: bool = False
-    has_function: bool = False  # for a class that the old values can hold
+    # Whether a class that the old values can hold has a `converts` function.
+    has_function: bool = False
     is_convertible: bool = True
 
 
@@ -51,7 +52,8 @@ class Conversion:
         for function in functions:
             for option in options(function.source):
                 self._register(option.cls, function)
-        # A TypedDict's values have no class, so whatever holds a changed one has to convert it.
+        # The values of a TypedDict are plain dicts, so no function can be chosen by their class. If
+        # a TypedDict changes, each class that holds it needs a function instead.
         dicts = {name for name, one in old.shape.items() if one.form == shapes.TYPED_DICT}
         while changed := dicts & {change.owner for change in self.unconverted()}:
             self._becomes.update(dict.fromkeys(changed, (Choice("dict"),)))
@@ -67,7 +69,7 @@ class Conversion:
                 yield Change(name, "", "has no function, but its base class has")
 
     def affects(self, owner: str) -> bool:
-        """Return whether the values of a definition's members need this conversion."""
+        """Return whether a field or parameter of `owner` can hold a value that needs converting."""
         names = shapes.names_within([Choice(owner)], self.old.shape)
         return bool(names & self._changed or ("object" in names and self._functions))
 
@@ -89,7 +91,10 @@ class Conversion:
 
     @contextlib.contextmanager
     def reading_old(self) -> Iterator[None]:
-        """Let the names in exact forms mean the old classes, which have moved to their copies."""
+        """Within this block, resolve the class names in saved values to the old version's classes.
+
+        Those classes now live in a copied module, under another name than they were saved with.
+        """
         token = exact.COPIED_CLASS.set(self._saved_class)
         try:
             yield
@@ -131,7 +136,10 @@ class Conversion:
     def draft(
         self, title: str, values: Values, names: tuple[str, str], default: Callable[[str], Any]
     ) -> Draft:
-        """Return `new`, with the old values that still fit. `names` are those of the two shapes."""
+        """Return the argument `new` for a function, filled with the old values that still fit.
+
+        `names` has the name of the class in the old shape and in the new one.
+        """
         kept = {name: self.convert(values[name]) for name in self._kept(*names) if name in values}
         return Draft(title, kept, lambda name: records.MISSING if name in values else default(name))
 
@@ -189,7 +197,8 @@ class Conversion:
             raise TypeError("two keys of a dict are equal after their conversion")
         if isinstance(old, defaultdict):
             new.default_factory = factory = old.default_factory
-            if factory is not None and not isinstance(factory, type):  # it returns a constant
+            # A factory that is not a class is taken to return a constant, which is converted.
+            if factory is not None and not isinstance(factory, type):
                 new.default_factory = functools.partial(copy.deepcopy, self.convert(factory()))
         return new
 
@@ -242,7 +251,7 @@ class Conversion:
 
 
 def check_assigned(title: str, new: Values, old: Collection[str], fields: Collection[str]) -> None:
-    """Raise TypeError if a conversion has assigned to no field, or has left out a changed one."""
+    """Raise TypeError if a conversion has set an unknown field, or has left out a changed one."""
     if extra := new.keys() - fields:
         raise TypeError(f"a conversion has a value for {title}.{min(extra)}, which is no field")
     if absent := [name for name in old if name in fields and name not in new]:

@@ -23,7 +23,8 @@ from parti.entities._model.versions.modules import Modules, ending, likeness
 from parti.entities._model.versions.shapes import Choice, Definition, Member, Shape, Type
 
 REQUIRED: Final = inspect.Parameter.empty
-_LIBRARIES: Final = ("builtins", "collections", "msgspec", "pydantic")  # none of theirs is defined
+# A shape only names the classes of these libraries, and does not describe their fields.
+_LIBRARIES: Final = ("builtins", "collections", "msgspec", "pydantic")
 _AS_TOKEN: Final = str.maketrans("[],|", "<>;/", " ")  # for the name of a generic model
 _CONSTANTS: Final = (*SCALARS, Decimal, timedelta)
 
@@ -40,7 +41,11 @@ Declarations = Mapping[str, Declaration]
 
 
 class Described:
-    """The shape of one version, and its classes. `more` are annotations that no owner names."""
+    """The shape of one version, together with the classes that it describes.
+
+    `owners` has the fields of the state and the parameters of each method. `more` has further
+    annotations whose classes the shape must include.
+    """
 
     def __init__(
         self, owners: Mapping[str, Declarations], modules: Modules, more: Iterable[Any] = ()
@@ -62,7 +67,8 @@ class Described:
 
     def type_of(self, hint: Any, outer: tuple[Any, ...] = (), *, by_value: bool = False) -> Type:
         """Describe an annotation. `by_value` describes enums as their values."""
-        if hint is Ellipsis or any(hint is one for one in outer):  # the latter is a recursive alias
+        # A hint that occurs within itself is a recursive type alias.
+        if hint is Ellipsis or any(hint is one for one in outer):
             return (Choice("..."),)
         found: list[Choice] = []
         for option in options(hint):
@@ -80,7 +86,11 @@ class Described:
         return tuple(found)
 
     def live_import(self, name: str, later: Described) -> str:
-        """Return the end of an error if this copy shares a class with a later version."""
+        """Return a cause to append to an error, if a later version uses the same class `name`.
+
+        That happens when a copied module still imports the class from the current code. Otherwise
+        the result is empty.
+        """
         cls = self.classes.get(name)
         if cls is None or cls not in later.names or cls.__module__ == self.modules.own:
             return ""
@@ -123,7 +133,10 @@ def own_name(cls: type) -> str:
 
 
 def _outer_name(cls: type) -> str:
-    """Return the name of a class that a shape does not define. Applications have a `Log`, too."""
+    """Return the name of a class that a shape does not define.
+
+    parti's own classes get a prefix, because an application may have a class `Log` too.
+    """
     return f"parti.{cls.__name__}" if cls.__module__.startswith("parti.") else own_name(cls)
 
 
@@ -165,7 +178,7 @@ def has_validators(cls: Any) -> bool:
 
 
 def _form(cls: Any) -> str:
-    """Return the form of a class, or "" if a shape has only its name."""
+    """Return the `form` of a class's `Definition`, or "" if a shape does not define the class."""
     if not isinstance(cls, type) or cls.__module__.partition(".")[0] in _LIBRARIES:
         return ""
     config = getattr(cls, "__struct_config__", None)
@@ -191,7 +204,10 @@ def _live_import(copy: str, cls: type) -> str:
 
 
 def _unique_names(classes: Collection[type], modules: Modules) -> dict[type, str]:
-    """Name classes. Those of one name get as much of their modules as tells them apart."""
+    """Return a unique name for each class.
+
+    Classes with the same name get as many parts of their modules' names as tell them apart.
+    """
     groups, names = defaultdict(list), {}
     for cls in classes:
         groups[own_name(cls)].append(cls)
@@ -206,7 +222,10 @@ def _unique_names(classes: Collection[type], modules: Modules) -> dict[type, str
 
 
 def _name_conflict(group: list[type], classes: Collection[type], modules: Modules) -> str:
-    """Return why several classes have one name, in modules that differ at most by a version."""
+    """Return the error for classes that have the same name, and modules that seem the same.
+
+    The names of those modules differ at most by a version, as in `shop` and `shop_v1`.
+    """
     by_module = {cls.__module__: cls for cls in group}
     have_base = any(all(issubclass(x, base) for x in group) for base in classes)
     live = min(by_module, key=len)  # the name of a copy has a version
@@ -234,7 +253,10 @@ def _literal_values(option: Option, *, by_value: bool) -> list[Any]:
 
 
 def _literal(value: Any, *, by_value: bool) -> Choice:
-    """Describe one value. That of an enum comes with its name, so a renumbering is a change."""
+    """Describe one value of a `Literal`.
+
+    An enum's value is described with its member's name, so that a renumbering counts as a change.
+    """
     is_named = by_value and isinstance(value, Enum)
     parts = (value.value, value.name) if is_named else (value,)
     return Choice(shapes.LITERAL, tuple((Choice(_constant(x)),) for x in parts))

@@ -14,7 +14,7 @@ F = TypeVar("F", bound=Callable[..., object])
 T = TypeVar("T")
 
 LINEAGE_ATTRIBUTE: Final = "_parti_lineage"
-# While an application's function runs: the conversion of its version.
+# The conversion that `converted` uses. It is set only while a `converts` function runs.
 CONVERT: Final[ContextVar[Callable[[Any], Any] | None]] = ContextVar("parti-convert", default=None)
 
 
@@ -24,9 +24,12 @@ class Lineage:
 
     previous: type | None
     module: str
-    family: set[str]  # the modules of all versions, which share this set
-    functions: list[tuple[str, Any]] = field(default_factory=list)  # each with its log or method
-    is_used: bool = False  # its kind is built, so a further function would be ignored
+    # The module of the entity class in each version. All versions share this one set.
+    family: set[str]
+    # The `converts` functions, each after the name of its log or method, or after "".
+    functions: list[tuple[str, Any]] = field(default_factory=list)
+    # Set once the kind is built. A function that is registered later would be ignored.
+    is_used: bool = False
 
 
 class Function(NamedTuple):

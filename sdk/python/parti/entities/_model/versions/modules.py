@@ -28,7 +28,10 @@ class Modules:
         return self._owner(module) not in (None, self.own)
 
     def is_copy(self, module: str, earlier: Collection[str]) -> bool:
-        """Return whether a module belongs only to another version, whose own is in `earlier`."""
+        """Return whether a module belongs only to an earlier version.
+
+        `earlier` has the module of the entity class in each earlier version.
+        """
         return self.is_other_version(module) and self._owner(module) in earlier
 
     def is_library(self, module: str) -> bool:
@@ -46,7 +49,10 @@ class Modules:
                 yield from (x for x in found if isinstance(x, type) and x.__module__ == name)
 
     def _owner(self, module: str) -> str | None:
-        """Return the member of the family whose copied module or package has a module."""
+        """Return the version to which a module belongs, as that version's entry in `family`.
+
+        The result is None for a module outside the copied modules and packages of all versions.
+        """
         shared = min(_common_ending(self.own, x) for x in self._family)
         shared = min(shared, *(x.count(".") for x in self._family))
         roots = {x.rsplit(".", shared)[0]: x for x in self._family}
@@ -55,7 +61,7 @@ class Modules:
 
 
 def likeness(one: str, other: str) -> int:
-    """Return in how many last parts the names of two modules agree, apart from versions."""
+    """Return how many trailing parts two module names share, ignoring versions such as `_v1`."""
     return _common_ending(_VERSION.sub("", one), _VERSION.sub("", other))
 
 

@@ -19,7 +19,7 @@ from parti.entities._model.values.plain import unpack
 
 
 class Origins:
-    """Gives the dicts that `upgrade` returns for one field their saved classes again."""
+    """Turns the dicts that `upgrade` returns for one field back into their saved classes."""
 
     def __init__(self, named: exact.Named, returned: Any, hint: Any) -> None:
         self._named = named
@@ -46,7 +46,11 @@ class Origins:
         return parts
 
     def check(self, value: Any) -> None:
-        """Raise TypeError if a new dict fits a saved class that the result no longer has."""
+        """Raise TypeError if `upgrade` may have replaced a saved object by a dict of its own.
+
+        That is suspected if a new dict fits a saved class, and the result has no object of that
+        class. parti does not guess whether the dict was meant to keep the class.
+        """
         if lost := self._possible - {*map(type, reachable([value]).values())}:
             raise TypeError(f"a new dict may stand for a {lost.pop().__name__}: return an object")
 

@@ -99,7 +99,10 @@ class Recorded:
 
 
 def _reused_names(previous: Shape, recorded: Shape, now: Shape) -> Iterator[Change]:
-    """Yield the added fields to which the conversion would carry an older field's value."""
+    """Yield the added fields that reuse the name of a field of the previous version.
+
+    The conversion would fill such a field with the older field's value.
+    """
     for owner in (x for x in now if x in previous and x in recorded):
         added = now[owner].members.keys() - recorded[owner].members.keys()
         for name in sorted(added & previous[owner].members.keys()):

@@ -24,7 +24,7 @@ class Returned(NamedTuple):
 
 
 class Result(NamedTuple):
-    """What the versions up to one have done with the result of a method."""
+    """How the result of a method has changed, up to and including one version."""
 
     since: int = 0  # the last version that has changed it
     unconverted_since: int = 0  # the last such version whose functions do not cover the change
@@ -45,7 +45,8 @@ class Results:
         earlier: Results | None,
     ) -> None:
         before = {name: earlier.of(name) if earlier else Result() for name in methods}
-        # A conversion takes each class for either old or new, so it cannot include these.
+        # These methods still return classes of an earlier version. A conversion treats each class
+        # as either old or new, so it has to leave these methods out.
         mixed = {
             name
             for name, (_, new) in methods.items()
@@ -53,7 +54,8 @@ class Results:
         }
         pairs = [pair for name, pair in methods.items() if name not in mixed]
         self.conversion: Conversion | None = None
-        with contextlib.suppress(TypeError):  # their classes may have names that are not unique
+        # There is no conversion if, for example, two classes in the results have the same name.
+        with contextlib.suppress(TypeError):
             self.conversion = conversion_of([x.hint for x, _ in pairs], [x.hint for _, x in pairs])
         self._results: dict[str, Result] = {}
         for name, (old, new) in methods.items():
@@ -79,7 +81,7 @@ class Results:
 
 
 def can_hold_classes(hint: Any) -> bool:
-    """Return whether the values of an annotation may be more than scalars in containers."""
+    """Return whether an annotation allows anything other than scalars and containers of them."""
     return any(_is_untyped(x) or x.cls not in (*SCALARS, *CONTAINERS) for x in options_within(hint))
 
 

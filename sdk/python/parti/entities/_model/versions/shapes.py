@@ -12,10 +12,12 @@ from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 STATE: Final = "self"
-COMPUTED: Final = "..."  # a default that is empty, or is no constant
+# Stands for a default that is empty or is not a constant.
+COMPUTED: Final = "..."
 LITERAL: Final = "Literal"
 
-# The forms of definitions. That of a record with field names is its library, such as "dataclass".
+# The values of `Definition.form`. A record with field names has the name of its library instead,
+# such as "dataclass".
 ENUM: Final = "enum"
 METHOD: Final = "method"
 TYPED_DICT: Final = "TypedDict"

@@ -93,7 +93,7 @@ class PythonCode:
         return reply
 
     async def convert(self, effect: Effect, kind: Kind, _turn: Turn, /) -> None:
-        """Save the state that loading has converted. Not even `__init__` runs."""
+        """Save the state that loading has converted, without running a method or `__init__`."""
         cell, with_unknown = effect.cell, None
         if cell.unknown:
             values = kind.state.decode(cell.state)
