@@ -63,6 +63,7 @@ RUN: dict[str, dict[str, str]] = {
         "yaml": "examples/docs/test_manifests.py",
         **dict.fromkeys(("python", "console"), "process/gateway/test_manual.py"),
     },
+    "docs/reference/gateway.md": {"yaml": "examples/docs/test_manifests.py"},
     "docs/build/gateway/grpc.md": dict.fromkeys(("python", "console"), "examples/test_quota.py"),
     "docs/start/getting-started.md": {
         "python": _HERE,

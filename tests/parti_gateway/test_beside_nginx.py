@@ -209,6 +209,6 @@ def test_the_outcome_is_that_of_nginx_unless_the_difference_is_documented(nginx,
 
 
 def test_the_manual_lists_exactly_the_deliberate_differences():
-    table = section(written(DOCS / "build/gateway/index.md"), "Differences from nginx")
+    table = section(written(DOCS / "reference/gateway.md"), "Differences from nginx")
     _, *listed = re.findall(r"^\| (.*?) \|", table, re.MULTILINE)
     assert set(listed) == {each.differs for each in EXCHANGES.values()} - {""}

@@ -14,6 +14,7 @@ from tests.parti_operator import kubernetes_schemas
 from tests.parti_operator.defaults import SIDECAR_IMAGE, with_defaults
 
 ROUTES, OUTSIDE, *EXCERPTS = blocks(DOCS / "build/gateway/index.md", "yaml")
+EXCERPTS += blocks(DOCS / "reference/gateway.md", "yaml")
 
 
 @pytest.mark.parametrize("excerpt", ["spec: {gateway: {}}", ROUTES, *EXCERPTS])
