@@ -49,7 +49,7 @@ func dial(address string) (*grpc.ClientConn, error) {
 
 var hostAndPort = regexp.MustCompile(`^(?:(\d+)|(?:([\w.-]+)|\[([\w:.%]+)\])?(?::(\d+))?)$`)
 
-// targetOf converts the forms of an address that docs/build/workers.md lists to a target of gRPC.
+// targetOf converts the forms of an address in docs/reference/python.md to a target of gRPC.
 func targetOf(address string) (string, error) {
 	if strings.HasPrefix(address, "unix:") {
 		return address, nil

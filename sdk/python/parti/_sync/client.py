@@ -29,7 +29,7 @@ class SyncClient:
 
     It is safe to use from several threads or gevent greenlets, and in notebooks. A process that is
     forked while a client is open can neither use it nor open another, so open clients after the
-    fork. `Client` documents each method, and docs/build/workers.md the supported servers.
+    fork. `Client` documents each method, and docs/reference/python.md the supported servers.
     """
 
     def __init__(self, address: str | None = None, *, retry: bool = True) -> None:
