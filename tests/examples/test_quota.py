@@ -16,6 +16,7 @@ from tests.manual.terminal import type_in
 from tests.parti_operator.defaults import SIDECAR_IMAGE, with_defaults
 
 PAGE, EXAMPLE = DOCS / "build/gateway/grpc.md", ROOT / "examples/quota"
+EXCERPTS = [*blocks(PAGE, "yaml"), blocks(DOCS / "reference/gateway.md", "yaml")[-1]]
 
 
 def test_the_programs_know_nothing_of_parti():
@@ -23,7 +24,7 @@ def test_the_programs_know_nothing_of_parti():
         assert "parti" not in (EXAMPLE / name).read_text().lower()
 
 
-@pytest.mark.parametrize("excerpt", ["spec: {gateway: {}}", *blocks(PAGE, "yaml")])
+@pytest.mark.parametrize("excerpt", ["spec: {gateway: {}}", *EXCERPTS])
 def test_the_operator_accepts_the_manifest_and_the_excerpts_of_the_page(excerpt):
     resource = yaml.safe_load((EXAMPLE / "cluster.yaml").read_text())
     resource["spec"]["gateway"] |= yaml.safe_load(excerpt)["spec"]["gateway"]

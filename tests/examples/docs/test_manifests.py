@@ -14,7 +14,8 @@ from tests.parti_operator import kubernetes_schemas
 from tests.parti_operator.defaults import SIDECAR_IMAGE, with_defaults
 
 ROUTES, OUTSIDE, *EXCERPTS = blocks(DOCS / "build/gateway/index.md", "yaml")
-EXCERPTS += blocks(DOCS / "reference/gateway.md", "yaml")
+# The reference's last excerpt is for gRPC, and tests/examples/test_quota.py checks it.
+EXCERPTS += blocks(DOCS / "reference/gateway.md", "yaml")[:-1]
 
 
 @pytest.mark.parametrize("excerpt", ["spec: {gateway: {}}", ROUTES, *EXCERPTS])
