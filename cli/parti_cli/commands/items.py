@@ -47,8 +47,20 @@ _file_option = click.option(
 def items() -> None:
     """Add, remove and find named items, each of which runs at one owner.
 
-    A FILE holds a name on each line; or a table (CSV, TSV) whose header has name, and may have
-    weight and data; or a YAML list; or JSON, as a list or one object on each line.
+    A FILE is in UTF-8 or UTF-16, and has one of the four forms below. If two files list the same
+    item, the later one counts. All files are checked before anything is written.
+
+    A name on each line. Lines that begin with # and a space are comments. A name with a separator
+    needs quotes.
+
+    A table (CSV, TSV) whose header has name, and may have weight and data (JSON). Separators are
+    comma, semicolon, tab or bar. A column without a title is left out, with a warning unless it
+    numbers the rows.
+
+    YAML: a list of names or objects, below at most one key. Other markup is refused.
+
+    JSON: a list of names or objects, or one object on each line, as `parti items list SET -o json`
+    prints them.
     """
 
 

@@ -97,6 +97,10 @@ def lock(
     database can reject a former holder. If the lock is lost, the command receives SIGTERM and is
     killed 5 s later; if `parti lock` itself is killed, so is the command (Linux). Exits with the
     command's exit code, or 1 if the lock was not acquired or was lost.
+
+    If `parti lock` is killed, the command's child processes live on, and the lock is free when its
+    TTL expires. Put `--` before COMMAND. Otherwise `parti lock` takes its own long options, such as
+    --timeout, from the command's arguments, and warns.
     """
     if settings.as_json:
         raise UsageError("`parti lock` has no JSON output: omit -o json")

@@ -69,7 +69,8 @@ class Kv:
     changes and sidecar restarts, and is applied once. It raises `UnknownOutcome` only if it times
     out or its session expires before the answer.
 
-    Keys have 1 to 1024 bytes, values up to 1 MiB; text is encoded as UTF-8.
+    Keys have 1 to 1024 bytes, values up to 1 MiB; text is encoded as UTF-8. Concurrent calls on
+    one client are batched.
     """
 
     def __init__(self, sidecar: Sidecar) -> None:
@@ -161,11 +162,13 @@ class Kv:
         """Yield every change under a prefix after a revision, in order.
 
         Without `after` the watch starts now, not at its first iteration: before any later write
-        or linearizable read of this client. It resumes after a lost connection.
+        or linearizable read of this client. It resumes after a lost connection. While the sidecar
+        is down, it keeps retrying, and the client logs a warning every 10 seconds.
 
         Raises:
             PartiError: with reason COMPACTED if changes were discarded or revisions have gone
-                back. Read the range, then watch from its revision.
+                back, as after a forced quorum. A member has no changes from before its last
+                restart or loaded snapshot. Read the range, then watch from its revision.
             NotExecuted: with reason OVERLOADED if the sidecar has reached its limit of watches.
         """
         after = revision_or_none(after, "revision to watch from")

@@ -130,6 +130,8 @@ class Lock:
     ) -> bool:
         """Acquire the lock and return whether it is held. A concurrent `release` ends the wait.
 
+        A waiter whose session expires gets `NotExecuted`.
+
         Args:
             wait: whether to queue behind the current holder.
             timeout: the longest wait in seconds; None waits indefinitely. With 0, try once and
