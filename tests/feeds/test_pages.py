@@ -1,4 +1,4 @@
-"""Run the code of docs/build/feeds.md and the bridge example unchanged."""
+"""Run the code of the pages on feeds and the bridge example unchanged."""
 
 from __future__ import annotations
 
@@ -20,12 +20,14 @@ from tests.feeds.commands import parti_command
 from tests.feeds.database import ADVANCE, CREATE, PAGE, TAKE_OVER
 from tests.feeds.memory import Seen
 from tests.feeds.servers import Nats
+from tests.manual.pages import DOCS, ROOT, blocks
 from tests.process.harness import eventually
 from tests.support.postgres import running_postgres
 
 pytestmark = pytest.mark.process
 
-WORKER, OWN_SOURCE = re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
+[WORKER] = blocks(PAGE, "python")
+[OWN_SOURCE] = blocks(DOCS / "reference/feeds.md", "python")
 
 
 @contextlib.asynccontextmanager
@@ -102,7 +104,7 @@ async def test_the_bridge_empties_a_work_queue_in_order(nats: Nats, sidecar: Fak
     await nats.publish("jobs.a", 1, 2, 3)
     seen = Seen()
     seen.failing = {"2"}
-    bridge = str(PAGE.parents[1] / "examples" / "bridge" / "bridge.py")
+    bridge = str(ROOT / "examples" / "bridge" / "bridge.py")
     async with parti.Worker(seen, sidecar.address), python(sidecar, nats, bridge, "JOBS"):
         await eventually(lambda: seen.begun.count("2") > 1, "it is tried again")
         await eventually(lambda: holds(2), "only what has run is deleted")

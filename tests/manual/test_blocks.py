@@ -99,6 +99,7 @@ RUN: dict[str, dict[str, str]] = {
         "sql": "feeds/test_pages.py",
         "console": "feeds/test_pages.py",
     },
+    "docs/reference/feeds.md": {"python": "feeds/test_pages.py"},
     "docs/run/tracing.md": {"python": "process/watching/test_traces.py"},
     "docs/start/deploy.md": dict.fromkeys(
         ("python", "dockerfile", "yaml", "console"), _TO_PRODUCTION
