@@ -13,6 +13,7 @@ from tests.manual.terminal import follow
 from tests.parti_operator.defaults import cluster_spec
 
 PAGE = DOCS / "run/moves.md"
+RULES = DOCS / "reference/moves.md"
 
 
 @pytest.mark.process
@@ -25,7 +26,7 @@ def test_no_call_fails_in_the_drain(tmp_path):
 
 
 def test_the_timeouts_of_a_stop_are_the_operators():
-    shown = dict(re.findall(r"^\| `(\S+)` \| (\d+) s \|", written(PAGE), re.MULTILINE))
+    shown = dict(re.findall(r"^\| `(\S+)` \| (\d+) s \|", written(RULES), re.MULTILINE))
     cluster = cluster_spec()
     assert {name: int(seconds) * 1_000 for name, seconds in shown.items()} == {
         "timeouts.patience": cluster.timeouts.effective_patience_ms,
@@ -35,4 +36,4 @@ def test_the_timeouts_of_a_stop_are_the_operators():
     }
     derived = cluster_spec(**yaml.safe_load(blocks(PAGE, "yaml")[0])["spec"]).derived
     text = f"a drain of {derived.drain_ms // 1_000} s and a grace period of {derived.pod_grace_s} s"
-    assert text in written(PAGE)
+    assert text in written(RULES)
