@@ -1,8 +1,8 @@
 """The life of each epoch that the gateway serves, from assignment to release. No I/O or clock.
 
 Invariant: an epoch is released only after the gateway process has confirmed that it has closed all
-connections of that epoch. If the confirmation is overdue, the driver kills the process before the
-router would release the epoch by itself.
+connections of that epoch. If the confirmation is overdue, the driver kills the process so early
+that the server can still save before the router would release the epoch by itself.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from parti_sidecar.config.settings import GatewaySettings
 
 EXPIRY_MARGIN_MS: Final = 250  # added to `save_ms` after an owner that did not release
 CONFIRM_MS: Final = 500  # the least time for the gateway process to confirm a reset
-KILL_MARGIN_MS: Final = 250  # between the kill and the router's own deadline
+KILL_MARGIN_MS: Final = 250  # between the save after a kill and the router's own deadline
 UNHURRIED_MS: Final = 5_000  # the time to confirm when the router sets no deadline
 
 
@@ -51,14 +51,17 @@ class Owned:
 
 
 def follows_a_release(table: TableState, partition: PartitionId) -> bool:
-    """Return whether the previous owner of the partition's keys, if any, released them itself."""
+    """Return whether the previous owner of the partition's keys, if any, released them itself.
+
+    A move leaves no release in the history: the leader answers the release with the next grant.
+    """
     for each in (partition, *(found.partition for found in table.splits.ancestors(partition))):
         grant = Change.GRANTED, table.epoch[partition]
         changes = [(change.change, change.epoch) for change in table.history[each]]
         if grant not in changes:
             return False
         if position := changes.index(grant):
-            return changes[position - 1][0] is Change.RELEASED
+            return changes[position - 1][0] in (Change.REVOKED, Change.RELEASED)
     return table.epoch[partition] == 1
 
 
@@ -90,8 +93,9 @@ class Epochs:
         until_ms = now_ms + max(settings.gateway_finish_ms, 2 * CLOSE_MS)
         overdue_ms = until_ms + UNHURRIED_MS
         if within_ms is not None:
-            overdue_ms = now_ms + max(within_ms - KILL_MARGIN_MS, within_ms * 3 // 4)
-            until_ms = min(until_ms, overdue_ms - max(CONFIRM_MS, settings.gateway_save_ms))
+            latest_ms = within_ms - settings.gateway_save_ms - KILL_MARGIN_MS
+            overdue_ms = now_ms + max(latest_ms, min(CONFIRM_MS, within_ms * 3 // 4))
+            until_ms = min(until_ms, overdue_ms - CONFIRM_MS)
         self._close(owned, owned.announced_ms or now_ms, until_ms, overdue_ms)
 
     def cancel(self, owned: Owned, now_ms: int) -> None:

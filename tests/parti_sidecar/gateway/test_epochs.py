@@ -6,13 +6,14 @@ import pytest
 
 from parti_gateway.control import Closed, Revoke, Start
 from parti_gateway.origin.table import Table
-from parti_shard.state_machine.commands import Cause
+from parti_shard.state_machine.commands import Announce, Cause, ExpireSession
 from parti_shard.state_machine.history import Change, PartitionChange
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table_state import Phase, TableState
 from parti_sidecar.config.settings import GatewaySettings
 from parti_sidecar.gateway.epochs import EXPIRY_MARGIN_MS, Epochs, Stage, follows_a_release
 from parti_sidecar.gateway.service import table_rows
+from tests.parti_shard.state_machine.test_table import do, grant, owned_table, release, revoke
 
 HOOKS = {"gateway_partitions_path": "/partitions"}
 NOW, HANDOVER_MS = 100_000, 10_000
@@ -60,6 +61,14 @@ def test_a_missing_confirmation_is_overdue_before_the_router_releases_the_epoch(
     assert not epochs.report.released
 
 
+@pytest.mark.parametrize("save_ms", [0, 500, 4_000])
+def test_the_server_has_its_save_time_also_if_the_gateway_process_hangs(save_ms):
+    epochs, owned = assigned(gateway_save_ms=save_ms)
+    epochs.revoke(owned, NOW, HANDOVER_MS)
+    assert epochs.orders[-1].until_ms == NOW + 5_000
+    assert epochs.tick(NOW + HANDOVER_MS - save_ms - 100)
+
+
 def test_the_finish_time_counts_from_the_announcement():
     epochs, owned = assigned()
     owned.announced_ms = NOW
@@ -104,6 +113,24 @@ def test_a_cancelled_epoch_is_reset_at_once_and_gets_no_delete():
     assert (epochs.report.released, epochs.hooks) == ([(7, 3)], [owned])
 
 
+@pytest.mark.parametrize("beginning", [revoke(0, 1, 2), Announce(0, 1, 2, Cause.DRAIN)])
+@pytest.mark.parametrize(
+    ("endings", "waits"),
+    [
+        ([], False),
+        ([release(0, 1, 1)], False),
+        ([ExpireSession(1)], True),
+    ],
+)
+def test_only_a_move_that_ends_without_a_release_makes_the_new_owner_wait(
+    beginning, endings, waits
+):
+    table = owned_table()
+    for command in (beginning, *endings, grant(0, 1, 2, 2)):
+        assert do(table, command).ok
+    assert follows_a_release(table, 0) != waits
+
+
 def split_table(before: int, after: int) -> TableState:
     table = TableState("test", after, Policy(), 3_000)
     table.splits.counts = [before]
@@ -111,7 +138,7 @@ def split_table(before: int, after: int) -> TableState:
     return table
 
 
-@pytest.mark.parametrize("ending", [Change.RELEASED, Change.EXPIRED, Change.CLOSED])
+@pytest.mark.parametrize("ending", list(Change))
 def test_a_partition_and_its_new_child_know_how_the_previous_epoch_ended(ending):
     def change(kind: Change, epoch: int) -> PartitionChange:
         return PartitionChange(0, 0, kind, 1, epoch, Cause.SPLIT)
@@ -123,7 +150,8 @@ def test_a_partition_and_its_new_child_know_how_the_previous_epoch_ended(ending)
     table.epoch = [2, 2]
     table.history[0] += (change(ending, 1), change(Change.GRANTED, 2))
     table.history[1] = (change(Change.GRANTED, 2),)
-    assert [follows_a_release(table, each) for each in (0, 1)] == [ending is Change.RELEASED] * 2
+    was_released = ending in (Change.REVOKED, Change.RELEASED)
+    assert [follows_a_release(table, each) for each in (0, 1)] == [was_released] * 2
 
 
 def test_the_gateway_finds_the_same_partition_as_messages_do_during_a_split():
