@@ -10,7 +10,6 @@ read the driver's view. The page's assets and events are in `live`.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from http import HTTPStatus
 from typing import Protocol
@@ -31,8 +30,6 @@ from parti_sidecar.http_api.openapi import describe_api
 
 __all__ = ["ClusterPage", "MemberRow", "SidecarView", "sidecar_routes"]
 
-FIRST_READY_WAIT_S = 2.0  # the period of the readiness probe; its timeout is 5 s
-_READY_POLL_S = 0.05
 # Forbid inline scripts, and framing by other sites (clickjacking).
 _POLICY = (
     "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; "
@@ -69,7 +66,7 @@ def sidecar_routes(
         "/": {"GET": _local_only(_page(view)) if guarded else _page(view)},
         "/startupz": {"GET": _probe(view.start_missing)},
         "/healthz": {"GET": _probe(view.health_missing)},
-        "/readyz": {"GET": _readiness(lambda: view.ready_missing() + also_missing())},
+        "/readyz": {"GET": _probe(lambda: view.ready_missing() + also_missing())},
         "/metrics": {"GET": exposition},
         "/openapi.json": {"GET": describe_api},
     }
@@ -80,27 +77,6 @@ def _probe(missing: Callable[[], tuple[str, ...]]) -> Handler:
         reasons = missing()
         status = HTTPStatus.SERVICE_UNAVAILABLE if reasons else HTTPStatus.OK
         return json_response(status, {"ok": not reasons, "reasons": reasons})
-
-    return answer
-
-
-def _readiness(missing: Callable[[], tuple[str, ...]]) -> Handler:
-    """Return a probe that lets a kubelet wait briefly, until the member has been ready once.
-
-    A starting member is often a moment too late for a probe, and would lose a whole period.
-    """
-    probe, has_been_ready = _probe(missing), False
-
-    async def answer(request: HttpRequest) -> HttpResponse:
-        nonlocal has_been_ready
-        is_kubelet = request.headers.get("user-agent", "").startswith("kube-probe/")
-        waits = is_kubelet and not has_been_ready
-        now_s = asyncio.get_running_loop().time
-        until_s = now_s() + FIRST_READY_WAIT_S
-        while waits and missing() and now_s() < until_s:  # noqa: ASYNC110 - there is no event
-            await asyncio.sleep(_READY_POLL_S)
-        has_been_ready = has_been_ready or not missing()
-        return await probe(request)
 
     return answer
 
