@@ -1,10 +1,11 @@
-"""The CRD and the operator accept every example on the PartiCluster page."""
+"""The CRD and the operator accept every example in the reference and the guide to pods."""
 
 from __future__ import annotations
 
 import re
 
 import jsonschema
+import pytest
 import yaml
 
 from parti_operator.spec import parse
@@ -12,8 +13,9 @@ from tests.charts import crd
 from tests.parti_operator.defaults import SIDECAR_IMAGE, particluster
 
 
-def test_the_examples_are_valid() -> None:
-    page = (crd.ROOT / "docs" / "reference/particluster.md").read_text(encoding="utf-8")
+@pytest.mark.parametrize("name", ["reference/particluster.md", "run/pods.md"])
+def test_the_examples_are_valid(name: str) -> None:
+    page = (crd.ROOT / "docs" / name).read_text(encoding="utf-8")
     blocks = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)
     assert blocks
     for block in blocks:
