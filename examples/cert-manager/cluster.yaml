@@ -16,7 +16,7 @@ spec:
   commonName: Example root CA
   secretName: root-ca
   duration: 87600h
-  # A root with another key would have to be introduced in three steps: see docs/run/security.md.
+  # A root with another key would have to be introduced in three steps: see docs/run/tls.md.
   privateKey: {algorithm: ECDSA, rotationPolicy: Never}
   issuerRef: {name: self-signed}
 ---

@@ -88,7 +88,7 @@ RUN: dict[str, dict[str, str]] = {
     "docs/internals/releasing.md": {"sh": "repo/test_packaging.py"},
     "docs/runbooks.md": {"sh": _HERE},
     "docs/build/workers.md": {"python": _HERE, "console": _HERE},
-    "docs/run/security.md": {"bash": "parti_cli/test_tls.py"},
+    "docs/run/tls.md": {"bash": "parti_cli/test_tls.py"},
     "docs/run/senders.md": {"yaml": "parti_operator/injection/test_review.py"},
     "docs/run/split.md": {"python": "parti/test_split.py"},
     "docs/build/streaming.md": dict.fromkeys(

@@ -57,7 +57,7 @@ def test_the_runbook_reads_the_expiry_of_a_certificate(tmp_path: Path) -> None:
     [pipeline] = blocks(DOCS / "runbooks.md", "sh")
     fetch, _, decode = pipeline.partition("|")
     [file] = re.findall(r"jsonpath='\{\.data\.(\w+\\\.\w+)\}'", fetch)
-    type_in(tmp_path, blocks(DOCS / "run/security.md", "bash")[0])
+    type_in(tmp_path, blocks(DOCS / "run/tls.md", "bash")[0])
     assert type_in(tmp_path, f"base64 {file} | {decode}").startswith("notAfter=")
 
 

@@ -97,7 +97,7 @@ def test_a_missing_openssl_is_reported_with_an_install_hint(
 
 @pytest.mark.external
 def test_the_documented_openssl_commands_create_valid_certificates(tmp_path: Path) -> None:
-    page = (Path(__file__).parents[2] / "docs" / "run/security.md").read_text()
+    page = (Path(__file__).parents[2] / "docs" / "run/tls.md").read_text()
     lines = page.partition("```bash\n")[2].partition("```")[0]
     subprocess.run(["sh", "-e"], input=lines, text=True, cwd=tmp_path, check=True, timeout=30)
     assert load_credentials(tmp_path).cluster == "orders.internal"
