@@ -1,7 +1,7 @@
 """Opens a TCP connection to a name or an address, as RFC 8305 (Happy Eyeballs) describes.
 
 The system resolves the name. Its addresses are tried in the system's order, alternating between
-IPv6 and IPv4. The next attempt begins when one has failed, or after a short delay, so an address
+IPv6 and IPv4. The next attempt begins when one has failed, or after 250 ms, so an address
 whose packets vanish does not use up the caller's time. gRPC's channels connect in the same way, and
 `grpc_environment` gives them the same resolver.
 """
