@@ -480,12 +480,15 @@ spec:
                               x-kubernetes-preserve-unknown-fields: true
                               description: Tells when the pod may take requests through the Service. Partitions
                                 are given to the pod as soon as its worker has attached to the sidecar.
+                                For the server of http or gateway, the probe is also the health check
+                                unless healthPath is set; while it fails, the pod owns nothing.
                             lifecycle:
                               type: object
                               nullable: true
                               x-kubernetes-preserve-unknown-fields: true
-                              description: 'Hooks of the container. None is needed to hand partitions
-                                over: the sidecar begins that when the pod starts to end.'
+                              description: Hooks of the container. A worker needs none to hand partitions
+                                over. The server of http or gateway gets a preStop hook; if it has its
+                                own, that must first GET $PARTI_URL/wait-for-drain?begin=true.
                             securityContext:
                               type: object
                               nullable: true
@@ -597,12 +600,15 @@ spec:
                               x-kubernetes-preserve-unknown-fields: true
                               description: Tells when the pod may take requests through the Service. Partitions
                                 are given to the pod as soon as its worker has attached to the sidecar.
+                                For the server of http or gateway, the probe is also the health check
+                                unless healthPath is set; while it fails, the pod owns nothing.
                             lifecycle:
                               type: object
                               nullable: true
                               x-kubernetes-preserve-unknown-fields: true
-                              description: 'Hooks of the container. None is needed to hand partitions
-                                over: the sidecar begins that when the pod starts to end.'
+                              description: Hooks of the container. A worker needs none to hand partitions
+                                over. The server of http or gateway gets a preStop hook; if it has its
+                                own, that must first GET $PARTI_URL/wait-for-drain?begin=true.
                             securityContext:
                               type: object
                               nullable: true

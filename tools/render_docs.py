@@ -8,6 +8,7 @@ name, so these tables cannot differ from the code. The rest of a page is hand-wr
 
 from __future__ import annotations
 
+import copy
 import json
 import re
 import sys
@@ -20,6 +21,8 @@ from typing import Any
 import click
 import yaml
 
+from parti.entities.__main__ import main as entities_main
+from parti_cli.kube.entity_database import COMMANDS as DATABASE_COMMANDS
 from parti_cli.main import root as cli_root
 from parti_cli.plugin import plugin
 from parti_host.pages import METRICS as HOST_METRICS
@@ -169,29 +172,71 @@ def _metrics(rows: Iterable[tuple[str, str, Iterable[str], str]]) -> str:
 
 # --- commands of the CLI ----------------------------------------------------------------------
 
+_Help = tuple[str, str]  # an option's names and its description
+# Each set of shared options, with a command that has these options and no others.
+_SHARED_OPTIONS = {
+    "admin options": "parti members",
+    "app options": "parti watch",
+    "dev options": "parti dev add",
+    "kubectl options": "kubectl parti status",
+}
+
 
 def commands() -> str:
     """Render the help of every command, as `--help` prints it on a wide terminal."""
-    return "\n".join(_help(names, context) for names, context in _contexts("parti", cli_root))
+    return _helps(_contexts("parti", cli_root))
 
 
 def plugin_commands() -> str:
-    """Render the help of `kubectl parti` and of its commands that `parti` lacks."""
+    """Render the help of `kubectl parti` and of the commands that it does not pass to `parti`."""
     found = _contexts("kubectl parti", plugin)
-    shared = cli_root.list_commands(click.Context(cli_root))
-    own = (each for each in found if each[0][-1] not in shared)
-    return "\n".join(_help(names, context) for names, context in own)
+    own = [
+        (names, context)
+        for names, context in found
+        if not context.command.context_settings.get("ignore_unknown_options")
+    ]
+    for name, command in DATABASE_COMMANDS.items():
+        context = _root(f"kubectl parti entities NAME {name}", command)
+        own.append((["kubectl parti entities", name], context))
+    return _helps(own)
+
+
+def database_commands() -> str:
+    """Render the help of `python -m parti.entities` and of its commands."""
+    return _helps(_contexts("python -m parti.entities", entities_main))
+
+
+def shared_options() -> str:
+    """Render each set of options that many commands share."""
+    parts = []
+    for title, options in _shared_options().items():
+        formatter = click.HelpFormatter(width=HELP_COLUMNS)
+        formatter.write_dl(options)
+        parts.append(f"### {title.capitalize()}\n\n```text\n{formatter.getvalue()}```\n")
+    return "\n".join(parts)
+
+
+def _shared_options() -> dict[str, list[_Help]]:
+    every = (*_contexts("parti", cli_root), *_contexts("kubectl parti", plugin))
+    named = {" ".join(names): context for names, context in every}
+    return {title: list(_options(named[name])) for title, name in _SHARED_OPTIONS.items()}
+
+
+def _options(context: click.Context) -> dict[_Help, click.Parameter]:
+    """Return the options that the command's help shows, except `--help` itself."""
+    options = (each for each in context.command.params if isinstance(each, click.Option))
+    records = ((each.get_help_record(context), each) for each in options)
+    return {record: each for record, each in records if record is not None}
+
+
+def _root(name: str, command: click.Command) -> click.Context:
+    return click.Context(
+        command, info_name=name, terminal_width=HELP_COLUMNS, max_content_width=HELP_COLUMNS
+    )
 
 
 def _contexts(name: str, group: click.Group) -> Iterator[tuple[list[str], click.Context]]:
-    root = click.Context(
-        group,
-        info_name=name,
-        terminal_width=HELP_COLUMNS,
-        max_content_width=HELP_COLUMNS,
-        help_option_names=["-h", "--help"],
-    )
-    yield from _below([name], root)
+    return _below([name], _root(name, group))
 
 
 def _below(names: list[str], context: click.Context) -> Iterator[tuple[list[str], click.Context]]:
@@ -206,10 +251,22 @@ def _below(names: list[str], context: click.Context) -> Iterator[tuple[list[str]
         yield from _below([*names, name], inner)
 
 
-def _help(names: list[str], context: click.Context) -> str:
-    text = context.command.get_help(context)
-    lines = "\n".join(line.rstrip() for line in text.splitlines())
-    return f"## {' '.join(names)}\n\n```text\n{lines}\n```\n"
+def _helps(found: Iterable[tuple[list[str], click.Context]]) -> str:
+    shared = _shared_options()
+    return "\n".join(_help(names, context, shared) for names, context in found)
+
+
+def _help(names: list[str], context: click.Context, shared: dict[str, list[_Help]]) -> str:
+    """Render a command's help, with a link in place of each whole set of shared options."""
+    options = _options(context)
+    titles = [title for title, records in shared.items() if options.keys() >= set(records)]
+    left_out = [options[record] for title in titles for record in shared[title]]
+    shown = copy.copy(context.command)
+    shown.params = [each for each in shown.params if each not in left_out]
+    shown.add_help_option = False
+    lines = "\n".join(line.rstrip() for line in shown.get_help(context).splitlines())
+    links = "".join(f"\nIt takes the [{x}](#{x.replace(' ', '-')}).\n" for x in titles)
+    return f"## {' '.join(names)}\n\n```text\n{lines}\n```\n{links}"
 
 
 # --- reasons of refusals ----------------------------------------------------------------------
@@ -300,6 +357,22 @@ def partition_life() -> str:
 
 # --- the resource of Kubernetes ---------------------------------------------------------------
 
+# The fields of the pod template that the operator restricts, adds to or gives another default.
+_SPECIAL_POD_FIELDS = {
+    "metadata.labels",
+    "spec.automountServiceAccountToken",
+    "spec.containers",
+    "spec.containers[].env",
+    "spec.containers[].lifecycle",
+    "spec.containers[].ports",
+    "spec.containers[].readinessProbe",
+    "spec.imagePullSecrets",
+    "spec.restartPolicy",
+    "spec.securityContext",
+    "spec.terminationGracePeriodSeconds",
+    "spec.topologySpreadConstraints",
+}
+
 
 def crd_columns() -> str:
     """Render the table of the columns of `kubectl get`."""
@@ -319,28 +392,24 @@ def crd_fields(name: str) -> str:
     fields = _crd_schema()["properties"][name]["properties"]
     parts = [_crd_table(fields.items())]
     for key, field in fields.items():
-        if inner := list(_crd_below("", field)):
+        if inner := [each for each in _crd_below("", field) if not _is_standard(key, each[0])]:
             parts += [f"### {name}.{key}\n", _crd_table(inner)]
     return "\n".join(parts)
+
+
+def _is_standard(parent: str, path: str) -> bool:
+    """Return whether a field means what it means in any pod, which Kubernetes documents."""
+    if parent == "template":
+        return path not in _SPECIAL_POD_FIELDS
+    return path.startswith(("env[].", "volumeMounts[]."))
 
 
 def _crd_table(fields: Iterable[tuple[str, dict[str, Any]]]) -> str:
     rows = (
         (f"`{path}`", _crd_type(field), _crd_default(field), field.get("description", ""))
         for path, field in fields
-        # Init containers have the fields of containers.
-        if not path.startswith("spec.initContainers[]")
     )
     return table(("Field", "Value", "Default", "Meaning"), rows)
-
-
-def crd_rules() -> str:
-    """Render the list of the CRD's validation messages."""
-    schema = _crd_schema()
-    nodes = [schema, *(node for _, node in _crd_below("", schema))]
-    rules = (rule for node in nodes for rule in node.get("x-kubernetes-validations", ()))
-    # Containers and init containers have the same rules.
-    return "".join(f"- {text}\n" for text in dict.fromkeys(rule["message"] for rule in rules))
 
 
 def _crd_version() -> dict[str, Any]:
@@ -392,8 +461,9 @@ SECTIONS: dict[str, Callable[[], str]] = {
     "operator-metrics": operator_metrics,
     "commands": commands,
     "plugin-commands": plugin_commands,
+    "database-commands": database_commands,
+    "shared-options": shared_options,
     "crd-columns": crd_columns,
-    "crd-rules": crd_rules,
     "crd-spec": lambda: crd_fields("spec"),
     "crd-status": lambda: crd_fields("status"),
     "alerts": alerts,

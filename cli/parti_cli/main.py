@@ -58,7 +58,7 @@ _GROUPS = {
             "backup",
             "Save the cluster's state to a file, or verify such a file.",
         ),
-        "member": ("member", "member", "Override a member's zone and capacity."),
+        "member": ("member", "member", "Override a member's zone, capacity or node."),
         "remove": ("change", "remove", "Drain a member and remove it from the cluster."),
         "prepare-to-stop": (
             "member",
@@ -143,7 +143,7 @@ def root() -> None:
 
     MEMBER is a name, a member id, or the beginning of an id as `parti members` prints it.
     --addr is the admin API of any member (or PARTI_ADMIN, port 5102), but for send, locate, watch,
-    kv, items, entities and lock the app API of a sidecar (or PARTI_ADDRESS, port 5100).
+    kv, items, entities, feeds and lock the app API of a sidecar (or PARTI_ADDRESS, port 5100).
 
     `-o json` prints one JSON document on stdout (send, ping, watch, kv watch and lists: one per
     line); member ids in it are strings of 16 hex digits. Progress and errors go to stderr.

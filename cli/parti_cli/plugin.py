@@ -87,9 +87,9 @@ def plugin() -> None:
     """Inspect and manage a PartiCluster.
 
     NAME is the PartiCluster's name, MEMBER a pod's name. All commands but `convert`, `status`,
-    `wait`, `split`, `backup`, `restore` and `report` are those of `parti`; `kubectl parti COMMAND
-    NAME --help` shows their options. The global flags of kubectl, such as --as, work before and
-    after COMMAND.
+    `wait`, `split`, `backup`, `restore`, `report`, `entities adopt` and `entities table` are those
+    of `parti`; `kubectl parti COMMAND NAME --help` shows their options. The global flags of
+    kubectl, such as --as, work before and after COMMAND.
 
     Exit codes: 0 ok, 1 failed, 2 wrong usage, 3 cannot connect.
     """
@@ -127,8 +127,10 @@ def convert(
 ) -> None:
     """Print a PartiCluster whose pods behave as those of DEPLOYMENT. It changes nothing.
 
-    With -f, the name is needed only if the files have several Deployments. Include the Service, to
-    get its patch. Warnings and the next steps go to standard error.
+    With -f, the cluster is not asked, so include the Service, the service account and the volume
+    claims. A file may hold several documents or a List, such as the output of `helm template`. The
+    name is needed only if the files have several Deployments. Warnings and the next steps go to
+    standard error.
     """
     if not routes and (given["port"] or given["container"]):
         raise UsageError("--port and --container describe the server behind a gateway: add --route")

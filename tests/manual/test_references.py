@@ -98,7 +98,24 @@ def test_every_command_has_its_help_on_the_page() -> None:
     page = (render_docs.DOCS / "reference/commands.md").read_text()
     for name in cli_root.list_commands(click.Context(cli_root)):
         assert f"\n## parti {name}\n" in page
-    assert "\n## kubectl parti report\n" in page
+    assert "\n## python -m parti.entities export\n" in page
+    for name in ("report", "backup", "split", "entities adopt", "entities table"):
+        assert f"\n## kubectl parti {name}\n" in page
+
+
+def test_a_command_shows_each_option_or_links_to_a_set_that_has_it() -> None:
+    page = (render_docs.DOCS / "reference/commands.md").read_text()
+    parts = dict(re.findall(r"^##+ (.+)\n((?:(?!##).*\n)*)", page, re.MULTILINE))
+    pending = [("parti", cli_root)]
+    for name, command in pending:
+        below = getattr(command, "list_commands", lambda _: ())(context := click.Context(command))
+        pending += [(f"{name} {each}", command.get_command(context, each)) for each in below]
+        linked = re.findall(r"\[(\w+ options)\]", parts[name])
+        text = parts[name] + "".join(parts[title.capitalize()] for title in linked)
+        shown = set(re.findall(r"^ {0,2}(?:-\w, )?(--[\w-]+)", text, re.MULTILINE))
+        options = (x for x in command.params if isinstance(x, click.Option) and not x.hidden)
+        assert shown >= {max(each.opts, key=len) for each in options}, name
+    assert "--tls-dir" not in parts["parti members"]
 
 
 def test_the_generated_phase_table_has_the_guaranteed_transitions() -> None:

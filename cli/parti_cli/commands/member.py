@@ -17,7 +17,7 @@ _PREPARE_WAIT = "20s"
 
 @click.group()
 def member() -> None:
-    """Override a member's zone and capacity."""
+    """Override a member's zone, capacity or node."""
 
 
 @member.command("set")
