@@ -19,14 +19,14 @@ from unittest.mock import patch
 
 import parti
 from parti import _limits, _values
-from parti._runtime.thread_jobs import ThreadJobs
 from parti._runtime.waiting import Expiry, give_up_ms
 from parti._serving import lanes, shedding
 from parti._serving.assignment_state import SERVING, Assignment
-from parti._serving.handler_threads import HandlerThreads
 from parti._serving.intake import Intake
 from parti._serving.lineage import Lineage
 from parti._serving.outbox import Outbox
+from parti._serving.threads.handler_threads import HandlerThreads
+from parti._serving.threads.thread_jobs import ThreadJobs
 from parti_gateway.context import Context
 from parti_gateway.control import Settings
 from parti_gateway.owner.server_limit import ServerLimit

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from parti._limits import HANDLER_THREADS
-from parti._runtime.thread_jobs import ThreadJobs
+from parti._serving.threads.thread_jobs import ThreadJobs
 from tests.overload.cluster import _SHED, Cluster, Message, Worker
 from tests.overload.judge import arrivals_s, assert_useful
 from tests.overload.mixes import KEYS

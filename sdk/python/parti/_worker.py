@@ -28,7 +28,6 @@ from parti._serving.assignment_state import SERVING, Concurrency
 from parti._serving.assignments import Ownership
 from parti._serving.attachment import Attachment
 from parti._serving.handler import Callback, Handler, OnRevoked, async_callback
-from parti._serving.handler_threads import HandlerThreads
 from parti._serving.lineage import (
     Lineage,
     LineageCallback,
@@ -40,6 +39,7 @@ from parti._serving.lineage import (
 )
 from parti._serving.memory import checked_format
 from parti._serving.preparations import Prepare, async_prepare
+from parti._serving.threads.handler_threads import HandlerThreads
 from parti._transport import calls as transport
 from parti._transport.connection import Sidecar
 from parti._transport.reconnect import StreamBackoff

@@ -18,12 +18,12 @@ from parti._serving.assignment_state import Concurrency
 from parti._serving.assignments import Assignments, Ownership
 from parti._serving.generators import control_streams
 from parti._serving.handler import Handler
-from parti._serving.handler_threads import HandlerThreads
 from parti._serving.lanes import Runners
 from parti._serving.load import report_load
 from parti._serving.outbox import Outbox
 from parti._serving.overdue import watch_overdue
 from parti._serving.sidecar_clock import SidecarClock
+from parti._serving.threads.handler_threads import HandlerThreads
 from parti._transport import calls as transport
 from parti._transport.connection import Sidecar, decoded
 from parti._values import boottime_ms

@@ -16,8 +16,8 @@ from parti import _limits as limits
 from parti._errors import Executed, Reason
 from parti._serving.assignment_state import Assignment
 from parti._serving.handler import GiveBack, payload_of
-from parti._serving.handler_threads import HandlerThreads
 from parti._serving.outbox import Outbox
+from parti._serving.threads.handler_threads import HandlerThreads
 from parti._values import Message
 from parti_proto import app_pb2
 

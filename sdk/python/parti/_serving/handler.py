@@ -10,8 +10,8 @@ from datetime import timedelta
 from typing import Any, TypeVar, cast
 
 from parti._arguments import seconds
-from parti._serving.handler_threads import HandlerThreads
-from parti._serving.in_thread import in_thread
+from parti._serving.threads.handler_threads import HandlerThreads
+from parti._serving.threads.in_thread import in_thread
 from parti._values import Message
 
 HandlerResult = bytes | str | None

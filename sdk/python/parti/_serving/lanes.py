@@ -39,14 +39,14 @@ from parti import _limits as limits
 from parti._context.call_chain import CALLER, Callers
 from parti._context.tracing import join_trace
 from parti._errors import Executed, Reason
-from parti._runtime.crash import Crash
 from parti._runtime.waiting import ShedError
 from parti._serving.assignment_state import SERVING, Assignment, Lane, Runner
+from parti._serving.crash import Crash
 from parti._serving.generators import StreamCancelledError, is_generator, run_generator
 from parti._serving.handler import GiveBack, Handler, NotStartedError, async_handler, payload_of
-from parti._serving.handler_threads import HandlerThreads
 from parti._serving.runner_task import CAUGHT, keep_result, resume, run, yield_to_loop
 from parti._serving.shedding import Shedding, refuse
+from parti._serving.threads.handler_threads import HandlerThreads
 from parti._values import Message, WorkerCounts, boottime_ms
 from parti_common.clocks import lease_clock_ns
 from parti_common.overload import REFUSAL

@@ -10,7 +10,7 @@ from parti import _limits as limits
 from parti._context.call_chain import Callers
 from parti._runtime.waiting import left_ms
 from parti._serving.assignment_state import Lane
-from parti._serving.handler_threads import HandlerThreads
+from parti._serving.threads.handler_threads import HandlerThreads
 from parti._values import boottime_ms
 
 logger = logging.getLogger("parti.worker")

@@ -14,7 +14,7 @@ from time import perf_counter
 from parti._errors import Executed, Reason
 from parti._runtime.waiting import EXPIRED, give_up_ms, left_ms, timeout_of
 from parti._serving.assignment_state import Assignment, Lane
-from parti._serving.handler_threads import HandlerThreads
+from parti._serving.threads.handler_threads import HandlerThreads
 from parti._values import Message
 from parti_common.overload import SAMPLES, Backlog
 

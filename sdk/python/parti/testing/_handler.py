@@ -11,7 +11,7 @@ from datetime import timedelta
 from parti._arguments import as_bytes, check_function, header_bytes, seconds
 from parti._serving import generators
 from parti._serving.handler import Handler, async_handler, payload_of
-from parti._serving.handler_threads import HandlerThreads
+from parti._serving.threads.handler_threads import HandlerThreads
 from parti._values import Message, boottime_ms
 
 

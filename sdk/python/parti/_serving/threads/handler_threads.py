@@ -17,9 +17,9 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Final, NamedTuple, Self
 
 from parti import _limits as limits
-from parti._runtime.thread_jobs import Job, ThreadJobs
 from parti._runtime.threads import thread_pool
-from parti._serving.in_thread import in_thread
+from parti._serving.threads.in_thread import in_thread
+from parti._serving.threads.thread_jobs import Job, ThreadJobs
 from parti._values import Message, boottime_ms
 
 _END: Final = object()
