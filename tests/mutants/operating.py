@@ -112,7 +112,8 @@ OPERATING: Final = (
         "a scale-down removes a voter although the others have no live majority",
         "parti_operator/plan/membership/scaling.py",
         "_may_stop_voting",
-        "return member.leader or state.rest_is_live_majority(member)",
+        "return member.role is Role.LEARNER or member.leader"
+        " or state.rest_is_live_majority(member)",
         "return member in state.leaving",
         (_SCALING + "no_voter_is_removed_while_the_rest_has_no_live_majority", _LARGE_STEPS),
     ),

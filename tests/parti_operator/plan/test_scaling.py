@@ -57,8 +57,10 @@ def test_voters_are_removed_after_the_learners_and_one_at_a_time() -> None:
     assert down(members, 1).wanted == {101: DRAIN, 102: REMOVE, 103: REMOVE}
 
 
-def test_a_dead_voter_goes_before_a_higher_one_that_the_majority_needs() -> None:
-    assert down([member(0), dead(1), drained(2)], 1).wanted == {101: REMOVE, 102: DRAIN}
+@pytest.mark.parametrize("intent", [DRAIN, REMOVE])
+def test_a_dead_voter_goes_before_a_higher_one_that_the_majority_needs(intent) -> None:
+    members = [member(0), dead(1), drained(2, intent=intent)]
+    assert down(members, 1).wanted == {101: REMOVE, 102: DRAIN}
 
 
 def test_a_leaving_leader_transfers_leadership_before_any_removal() -> None:

@@ -162,7 +162,7 @@ def _plan_down(state: ClusterState) -> Scaling:
     wanted = dict.fromkeys((m.member_id for m in leaving), Intent.DRAIN)
     if blocked and not skip:
         wanted = dict.fromkeys((m.member_id for m in leaving), Intent.CORDON)
-    begun = [member for member in leaving if member.intent is Intent.REMOVE]
+    begun = [m for m in leaving if m.intent is Intent.REMOVE and _may_stop_voting(state, m)]
     going = _next_to_go(state, skip=skip)
     transfer = _hand_over(state) if begun or going else None
     for member in begun if transfer is not None else (*begun, *going):
@@ -225,7 +225,11 @@ def _hand_over(state: ClusterState) -> TransferLeader | None:
 
 
 def _may_stop_voting(state: ClusterState, member: MemberSeen) -> bool:
-    return member.leader or state.rest_is_live_majority(member)
+    """Return whether the other voters can do without this member.
+
+    If another voter dies meanwhile, a removal is withdrawn, so that the dead one can go first.
+    """
+    return member.role is Role.LEARNER or member.leader or state.rest_is_live_majority(member)
 
 
 def _replicas_down(state: ClusterState, *, skip: bool) -> int:
