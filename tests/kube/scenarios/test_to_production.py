@@ -169,9 +169,8 @@ def test_the_cart_is_deployed_and_released_without_a_failed_request(reader, imag
 
 @pytest.mark.usefixtures("prometheus_crds")
 def test_the_cart_runs_in_production_and_is_backed_up(reader, database, request, monkeypatch):
-    variables = s3_variables(
-        request.getfixturevalue("endpoint")
-    )  # after the build: it ends proxies
+    # This fixture removes the proxy variables, which the image's build may need, so it comes last.
+    variables = s3_variables(request.getfixturevalue("endpoint"))
     (reader.folder / "bucket.env").write_text("".join(f"{k}={v}\n" for k, v in variables.items()))
     (reader.folder / "password.txt").write_text(f"{PASSWORD}\n")
     database.sql(f"CREATE ROLE cart LOGIN PASSWORD '{PASSWORD}'")
