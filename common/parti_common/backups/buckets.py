@@ -57,6 +57,7 @@ class BucketDirectory:
         return f"{self._bucket_url}/{self._prefix}{name}"
 
     def names(self) -> list[str]:
+        """List the files. An object whose name has a control character makes the listing fail."""
         with self._store(REQUEST_S_MAX) as store:
             found = store.list_with_delimiter(self._prefix)["objects"]
         self._sizes = {one["path"].rpartition("/")[2]: one["size"] for one in found}
