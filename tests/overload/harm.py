@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import itertools
 from collections import defaultdict
+from dataclasses import replace
 
 from tests.overload.judge import REFUSED, summary, used_capacity
 from tests.overload.workloads import KEYS, OPEN_LOOP, PLAIN_S, Caller, Draw
@@ -59,10 +60,13 @@ def _beside(draw, run, impatient_s):
     busy_s = sum(call.work_s for caller in callers for call in caller.calls) / draw.slots
     hasty = [draw.impatient(busy_s)] if impatient_s else []
     run(callers + hasty)
-    # They repeat the plain run's times of sending, which a closed loop would do too.
+    # They repeat the first run's times of sending, which a closed loop would do too. Calls of the
+    # same moment may then arrive in another order, so the control run has exactly this input.
+    callers = [replace(caller, window=OPEN_LOOP, batch=1) for caller in callers]
+    run(controls := [caller.again(PLAIN_S) for caller in callers + hasty])
     patient = [
-        caller.again(_fitted(draw.rng, caller, impatient_s), window=OPEN_LOOP, batch=1)
-        for caller in callers
+        caller.again(_fitted(draw.rng, control, impatient_s))
+        for caller, control in zip(callers, controls, strict=False)
     ]
     kept = [call for caller in patient for call in caller.calls]
     about = [f"{caller.name} in {caller.calls[0].timeout_s} s" for caller in patient]
@@ -108,6 +112,8 @@ def overload(rng, slots, _run, *, onset=4):
     """At a multiple of the capacity, handlers do useful work for every caller and key (G8).
 
     The first `onset` timeouts do not count: the backlog grows, and then shows its handlers' times.
+    A queue with few places is measured for longer. One place ends only about 12 slow calls in two
+    timeouts, so that chance would decide the result.
     """
     draw = Draw(rng, slots, means_s=(0.05 * slots,))
     durations, timeout, load = rng.choice(
@@ -118,10 +124,11 @@ def overload(rng, slots, _run, *, onset=4):
         )
     )
     timeout_s = round(timeout * draw.mean_s, 3)
-    until_s = (onset + 2) * timeout_s
+    timeouts = onset + max(2, 6 // slots)
+    until_s = timeouts * timeout_s
     callers = []
     for _ in range(2):
-        calls = draw.stream(load / 2, (onset + 2) * timeout * load * slots, durations).calls
+        calls = draw.stream(load / 2, timeouts * timeout * load * slots, durations).calls
         calls = itertools.takewhile(lambda call: call.sent_s < until_s, calls)
         callers.append(Caller("stream", list(calls)).again(timeout_s))
     about = f"{durations} times in {timeout_s} s at {load} times the capacity"
