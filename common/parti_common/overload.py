@@ -2,7 +2,7 @@
 
 A queue that always starts its oldest message starts each one just before its deadline. Its handlers
 are then busy, and no caller gets an answer. `Backlog` refuses such messages in favor of later ones.
-It never reorders, refuses nothing before a miss, and forgets everything with the backlog.
+It never reorders, refuses nothing before a miss, and forgets the miss with the backlog.
 """
 
 from __future__ import annotations
@@ -24,7 +24,8 @@ class Backlog:
     """The recent handler times and misses of one queue. The caller owns the queue and the clock.
 
     Times are in milliseconds. A message's timeout is the time that it had when it was queued.
-    Without a deadline, its timeout is 0 and it has an infinite time left.
+    Without a deadline, its timeout is 0 and it has an infinite time left. The caller sets
+    `missed_ms` to 0 when nothing waits and a place is free.
     """
 
     __slots__ = ("_estimate_ms", "_times_ms", "missed_ms")
@@ -33,11 +34,6 @@ class Backlog:
         self._times_ms: deque[float] = deque(maxlen=SAMPLES)
         self.missed_ms = 0.0  # the longest timeout of a message that has missed its deadline
         self._estimate_ms: tuple[float, float, float] | None = None  # shortest, mean and longest
-
-    def clear(self) -> None:
-        """Forget the backlog, because nothing waits and a place is free."""
-        self.missed_ms = 0.0
-        self._times_ms.clear()
 
     def ended(self, took_ms: float, left_ms: float, timeout_ms: float) -> None:
         """Record a handler's time, and the time that its message had left at the end."""
@@ -68,4 +64,4 @@ class Backlog:
         # If some message must fail anyway, let it be the one with less time.
         is_surplus = rounds * mean_ms + longest_ms > newest_ms
         at_risk = left_ms < min(self.missed_ms / 2, (1 - PROMPT_SHARE) * timeout_ms)
-        return left_ms < shortest_ms or (at_risk and is_surplus)
+        return left_ms <= shortest_ms or (at_risk and is_surplus)

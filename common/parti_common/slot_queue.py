@@ -26,13 +26,12 @@ def last_start_ms(now_ms: int, deadline_ms: float) -> float:
 
 
 class _Group(Generic[Item]):
-    __slots__ = ("name", "places", "rank", "taken_ms", "waiting")
+    __slots__ = ("name", "places", "taken_ms", "waiting")
 
     def __init__(self, name: Hashable) -> None:
         self.name = name
         self.places = 0
         self.taken_ms: OrderedDict[Item, int] = OrderedDict()  # when it got the places that count
-        self.rank: int | None = None  # their number, while it waits
         self.waiting: OrderedDict[Item, None] = OrderedDict()
 
 
@@ -41,44 +40,32 @@ class SlotQueue(Generic[Item]):
 
     def __init__(self, places: int, share_max: int) -> None:
         self.backlog = Backlog()
-        # With its group, its arrival, its deadline and its timeout; oldest first.
-        self.waiting: OrderedDict[Item, tuple[_Group[Item], int, float, float]] = OrderedDict()
+        # With its group, its arrival and its deadline; oldest first.
+        self.waiting: OrderedDict[Item, tuple[_Group[Item], int, float]] = OrderedDict()
         self.started: dict[Item, _Group[Item]] = {}
         self._places = places
         self._share_max = share_max
         self._reserved = places // RESERVED_SHARE
         self._in_reserve: set[Item] = set()
         self._groups: dict[Hashable, _Group[Item]] = {}
-        # The groups with waiting requests, by their rank.
-        self._turns: dict[int, OrderedDict[_Group[Item], None]] = {}
+        self._turns: OrderedDict[_Group[Item], None] = OrderedDict()  # those with waiting requests
 
     def waiting_in(self, name: Hashable) -> int:
         """Return how many requests of a group wait."""
         return len(self._groups[name].waiting) if name in self._groups else 0
 
-    def add(
-        self,
-        item: Item,
-        name: Hashable,
-        now_ms: int,
-        deadline_ms: float,
-        free: int,
-        had_ms: int = 0,
-    ) -> bool:
-        """Give a request one of the `free` places and return True, or let it wait.
-
-        `had_ms` is its timeout, if it has used a part of that in another queue.
-        """
+    def add(self, item: Item, name: Hashable, now_ms: int, deadline_ms: float, free: int) -> bool:
+        """Give a request one of the `free` places and return True, or let it wait."""
         group = self._groups.get(name)
         if group is None:
             group = self._groups[name] = _Group(name)
         if not self.waiting and self._fits(group.places, free):
             self._start(item, group, free)
-            self.backlog.clear()
+            self.backlog.missed_ms = 0
             return True
-        self.waiting[item] = group, now_ms, deadline_ms, had_ms or deadline_ms - now_ms
+        self.waiting[item] = group, now_ms, deadline_ms
         group.waiting[item] = None
-        self._rank(group)
+        self._line_up(group)
         return False
 
     def take(self, now_ms: int, free: int) -> tuple[Item, bool] | None:
@@ -89,17 +76,16 @@ class SlotQueue(Generic[Item]):
         if self._is_too_late(item, now_ms):
             self.remove(item)  # its group keeps the turn
             return item, False
-        self._leave_turns(group)
-        del self.waiting[item], group.waiting[item]
+        del self._turns[group], self.waiting[item], group.waiting[item]
         self._start(item, group, free)
         group.taken_ms[item] = now_ms
-        self._rank(group)
+        self._line_up(group)
         return item, True
 
     def remove(self, item: Item) -> None:
         """Forget a request, whether it holds a place, waits, or is unknown."""
         if (group := self.started.pop(item, None)) is not None:
-            self._leave_turns(group)
+            self._turns.pop(group, None)
             self._in_reserve.discard(item)
             group.taken_ms.pop(item, None)
             group.places -= 1
@@ -108,16 +94,19 @@ class SlotQueue(Generic[Item]):
             del group.waiting[item]
         else:
             return
-        self._rank(group)
+        self._line_up(group)
         if not group.places and not group.waiting:
             del self._groups[group.name]
 
     def _next_group(self, free: int) -> _Group[Item] | None:
-        for rank in sorted(self._turns) if self._has_shared(free) else (0,):
-            for group in self._turns.get(rank, ()):
-                if self._fits(group.places, free):
+        best: _Group[Item] | None = None
+        for group in self._turns:  # it passes only groups that hold places
+            if self._fits(group.places, free):
+                if not group.taken_ms:
                     return group
-        return None
+                if best is None or len(group.taken_ms) < len(best.taken_ms):
+                    best = group
+        return best
 
     def _has_shared(self, free: int) -> bool:
         """Return whether one of the free places is not reserved."""
@@ -133,27 +122,17 @@ class SlotQueue(Generic[Item]):
         group.places += 1
 
     def _is_too_late(self, item: Item, now_ms: int) -> bool:
-        _, _, deadline_ms, timeout_ms = self.waiting[item]
-        last_left_ms = self.waiting[next(reversed(self.waiting))][2] - now_ms
+        _, since_ms, deadline_ms = self.waiting[item]
+        last_ms = self.waiting[next(reversed(self.waiting))][2] - now_ms
         rounds = (len(self.waiting) - 1) / min(self._places, self._share_max * len(self._groups))
-        return self.backlog.refuses(deadline_ms - now_ms, timeout_ms, rounds, last_left_ms)
+        return self.backlog.refuses(deadline_ms - now_ms, deadline_ms - since_ms, rounds, last_ms)
 
-    def _rank(self, group: _Group[Item]) -> None:
-        """Put a group among those of its rank. It keeps its turn if the rank is unchanged."""
+    def _line_up(self, group: _Group[Item]) -> None:
+        """Let a group keep or get a turn if it waits, and forget the places that are too old."""
         if not group.waiting:
-            self._leave_turns(group)
+            self._turns.pop(group, None)
             return
+        self._turns[group] = None
         taken_ms, since_ms = group.taken_ms, self.waiting[next(iter(group.waiting))][1]
         while taken_ms and next(iter(taken_ms.values())) < since_ms:
             taken_ms.popitem(last=False)
-        if group.rank != len(taken_ms):
-            self._leave_turns(group)
-            group.rank = len(taken_ms)
-            self._turns.setdefault(group.rank, OrderedDict())[group] = None
-
-    def _leave_turns(self, group: _Group[Item]) -> None:
-        if group.rank is not None:
-            del self._turns[group.rank][group]
-            if not self._turns[group.rank]:
-                del self._turns[group.rank]
-            group.rank = None

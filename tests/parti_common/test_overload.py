@@ -38,7 +38,7 @@ def serve(calls, slots=1, window=256, *, shed=True):
             seen = min(index + window, bisect.bisect(calls, (now + 1e-6,)))
         behind = seen - index - 1 if shed else 0
         if arrival == now:
-            backlog.clear()
+            backlog.missed_ms = 0
         timeout, newest = deadline - arrival, calls[seen - 1][1] - now
         if backlog.refuses(deadline - now, timeout, behind / slots, newest):
             counts["refused"] += 1
@@ -59,7 +59,8 @@ def test_an_overloaded_queue_keeps_answering(times, timeouts_ms, slots, window):
         calls = arrivals(load, times, timeouts_ms, slots)
         counts = serve(calls, slots, window)
         assert counts["useful"] >= 0.9, load
-        assert counts["unknown"] <= 0.025 * len(calls), load
+        # A miss of the shorter timeout does not yet protect the calls with the longer one.
+        assert counts["unknown"] <= (0.025 if len(timeouts_ms) > 1 else 0.02) * len(calls), load
 
 
 def test_without_the_rule_an_overloaded_queue_answers_almost_nothing():
@@ -72,7 +73,8 @@ def test_without_the_rule_an_overloaded_queue_answers_almost_nothing():
 def test_a_queue_that_keeps_up_fails_hardly_more_calls(times, timeouts_ms, slots):
     calls = arrivals(0.8, times, timeouts_ms, slots, rounds=10_000 // slots)
     plain = serve(calls, slots, shed=False)["answered"]
-    assert serve(calls, slots)["answered"] >= 0.99 * plain
+    # Several long calls in a row look like an overload, until later calls show otherwise.
+    assert serve(calls, slots)["answered"] >= (0.995 if times == "rarely long" else 1) * plain
 
 
 def test_a_burst_that_fits_is_served_whole_although_it_begins_with_long_calls():
@@ -93,6 +95,7 @@ def backlog_after(missed_ms, *times_ms):
     [
         (1_000, 400, 1_000, 50, 900, True),
         (1_000, 90, 1_000, 1, 900, True),  # it cannot finish
+        (1_000, 100, 1_000, 1, 900, True),  # it would end at its deadline, which is too late
         (0, 0, 1_000, 0, 0, True),  # it has expired
         (0, 90, 1_000, 50, 900, False),  # no message has missed its deadline
         (200, 400, 1_000, 50, 900, False),  # only an impatient one has
@@ -116,8 +119,8 @@ def test_stalls_and_a_few_long_calls_do_not_count_as_work(long_ms, refused):
     assert backlog_after(1_000, 100, *long_ms).refuses(400, 1_000, 5, 900) is refused
 
 
-def test_the_misses_end_with_the_backlog():
-    backlog = backlog_after(1_000, 100)
-    backlog.clear()
-    backlog.ended(100, 1, 1_000)
-    assert not backlog.refuses(400, 1_000, 50, 900)
+def test_a_stall_of_many_handlers_fails_no_more_calls_than_in_a_plain_queue():
+    calls = arrivals(0.5, "exponential", [1_000], slots=32, rounds=200)
+    calls[600:632] = [(arrival, deadline, 1_500) for arrival, deadline, _ in calls[600:632]]
+    plain = serve(calls, 32, 4_096, shed=False)["answered"]
+    assert serve(calls, 32, 4_096)["answered"] >= plain

@@ -20,14 +20,13 @@ const (
 // its deadline, and it ends with its lane.
 type backlog struct {
 	times  []time.Duration
-	sorted []time.Duration // without the outliers; empty if it must be made again
-	missed time.Duration   // the longest timeout of a message that has missed its deadline
+	missed time.Duration // the longest timeout of a message that has missed its deadline
 }
 
 // ended records a handler's time, and the time that its message had left at the end.
 func (b *backlog) ended(took, left, timeout time.Duration) {
 	if took <= timeout { // a stall says nothing about the next message
-		b.times, b.sorted = append(b.times[len(b.times)/backlogSamples:], took), b.sorted[:0]
+		b.times = append(b.times[len(b.times)/backlogSamples:], took)
 	}
 	if left <= 0 {
 		b.missed = max(b.missed, timeout)
@@ -44,16 +43,12 @@ func (b *backlog) refuses(left, timeout time.Duration, waiting int, lastLeft tim
 	if len(b.times) == 0 || left >= min(b.missed, lastLeft) {
 		return false
 	}
-	if len(b.sorted) == 0 {
-		b.sorted = append(b.sorted, b.times...)
-		slices.Sort(b.sorted)
-		b.sorted = b.sorted[:max(1, len(b.sorted)-backlogOutliers)]
-	}
+	sorted := slices.Sorted(slices.Values(b.times))[:max(1, len(b.times)-backlogOutliers)]
 	var sum time.Duration
-	for _, each := range b.sorted {
+	for _, each := range sorted {
 		sum += each
 	}
 	// If some message must fail anyway, let it be the one with less time.
-	surplus := sum/time.Duration(len(b.sorted))*time.Duration(waiting)+b.sorted[len(b.sorted)-1] > lastLeft
-	return left < b.sorted[0] || surplus && left < min(b.missed/2, timeout-timeout/promptShare)
+	surplus := sum/time.Duration(len(sorted))*time.Duration(waiting)+sorted[len(sorted)-1] > lastLeft
+	return left <= sorted[0] || surplus && left < min(b.missed/2, timeout-timeout/promptShare)
 }

@@ -38,9 +38,7 @@ func (a *attachment) expire() {
 					a.expireAt(m.expires)
 					return false
 				}
-				if l.backlog != nil {
-					l.backlog.missed = max(l.backlog.missed, m.timeout)
-				}
+				l.backlog.missed = max(l.backlog.missed, m.timeout)
 				a.shed(m, text)
 				return true
 			})

@@ -17,14 +17,11 @@ type lane struct {
 	name    laneName
 	queue   []*Message
 	running *Message
-	backlog *backlog // nil until a message has had to wait
+	backlog backlog
 }
 
 // refuses reports whether the message that has just left the queue has too little time to start.
 func (l *lane) refuses(m *Message, now time.Time) bool {
-	if l.backlog == nil {
-		return m.left(now) <= 0
-	}
 	last := m
 	if len(l.queue) > 0 {
 		last = l.queue[len(l.queue)-1]
@@ -116,8 +113,6 @@ func (a *attachment) admit(m *Message, serialized []byte) {
 		l = &lane{name: name}
 		e.lanes[name] = l
 		e.work.Go(func() { e.drain(l) })
-	} else if l.backlog == nil {
-		l.backlog = &backlog{}
 	}
 	l.queue = append(l.queue, m)
 	a.expireAt(m.expires)
@@ -231,7 +226,7 @@ func (e *epoch) answer(l *lane, m *Message, reply []byte, err error) {
 		e.Monitor.stuck.Add(-1)
 	}
 	now := time.Now()
-	if l.backlog != nil {
+	if len(l.queue) > 0 { // otherwise the lane ends
 		l.backlog.ended(now.Sub(m.began), m.left(now), m.timeout)
 	}
 	e.meter.advance(now, -1)

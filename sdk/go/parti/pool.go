@@ -49,9 +49,7 @@ type cutoff struct {
 }
 
 func (c *cutoff) missed(timeout time.Duration) {
-	if 2*timeout > c.timeout { // an impatient caller's miss says nothing about the others
-		*c = cutoff{timeout: max(c.timeout, timeout), since: time.Now()}
-	}
+	*c = cutoff{timeout: max(c.timeout, timeout), since: time.Now()}
 }
 
 // refuses decides on the first of the waiting requests, while ahead others are unanswered.
@@ -92,9 +90,8 @@ func (p *pool) release(name string, timeout, left time.Duration, late bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, c := range []*cutoff{&p.cutoff, &p.targets[name].cutoff} {
-		if !late {
-			c.answered++
-		} else if left < timeout/2 {
+		c.answered++
+		if late && left < timeout/2 {
 			c.missed(timeout)
 		}
 	}
@@ -147,7 +144,7 @@ func (p *pool) wait(ctx context.Context, t *poolTarget, deadline time.Time) bool
 	w := &poolWaiter{deadline: deadline, timeout: time.Until(deadline), done: make(chan struct{})}
 	queued := t.waiters.PushBack(w)
 	if t.turn == nil {
-		t.turn = p.turns.PushBack(t)
+		t.turn, t.cutoff = p.turns.PushBack(t), cutoff{}
 	}
 	p.waiting++
 	p.mu.Unlock()
@@ -161,10 +158,6 @@ func (p *pool) wait(ctx context.Context, t *poolTarget, deadline time.Time) bool
 	select {
 	case <-w.done:
 	default:
-		if ctx.Err() == nil {
-			p.cutoff.missed(w.timeout)
-			t.cutoff.missed(w.timeout)
-		}
 		t.waiters.Remove(queued)
 		p.tidy(t)
 	}
@@ -176,9 +169,6 @@ func (p *pool) tidy(t *poolTarget) {
 	if t.turn != nil && t.waiters.Len() == 0 {
 		p.turns.Remove(t.turn)
 		t.turn = nil
-	}
-	if t.turn == nil {
-		t.cutoff = cutoff{}
 	}
 	if t.turn == nil && t.taken == 0 {
 		delete(p.targets, t.name)

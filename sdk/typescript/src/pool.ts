@@ -31,7 +31,6 @@ class Cutoff {
   #since = 0;
 
   missed(timeoutMs: number): void {
-    if (2 * timeoutMs <= this.#timeoutMs) return; // it says nothing about more patient callers
     this.#timeoutMs = Math.max(this.#timeoutMs, timeoutMs);
     [this.#since, this.answered] = [performance.now(), 0];
   }
@@ -87,12 +86,8 @@ export class Pool {
         resolve(granted);
       };
       const abort = () => settle(false);
-      const expire = () => {
-        for (const cutoff of [queue.cutoff, this.#cutoff]) cutoff.missed(timeoutMs);
-        settle(false);
-      };
       const leadMs = Math.min(timeoutMs / 10, EXPIRY_LEAD_MS_MAX);
-      const timer = setTimeout(expire, Math.max(0, timeoutMs - leadMs));
+      const timer = setTimeout(abort, Math.max(0, timeoutMs - leadMs));
       const waiter = { deadline, timeoutMs, settle };
       signal?.addEventListener("abort", abort);
       waiters.add(waiter);
@@ -107,8 +102,8 @@ export class Pool {
    */
   release(released: string, timeoutMs: number, leftMs: number, late: boolean): void {
     for (const cutoff of [this.#waiting.get(released)?.cutoff, this.#cutoff]) {
-      if (cutoff && !late) cutoff.answered++;
-      else if (leftMs < timeoutMs / 2) cutoff?.missed(timeoutMs);
+      if (cutoff) cutoff.answered++;
+      if (late && leftMs < timeoutMs / 2) cutoff?.missed(timeoutMs);
     }
     this.#count(released, -1);
     for (const [target, queue] of this.#waiting) {

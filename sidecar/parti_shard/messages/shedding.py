@@ -27,25 +27,22 @@ class Cutoff:
     """Decides when the queue of one partition refuses messages that have used half of their time.
 
     This is the rule of `parti_common.overload` for a queue that only passes messages on. It sees no
-    handler's time, so it measures the work by the answers since the last miss. `answered` is always
-    the queue's running total of them.
+    handler's time, so it measures the work by the answers since the last miss.
     """
 
-    __slots__ = ("_answered", "_since_ms", "half_ms")
+    __slots__ = ("_since_ms", "answered", "half_ms")
 
     def __init__(self) -> None:
         self.half_ms = 0  # half of the longest missed timeout; set it to 0 when a backlog begins
+        self.answered = 0  # since the last miss; the queue counts them
         self._since_ms = 0
-        self._answered = 0
 
-    def missed(self, item: Arrival, answered: int, now_ms: int) -> None:
+    def missed(self, item: Arrival, now_ms: int) -> None:
         """Note that a message which had waited here for half of its time got no timely answer."""
-        half_ms = item.deadline_ms - item.half_time_ms
-        if 2 * half_ms > self.half_ms:  # an impatient caller's miss says nothing about the others
-            self.half_ms = max(self.half_ms, half_ms)
-            self._answered, self._since_ms = answered, now_ms
+        self.half_ms = max(self.half_ms, item.deadline_ms - item.half_time_ms)
+        self.answered, self._since_ms = 0, now_ms
 
-    def refuses(self, item: Arrival, behind: int, ahead: int, answered: int, now_ms: int) -> bool:
+    def refuses(self, item: Arrival, behind: int, ahead: int, now_ms: int) -> bool:
         """Decide on a message that has waited for half of its time, and has others `behind` it.
 
         With it, `ahead` messages would be passed on and unanswered.
@@ -55,7 +52,7 @@ class Cutoff:
             return False
         if span_ms < self.half_ms:  # answers come in bursts, so their rate is not known yet
             return True
-        each_ms = span_ms / max(1, answered - self._answered)
+        each_ms = span_ms / max(1, self.answered)
         timeout_ms = 2 * (item.deadline_ms - item.half_time_ms)
         return ahead * each_ms > left_ms or (ahead + behind) * each_ms > timeout_ms
 

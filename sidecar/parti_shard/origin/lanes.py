@@ -104,17 +104,13 @@ class Outgoing(Arrival):
     def is_too_late(self, behind: int, now_ms: int) -> bool:
         """Decide on a message that has waited for half of its time, and has others behind it."""
         last_ms = min((self.deadline_ms - self.entered_ms()) // 10, _LAST_MS_MAX)
-        lane = self.lane
-        return self.deadline_ms - now_ms <= last_ms or lane.cutoff.refuses(
-            self, behind, lane.unsettled + 1, lane.answered, now_ms
-        )
+        cutoff, ahead = self.lane.cutoff, self.lane.unsettled + 1
+        return self.deadline_ms - now_ms <= last_ms or cutoff.refuses(self, behind, ahead, now_ms)
 
     def missed(self, now_ms: int) -> None:
         """Note that this sent message timed out or was shed, if it had waited here for long."""
         if self.waited_long or self.entered_ms() - self.parked_ms >= self.half_time_ms:
-            self.lane.cutoff.missed(self, self.lane.answered, now_ms)
-        else:
-            self.lane.answered -= 1
+            self.lane.cutoff.missed(self, now_ms)
 
     def has_relayed(self) -> bool:
         """Return whether a chunk of this message's streamed reply was passed to the client."""
@@ -239,7 +235,6 @@ class Lane:
     """The messages of one partition at this origin."""
 
     __slots__ = (
-        "answered",
         "by_key",
         "cutoff",
         "epoch",
@@ -277,7 +272,6 @@ class Lane:
         self.parked_count = 0
         self.parked_bytes = 0
         self.cutoff = Cutoff()
-        self.answered = 0  # for `cutoff`; counted only while messages wait
         # After a refusal, nothing is sent until all is settled and this index or time is reached.
         self.held = False
         self.hold_index = LogIndex(0)
@@ -289,7 +283,7 @@ class Lane:
     def settle(self, message: Outgoing) -> None:
         """Free the place of a queued or sent message."""
         self.unsettled -= 1
-        self.answered += 1
+        self.cutoff.answered += 1
         if self.by_key is not None:
             self.by_key.ended(message.key)
 

@@ -221,7 +221,7 @@ class Origin:
             del message.timer[message]
             if client.held is not None:
                 client.held.ended(message)
-                lane.answered += lane.link is not None  # otherwise `settle` has counted it
+                lane.cutoff.answered += lane.link is not None  # otherwise `settle` has counted it
             if message.flow is not None:
                 self._outcomes.stream_ended(client, message.flow)
             outbox = client.outbox

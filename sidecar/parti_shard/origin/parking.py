@@ -34,9 +34,8 @@ class Parking:
 
     def park(self, lane: Lane, message: Outgoing, now_ms: int) -> str:
         """Append a message to the lane's queue, or return the name of the limit that forbids it."""
-        if self._fits_backlog(message):
-            self._add_to_backlog(message)
-        elif limit := self.limit_hit(lane, message.size_bytes, now_ms):
+        in_backlog = self._join_backlog(message)
+        if not in_backlog and (limit := self.limit_hit(lane, message.size_bytes, now_ms)):
             return limit
         if lane not in self.lanes:
             lane.cutoff.half_ms = 0
@@ -49,7 +48,7 @@ class Parking:
         self._count(lane, message)
         return ""
 
-    def _fits_backlog(self, message: Outgoing) -> bool:
+    def _join_backlog(self, message: Outgoing) -> bool:
         limits = self._core.limits
         if len(message.client.in_flight) <= limits.backlog_from:
             return False
@@ -59,11 +58,9 @@ class Parking:
         if self.backlog_bytes + message.size_bytes > limits.backlog_bytes_max:
             self._core.stats.hit("backlog_bytes_max")
             return False
-        return True
-
-    def _add_to_backlog(self, message: Outgoing) -> None:
         self.backlog.add(message)
         self.backlog_bytes += message.size_bytes
+        return True
 
     def limit_hit(self, lane: Lane, size_bytes: int, now_ms: int) -> str:
         """Return the name of the limit that a message of this size would exceed, or nothing."""
@@ -88,8 +85,7 @@ class Parking:
         """Park a returned message at its position in sequence order."""
         message.parked_ms += now_ms
         self.join_keys(lane)
-        if self._fits_backlog(message):
-            self._add_to_backlog(message)
+        self._join_backlog(message)
         parked = lane.parked
         if parked and parked[0].seq < message.seq:
             parked.insert(bisect_left(parked, message.seq, key=_seq), message)

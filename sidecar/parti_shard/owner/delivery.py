@@ -154,7 +154,6 @@ class Delivery:
             worker.reserved -= min(count, own)
         holding.in_worker += count
         holding.load += count
-        holding.passed += count
         worker.credits -= count
         return size_bytes
 
@@ -163,8 +162,8 @@ class Delivery:
         if item.deadline_ms <= now_ms:
             self._intake.shed(item, LATE, now_ms)
             return True
-        behind, answered = holding.waiting(), holding.passed - holding.in_worker
-        if behind and holding.cutoff.refuses(item, behind, holding.in_worker + 1, answered, now_ms):
+        behind = holding.waiting()
+        if behind and holding.cutoff.refuses(item, behind, holding.in_worker + 1, now_ms):
             self._intake.shed(item, SHED, now_ms)
             return True
         item.waited_long = True
@@ -216,6 +215,7 @@ class Delivery:
             holding = holdings[item.partition]
             if holding.epoch == item.epoch:
                 holding.in_worker -= 1
+                holding.cutoff.answered += 1
                 if holding.in_worker < worker.own_credits:
                     worker.reserved += 1
                 by_key = holding.by_key
@@ -260,10 +260,9 @@ class Delivery:
             is_late = failure.reason is Reason.DEADLINE_EXCEEDED
             if is_late:
                 self._core.count_shed(item, self._core.me, now_ms)
-                holding.passed -= 1
         # Otherwise the worker gets later ones so late that even its refusals time out.
         if is_late and item.waited_long and holding.waiting():
-            holding.cutoff.missed(item, holding.passed - holding.in_worker, now_ms)
+            holding.cutoff.missed(item, now_ms)
 
     def _count_unwanted(self, item: Arrival) -> None:
         if item.stream is None:

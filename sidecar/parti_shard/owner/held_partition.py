@@ -66,7 +66,6 @@ class HeldPartition:
         "interruptible",
         "load",
         "partition",
-        "passed",
         "paused",
         "queue",
         "ready",
@@ -83,7 +82,6 @@ class HeldPartition:
         # With key order: the messages of busy keys, which have left `queue` to let others pass.
         self.by_key: FairQueue[Arrival] | None = None
         self.cutoff = Cutoff()
-        self.passed = 0  # for `cutoff`: the messages that the worker got and has not shed
         # True while the partition is queued among those with messages to deliver.
         self.ready = False
         self.paused = False  # True while an announced move waits for the running calls to end.

@@ -125,8 +125,7 @@ class WaitingMessages:
         return call.owned, call.key if self._by_key else b""
 
     def _ask_for_place(self, call: Call, now_ms: int, paused: int) -> bool:
-        free = self._free(paused)
-        return self._queue.add(call, call.owned, now_ms, call.deadline_ms, free, call.timeout_ms)
+        return self._queue.add(call, call.owned, now_ms, call.deadline_ms, self._free(paused))
 
     def _free(self, paused: int) -> int:
         """Count the free places. As many messages again may back off, which needs no connection."""

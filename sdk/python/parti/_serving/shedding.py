@@ -70,8 +70,7 @@ class Shedding:
         newest = ready[-1].queue[-1] if ready and ready[-1].queue else message
         refused = _refuses(backlog, message, len(ready), newest, now_ms)
         if not ready:
-            self.crowded = False
-            backlog.clear()
+            self.crowded, backlog.missed_ms = False, 0
         self._began_s = now_s if ready and not refused else 0.0
         return refused
 

@@ -62,7 +62,7 @@ class ThreadJobs:
             elif job.future.set_running_or_notify_cancel():
                 self._running[thread] = job.message, now_ms
                 return job
-        self._backlog.clear()
+        self._backlog.missed_ms = 0
         return None
 
     def end(self, thread: object, now_ms: int) -> None:
