@@ -307,7 +307,8 @@ def restore(kubectl: Kubectl, name: str, file: str, *, yes: bool, **options: Any
     An existing NAME is deleted first, with its members' disks. Before that, the command checks the
     sidecar's version, kv_bytes_max, storage.size, the spec and your permissions, and saves the spec
     in a temporary file. It cannot check the nodes' clocks, or whether the operator accepts a spec
-    given with -f. Helm and server-side apply own the same fields afterwards.
+    given with -f. Helm and server-side apply own the same fields afterwards. At the end, the
+    command names the pods with senders, which you must restart.
     """
     restore_cluster(kubectl, name, file, ask=not yes, **options)
     if options["dry_run"]:

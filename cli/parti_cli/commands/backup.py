@@ -89,7 +89,8 @@ def save(settings: Settings, file: str, keep: int | None) -> None:
 def show(file: str, form: str) -> None:
     """Verify and describe FILE, the newest backup of a directory, or - for standard input.
 
-    FILE may be an s3://, gs:// or az:// URL, and may be compressed with gzip.
+    FILE may be an s3://, gs:// or az:// URL, and may be compressed with gzip. The command fails if
+    the checksum in the file does not match its content.
 
     JSON: {file, cluster_id, taken_unix_ms, version, level, partitions, keys, items,
     feed_positions, store_bytes, revision, highest_epoch, policy}.

@@ -58,7 +58,8 @@ def adopt(target: tuple[Kubectl, str], store_variable: str | None, container: st
     never automatic, because the former cluster may still be running.
 
     The command runs in one of the cluster's pods, which need not be ready, and waits up to two
-    minutes for its container. Calls succeed within 10 s afterwards.
+    minutes for its container. Calls succeed within 10 s afterwards, and every pod gets its share
+    of the partitions.
     """
     kubectl, name = target
     cluster = kubectl.get(PARTI_CLUSTERS, name)
