@@ -313,7 +313,8 @@ class SidecarConfig(GatewaySettings):
     )
     peer_stream_address: str = _setting(
         BindAddress(),
-        "streams of members of 0.1 and 0.2, which learn this port from the peer API; "
+        "streams with peer_server grpcio or with members of 0.1 and 0.2; "
+        "members learn this port from the peer API; "
         "default: the host of peer_address, port 5104, or any free one on loopback or if taken",
         default="",
     )

@@ -7,7 +7,9 @@ member that misses another asks the leader for the address.
 
 An IP address is only a further address to try, with the advertised port. Another pod may have it by
 now, so it is used only after the wanted member has accepted a handshake there, and a refusal from
-it means nothing. The name is tried first, unless only the IP address has answered last time.
+it means nothing. A handshake checks the certificate, the cluster and the member's id, so a process
+that has taken over an address gets no traffic. The name is tried first, unless only the IP address
+has answered last time.
 """
 
 from __future__ import annotations
