@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 
 from parti_operator.kube.api import POD
 from parti_operator.observed import Intent
@@ -22,6 +23,18 @@ class TimedSidecars(MemorySidecars):
     async def carry_out(self, address, action):
         await asyncio.sleep(COMMIT_S)
         await super().carry_out(address, action)
+
+    def _promote(self, cluster):
+        """Also spread the votes over zones, as a leader does; a batch needs them spread."""
+        super()._promote(cluster)
+        zones = Counter(voter.zone for voter in cluster.voters())
+        crowded = [
+            v for v in cluster.voters() if zones[v.zone] > 1 and v.member_id != cluster.leader
+        ]
+        apart = (m for m in cluster.members.values() if m.zone not in zones and self._may_own(m))
+        if crowded and (learner := next(apart, None)):
+            crowded[0].voter, learner.voter = False, True
+            cluster.config_index += 1
 
     def _remove_one(self, cluster):
         going = [m for m in cluster.members.values() if m.intent is Intent.REMOVE and not m.voter]
