@@ -63,10 +63,12 @@ def _beside(draw, run, impatient_s):
     # They repeat the first run's times of sending, which a closed loop would do too. Calls of the
     # same moment may then arrive in another order, so the control run has exactly this input.
     callers = [replace(caller, window=OPEN_LOOP, batch=1) for caller in callers]
-    run(controls := [caller.again(PLAIN_S) for caller in callers + hasty])
+    # The impatient calls expire in it too, which changes the turns of the other calls' keys.
+    controls = [caller.again(PLAIN_S) for caller in callers]
+    run(controls + [caller.again(impatient_s) for caller in hasty])
     patient = [
         caller.again(_fitted(draw.rng, control, impatient_s))
-        for caller, control in zip(callers, controls, strict=False)
+        for caller, control in zip(callers, controls, strict=True)
     ]
     kept = [call for caller in patient for call in caller.calls]
     about = [f"{caller.name} in {caller.calls[0].timeout_s} s" for caller in patient]
