@@ -261,6 +261,8 @@ def test_a_template_that_gets_status_500_fails_the_release_but_not_the_scaling(w
         assert took_s == pytest.approx(0 if words else 30 + 90, abs=6)
         await rig.until(lambda: len(rig.pods()) == 4, "scaled", within_s=5)
         assert "quantities must match" in str(rig.status()["conditions"])
+        named = "containers[0].resources.limits.memory must be a quantity such as 1Gi, not '1GB'"
+        assert any(named in row["message"] for row in rig.status()["conditions"])
 
     rig.play(script)
 

@@ -19,7 +19,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from parti_operator.children.ownership import additions
-from parti_operator.quantities import amount
+from parti_operator.quantities import QUANTITIES, QUANTITY_MAPS, amount
 
 # Fields for which absent differs from zero, so the API server keeps an explicit zero.
 _POINTERS = frozenset(
@@ -65,8 +65,6 @@ _EXACT = frozenset(
         "selector",
     }
 )
-_QUANTITY_MAPS = frozenset({"limits", "overhead", "requests"})
-_QUANTITIES = frozenset({"divisor", "sizeLimit"})
 # Fields in which the API server replaces a zero with a default.
 _NEVER_ZERO = frozenset({"failureThreshold", "periodSeconds", "successThreshold", "timeoutSeconds"})
 
@@ -87,7 +85,7 @@ def _is_within(
         found = live.get(key)
         if isinstance(wanted, str) and wanted == found:
             continue  # fast path for the most common case
-        if not _field_matches(key, wanted, found, is_quantity=is_quantity or key in _QUANTITIES):
+        if not _field_matches(key, wanted, found, is_quantity=is_quantity or key in QUANTITIES):
             return False
     return True
 
@@ -105,7 +103,7 @@ def _matches(key: str, wanted: object, found: object, *, is_quantity: bool) -> b
         return True  # a null field matches any value
     if isinstance(wanted, dict):
         return isinstance(found, dict) and _is_within(
-            wanted, found, is_quantity=key in _QUANTITY_MAPS, is_exact=key in _EXACT
+            wanted, found, is_quantity=key in QUANTITY_MAPS, is_exact=key in _EXACT
         )
     if isinstance(wanted, list):
         return isinstance(found, list) and _lists_match(key, wanted, found)

@@ -40,6 +40,7 @@ from parti_operator.plan.status.refused_action import (
     with_refused_action,
 )
 from parti_operator.plan.upkeep import after_refusal, refused_template, with_upkeep
+from parti_operator.quantities import misspelt_quantities
 from parti_operator.reconcile.act import ActionFailedError, Actor
 from parti_operator.reconcile.cluster_ownership import CLAIMED_BY, Standby
 from parti_operator.reconcile.events import Recorder
@@ -295,7 +296,8 @@ class Reconciler:
         self, key: ClusterKey, observation: Observation, failure: ActionFailedError
     ) -> bool:
         """Remember a rejected pod template; return whether that lets the next pass get further."""
-        refused = refused_template(failure.action, observation.observed, str(failure))
+        text = _described(failure, observation.resource)
+        refused = refused_template(failure.action, observation.observed, text)
         if refused is None:
             return False
         refused = replace(refused, is_final=failure.is_permanent)
@@ -317,7 +319,7 @@ class Reconciler:
         plan = replace(plan, events=plan.events_before(failure.action))
         plan = replace(plan, status=with_previous_items(plan.status, resource.get("status") or {}))
         if lasts:
-            text, now_ms = str(failure), self._wall_ms()
+            text, now_ms = _described(failure, resource), self._wall_ms()
             timeouts = observation.observed.cluster.timeouts
             patience_ms = 0 if failure.is_permanent else timeouts.failure_ms
             plan = _with_refusal(resource, plan, text, now_ms, patience_ms)
@@ -375,6 +377,15 @@ class Reconciler:
         self._refused_growths.pop(key, None)
         self._refused_templates.pop(key, None)
         self._fleet.forget(key)
+
+
+def _described(failure: ActionFailedError, resource: Object) -> str:
+    """Return the failure's message, with the fields that the API server omits for a bad quantity.
+
+    The spec is not refused for such a field, because that would also stop its scaling.
+    """
+    fields = misspelt_quantities(resource["spec"], "spec") if "quantit" in str(failure) else ()
+    return "; ".join((str(failure), *fields))
 
 
 def _with_refusal(resource: Object, plan: Plan, text: str, now_ms: int, patience_ms: int) -> Plan:
