@@ -183,6 +183,8 @@ def test_a_pod_whose_sidecar_restarts_is_evicted_when_it_is_back_or_late(
         pods = {2: pod(2, revision=OLD, application_runs=True, **seen)}
         record = {"phase": "Restarting", "pod": "orders-2", "lastProgress": ago(waited_ms)}
         made = roll([0, 1, 2], [member(0), member(1), own], pods=pods, status={"roll": record})
+        assert made.status is not None
+        assert ("waits up to 30 s" in made.status["reason"]) == (made.replace is None)
         return made.replace in {EvictPod("orders-2", "pod-2"), DeletePod("orders-2", "pod-2")}
 
     assert not evicted(restarting)

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from parti_operator.names import RESTORE_LABEL
 from parti_operator.observed import (
     ChildKey,
     Intent,
@@ -207,3 +208,15 @@ def test_partitions_without_an_owner_are_explained_by_the_missing_workers() -> N
     status = plan(SITUATIONS["no worker is attached anywhere"], NOW_MS).status
     [message] = [row["message"] for row in status["conditions"] if row["type"] == "Ready"]
     assert "no worker of the application is attached" in message
+
+
+@pytest.mark.parametrize("labels", [{}, {RESTORE_LABEL: "mark"}])
+def test_the_roll_that_ends_a_restore_names_its_cause(labels: dict[str, str]) -> None:
+    seen = quiet(pods=(pod(0, revision="old", labels=labels), pod(1), pod(2)))
+    rows = plan(seen, NOW_MS).status["conditions"]
+    [message] = (
+        row["message"]
+        for row in rows
+        if row["reason"] == "RollingUpdate" and row["type"] == "Progressing"
+    )
+    assert ("spec.restore" in message) == bool(labels)

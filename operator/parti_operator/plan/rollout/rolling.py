@@ -7,7 +7,7 @@ and actions, and covers the times without steps: before the bootstrap, and witho
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from parti_operator import names
@@ -152,6 +152,7 @@ def _ended(state: ClusterState, before: Mapping[str, Any] | None, revision: str)
 
 
 def _rolling(state: ClusterState, revision: str, outdated: list[PodSeen], step: Step) -> Rolling:
+    step = _with_delay(state, step)
     members = members_at(state, step.ordinals)
     status = roll_status(state, revision, len(outdated), step, members)
     stalled = why_stalled(state, status)
@@ -212,6 +213,19 @@ def _replacement(state: ClusterState, step: Step, *, skip: bool) -> EvictPod | D
                 return DeletePod(pod.name, pod.uid)
             return EvictPod(pod.name, pod.uid)
     return None
+
+
+def _with_delay(state: ClusterState, step: Step) -> Step:
+    """Return the step, with the reason why its first pod is not evicted yet if that is delayed."""
+    for ordinal in step.ordinals[:1] if step.phase == RESTARTING else ():
+        is_due = ordinal in recorded_ordinals(state.status) and needs_replacing(state, ordinal)
+        if is_due and _may_be_restarting(state, state.pods[ordinal]):
+            reason = (
+                f"waits up to {RESTART_GRACE_MS // 1000} s before it replaces the unhealthy pod"
+                f" {state.pod_name(ordinal)}, whose application may hold messages for its sidecar"
+            )
+            return replace(step, reason=reason)
+    return step
 
 
 def _may_be_restarting(state: ClusterState, pod: PodSeen) -> bool:

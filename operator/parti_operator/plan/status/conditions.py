@@ -17,6 +17,7 @@ from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_problems import LISTED_MAX, failing_pods, listed
 from parti_operator.plan.model.timestamps import as_text
 from parti_operator.plan.model.worker_problems import database_problem, described, refusal
+from parti_operator.plan.rollout.fallback import is_restoring
 from parti_operator.plan.rollout.release import is_template_pending
 from parti_operator.plan.status.findings import Findings
 from parti_operator.plan.status.storage_classes import missing_volumes
@@ -26,6 +27,7 @@ MESSAGE_LENGTH_MAX = 4_096
 _TRUE, _FALSE, _UNKNOWN = "True", "False", "Unknown"
 _PARTITIONS_REFUSED = "PartitionsRefused"
 _VOLUME_MISSING = "VolumeMissing"
+_AFTER_RESTORE = "; with spec.restore, a new cluster replaces its first pod once"
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,7 +191,8 @@ def _progressing(state: ClusterState, found: Findings) -> Condition:
     if found.scaling.status is not None:
         return Condition(kind, _TRUE, "Scaling", str(found.scaling.status["reason"]))
     if found.rolling.status is not None:
-        return Condition(kind, _TRUE, "RollingUpdate", str(found.rolling.status["reason"]))
+        cause = _AFTER_RESTORE if is_restoring(state) else ""
+        return Condition(kind, _TRUE, "RollingUpdate", f"{found.rolling.status['reason']}{cause}")
     is_behind = state.want < state.requested or is_template_pending(state)
     if found.writing or is_behind or _is_unread(state):
         text = "applying the spec to the child objects; pods may need an update"
