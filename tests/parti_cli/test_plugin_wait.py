@@ -87,7 +87,7 @@ def wait(monkeypatch):
     [
         (objects(observed=1), "generation 2"),
         (objects(observed=1, **HELD), "generation 2"),
-        (objects(Progressing=("True", "RollingUpdate")), "RollingUpdate"),
+        (objects(Progressing=("True", "RollingUpdate")), "RollingUpdate\n"),
         (objects(Ready=("False", "PartitionsUnowned")), "PartitionsUnowned"),
         (objects(set_observed=4), "StatefulSet controller"),
         (objects(revision="old"), "older revision: orders-0"),

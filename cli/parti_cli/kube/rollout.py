@@ -92,7 +92,7 @@ def _default_image(kubectl: Kubectl, operator: str) -> str:
 
 
 def _described(condition: Mapping[str, Any]) -> str:
-    return f"{condition['reason']}: {condition.get('message', '')}"
+    return ": ".join(filter(None, (condition["reason"], condition.get("message"))))
 
 
 def _pending_pods(kubectl: Kubectl, name: str, selector: str, replicas: int) -> str:

@@ -189,7 +189,7 @@ def _phase(state: ClusterState, remaining: int, blocked: str) -> tuple[str, str]
     if _hand_over(state) is not None:
         return TRANSFERRING, "leadership goes to a member that stays"
     if state.leaving:
-        return REMOVING, f"removing {len(state.leaving)} members and their pods"
+        return REMOVING, f"members to remove with their pods: {len(state.leaving)}"
     return SHRINKING, "pods are terminating"
 
 
