@@ -488,7 +488,7 @@ spec:
                               x-kubernetes-preserve-unknown-fields: true
                               description: Hooks of the container. A worker needs none to hand partitions
                                 over. The server of http or gateway gets a preStop hook; if it has its
-                                own, that must first GET $PARTI_URL/wait-for-drain?begin=true.
+                                own, that must first GET $PARTI_URL/wait-for-drain?pause=true&begin=true.
                             securityContext:
                               type: object
                               nullable: true
@@ -608,7 +608,7 @@ spec:
                               x-kubernetes-preserve-unknown-fields: true
                               description: Hooks of the container. A worker needs none to hand partitions
                                 over. The server of http or gateway gets a preStop hook; if it has its
-                                own, that must first GET $PARTI_URL/wait-for-drain?begin=true.
+                                own, that must first GET $PARTI_URL/wait-for-drain?pause=true&begin=true.
                             securityContext:
                               type: object
                               nullable: true

@@ -468,7 +468,7 @@ spec:
                                 description: >-
                                   Hooks of the container. A worker needs none to hand partitions over.
                                   The server of http or gateway gets a preStop hook; if it has its own,
-                                  that must first GET $PARTI_URL/wait-for-drain?begin=true.
+                                  that must first GET $PARTI_URL/wait-for-drain?pause=true&begin=true.
                               securityContext:
                                 type: object
                                 nullable: true

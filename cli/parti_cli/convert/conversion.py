@@ -181,7 +181,10 @@ def _copy_updates(draft: Draft, source: Source) -> None:
 
 
 def _copy_pace(draft: Draft, source: Source, rolling_update: Object) -> None:
-    """Let an update take as many pods as the Deployment's may, if that can be more than one."""
+    """Let an update take as many pods as the Deployment's may, if that can be more than one.
+
+    A chosen percentage can be after a scale-up. The default one also appears in stored Deployments.
+    """
     given = rolling_update.get("maxUnavailable", _UNAVAILABLE_DEFAULT)
     if isinstance(given, int):
         pods = given = min(given, REPLICAS_MAX)
@@ -194,7 +197,7 @@ def _copy_pace(draft: Draft, source: Source, rolling_update: Object) -> None:
             f"There is no maxUnavailable: {given}, because an update starts no extra pod. Add one "
             "to replicas if the other pods cannot carry the load of the one that is replaced."
         )
-    elif pods > 1:
+    elif pods > 1 or (isinstance(given, str) and given != _UNAVAILABLE_DEFAULT):
         text = "As in the Deployment. By default, the operator replaces one pod at a time."
         draft.write(("spec", "rollingUpdate", "maxUnavailable"), given, text)
 

@@ -34,6 +34,7 @@ class Draft:
     warnings: list[str] = field(default_factory=list)  # what differs from the Deployment
     refusals: list[str] = field(default_factory=list)  # why the cluster would not work
     switches: list[Switch] = field(default_factory=list)
+    budgets: list[str] = field(default_factory=list)  # the PodDisruptionBudgets to delete
 
     @property
     def name(self) -> str:

@@ -140,9 +140,10 @@ def _check_server(draft: Draft, server: Object, port: int) -> None:
         )
     if "preStop" in server.get("lifecycle", {}):
         draft.warnings.append(
-            f"{subject} has a preStop hook, so it does not get the operator's. Begin yours with a "
-            "GET of http://127.0.0.1:5103/wait-for-drain?pause=true&begin=true, or requests fail "
-            "when a pod stops."
+            f"{subject} has a preStop hook, so it does not get the operator's. Requests fail "
+            "when a pod stops, unless yours first waits for the handover. If the image has sh and "
+            "curl, write `preStop: {exec: {command: [sh, -c, 'curl -s "
+            '"http://127.0.0.1:5103/wait-for-drain?pause=true&begin=true"; YOUR_COMMAND\']}}`.'
         )
     for variable in _pod_address_variables(server):
         draft.warnings.append(

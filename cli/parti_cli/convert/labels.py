@@ -117,6 +117,7 @@ def _name_selecting_objects(
     for budget in source.of_kind("PodDisruptionBudget"):
         selector = budget.get("spec", {}).get("selector")
         if selector is not None and (selects(selector, before) or selects(selector, after)):
+            draft.budgets.append(name_of(budget))
             draft.warnings.append(
                 f"The cluster has its own PodDisruptionBudget, and a pod with two cannot be "
                 f"evicted. Delete {name_of(budget)} with the Deployment, and see spec.disruption."

@@ -119,3 +119,5 @@ def _steps(kubectl: Kubectl, source: Source, draft: Draft) -> Iterator[str]:
         yield "Switch your Service. To get its patch, add its manifest to the input."
     yield "Delete the Deployment as soon as the new pods receive requests:"
     yield command("delete", "deployment", name_of(source.deployment))
+    for budget in draft.budgets:
+        yield command("delete", "poddisruptionbudget", budget)

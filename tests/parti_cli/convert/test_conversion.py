@@ -6,6 +6,7 @@ import json
 import shlex
 
 import pytest
+import yaml
 
 from tests.charts import crd
 from tests.manual.pages import DOCS, blocks
@@ -217,6 +218,23 @@ def test_a_field_follows_from_the_input(objects, path, value):
     assert found == value
 
 
+def test_the_steps_delete_only_the_budget_of_the_deployment():
+    selectors = {"own": OWN, "other": {"matchLabels": {"app": "carts"}}}
+    budgets = [thing("PodDisruptionBudget", k, {"selector": v}) for k, v in selectors.items()]
+    steps = run([deployment(), *budgets], ROUTE).stderr
+    assert "kubectl delete poddisruptionbudget own" in steps
+    assert "poddisruptionbudget other" not in steps
+
+
+def test_the_warning_and_the_reference_show_the_same_stop_hook():
+    [text] = warnings(
+        run([deployment(containers=[app(lifecycle={"preStop": {}})]), service()], ROUTE)
+    )
+    hook = text.split("`")[1]
+    assert hook in (DOCS / "reference/particluster.md").read_text("utf-8")
+    assert "pause=true&begin=true" in yaml.safe_load(hook)["preStop"]["exec"]["command"][2]
+
+
 def paced(replicas, most):
     strategy = {"rollingUpdate": {"maxUnavailable": most}}
     return deployment(spec={"replicas": replicas, "strategy": strategy})
@@ -229,6 +247,8 @@ def paced(replicas, most):
         ([paced(8, None)], "25%"),
         ([paced(3, None), SCALER], "25%"),
         ([paced(9, "50%")], "50%"),
+        ([paced(3, "50%")], "50%"),
+        ([paced(3, "25%")], None),
         ([paced(9, 1)], None),
         ([paced(9, 3)], 3),
         ([paced(9, 1000)], 200),
