@@ -409,3 +409,29 @@ threading.Thread(target=work).start()
 
 async def test_a_thread_that_outlives_the_main_one_can_dial_a_name(address: str) -> None:
     assert await run(AFTER_MAIN, address.replace("127.0.0.1", "localhost")) == "b'b'\n"
+
+
+LATE_CALL = """
+import asyncio, os, socket, grpc, parti
+
+async def leave_a_call_open(port):
+    channel = grpc.aio.insecure_channel(f"127.0.0.1:{port}")
+    call = channel.unary_unary("/none/None")(b"", timeout=0.2, wait_for_ready=True)
+    await asyncio.sleep(0)
+    return channel, call
+
+with parti.SyncClient() as client, socket.socket() as refusing:
+    client.kv.put("a", "b")
+    refusing.bind(("127.0.0.1", 0))
+    loop = asyncio.new_event_loop()
+    kept = loop.run_until_complete(leave_a_call_open(refusing.getsockname()[1]))
+    loop.close()
+    client.send(partition=0, payload="slow")  # outlasts that call
+    print(client.kv.get("a").value.decode(), flush=True)
+os._exit(0)  # the open call cannot be finalized without its loop
+"""
+
+
+@pytest.mark.slow
+async def test_a_client_logs_nothing_when_a_call_of_a_closed_loop_ends(address: str) -> None:
+    assert await run(LATE_CALL, address) == "b\n"

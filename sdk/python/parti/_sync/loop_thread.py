@@ -64,6 +64,7 @@ class LoopThread:
 
     def __init__(self) -> None:
         self._loop = new_loop()
+        self._loop.set_exception_handler(_report)
         self._pid = os.getpid()  # `is_alive` misses a fork without Python's hooks, as uWSGI's
         self._stopped = False
         # Keeps a call from starting after `stop`. Reentrant, because a destructor may call in.
@@ -136,6 +137,17 @@ class LoopThread:
             self._loop.run_until_complete(self._loop.shutdown_asyncgens())
         finally:
             self._loop.close()
+
+
+def _report(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    """Log an error in the loop, unless gRPC has only failed to notify another, closed loop.
+
+    All loops of a process share gRPC's events. A call that a closing client has cancelled may end
+    after its loop has closed, and then nobody waits for it.
+    """
+    is_grpc = "PollerCompletionQueue" in context["message"]
+    if not (is_grpc and str(context.get("exception")) == "Event loop is closed"):
+        loop.default_exception_handler(context)
 
 
 async def _step(stream: AsyncGenerator[T, None]) -> T:
