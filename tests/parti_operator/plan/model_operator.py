@@ -29,6 +29,7 @@ UNDISTURBED = Pass()
 def run(harness: Harness, how: Pass = UNDISTURBED) -> Plan:
     """Run one pass and return the last plan that it made."""
     replies = harness.replies_before[-min(how.replies_age + 1, len(harness.replies_before))]
+    answering = harness.objects_before[-min(how.replies_age + 1, len(harness.objects_before))].pods
     objects = harness.objects_before[-min(how.objects_age + 1, len(harness.objects_before))]
     if not how.objects_age:
         objects = harness.objects()
@@ -41,7 +42,7 @@ def run(harness: Harness, how: Pass = UNDISTURBED) -> Plan:
     if made.actions or made.needs_live_read:
         objects, version = harness.objects(), harness.version
         known = {(pod.name, pod.uid) for pod in objects.pods}
-        asked = {(pod.name, pod.uid) for pod in harness.objects_before[-1].pods}
+        asked = {(pod.name, pod.uid) for pod in answering}
         same = {name for name, uid in known & asked}
         live = type(replies)({n: s for n, s in replies.sidecars.items() if n in same}, replies.view)
         made = plan(harness.observe(objects, live, live=True), harness.now_ms)
