@@ -52,7 +52,9 @@ def check_events(harness, events):
     revisions = {p.name: p.revision for p in harness.pods.values() if p.ordinal < harness.replicas}
     for event in events:
         if event.reason == "RollCompleted":
-            staying = {r for n, r in revisions.items() if names.ordinal(n) < harness.spec.replicas}
+            named = event.message.split()[1]  # "all pods ..." or "the 3 pods with room ..."
+            count = int(named) if named.isdigit() else harness.spec.replicas
+            staying = {r for n, r in revisions.items() if names.ordinal(n) < count}
             assert staying <= {event.message.split()[-1]}, f"untrue: {event.message}"
         if event.reason == "PodReplaced":
             assert revisions[event.message.split()[0]] == harness.revision

@@ -143,7 +143,8 @@ def _ended(state: ClusterState, before: Mapping[str, Any] | None, revision: str)
     keeps = falls_back(state, needs_newest=True)
     if before is None:
         return Rolling({}, falls_back=keeps)
-    text = f"all pods have revision {revision}"
+    pods = "all pods" if state.want == state.requested else f"the {state.want} pods with room"
+    text = f"{pods} have revision {revision}"
     events = (Event(EventReason.ROLL_COMPLETED, text),)
     return Rolling({}, events=events, finished=True, falls_back=keeps)
 
