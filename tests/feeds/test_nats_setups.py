@@ -12,9 +12,9 @@ from parti.feeds import SourceError
 from parti.nats import NatsStream, _consumer, prepare, stream_config
 from parti.nats._server import ApiError, Server
 from tests.feeds.commands import parti_command
-from tests.feeds.database import PAGE
 from tests.feeds.memory import Seen, dead_letter_of_first_record, stored
 from tests.feeds.servers import Nats, configured_nats, insist, started
+from tests.manual.pages import DOCS, written
 from tests.process.ports import HOST, claimed_base_port
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
@@ -72,7 +72,8 @@ async def test_a_missing_permission_is_named(tmp_path, port, sidecar, missing):
 
 
 async def test_the_documented_permissions_suffice(tmp_path, port, sidecar):
-    assert all(f"`{one}`" in PAGE.read_text() for one in NEEDED)
+    page = written(DOCS / "reference/feeds.md")
+    assert [one for one in NEEDED if f"`{one}`" not in page] == []
     with configured_nats(tmp_path, port, users([*NEEDED, "dead.*"])) as nats:
         admin = f"admin:p@{nats.address}"
         await fill(admin, 1)
