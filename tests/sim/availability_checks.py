@@ -160,14 +160,16 @@ class SingleFault:
         self._moved: set[int] = set()
 
     def unsettled(self) -> str:
-        """Return why the members or the voters are still changing; empty if they are not."""
+        """Return what remains of earlier faults and changes; empty if nothing does."""
+        if not all(end.peer.open for process in self._sim.processes() for end in process.ends):
+            return "a member has not noticed yet that a connection is lost"
         leader = self._sim.leader()
         if leader is None or leader.member.replica.raw.transferee:
             return "the leader changes"
         staying = {
             process.me
             for process, member in self._sim.members()
-            if not process.stopping_soon and member.router.worker_ready
+            if not process.stopping_soon and member.router.worker_attached
             if self._table.members[process.me].intent is Intent.NONE
         }
         if len(staying) < len(self._sim.processes()):

@@ -39,7 +39,6 @@ from tests.sim.warm_worker import PIECE_BYTES
 
 STEP_US: Final = 100 * MS
 HEALED_WITHIN_US: Final = 60 * S  # of virtual time: far above what healing takes
-BALANCE_AWAITED_US: Final = 15 * S  # before the single fault; G9 does not depend on balance
 PROBE_TIMEOUT_MS: Final = 8_000
 LOG_TAIL: Final = 120  # lines
 FRAMES_SHOWN: Final = 12
@@ -220,13 +219,10 @@ class _Run:
     def _single_fault(self, nemesis: Nemesis, result: Result) -> None:
         """Check G9, if the cluster has enough voters."""
         check = SingleFault(self.sim)
-        balanced_by_us = self.sim.timeline.now_us + BALANCE_AWAITED_US
-
-        def unsettled() -> str:
-            balanced = self.sim.timeline.now_us < balanced_by_us
-            return self._recovery_problem(balanced=balanced) or check.unsettled()
-
-        self._wait("a settled cluster", unsettled)
+        self._wait(
+            "a settled cluster",
+            lambda: self._recovery_problem() or check.unsettled() or self._unsettled(),
+        )
         nemesis.stopped = True
         if check.applies():
             result.pauses = check.run(*check.draw())
@@ -289,7 +285,7 @@ class _Run:
 
     # -- conditions of recovery
 
-    def _recovery_problem(self, *, balanced: bool = True) -> str:
+    def _recovery_problem(self) -> str:
         """Return what still prevents one agreed leader and a finished placement; empty if
         nothing.
         """
@@ -315,7 +311,7 @@ class _Run:
         if sim.plan.level_after_ms is not None and table.level < NEWEST_LEVEL:
             return f"the level is {table.level}"
         (leader,) = (member for process, member in members if process.me in leaders)
-        return _placement_problem(leader, sim.plan.slots) if balanced else ""
+        return _placement_problem(leader, sim.plan.slots)
 
     def _probe(self) -> None:
         """Wait until a new message to every partition through every member is answered."""
