@@ -118,7 +118,7 @@ class Voters:
         """
         raw = self._replica.raw
         stalled_ms = now_ms - self._active_at_ms.get(raw.id, now_ms)
-        if stalled_ms < LIVE_FOR_MS - CHECK_EVERY_MS:
+        if stalled_ms < self._live_for_ms(raw.id) - CHECK_EVERY_MS:
             self._probe_index = 0
             return False
         if not self._probe_index:
@@ -126,6 +126,16 @@ class Voters:
                 raw.propose(b"")
                 self._probe_index = raw.last_index
         return not 0 < self._probe_index <= raw.commit_index
+
+    def _live_for_ms(self, member: MemberId) -> int:
+        """Return for how long a member counts as live after it was last seen active.
+
+        A moving partition can pause from the start of the leader's stall until a whole lease after
+        the transfer. So during a move, the leader deducts the two checks that detect a stall (G9).
+        """
+        if member == self._replica.member and any(self._table.target):
+            return LIVE_FOR_MS - 2 * CHECK_EVERY_MS
+        return LIVE_FOR_MS
 
     def _membership(self, now_ms: int) -> Membership:
         status = self._replica.raw.status()
@@ -180,7 +190,7 @@ class Voters:
             intent=record.intent,
             match=LogIndex(progress.match_index if progress is not None else 0),
             heard_ms_ago=now_ms - active_at_ms,
-            live=_proven(progress) and now_ms - active_at_ms < LIVE_FOR_MS,
+            live=_proven(progress) and now_ms - active_at_ms < self._live_for_ms(member),
             session_open=record.session != 0,
             owns_partitions=owns,
             sender=is_sender(record.name),
