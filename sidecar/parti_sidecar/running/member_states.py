@@ -34,6 +34,8 @@ def ready_missing(member: Member | None, now_ms: int) -> tuple[str, ...]:
         missing.append("no session is open")
     elif not member.session.holder.is_live(now_ms):
         missing.append("the lease is not live: no leader has confirmed it lately")
+    if missing and member.disk.is_stalled:
+        missing.append("the disk is stalled")
     if member.draining:
         missing.append("draining")
     return tuple(missing)
