@@ -34,14 +34,14 @@ class Statuses:
         self._written: dict[ClusterKey, _Written] = {}
 
     async def write(self, key: ClusterKey, resource: Object, status: Mapping[str, Any]) -> bool:
-        """Write the status if it differs, and return whether it did. Raises KubeError."""
+        """Write the status if it differs, and return whether it has changed. Raises KubeError."""
         found = resource.get("status") or {}
         signed = self.ownership.signed(status)
         if signed == found or self._written.get(key) == _Written(signed, found):
             return False
         got = await self.patch(key, resource, _merge_patch(found, signed))
         self._written[key] = _Written(signed, got)
-        return True
+        return got != found
 
     async def patch(
         self, key: ClusterKey, resource: Object, patch: Mapping[str, Any]
