@@ -66,8 +66,12 @@ CASES = {
         {"parti_raft_takeovers_total{}": "0x13 1 2", "parti_raft_leader_changes_total{}": "0+1x15"},
     ),
     "PartiLeaderUnstable with sidecars of 0.7": (
-        {"parti_raft_leader_changes_total{}": "0+2x15"},
-        {"parti_raft_leader_changes_total{}": "0x11 2 4 6 8"},
+        {"parti_raft_leader_changes_total{}": "0x12 2 4 5"},
+        {"parti_raft_leader_changes_total{}": "0x14 2"},
+    ),
+    "PartiLeaderUnstable without takeovers, but not for a pod that has left": (
+        {"parti_raft_takeovers_total{}": "0x15", "parti_raft_leader_changes_total{}": "0+2x15"},
+        {"parti_raft_takeovers_total{}": "0x8", "parti_raft_leader_changes_total{}": "0+1x8"},
     ),
     "PartiSidecarsDown unless the cluster is new": (
         {"up{}": "1x5 0x9", "parti_raft_leader{}": "1x5 stale"},

@@ -156,10 +156,12 @@ parti-clusters:
       summary: "Feed {{ $labels.feed }} of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} stands still in {{ $value }} partitions"
       description: Their records wait at the broker, which deletes them when its retention ends.
   - alert: PartiLeaderUnstable
-    # Every roll changes the leader too, and sidecars up to 0.7 count most changes twice.
+    # Every roll changes the leader too, but sidecars up to 0.7 do not count takeovers separately.
     expr: >-
       sum by (namespace, parti_dev_cluster) (increase(parti_raft_takeovers_total[30m])) > 2.5
       or max by (namespace, parti_dev_cluster) (increase(parti_raft_leader_changes_total[30m])) > 20
+      or max by (namespace, parti_dev_cluster) (increase(parti_raft_leader_changes_total[30m])
+      unless on (namespace, parti_dev_cluster, pod) increase(parti_raft_takeovers_total[30m])) > 4
     labels: {severity: warning}
     annotations:
       summary: "The leader of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} changes again and again"
