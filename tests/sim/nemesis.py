@@ -425,7 +425,9 @@ class Nemesis:
         process.spawn(process.driver.membership.prepare_to_stop())
 
         def end() -> None:
-            if process.alive and not process.paused:
+            if process.paused:
+                process.after(0, end)  # runs when the process resumes
+            elif process.alive:
                 process.stop_gracefully(lambda: self.sim.revive(machine))
 
         self._later((1 * S, 4 * S), end)
