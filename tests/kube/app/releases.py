@@ -58,7 +58,8 @@ def worker(release, database=""):
             await (await asyncpg.connect(database)).close()
         await asyncio.sleep(0 if message.payload == b"hot" else HANDLER_S)
 
-    return parti.Worker(handle, credits=HANDLERS)
+    # With serial partitions, a message that waits for its turn would hold a handler's credit.
+    return parti.Worker(handle, credits=HANDLERS, concurrency="free")
 
 
 async def report(request):
