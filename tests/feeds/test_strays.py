@@ -50,8 +50,8 @@ async def test_the_records_of_a_redeclared_stream_are_reported_and_can_be_run(na
         await seen.wait(2)
         await stored(sidecar, lambda one: one.strays)
         [row] = json.loads(await parti_command(f"feeds list -o json --addr {sidecar.address}"))
-        assert (row["strays"], row["stalled"]) == (2, 0)
-        assert f"{name}.a" in row["error"]
+        assert (row["strays"], row["stalled"], row["error"]) == (2, 0, "")
+        assert f"{name}.a" in await parti_command(f"feeds list --addr {sidecar.address}")
         assert f"{name}.a" in await parti_command(f"feeds list {name} --addr {sidecar.address}")
         async with python(sidecar, nats, str(ROOT / "examples/feeds/republish.py"), name) as repair:
             assert await repair.wait() == 0

@@ -50,7 +50,9 @@ def list_(settings: Settings, feed: str | None) -> None:
         found = current(_read(app, feed))
     if feed is None:
         by_feed = groupby(found, key=lambda slot: slot.feed)
-        rows = [_summary(name, [found[slot] for slot in slots]) for name, slots in by_feed]
+        rows = [
+            _summary(name, [found[slot] for slot in slots], settings) for name, slots in by_feed
+        ]
     else:
         rows = [_detail(slot, checkpoint) for slot, checkpoint in found.items()]
     if settings.as_json:
@@ -174,7 +176,9 @@ def _set(app: AppConnection, slot: Slot, wanted: str) -> None:
     )
 
 
-def _summary(name: str, checkpoints: list[Checkpoint]) -> dict[str, Any]:
+def _summary(name: str, checkpoints: list[Checkpoint], settings: Settings) -> dict[str, Any]:
+    # Scripts take an error for a stalled feed, and strays may belong to another application.
+    stray_text = "" if settings.as_json else checkpoints[0].stray_text
     lags = [one.lag for one in checkpoints if one.lag is not None]
     errors = [one.error for one in checkpoints if one.error]
     return {
@@ -185,7 +189,7 @@ def _summary(name: str, checkpoints: list[Checkpoint]) -> dict[str, Any]:
         "dead_letters": sum(one.dead_letters for one in checkpoints),
         "gaps": sum(one.gaps for one in checkpoints),
         "strays": checkpoints[0].strays,
-        "error": _joined(*errors[:1], checkpoints[0].stray_text),
+        "error": _joined(*errors[:1], stray_text),
     }
 
 
