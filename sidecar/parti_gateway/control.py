@@ -20,12 +20,18 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     server_socket: str = ""
     finish_ms: int = 5_000
     wait_ms: int = 10_000
+    extra_wait_ms: int = 0  # only for an owner, and not for a place at the server
     evict_path: str = ""
     partitions_path: str = ""
     requests_max: int = 0  # 0 for no limit
     requests_per_key_max: int = 0  # 0 for no limit
     traces: bool = False
     speaks_grpc: bool = False  # clients and the server use gRPC, and `evict_path` names a method
+
+    @property
+    def owner_wait_ms(self) -> int:
+        """How long a request waits for an owner."""
+        return self.wait_ms + self.extra_wait_ms
 
 
 class _Message(msgspec.Struct, frozen=True, tag=True, array_like=True):

@@ -8,7 +8,7 @@ import pytest
 
 from parti_gateway import limits
 from parti_gateway.owner import grpc_pool
-from tests.parti_gateway.grpc_rig import ADD, TENANT, ending
+from tests.parti_gateway.grpc_rig import ADD, TENANT, ending, grpc_rig
 from tests.parti_gateway.limit_helpers import round_trips, stalled_download
 from tests.parti_gateway.wire import frame, request, response
 from tests.support.raw_http2 import INITIAL_WINDOW, RESPONSE
@@ -92,6 +92,19 @@ async def test_a_call_for_which_the_server_has_no_room_fails_after_the_wait_time
     await calls.until_waiting()
     await calls.advance(5_000)
     assert await ending(call) == (UNAVAILABLE, "no")
+
+
+async def test_requests_and_calls_wait_for_an_owner_until_the_extra_time_ends(connections_end):
+    async with grpc_rig(wait_ms=1_000, extra_wait_ms=750) as calls:
+        calls.publish(None)
+        call = calls.client.call(ADD, TENANT)
+        client = await calls.origin.send("/q?k=a")
+        await calls.until_waiting(2)
+        await calls.advance(1_749)
+        await calls.until_waiting(2)
+        await calls.advance(1)
+        assert await ending(call) == (UNAVAILABLE, "no")
+        assert (await client.read_response()).status == 503
 
 
 async def until_cut(rig, node, work):

@@ -84,7 +84,7 @@ class Dispatcher:
         self._counts.clear()
         for request in list(self.waiting):
             if now_ms >= request.deadline_ms:
-                text = f"no owner accepted the request in {self._context.settings.wait_ms} ms"
+                text = f"no owner accepted the request in {self._context.settings.owner_wait_ms} ms"
                 request.fail(unavailable("DEADLINE_EXCEEDED", text))
             elif self._send(request, now_ms):
                 del self.waiting[request]

@@ -124,7 +124,7 @@ class Exchange:
         self._body_at = 0  # where the body begins in `held`
         self.is_uploaded = last
         self._credit = HELD_BYTES - len(body)
-        self.began_ms, self.deadline_ms = now_ms, now_ms + settings.wait_ms
+        self.began_ms, self.deadline_ms = now_ms, now_ms + settings.owner_wait_ms
         if self._timeout is not None:
             self._timeout.start(self, now_ms)
         self._dispatcher.route(self, now_ms)
@@ -378,7 +378,7 @@ class Exchange:
             self._has_lost_server = self._has_lost_server or reason == "WORKER_LOST"
             self._detach()
             self._repeats += 1
-            self.deadline_ms = self._context.now_ms() + self._context.settings.wait_ms
+            self.deadline_ms = self._context.now_ms() + self._context.settings.owner_wait_ms
             self._try_again(SERVER_LOST_PAUSE_MS if reason == "WORKER_LOST" else 0)
         else:
             self.fail(lost(reason, "the owner or its server was lost before it answered"))

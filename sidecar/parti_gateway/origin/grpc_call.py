@@ -92,7 +92,7 @@ class GrpcCall:
             self._extra_fields = encode_field(b"parti-key", self.key)
         if timeout_ms >= 0:
             self.expires_ms = now_ms + timeout_ms
-        self.deadline_ms = min(now_ms + settings.wait_ms, self.expires_ms)
+        self.deadline_ms = min(now_ms + settings.owner_wait_ms, self.expires_ms)
         if len(self._block) > SMALL_BYTES:
             self._context.buffers.watch(self, now_ms)
         self._route(now_ms)

@@ -295,6 +295,17 @@ class GatewaySettings:
             return self.gateway_wait_ms
         return max(_WAIT_MS, self.gateway_closing_ms + _WAIT_MARGIN_MS)
 
+    @property
+    def gateway_extra_wait_ms(self) -> int:
+        """What a given wait for an owner gains for the unreserved part of the default save time.
+
+        Shortening the save instead could lose data. A wait that outlasts no save gains nothing.
+        """
+        reserved_ms = self.gateway_reserved_save_ms
+        if self.gateway_wait_ms == _WAIT_MS or self.gateway_wait_ms <= reserved_ms:
+            return 0
+        return self.gateway_save_ms - reserved_ms
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SidecarConfig(GatewaySettings):

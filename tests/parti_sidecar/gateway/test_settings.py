@@ -83,6 +83,20 @@ def test_the_default_wait_for_an_owner_outlasts_a_graceful_move(given, wait_ms):
     assert GatewaySettings(**given).gateway_longest_wait_ms == wait_ms
 
 
+@pytest.mark.parametrize(
+    ("given", "extra_ms"),
+    [
+        ({}, 0),
+        ({"gateway_wait_ms": 500}, 0),
+        ({"gateway_wait_ms": 1_000}, 750),
+        ({"gateway_wait_ms": 6_000}, 750),
+        ({"gateway_wait_ms": 6_000, "gateway_save_ms": 1_250}, 0),
+    ],
+)
+def test_only_the_reserved_save_time_counts_against_a_given_wait(given, extra_ms):
+    assert GatewaySettings(**given).gateway_extra_wait_ms == extra_ms
+
+
 def test_only_a_given_save_time_has_to_fit_into_the_handover_as_a_whole(tmp_path):
     flags = ["--data-dir=d", "--gateway-routes=/{key}", "--gateway-server-url=http://127.0.0.1:80"]
     config = load_config(parse_arguments([*flags, "--handover-ms=5501"], ""), {})
