@@ -83,6 +83,8 @@ class OriginStreams:
                 self._send_window(link, message.id, min(total_bytes, _WIRE_BYTES_MAX))
         states = [message.state for message in cancelled]
         for message in cancelled:
+            # Alerts ignore cancellations, but must see the readers that have given up waiting.
+            self._core.stats.abandoned += not message.has_relayed()
             self._outcomes.fail(message, _CANCELLED if message.state == SENT else _CANCELLED_UNSENT)
         self._remove(cancelled, states, now_ms)
 

@@ -359,6 +359,8 @@ def test_a_link_can_be_renewed_while_a_stream_that_has_begun_is_open() -> None:
 @pytest.mark.parametrize(
     ("chunks", "how", "counted"),
     [
+        ([], "leave", Reason.CANCELLED),
+        ([b""], "leave", Reason.CANCELLED),
         ([b"a"], "leave", Reason.CANCELLED),
         ([b"", b"a"], "move", Reason.CANCELLED),
         ([b"", b"a"], "deadline", Reason.CANCELLED),
@@ -379,6 +381,7 @@ def test_only_the_usual_ends_of_a_stream_count_as_cancelled(chunks, how, counted
     reason = "DEADLINE_EXCEEDED" if how == "deadline" else "CANCELLED"
     assert read(bench) == (chunks, {1: f"{reason}/UNKNOWN"})
     assert bench.router.stats.failed == {counted: 1}
+    assert bench.router.stats.abandoned == (how == "leave" and not chunks)
     assert sampler.roll().failed.total() == (counted is not Reason.CANCELLED)
 
 
