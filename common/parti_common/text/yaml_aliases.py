@@ -10,11 +10,12 @@ from typing import Final
 import yaml
 
 EXPANDED_BYTES_MAX: Final = 3 << 20  # as much as Kubernetes accepts in a request
+EXPANSION_MAX: Final = 32  # times its own size, for a large document such as a List
 _NODE_BYTES: Final = 8  # for a value's indentation and punctuation
 
 
 def check_aliases(root: yaml.Node) -> None:
-    """Raise ValueError if the aliases below a node repeat more than EXPANDED_BYTES_MAX."""
+    """Raise ValueError if the aliases below a node repeat more than both limits allow."""
     sizes: dict[yaml.Node, int] = {}
     repeated = 0
 
@@ -30,8 +31,8 @@ def check_aliases(root: yaml.Node) -> None:
             sizes[node] = _NODE_BYTES + sum(map(size_of, inner))
         return sizes[node]
 
-    size_of(root)
-    if repeated > EXPANDED_BYTES_MAX:
+    own = size_of(root) - repeated
+    if repeated > max(EXPANDED_BYTES_MAX, EXPANSION_MAX * own):
         raise ValueError(
             f"line {root.start_mark.line + 1} begins YAML whose aliases expand to more than "
             f"{EXPANDED_BYTES_MAX >> 20} MiB: nest fewer of them"

@@ -40,3 +40,10 @@ def test_aliases_expand_up_to_the_limit(read, form, value, tmp_path):
 def test_any_number_of_items_may_share_their_data():
     text = f"- {{name: a, data: &d {'x' * 10_000}}}\n" + "- {name: b, data: *d}\n" * 400
     assert len(list(read_yaml_records(text))) == 401
+
+
+def test_a_large_document_may_repeat_a_multiple_of_its_size(tmp_path):
+    start = f"[&certificates {'x' * 200_000}"
+    assert len(converted(start + ", *certificates" * 32 + "]", tmp_path / "a.yaml")) == 33
+    with pytest.raises((ValueError, CliError), match="aliases"):
+        converted(start + ", *certificates" * 33 + "]", tmp_path / "a.yaml")
