@@ -141,7 +141,8 @@ class Guarantee:
             self.revision = ""
         else:
             # A pod that was scaled away on a dead node stays listed, but is none of the cluster's.
-            count = sum(p.ordinal < harness.replicas or harness.is_running(p) for p in updated)
+            wanted = min(harness.replicas, harness.spec.replicas)
+            count = sum(p.ordinal < wanted or harness.is_running(p) for p in updated)
             assert count <= self.pods_max, f"{count} pods have the failing revision"
             self.seen["ticks with a failing revision"] += 1
 
