@@ -16,6 +16,7 @@ from tests.parti_operator.plan.observations import UID, member, pod, sidecar, st
 HOLD = {"rollingUpdate": {"holdOnErrors": True}}
 QUIET = {"failing_keys": 0, "calls": 100}
 BAD = {"failing_keys": 40, "calls": 100, "failed_calls": 90}
+RESTARTED = {"last_exit": "parti: it exited with code 0 (Completed)"}
 UP, DOWN = {"feeds_connected": frozenset({"pay"})}, {"feeds_disconnected": frozenset({"pay"})}
 
 
@@ -23,12 +24,12 @@ def versions(**kinds):
     return {"entity_versions": kinds}
 
 
-def status_with(new, old, **changes):
+def status_with(new, old, last_exit="", **changes):
     """Return `status.roll` with these reports of the new pod, and of one of two old ones."""
     sidecars = {"orders-0": sidecar(0, failing_keys=None), "orders-1": sidecar(1, **QUIET | old)}
     if new is not None:
         sidecars["orders-2"] = sidecar(2, **QUIET | new)
-    pods = (pod(0, revision="old"), pod(1, revision="old"), pod(2))
+    pods = (pod(0, revision="old"), pod(1, revision="old"), pod(2, last_exit=last_exit))
     return plan_rolling(state(pods=pods, sidecars=sidecars, **{"spec": HOLD, **changes})).status
 
 
@@ -55,6 +56,12 @@ def status_with(new, old, **changes):
         (BAD, {"failing_keys": None}, {}, False),
         ({"failing_keys": None}, {}, {}, False),
         (None, {}, {}, True),
+        ({"calls": 0}, {}, RESTARTED, True),
+        ({"calls": 1, "failed_calls": 1, "failing_keys": 1}, {}, RESTARTED, True),
+        ({"calls": 1}, {}, RESTARTED, False),
+        ({"calls": 0}, {"calls": 0}, RESTARTED, False),
+        ({"calls": 0, "failing_keys": None}, {}, RESTARTED, False),
+        ({"calls": 0}, {}, {}, False),
         (DOWN, UP, {}, True),
         (DOWN, DOWN, {}, False),
         (DOWN, {}, {}, False),

@@ -44,7 +44,15 @@ def excess_errors(state: ClusterState, _going: tuple[int, ...]) -> str:
             # The first counts stay, or every pass would write the status and cause another pass.
             text = f"{subject} failed "
             return state.roll.reason if state.roll.reason.startswith(text) else text + counts
+        if own and state.pods[state.ordinal(member)].last_exit and _only_old_pods_served(own, old):
+            # A restarted sidecar has lost its counts, which may have held the release.
+            return f"{subject} has restarted, and has no successful call yet"
     return ""
+
+
+def _only_old_pods_served(own: SidecarSeen, old: list[tuple[SidecarSeen, int]]) -> bool:
+    has_none = own.failing_keys is not None and own.calls <= own.failed_calls
+    return has_none and any(seen.calls > seen.failed_calls for seen, _ in old)
 
 
 def _feeds_of_old_pods_only(own: SidecarSeen, old: list[tuple[SidecarSeen, int]]) -> str:
