@@ -17,7 +17,7 @@ from parti.feeds._feed import NAME_CHARS_MAX as FEED_NAME_CHARS_MAX
 from parti_common.formats import gateway_routes, items
 from parti_common.net import grpc_transport
 from parti_common.streams.frame_stream import WRITE_STALL_MS
-from parti_common.text.yaml_aliases import EXPANDED_BYTES_MAX
+from parti_common.text.yaml_aliases import EXPANDED_BYTES_MAX, EXPANSION_MAX
 from parti_gateway import limits as gateway
 from parti_gateway.links.socket_link import HANDSHAKE_S
 from parti_host import limits as host
@@ -530,7 +530,7 @@ ITEMS = (
     ),
     row(
         "What YAML aliases repeat in one item, or in a manifest for `convert` or `restore`",
-        size(EXPANDED_BYTES_MAX),
+        f"{size(EXPANDED_BYTES_MAX)}, or {EXPANSION_MAX} times its own size if that is more",
         "The command refuses the file.",
         "parti_common/text/test_yaml_aliases.py::test_aliases_expand_up_to_the_limit",
     ),
