@@ -23,6 +23,7 @@ from typing import IO
 LOWEST_PRIORITY = 19
 END_S = 5.0
 POLL_S = 0.1
+PRIORITY_ATTEMPTS = 20
 
 
 def main(background: str, foreground: str) -> int:
@@ -72,7 +73,12 @@ def _set_priority(leader: int, niceness: int) -> None:
     with suppress(PermissionError, ProcessLookupError):
         os.setpriority(os.PRIO_PGRP, leader, niceness)
     with suppress(OSError):  # the kernel has no autogroups
-        Path(f"/proc/{leader}/autogroup").write_text(str(niceness), encoding="ascii")
+        for _ in range(PRIORITY_ATTEMPTS):
+            with suppress(BlockingIOError):  # without root, only ten changes a second are allowed
+                Path(f"/proc/{leader}/autogroup").write_text(str(niceness), encoding="ascii")
+                return
+            time.sleep(POLL_S)
+        print(f"beside: the background did not get the niceness {niceness}", file=sys.stderr)
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:

@@ -66,8 +66,8 @@ def test_only_the_background_has_the_lowest_priority(tmp_path: Path) -> None:
 def test_the_background_is_shown_and_regains_its_priority_after_the_foreground(tmp_path) -> None:
     os.mkfifo(go_on := tmp_path / "go_on")
     script = f"echo waiting; timeout {DEADLINE_S} cat {go_on}; nice; cat {AUTOGROUP} || true"
-    # Linux lets a user change the priority of autogroups only ten times a second.
-    command = _beside(_shell(script), "sleep 0.2")
+    # Without root, Linux first refuses a second change of priority that follows so quickly.
+    command = _beside(_shell(script), "true")
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         assert "waiting\n" in process.stdout
         go_on.write_text("")
