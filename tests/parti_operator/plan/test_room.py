@@ -128,6 +128,8 @@ def test_a_bad_release_gets_no_second_pod_when_the_node_of_its_first_dies():
     harness.set_image("bad")
     work(harness, 15)
     harness.nodes[harness.pods[4].node] = NodeState.UNREACHABLE
+    for _ in range(70):  # until its vote has moved, or the quorum alone would halt the roll
+        harness.tick()
     assert work(harness, 40) == 4
 
 

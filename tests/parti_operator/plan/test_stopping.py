@@ -192,7 +192,7 @@ def test_a_pod_that_kubernetes_refuses_to_create_stops_the_roll():
     pods = (pod(0, revision="old"), pod(1, revision="old"))
     refused = {"orders-2": REFUSAL}
     made = plan_rolling(state(pods=pods, status=status, refused_pods=refused))
-    assert made.status["stopped"] == {"pod": "orders-2", "cause": str(refused["orders-2"])}
+    assert made.status.get("stopped") == {"pod": "orders-2", "cause": str(refused["orders-2"])}
 
 
 @pytest.mark.parametrize(("waited_ms", "stays"), [(29_000, True), (30_000, False)])
