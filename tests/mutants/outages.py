@@ -183,6 +183,15 @@ OUTAGES: Final = (
         (_STALLS + "no_session_ends_because_one_disk_is_slow_or_all_stall",),
     ),
     Mutant(
+        "slow-disk-keeps-its-partitions",
+        "a member that never has a lease renews its session after each write",
+        "parti_shard/leases/own_session.py",
+        "OwnSession.disks_measured",
+        "if self.holder.is_live(now_ms):",
+        "if True:",
+        (_STALLS + "a_disk_that_is_too_slow_for_a_lease_loses_its_partitions",),
+    ),
+    Mutant(
         "transfer-to-a-stalled-disk",
         "a stalled leader begins an election that cannot end",
         "parti_shard/leader/voters.py",

@@ -126,3 +126,18 @@ def test_no_session_ends_because_one_disk_is_slow_or_all_stall(slow, sync_ms):
         sim.timeline.run_until(18 * S)
         assert sim.raft_checks.canon.table.sessions == sessions
         assert not any(process.member.coordinator.stats.expired for process in processes)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("sync_ms", [2_000, 2_200, 3_000])
+@pytest.mark.parametrize("victim", [1, 0], ids=["follower", "leader"])
+def test_a_disk_that_is_too_slow_for_a_lease_loses_its_partitions(victim, sync_ms):
+    with cluster() as (sim, processes):
+        sim.load_on = True
+        write_through(processes[2])
+        processes[victim].machine.slow_sync_us = sync_ms * MS
+        sim.timeline.run_until(10 * S)
+        assert processes[victim].me not in sim.raft_checks.canon.table.owner
+        sim.timeline.run_until(16 * S)
+        outcomes = sim.message_checks.outcomes
+        assert outcomes["OK"] > max(50, 0.97 * outcomes.total()), outcomes

@@ -92,14 +92,17 @@ class OwnSession:
         self._renew_from_ms = 0
         self._ask_again_ms = 0
 
-    def disks_measured(self, stalled_ms: int, commit_ms: int) -> None:
+    def disks_measured(self, stalled_ms: int, commit_ms: int, now_ms: int) -> None:
         """Note how long this member's disk has been stalled, and how long the last commit took.
 
         If commits are slow too, a failover would take longer than waiting for this disk. A stalled
-        member soon learns of commits late, so it keeps its decision until its disk writes again.
+        member soon learns of commits late, so it keeps its decision until its disk writes again
+        and it has a lease. Otherwise a disk that is too slow for a lease would renew the session
+        after each write, and its partitions would be neither served nor failed over.
         """
         if stalled_ms < self._stall_ms:
-            self._stalls_alone = False
+            if self.holder.is_live(now_ms):
+                self._stalls_alone = False
         elif self.holder.awaits_log and commit_ms < self._stall_ms:
             self._stalls_alone = True
 

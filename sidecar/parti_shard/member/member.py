@@ -259,7 +259,7 @@ class Member:
 
     def poll(self, now_ms: int) -> Effects:
         """Process all pending input and return the resulting effects."""
-        self.session.disks_measured(self.disk.stalled_ms, self._commits.latest_ms)
+        self.session.disks_measured(self.disk.stalled_ms, self._commits.latest_ms, now_ms)
         for _ in range(TURN_ROUNDS_MAX):
             self._collect_releases()
             self.leadership.act(now_ms)
