@@ -61,6 +61,11 @@ CASES = {
         {"parti_messages_failed_total{}": "0x15", "parti_messages_accepted_total{}": "0+99x15"},
     ),
     "PartiMessagesFailing with viewers who leave": (ended("handler_failed"), ended("cancelled")),
+    "PartiMessagesFailing with sidecars of 0.7, which count timeouts as cancelled": (
+        ended("cancelled") | {"parti_raft_leader_changes_total{}": "1x15"},
+        ended("cancelled")
+        | {"parti_raft_leader_changes_total{}": "1x15", "parti_raft_takeovers_total{}": "0x15"},
+    ),
     "PartiLeaderUnstable": (
         {"parti_raft_takeovers_total{}": "0x12 1 2 3"},
         {"parti_raft_takeovers_total{}": "0x13 1 2", "parti_raft_leader_changes_total{}": "0+1x15"},

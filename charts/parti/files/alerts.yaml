@@ -56,10 +56,15 @@ parti-clusters:
       summary: "{{ $labels.namespace }}/{{ $labels.pod }} serves without a lease"
       description: Mode Available is at work, so a partition may have two owners. Something has cut the pod off from the majority.
   - alert: PartiMessagesFailing
+    # Sidecars up to 0.7, which count no takeovers, also count some timeouts as cancelled.
     expr: >-
-      sum by (namespace, parti_dev_cluster) (rate(parti_messages_failed_total{reason!="cancelled"}[5m]))
+      sum by (namespace, parti_dev_cluster) (rate(parti_messages_failed_total{reason!="cancelled"}[5m])
+      or rate(parti_messages_failed_total[5m]) and on (namespace, parti_dev_cluster, pod)
+      (parti_raft_leader_changes_total unless on (namespace, parti_dev_cluster, pod) parti_raft_takeovers_total))
       / sum by (namespace, parti_dev_cluster) (rate(parti_messages_accepted_total[5m])) > 0.01
-      and sum by (namespace, parti_dev_cluster) (rate(parti_messages_failed_total{reason!="cancelled"}[2m]))
+      and sum by (namespace, parti_dev_cluster) (rate(parti_messages_failed_total{reason!="cancelled"}[2m])
+      or rate(parti_messages_failed_total[2m]) and on (namespace, parti_dev_cluster, pod)
+      (parti_raft_leader_changes_total unless on (namespace, parti_dev_cluster, pod) parti_raft_takeovers_total))
       / sum by (namespace, parti_dev_cluster) (rate(parti_messages_accepted_total[2m])) > 0.01
     for: 5m
     labels: {severity: critical}

@@ -36,12 +36,19 @@ class Outcomes:
         if flow.relayed:
             client.streaming -= 1
 
-    def fail(self, message: Outgoing, failure: Failure, epoch: int = NO_EPOCH) -> None:
-        """Fail the message, with an unknown outcome if an earlier attempt may have run."""
+    def fail(
+        self, message: Outgoing, failure: Failure, epoch: int = NO_EPOCH, *, timed_out: bool = False
+    ) -> None:
+        """Fail the message, with an unknown outcome if an earlier attempt may have run.
+
+        `timed_out` counts it as a timeout, whatever reason the client gets.
+        """
         if message.uncertain and failure.executed is Executed.NO:
             failure = replace(failure, executed=Executed.UNKNOWN)
         self.finish(message)
-        counted = _counted_reason(message.flow, failure.reason)
+        counted = (
+            Reason.DEADLINE_EXCEEDED if timed_out else _counted_reason(message.flow, failure.reason)
+        )
         self._core.stats.fail(counted)
         if counted is Reason.CANCELLED:
             failure = replace(failure, routine=True)

@@ -19,6 +19,7 @@ from parti_shard.origin.lanes import DONE, SENT, ClientStream, Outgoing, OwnerLi
 from parti_shard.origin.outcomes import Outcomes
 
 _WIRE_BYTES_MAX: Final = (1 << 32) - 1
+_CONFIRMED_WITHIN_MS: Final = 100  # a healthy worker confirms a subscription sooner
 _CANCELLED_UNSENT: Final = Failure(Reason.CANCELLED, Executed.NO, "cancelled before it was sent")
 _CANCELLED: Final = Failure(Reason.CANCELLED, Executed.UNKNOWN, "cancelled after it was sent")
 
@@ -84,9 +85,24 @@ class OriginStreams:
         states = [message.state for message in cancelled]
         for message in cancelled:
             # Alerts ignore cancellations, but must see the readers that have given up waiting.
-            self._core.stats.abandoned += not message.has_relayed()
-            self._outcomes.fail(message, _CANCELLED if message.state == SENT else _CANCELLED_UNSENT)
+            timed_out = self._timed_out_at_client(message, now_ms)
+            self._core.stats.abandoned += not (timed_out or message.has_relayed())
+            failure = _CANCELLED if message.state == SENT else _CANCELLED_UNSENT
+            self._outcomes.fail(message, failure, timed_out=timed_out)
         self._remove(cancelled, states, now_ms)
+
+    def _timed_out_at_client(self, message: Outgoing, now_ms: int) -> bool:
+        """Return whether a cancelled stream counts as a subscription that was not confirmed.
+
+        The Python SDK subscribes with the longest timeout, and cancels when its caller's has
+        passed. Other streams may take long for their first chunk, and their readers may leave.
+        """
+        entered_ms = message.entered_ms()
+        return (
+            not message.has_relayed()
+            and message.deadline_ms - entered_ms > self._core.limits.timeout_ms_max // 2
+            and now_ms - entered_ms >= _CONFIRMED_WITHIN_MS
+        )
 
     def cancel(self, message: Outgoing, state: int) -> None:
         """Cancel a stream that ended here in `state`, without an answer from its owner."""

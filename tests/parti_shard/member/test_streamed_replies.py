@@ -385,6 +385,27 @@ def test_only_the_usual_ends_of_a_stream_count_as_cancelled(chunks, how, counted
     assert sampler.roll().failed.total() == (counted is not Reason.CANCELLED)
 
 
+@pytest.mark.parametrize(
+    ("timeout_ms", "chunks", "waited_ms", "counted", "abandoned"),
+    [
+        (3_600_000, [], 700, Reason.DEADLINE_EXCEEDED, 0),
+        (3_599_000, [], 700, Reason.DEADLINE_EXCEEDED, 0),
+        (3_600_000, [], 20, Reason.CANCELLED, 1),
+        (3_600_000, [b""], 700, Reason.CANCELLED, 0),
+        (600_000, [], 700, Reason.CANCELLED, 1),
+    ],
+)
+def test_a_subscription_that_waited_in_vain_counts_as_a_timeout(
+    timeout_ms, chunks, waited_ms, counted, abandoned
+) -> None:
+    bench = sent(timeout_ms=timeout_ms)
+    bench.results(relayed(1, *chunks))
+    bench.tick(waited_ms)
+    bench.send(window(1, CANCEL))
+    assert read(bench) == (chunks, {1: "CANCELLED/UNKNOWN"})
+    assert (bench.router.stats.failed, bench.router.stats.abandoned) == ({counted: 1}, abandoned)
+
+
 def test_a_plain_message_that_its_worker_cancels_counts_as_a_timeout() -> None:
     bench = serving()
     bench.send(send(b"ask"))
