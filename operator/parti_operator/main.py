@@ -85,7 +85,9 @@ async def _run(config: OperatorConfig, failpoints: Failpoints, environ: Mapping[
         lambda method, status: metrics.sidecar_calls_failed.labels(method, status).inc(),
         identities.of,
     )
-    dependencies = Dependencies(kube, sidecars, metrics, failpoints, plan, refuse, identities)
+    dependencies = Dependencies(
+        kube, sidecars, metrics, failpoints, plan, refuse, identities, kube.slow_writes
+    )
     try:
         await Operator(config, dependencies).run()
     except AddressTakenError as error:

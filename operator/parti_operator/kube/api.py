@@ -141,6 +141,13 @@ class KubeError(Exception):
         return not self.is_no_answer and self.status not in (404, 408, 409, 410, 429)
 
 
+def timed_out(waited_ms: int, detail: str = "") -> KubeError:
+    """Return the error for a request that has got no answer in time."""
+    error = KubeError(0, "Timeout", f"no answer within {waited_ms} ms{detail}")
+    error.waited_ms = waited_ms
+    return error
+
+
 class KubeApi(Protocol):
     """The Kubernetes API calls that the operator makes. Each has its own deadline."""
 

@@ -12,19 +12,19 @@ import json
 import os
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any, Final
 
 import aiohttp
 from kubernetes.aio.client import ApiClient, ApiException, Configuration
 from kubernetes.aio.dynamic import DynamicClient
 
-from parti_operator.kube.api import EVENT, KINDS, POD, Kind, KubeError, Object
+from parti_operator.kube.api import EVENT, KINDS, POD, Kind, KubeError, Object, timed_out
 from parti_operator.kube.credentials import load_access
+from parti_operator.kube.slow_writes import SLOW_WRITES_MAX, SlowWrites
 from parti_operator.names import FIELD_MANAGER
 
 REQUEST_TIMEOUT_MS = 5_000
-# An admission webhook may take 30 s, and hanging up would cancel the write.
-WRITE_TIMEOUT_MS = 35_000
 LIST_TIMEOUT_MS = 30_000
 LIST_PAGE = 500
 
@@ -57,6 +57,7 @@ class Kube:
         self._client = ApiClient(configuration)
         self._dynamic = DynamicClient(self._client)
         self._meter = meter
+        self.slow_writes = SlowWrites()
 
     async def close(self) -> None:
         await self._client.close()
@@ -152,9 +153,11 @@ class Kube:
     async def _request(self, verb: str, kind: Kind, path: str, **params: Any) -> Object:
         # An Event is not worth delaying a cluster's next pass for.
         is_brief = _METHODS[verb] == "get" or kind == EVENT
-        timeout_ms = REQUEST_TIMEOUT_MS if is_brief else WRITE_TIMEOUT_MS
+        send = partial(self._send, _METHODS[verb], path, params)
         try:
-            answer = await self._send(_METHODS[verb], path, params, timeout_ms)
+            answer = await (
+                send(REQUEST_TIMEOUT_MS) if is_brief else self.slow_writes.write(send, path)
+            )
         except KubeError as error:
             self._meter(verb, kind.plural, error.status)
             error.request = f"{verb} {kind.plural}"
@@ -194,7 +197,10 @@ _NO_OTHER_TIMEOUT: Final = aiohttp.ClientTimeout(total=None)
 
 async def connect(meter: RequestMeter, environ: Mapping[str, str] = os.environ) -> Kube:
     """Create a client with the credentials that `load_access` finds."""
-    return Kube(await load_access(environ), meter)
+    configuration = await load_access(environ)
+    # Late writes and their repeats must not take the connections of reads and of the Lease.
+    configuration.connection_pool_maxsize += 2 * SLOW_WRITES_MAX
+    return Kube(configuration, meter)
 
 
 @asynccontextmanager
@@ -203,9 +209,7 @@ async def _deadline(timeout_ms: int) -> AsyncIterator[None]:
         async with asyncio.timeout(timeout_ms / 1000):
             yield
     except TimeoutError as error:
-        failure = KubeError(0, "Timeout", f"no answer within {timeout_ms} ms")
-        failure.waited_ms = timeout_ms
-        raise failure from error
+        raise timed_out(timeout_ms) from error
 
 
 def _address(object_: Object) -> tuple[Kind, str]:

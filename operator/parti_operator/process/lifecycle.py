@@ -13,7 +13,7 @@ import logging
 import random
 import secrets
 import signal
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from parti_common.clocks import lease_clock_ms, wall_clock_unix_ms
 from parti_common.logs import event
@@ -37,6 +37,7 @@ from parti_operator.kube.api import (
 from parti_operator.kube.cache import Cache, ClusterKey
 from parti_operator.kube.leader_election import Election
 from parti_operator.kube.resync import Resync
+from parti_operator.kube.slow_writes import SlowWrites
 from parti_operator.kube.watches import Watches
 from parti_operator.metrics import Metrics
 from parti_operator.pki.authority import Authority
@@ -85,6 +86,7 @@ class Dependencies:
     make_plan: PlanMaker
     refuse: Refuser
     identities: Identities | None = None  # TLS identities for sidecars; None: plaintext only
+    slow_writes: SlowWrites = field(default_factory=SlowWrites)  # those of `kube`
 
 
 class Operator:
@@ -128,6 +130,8 @@ class Operator:
             limits=QueueLimits(concurrency=config.concurrency),
             jitter=random.random,
         )
+        # A slow webhook in one namespace must not delay the clusters of the others.
+        dependencies.slow_writes.on_count = self._queue.set_extra_slots
         self._watches: Watches | None = None
         self._health = HealthServer(self._vitals, self._metrics.text)
         self._metrics.read_queue(

@@ -3,7 +3,8 @@
 Reconciliation is level-triggered, so entries have no payload and any number of events collapse into
 one run. The contract:
 
-- A key has at most one run at a time, and at most `concurrency` runs are active in total.
+- A key has at most one run at a time, and at most `concurrency` runs are active in total, plus
+  those that `set_extra_slots` allows.
 - Calling `add` while the key runs causes exactly one further run, however often it is called.
 - Two runs of a key start at least `pace_ms` apart, so a storm of events (including those of our own
   writes) cannot cause a hot loop.
@@ -84,6 +85,7 @@ class WorkQueue(Generic[Key]):
         self._tasks: set[asyncio.Task[None]] = set()
         self._changed = asyncio.Event()
         self._draining = False
+        self._slots = limits.concurrency
 
     @property
     def depth(self) -> int:
@@ -106,6 +108,11 @@ class WorkQueue(Generic[Key]):
         assert after_ms >= 0, after_ms
         self.stats.added += 1
         self._schedule(key, _now_s() + after_ms / 1000)
+
+    def set_extra_slots(self, count: int) -> None:
+        """Allow `count` more runs than the limit, in place of runs that wait for a long time."""
+        self._slots = self._limits.concurrency + count
+        self._changed.set()
 
     async def run(self) -> None:
         """Start runs as they become due, until `drain`."""
@@ -143,7 +150,7 @@ class WorkQueue(Generic[Key]):
 
     def _start_due(self) -> None:
         now_s = _now_s()
-        while self._heap and len(self._running) < self._limits.concurrency:
+        while self._heap and len(self._running) < self._slots:
             due_s, _, key = self._heap[0]
             if self._due_s.get(key) != due_s:
                 heapq.heappop(self._heap)  # stale entry: the key was rescheduled
@@ -197,7 +204,7 @@ class WorkQueue(Generic[Key]):
 
     async def _wait(self) -> None:
         self._changed.clear()
-        has_room = len(self._running) < self._limits.concurrency
+        has_room = len(self._running) < self._slots
         timeout_s = self._heap[0][0] - _now_s() if self._heap and has_room else None
         try:
             async with asyncio.timeout(timeout_s):

@@ -18,6 +18,7 @@ import yaml
 from aiohttp import web
 
 from parti_operator.kube import client as kube_module
+from parti_operator.kube import slow_writes
 from parti_operator.kube.api import CLAIM, LEASE, NODE, PARTI_CLUSTER, POD, KubeError
 from parti_operator.kube.client import Kube, connect
 from parti_operator.kube.credentials import KubeConfigError
@@ -280,9 +281,8 @@ async def test_every_call_has_a_deadline(tmp_path: Path, monkeypatch: pytest.Mon
 
 
 async def test_a_write_has_a_deadline_of_its_own_for_webhooks(tmp_path, monkeypatch) -> None:
-    assert kube_module.WRITE_TIMEOUT_MS > 30_000
     monkeypatch.setattr(kube_module, "REQUEST_TIMEOUT_MS", 1)
-    monkeypatch.setattr(kube_module, "WRITE_TIMEOUT_MS", 50)
+    monkeypatch.setattr(slow_writes, "WRITE_TIMEOUT_MS", 50)
     async with _connected(tmp_path) as (server, kube):
         server.delay_s = 1.0
         with pytest.raises(KubeError, match="within 50 ms"):

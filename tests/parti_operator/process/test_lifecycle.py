@@ -113,3 +113,25 @@ def test_a_newly_elected_replica_reloads_the_ca() -> None:
         await asyncio.gather(leading, return_exceptions=True)
 
     run_virtual(main())
+
+
+def test_a_pass_that_waits_for_a_late_write_makes_room_for_another(monkeypatch) -> None:
+    dependencies = Dependencies(MemoryKube(), NOTHING, Metrics(), NOTHING, NOTHING, NOTHING)
+    config = load_config([], {"PARTI_OPERATOR_NAMESPACE": "shop"})
+
+    async def reconcile(*_):
+        await dependencies.slow_writes.write(lambda _: asyncio.sleep(30), "/pods")
+
+    async def main() -> None:
+        queue = Operator(config, dependencies)._queue
+        for number in range(config.concurrency + 1):
+            queue.add(ClusterKey("shop", str(number)))
+        running = asyncio.create_task(queue.run())
+        for waiting in 1, 0:
+            await asyncio.sleep(3)
+            assert queue.depth == waiting
+        await queue.drain(0)
+        await running
+
+    monkeypatch.setattr(lifecycle.Reconciler, "reconcile", reconcile)
+    run_virtual(main())

@@ -332,3 +332,18 @@ def test_a_negative_delay_is_rejected(after_ms: int) -> None:
             harness.queue.add("a", after_ms=after_ms)
 
     run_virtual(main())
+
+
+def test_an_extra_slot_is_used_at_once_and_can_be_taken_back() -> None:
+    harness = _Harness()
+    harness.takes_ms = 35_000
+
+    async def script() -> None:
+        for key in "abcde":
+            harness.queue.add(key)
+        for extra, wait_s, running in (0, 5, "ab"), (1, 1, "abc"), (0, 30, "cd"):
+            harness.queue.set_extra_slots(extra)
+            await asyncio.sleep(wait_s)
+            assert harness.running == list(running)
+
+    _play(harness, script)

@@ -1,0 +1,74 @@
+"""Wait for writes that admission webhooks delay, without waiting as long for those that hang.
+
+A client cannot tell the two apart, and hanging up would cancel a write that is only slow. So a late
+write stays open while it is repeated. A repeat passes the same webhooks, and is therefore answered
+first only if the write was lost. Every write is idempotent or has a precondition.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from parti_common.logs import event
+from parti_operator.kube.api import KubeError, Object, timed_out
+
+REPEAT_MS = 5_000
+WRITE_TIMEOUT_MS = 35_000  # an admission webhook may take 30 s
+SLOW_WRITES_MAX = 32  # further writes time out after `REPEAT_MS`
+
+# Sends the write once, given the time to wait for its answer.
+Send = Callable[[int], Coroutine[Any, Any, Object]]
+
+_log = logging.getLogger(__name__)
+
+
+class SlowWrites:
+    """Sends writes, and tells `on_count` how many of them are late."""
+
+    def __init__(self) -> None:
+        self.on_count: Callable[[int], None] = lambda _: None
+        self._count = 0
+
+    async def write(self, send: Send, path: str) -> Object:
+        """Return the first answer to a write or to one of its repeats. Raises KubeError."""
+        attempts = [asyncio.create_task(send(WRITE_TIMEOUT_MS))]
+        try:
+            done, _ = await asyncio.wait(attempts, timeout=REPEAT_MS / 1000)
+            if not done:
+                if self._count >= SLOW_WRITES_MAX:
+                    raise timed_out(REPEAT_MS, f", and {SLOW_WRITES_MAX} other writes are late")
+                event(_log, "repeating a late write", level=logging.WARNING, path=path)
+                attempts.append(asyncio.create_task(_repeat(send)))
+                await self._wait_counted(attempts)
+            return next(attempt for attempt in attempts if attempt.done()).result()
+        finally:
+            for attempt in attempts:
+                attempt.cancel()
+            await asyncio.gather(*attempts, return_exceptions=True)
+
+    async def _wait_counted(self, attempts: list[asyncio.Task[Object]]) -> None:
+        self._count += 1
+        self.on_count(self._count)
+        try:
+            await asyncio.wait(attempts, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            self._count -= 1
+            self.on_count(self._count)
+
+
+async def _repeat(send: Send) -> Object:
+    """Repeat a write until it is answered, or until the first attempt's end cancels this task.
+
+    A refusal leaves the outcome unknown, because an earlier attempt's success may have caused it.
+    """
+    waited_ms = REPEAT_MS
+    while True:
+        try:
+            return await send(REPEAT_MS)
+        except KubeError as error:
+            if not error.waited_ms:
+                raise timed_out(waited_ms, f", and a repeat failed: {error}") from error
+            waited_ms += error.waited_ms

@@ -1,0 +1,79 @@
+"""A write waits for slow admission webhooks, but one that hangs costs only five seconds."""
+
+import asyncio
+
+import pytest
+
+from parti_operator.kube.api import KubeError, timed_out
+from parti_operator.kube.slow_writes import SLOW_WRITES_MAX, SlowWrites
+from tests.parti_operator.virtual_time import now_ms, run_virtual
+
+HANGS = 999_000, 200
+
+
+async def outcome(writes, *answers):
+    """Return a write's duration and status, given those of its attempts; the last one repeats."""
+    began_ms, left = now_ms(), list(answers)
+
+    async def send(timeout_ms):
+        takes_ms, status = left.pop(0) if left[1:] else left[0]
+        await asyncio.sleep(min(takes_ms, timeout_ms) / 1000)
+        if takes_ms > timeout_ms:
+            raise timed_out(timeout_ms)
+        if status != 200:
+            raise KubeError(status, "Refused", "")
+        return {"status": status}
+
+    try:
+        status = (await writes.write(send, "/pods"))["status"]
+    except KubeError as error:
+        status = error.status
+    return round(now_ms() - began_ms, -2), status
+
+
+CASES = {
+    "quick": ([(100, 200)], (100, 200)),
+    "refused": ([(100, 409), (100, 200)], (100, 409)),
+    "slow webhook": ([(10_500, 200)], (10_500, 200)),
+    "slowest webhook": ([(30_500, 200)], (30_500, 200)),
+    "slow denial": ([(10_500, 403)], (10_500, 403)),
+    "hangs once": ([HANGS, (100, 200)], (5_100, 200)),
+    "hangs three times": ([HANGS, HANGS, HANGS, (100, 200)], (15_100, 200)),
+    "hangs always": ([HANGS], (35_000, 0)),
+    "only its answer is lost": ([HANGS, (100, 409)], (5_100, 0)),
+    "the server has gone": ([HANGS, (100, 0)], (5_100, 0)),
+}
+
+
+@pytest.mark.parametrize(("answers", "expected"), CASES.values(), ids=CASES)
+def test_a_write_ends_with_the_first_answer(answers, expected):
+    async def main():
+        assert await outcome(SlowWrites(), *answers) == expected
+        assert len(asyncio.all_tasks()) == 1
+
+    run_virtual(main())
+
+
+@pytest.mark.parametrize(("lease_s", "expected"), [(3, []), (7, [1, 0])])
+def test_no_attempt_outlives_its_caller(lease_s, expected):
+    async def main():
+        writes, counts, began_ms = SlowWrites(), [], now_ms()
+        writes.on_count = counts.append
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(lease_s):
+                await outcome(writes, HANGS)
+        assert round((now_ms() - began_ms) / 1000) == lease_s
+        assert (len(asyncio.all_tasks()), counts) == (1, expected)
+
+    run_virtual(main())
+
+
+def test_a_late_write_beyond_the_limit_times_out():
+    async def main():
+        writes = SlowWrites()
+        for _ in range(2):
+            burst = (outcome(writes, (8_000, 200)) for _ in range(SLOW_WRITES_MAX + 1))
+            ended = sorted(await asyncio.gather(*burst))
+            assert ended == [(5_000, 0)] + [(8_000, 200)] * SLOW_WRITES_MAX
+
+    run_virtual(main())
