@@ -198,6 +198,9 @@ class Dispatch:
         lane.hold_until_ms = now_ms + self._core.limits.refusal_retry_ms
         if failure.reason is not Reason.LEASE_EXPIRED:
             lane.hold_index = max(lane.hold_index, failure.table_index)
+        elif lane.via is not None and lane.via is not self.local:
+            answered_ms = lane.hold_until_ms + self._core.limits.refusal_retry_ms
+            lane.via.alive_until_ms = max(lane.via.alive_until_ms, answered_ms)
 
     def _hold_ends(self, lane: Lane, now_ms: int) -> bool:
         table = self._core.table
@@ -316,12 +319,14 @@ class Dispatch:
 
         A new link gets time to answer first. A restarted member routes by its old table, so the
         session may have ended long ago, and the owner's next process is about to refuse them (G7).
+        An owner that has just refused a message for lack of a lease gets time too, as when its disk
+        has stalled. It is about to refuse the retry, whose outcome would otherwise be unknown.
         """
         members = self._core.table.members
         for link in list(self.links.values()):
             record = members.get(link.member)
             session = NO_SESSION if record is None else record.session
-            if session != link.session and now_ms >= link.new_until_ms:
+            if session != link.session and now_ms >= link.alive_until_ms:
                 link.session = session
                 self._lose_session(link, session, now_ms)
 

@@ -327,6 +327,27 @@ def test_a_new_link_gets_time_to_refuse_what_was_sent_by_an_old_table(owner):
         assert bench.outcomes() == {1: "OWNER_LOST/UNKNOWN"}
 
 
+@pytest.mark.parametrize("owner", ["refuses", "is silent"])
+def test_an_owner_without_a_lease_gets_time_to_refuse_a_retry(owner):
+    bench, no_lease = linked(), refusal(Reason.LEASE_EXPIRED)
+    bench.now_ms += NEW_LINK_MS
+    bench.router.peer_up(THIRD, bench.now_ms)
+    bench.send(send(b"a"))
+    bench.forwarded()
+    bench.results(failed(1, failure=no_lease))
+    bench.tick(100)
+    assert bench.forwarded() == [(2, b"a")]
+    bench.changed(*bench.table.end_session(OTHER))
+    bench.grant(0, THIRD)
+    assert bench.outcomes() == {}
+    if owner == "refuses":
+        bench.results(failed(2, failure=no_lease))
+        assert bench.forwarded(THIRD) == [(1, b"a")]
+    else:
+        bench.tick(100)
+        assert bench.outcomes() == {1: "OWNER_LOST/UNKNOWN"}
+
+
 def test_a_message_for_a_partition_that_waits_for_it_is_refused() -> None:
     bench = linked()
     batch = send(b"circle", b"other")
