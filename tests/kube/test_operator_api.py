@@ -6,6 +6,7 @@ These tests check that the in-memory API of the operator's tests behaves like th
 from __future__ import annotations
 
 import asyncio
+import sys
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
@@ -14,6 +15,7 @@ from typing import Any
 import pytest
 
 from parti_operator import names
+from parti_operator.kube import slow_writes
 from parti_operator.kube.api import (
     CONFIG_MAP,
     DISRUPTION_BUDGET,
@@ -37,7 +39,7 @@ from tests.kube.operator_objects import (
     particluster,
 )
 from tests.kube.testbed.kubectl import Kubectl
-from tests.kube.testbed.layout import PAUSE_IMAGE
+from tests.kube.testbed.layout import HUB, PAUSE_IMAGE
 
 READY_S = 30.0
 
@@ -238,6 +240,60 @@ def _pod(namespace: Kubectl) -> Object:
             },
         },
     }
+
+
+# --- slow writes
+
+_SILENT_SERVER = """
+import socket, sys
+with socket.create_server(("127.0.0.1", 0)) as server:
+    print(server.getsockname()[1], flush=True)
+    sys.stdin.read()
+"""
+
+
+@asynccontextmanager
+async def _slow_webhook(cluster: Cluster, namespace: Kubectl) -> AsyncIterator[None]:
+    """Delay the namespace's writes of ConfigMaps by 2 s, with a webhook that never answers."""
+    command, pipe = cluster.nodes().exec_command(HUB, sys.executable), asyncio.subprocess.PIPE
+    server = await asyncio.create_subprocess_exec(
+        *command, "-c", _SILENT_SERVER, stdin=pipe, stdout=pipe
+    )
+    kind, name = "ValidatingWebhookConfiguration", namespace.namespace
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"]}
+    try:
+        webhook = {
+            "name": "slow.parti.dev",
+            "clientConfig": {"url": f"https://127.0.0.1:{int(await server.stdout.readline())}"},
+            "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": name}},
+            "rules": [rule | {"operations": ["*"]}],
+            "admissionReviewVersions": ["v1"],
+            "sideEffects": "None",
+            "failurePolicy": "Ignore",
+            "timeoutSeconds": 2,
+        }
+        head = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind}
+        cluster.kubectl.apply(head | {"metadata": {"name": name}, "webhooks": [webhook]})
+        yield
+    finally:
+        await server.communicate(b"\n")
+        cluster.kubectl("delete", kind, name, "--ignore-not-found")
+
+
+async def test_repeats_do_not_disturb_writes_behind_a_slow_webhook(cluster, namespace, monkeypatch):
+    monkeypatch.setattr(slow_writes, "REPEAT_MS", 800)
+    where, late = (CONFIG_MAP, namespace.namespace, "c"), []
+    async with _connected(cluster) as kube, _slow_webhook(cluster, namespace):
+        kube.slow_writes.on_count = late.append
+        async with asyncio.timeout(READY_S):
+            while late != [1, 0] * 3:  # until the API server has called the webhook for all three
+                late.clear()
+                made = (await kube.create(config_map(namespace, a="1")))["metadata"]
+                version = {"metadata": {"resourceVersion": made["resourceVersion"]}}
+                merged = await kube.merge(*where, version | {"data": {"a": "2"}})
+                assert merged["data"] == {"a": "2"}
+                await kube.delete(*where, uid=made["uid"])
+        assert not await kube.list(CONFIG_MAP, namespace.namespace, fields="metadata.name=c")
 
 
 # --- election
