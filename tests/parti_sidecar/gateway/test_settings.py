@@ -97,6 +97,14 @@ def test_only_the_reserved_save_time_counts_against_a_given_wait(given, extra_ms
     assert GatewaySettings(**given).gateway_extra_wait_ms == extra_ms
 
 
+def test_the_gateway_process_gets_the_extra_wait_for_an_owner():
+    addresses = "--gateway-address=127.0.0.1:0", "--gateway-link-address=127.0.0.1:0"
+    service = GatewayService(loaded("--gateway-wait-ms=1s", *addresses), None, Meters())
+    service.close()
+    settings = service._launch().settings
+    assert (settings.wait_ms, settings.owner_wait_ms) == (1_000, 1_750)
+
+
 def test_only_a_given_save_time_has_to_fit_into_the_handover_as_a_whole(tmp_path):
     flags = ["--data-dir=d", "--gateway-routes=/{key}", "--gateway-server-url=http://127.0.0.1:80"]
     config = load_config(parse_arguments([*flags, "--handover-ms=5501"], ""), {})
