@@ -297,9 +297,14 @@ class GatewaySettings:
 
     @property
     def gateway_extra_wait_ms(self) -> int:
-        """What a given wait for an owner gains for the unreserved part of the default save time.
+        """Return how much longer than `gateway_wait_ms` a request may wait for an owner.
 
-        Shortening the save instead could lose data. A wait that outlasts no save gains nothing.
+        The default save time is longer than the part that a handover reserves. The difference is
+        added to a wait that the user has changed, so that it causes no 503 during a move.
+        Shortening the save instead could lose data.
+
+        Nothing is added to the default wait, which already outlasts a move, or to a wait that is
+        too short even for the reserved part.
         """
         reserved_ms = self.gateway_reserved_save_ms
         if self.gateway_wait_ms == _WAIT_MS or self.gateway_wait_ms <= reserved_ms:
