@@ -127,12 +127,34 @@ async def test_calls_wait_until_shortly_before_their_deadline():
         assert (await patient.over()).status == 0
 
 
-async def waiting_call(rig, tenant="bob"):
+async def waiting_call(rig, tenant="bob", *fields):
     """Return a call that has reached the owner's queue."""
     queue = rig.owner.gateway.owner.server_limit.queue
-    before, call = len(queue.waiting), rig.client.call(ADD, ("x-tenant", tenant))
+    before, call = len(queue.waiting), rig.client.call(ADD, ("x-tenant", tenant), *fields)
     await rig.until(lambda: len(queue.waiting) > before)
     return call
+
+
+@pytest.mark.parametrize("has_started", [False, True])
+@pytest.mark.parametrize(("cancel_ms", "next_key"), [(4_850, "young"), (4_400, "old")])
+async def test_a_cancel_just_before_the_deadline_is_a_miss(has_started, cancel_ms, next_key):
+    async with grpc_rig(requests_max=1) as rig:
+        timeout = ("grpc-timeout", "5S")
+        _, running = await rig.begun()
+        leaving = await waiting_call(rig, "leaving", timeout)
+        await rig.advance(200)
+        await waiting_call(rig, "old", timeout)
+        await rig.advance(1_800)
+        if has_started:
+            running.answer()
+            await rig.arrival(rig.server)
+        await rig.advance(cancel_ms - 2_000)
+        await waiting_call(rig, "young", timeout)
+        leaving.cancel(CANCEL)
+        if not has_started:
+            await until_open(rig, 3)
+            running.answer()
+        assert (await rig.arrival(rig.server)).fields["parti-key"] == next_key
 
 
 async def test_a_call_holds_its_place_until_its_first_reply():

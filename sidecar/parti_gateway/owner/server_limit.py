@@ -27,6 +27,9 @@ from parti_gateway.owner.hang_ups import HangUps
 # Beyond this length, the queue accepts only keys that have fewer than `FEW` requests in it.
 CROWDED: Final = WAITING_MAX * 7 // 8
 FEW: Final = 4
+# A client that leaves after this share of its timeout has missed its deadline. gRPC clients round
+# up the timeout that they send, so they cancel a call before the deadline that the gateway knows.
+TIMED_OUT_SHARE: Final = 0.9
 
 
 @dataclass(slots=True)
@@ -75,7 +78,10 @@ class ServerLimit:
             # The server's time counts even if the deadline has cut the request off.
             took_ms = min(now_ms - end.started_ms, times.timeout_ms)
             self.queue.backlog.ended(took_ms, (end.expires_ms or inf) - now_ms, times.timeout_ms)
-        if end.is_abandoned and self._can_wait_from(times, now_ms - times.arrived_ms):
+        age_ms = now_ms - times.arrived_ms
+        if end.is_abandoned and age_ms >= TIMED_OUT_SHARE * times.timeout_ms:
+            self.queue.backlog.missed(times.timeout_ms)
+        if end.is_abandoned and self._can_wait_from(times, age_ms):
             self._hang_ups.hung_up(times.arrived_ms, end.started_ms, now_ms)
         elif end.started_ms:
             self._hang_ups.answered()
