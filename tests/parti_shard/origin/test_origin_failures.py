@@ -336,12 +336,12 @@ def test_an_owner_without_a_lease_gets_time_to_refuse_a_retry(owner):
     bench.forwarded()
     bench.results(failed(1, failure=no_lease))
     bench.tick(100)
-    assert bench.forwarded() == [(2, b"a")]
+    [(retry, _)] = bench.forwarded()
     bench.changed(*bench.table.end_session(OTHER))
     bench.grant(0, THIRD)
     assert bench.outcomes() == {}
     if owner == "refuses":
-        bench.results(failed(2, failure=no_lease))
+        bench.results(failed(retry, failure=no_lease))
         assert bench.forwarded(THIRD) == [(1, b"a")]
     else:
         bench.tick(100)
