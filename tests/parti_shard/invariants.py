@@ -60,7 +60,7 @@ def _waiting(queue: FairQueue | None) -> list:
         return []
     items = [item for each in queue.queues.values() for item in each]
     assert len(items) == queue.count
-    assert sorted(queue.queues) == sorted([*queue.ready, *queue._limited])
+    assert Counter([*queue.queues]) == Counter([*queue.ready, *queue._limited])
     return items
 
 

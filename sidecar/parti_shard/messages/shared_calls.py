@@ -1,7 +1,7 @@
 """Recognizes the calls of an entity's shared methods, which need not wait behind its turns.
 
 The worker names those methods, because an HTTP caller does not know them. A payload is read only
-where a backlog exists, so other messages pay nothing for this.
+where a backlog exists or a stream lasts long, so other messages pay nothing for this.
 """
 
 from __future__ import annotations

@@ -126,7 +126,7 @@ class Dispatch:
                 if message.lane in lanes:
                     lanes[message.lane].append(message)
             for lane, unsettled in lanes.items():
-                self.parking.separate_keys(lane, unsettled, link.shared_methods)
+                self.parking.separate_keys(lane, unsettled, link)
                 self._by_key[lane] = None
         for lane in list(self._by_key):
             if lane.by_key is None or lane.unsettled + lane.waiting() <= lane.window // 2:
@@ -250,6 +250,9 @@ class Dispatch:
                 self.end_probe(lane)
                 self.refresh(lane, now_ms)
         self.refresh_all(self.held, now_ms)
+        for link in self.links.values():
+            for group, read in link.reads.tick(link.unanswered, link.shared_methods, now_ms):
+                read.lane_group = group
         self._review_keys(now_ms)
 
     # -- messages that come back

@@ -21,7 +21,6 @@ from parti_shard.messages.batches import ResultBatch, SendBatch
 from parti_shard.messages.context import Core
 from parti_shard.messages.frame_checks import check_results
 from parti_shard.messages.outboxes import answer_dropped
-from parti_shard.messages.shared_calls import group_of
 from parti_shard.origin.crashes import Crashes
 from parti_shard.origin.dispatch import NOT_SENT_IN_TIME, Dispatch
 from parti_shard.origin.lanes import (
@@ -165,7 +164,9 @@ class Origin:
                 return
             if lane.by_key is not None:
                 assert lane.via is not None
-                message.lane_group = group_of(message.key, message.payload, lane.via.shared_methods)
+                message.lane_group = lane.via.reads.group(
+                    message, lane.by_key, lane.via.shared_methods
+                )
                 if lane.by_key.may_pass(message.lane_group, lane.key_limit()):
                     dispatch.queue(lane, lane.via, message)
                     return

@@ -16,8 +16,7 @@ from operator import attrgetter
 from parti_shard.limits import RESERVE_SHARE
 from parti_shard.messages.context import Core
 from parti_shard.messages.fair_queue import FairQueue, remove_from
-from parti_shard.messages.shared_calls import group_of
-from parti_shard.origin.lanes import PARKED, QUEUED, Lane, Outgoing
+from parti_shard.origin.lanes import PARKED, QUEUED, Lane, Outgoing, OwnerLink
 
 _seq = attrgetter("seq")
 
@@ -139,16 +138,14 @@ class Parking:
         if not lane.parked and not lane.waiting():
             self.lanes.pop(lane, None)
 
-    def separate_keys(
-        self, lane: Lane, unsettled: list[Outgoing], shared_methods: frozenset[str]
-    ) -> None:
+    def separate_keys(self, lane: Lane, unsettled: list[Outgoing], link: OwnerLink) -> None:
         """Give each key, and each of its shared methods, a queue that can pass the others."""
         by_key: FairQueue[Outgoing] = FairQueue()
-        for message in [*unsettled, *lane.parked]:
-            message.lane_group = group_of(message.key, message.payload, shared_methods)
         for message in unsettled:
+            message.lane_group = link.reads.group(message, by_key, link.shared_methods)
             by_key.started(message.lane_group)
         for message in lane.parked:
+            message.lane_group = link.reads.group(message, by_key, link.shared_methods)
             by_key.add(message.lane_group, message)
         lane.parked.clear()
         lane.by_key = by_key

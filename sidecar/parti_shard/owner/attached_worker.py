@@ -6,6 +6,7 @@ from parti_shard.errors import Reason
 from parti_shard.ids import Epoch, PartitionId, WorkerId
 from parti_shard.messages.arrival import Arrival
 from parti_shard.messages.batches import WorkerOutput
+from parti_shard.messages.ordered_reads import OrderedReads
 from parti_shard.messages.outboxes import WORKER, Destination
 from parti_shard.owner.held_partition import HeldPartition, Stage
 from parti_shard.owner.progress import Progress
@@ -43,6 +44,7 @@ class Worker:
         "own_credits",
         "partition_credits",
         "progress",
+        "reads",
         "reserved",
         "revoke",
         "revoking",
@@ -63,6 +65,9 @@ class Worker:
         self.held: dict[PartitionId, HeldPartition] = {}
         self.delivered: dict[int, Arrival] = {}
         self.progress = Progress({}, None)
+        self.reads: OrderedReads[Arrival] = OrderedReads(
+            sender=lambda call: call.stream, waits=lambda call: call.intake_timer is not None
+        )
         self.last_delivery = 0
         self.lease_sent_ms = 0
         # Assignments that are not yet sent to the worker.

@@ -22,7 +22,6 @@ from parti_shard.messages.context import Core
 from parti_shard.messages.fair_queue import FairQueue
 from parti_shard.messages.frame_checks import check_results
 from parti_shard.messages.outboxes import answer_dropped
-from parti_shard.messages.shared_calls import group_of
 from parti_shard.messages.shedding import SHED
 from parti_shard.owner.attached_worker import Worker
 from parti_shard.owner.gate import Gate
@@ -105,8 +104,10 @@ class Delivery:
             if holding.ready:
                 return
 
-    def tick(self, worker: Worker) -> None:
+    def tick(self, worker: Worker, now_ms: int) -> None:
         """Wake the partitions and keys whose share has grown without a result of their own."""
+        for group, read in worker.reads.tick(worker.delivered, self._intake.shared_methods, now_ms):
+            read.group = group
         if not self._core.stats.intake_messages:
             return
         if worker.shares_stale:
@@ -135,7 +136,7 @@ class Delivery:
         by_key, count, size_bytes = holding.by_key, 0, 0
         while count < room and count < free and size_bytes < room_bytes:
             if by_key is not None:
-                item = _next_by_key(intake, holding, by_key, (free - count + 1) // 2)
+                item = _next_by_key(intake, worker, holding, by_key, (free - count + 1) // 2)
             else:
                 item = queue.popleft() if queue and queue[0].epoch == epoch else None
             if item is None:
@@ -348,7 +349,7 @@ class Delivery:
 
 
 def _next_by_key(
-    intake: Intake, holding: HeldPartition, by_key: FairQueue[Arrival], limit: int
+    intake: Intake, worker: Worker, holding: HeldPartition, by_key: FairQueue[Arrival], limit: int
 ) -> Arrival | None:
     """Dequeue the next message whose group has fewer than `limit` in the worker."""
     if by_key.ready and (older := by_key.take(limit)) is not None:
@@ -358,7 +359,7 @@ def _next_by_key(
         item = queue.popleft()
         if by_key.may_pass(item.key, limit):
             return item
-        item.group = group_of(item.key, item.payload, intake.shared_methods)
+        item.group = worker.reads.group(item, by_key, intake.shared_methods)
         if by_key.may_pass(item.group, limit):
             return item
         by_key.add(item.group, item)

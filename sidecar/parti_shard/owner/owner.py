@@ -393,7 +393,7 @@ class Owner:
         if worker is not None:
             self._end_handovers(worker, now_ms)
             self._end_backoffs(worker, now_ms)
-            self._delivery.tick(worker)
+            self._delivery.tick(worker, now_ms)
         self.warm.review(now_ms)
         self.moves.tick(now_ms)
         self.load.tick(now_ms)

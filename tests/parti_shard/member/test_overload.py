@@ -82,6 +82,7 @@ def test_a_key_passes_a_busy_one_only_if_the_worker_has_key_order(key_order, pas
 
 
 READ, SHARED = b'{"call":"A.read"}', frozenset({"A.read"})
+READER = 77  # the stream of another client
 
 
 def calls_of_one_key(*calls, first=1):
@@ -108,9 +109,11 @@ def calls_of_one_key(*calls, first=1):
 def test_only_a_shared_call_passes_the_backlog_of_its_own_key(call, passes):
     bench = one_remote_partition(partition_window=4)
     bench.results(ResultBatch([], [], [], key_order=True, shared_methods=SHARED))
-    bench.send(calls_of_one_key(*[b"turn"] * 5, call))
+    bench.send(calls_of_one_key(*[b"turn"] * 5))
+    bench.router.open_client(READER)
+    bench.send(calls_of_one_key(call), READER)
     bench.tick()
-    bench.send(calls_of_one_key(call, first=7))
+    bench.send(calls_of_one_key(call, first=2), READER)
     assert payloads(bench.forwarded()) == [b"turn"] * 4 + [call] * 2 * passes
 
 
