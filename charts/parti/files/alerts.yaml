@@ -60,11 +60,11 @@ parti-clusters:
     expr: >-
       sum by (namespace, parti_dev_cluster) (rate(parti_messages_failed_total{reason!="cancelled"}[5m])
       or rate(parti_messages_failed_total[5m]) and on (namespace, parti_dev_cluster, pod)
-      (parti_raft_leader_changes_total unless on (namespace, parti_dev_cluster, pod) parti_raft_takeovers_total))
+      (rate(parti_raft_leader_changes_total[5m]) unless on (namespace, parti_dev_cluster, pod) rate(parti_raft_takeovers_total[5m])))
       / sum by (namespace, parti_dev_cluster) (rate(parti_messages_accepted_total[5m])) > 0.01
       and sum by (namespace, parti_dev_cluster) (rate(parti_messages_failed_total{reason!="cancelled"}[2m])
       or rate(parti_messages_failed_total[2m]) and on (namespace, parti_dev_cluster, pod)
-      (parti_raft_leader_changes_total unless on (namespace, parti_dev_cluster, pod) parti_raft_takeovers_total))
+      (rate(parti_raft_leader_changes_total[5m]) unless on (namespace, parti_dev_cluster, pod) rate(parti_raft_takeovers_total[5m])))
       / sum by (namespace, parti_dev_cluster) (rate(parti_messages_accepted_total[2m])) > 0.01
     for: 5m
     labels: {severity: critical}
