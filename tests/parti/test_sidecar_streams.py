@@ -108,7 +108,7 @@ BAD_SIDECARS = {
     "garbage": _says(CLIENT, frame(DATA, b"\xff\xff")),
     "no frames": _says(b"HTTP/1.1 400 Bad Request\r\n\r\n"),
     "a frame of 17 MiB": _says(CLIENT, (17 << 20).to_bytes(4, "big") + bytes([DATA])),
-    "an end in the middle": _says(CLIENT[:10]),
+    "an end in the middle": pytest.param(_says(CLIENT[:10]), marks=pytest.mark.slow),
 }
 
 

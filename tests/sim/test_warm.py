@@ -49,6 +49,7 @@ def test_no_worker_starts_with_stale_memory() -> None:
 
 
 # The first seed of each is one that detected it; others follow, in case the code has changed since.
+@pytest.mark.slow_cases
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(
     ("reason", "words", "seen_by"),
