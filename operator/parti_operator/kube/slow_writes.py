@@ -1,8 +1,9 @@
 """Wait for writes that admission webhooks delay, without waiting as long for those that hang.
 
 A client cannot tell the two apart, and hanging up would cancel a write that is only slow. So a late
-write stays open while it is repeated. A repeat passes the same webhooks, and is therefore answered
-first only if the write was lost. Every write is idempotent or has a precondition.
+write stays open while it is repeated. A repeat may be answered first although the write was not
+lost: a webhook's delay varies, and the API server refuses some requests before it calls webhooks.
+So several attempts may take effect, and every write is idempotent or has a precondition.
 """
 
 from __future__ import annotations
