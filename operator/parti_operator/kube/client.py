@@ -154,15 +154,17 @@ class Kube:
         # An Event is not worth delaying a cluster's next pass for.
         is_brief = _METHODS[verb] == "get" or kind == EVENT
         send = partial(self._send, _METHODS[verb], path, params)
+        meter = partial(self._meter, verb, kind.plural)
         try:
-            answer = await (
-                send(REQUEST_TIMEOUT_MS) if is_brief else self.slow_writes.write(send, path)
-            )
+            if not is_brief:
+                return await self.slow_writes.write(send, path, meter)
+            answer = await send(REQUEST_TIMEOUT_MS)
         except KubeError as error:
-            self._meter(verb, kind.plural, error.status)
+            if is_brief:
+                meter(error.status)
             error.request = f"{verb} {kind.plural}"
             raise
-        self._meter(verb, kind.plural, 200)
+        meter(200)
         return answer
 
     async def _send(

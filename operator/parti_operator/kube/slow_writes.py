@@ -11,6 +11,8 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine
+from functools import partial
+from http import HTTPStatus
 from typing import Any
 
 from parti_common.logs import event
@@ -22,6 +24,8 @@ SLOW_WRITES_MAX = 32  # further writes time out after `REPEAT_MS`
 
 # Sends the write once, given the time to wait for its answer.
 Send = Callable[[int], Coroutine[Any, Any, Object]]
+# Counts an attempt, given its HTTP status (0: no response).
+Meter = Callable[[int], None]
 
 _log = logging.getLogger(__name__)
 
@@ -33,11 +37,15 @@ class SlowWrites:
         self.on_count: Callable[[int], None] = lambda _: None
         self._count = 0
 
-    async def write(self, send: Send, path: str) -> Object:
+    async def write(self, send: Send, path: str, meter: Meter) -> Object:
         """Return the first answer to a write or to one of its repeats. Raises KubeError."""
+        statuses: list[int] = []
+        send = partial(_send_recorded, send, statuses)
         attempts = [asyncio.create_task(send(WRITE_TIMEOUT_MS))]
+        is_metered = False  # a write that is cancelled before it is late has not failed
         try:
             done, _ = await asyncio.wait(attempts, timeout=REPEAT_MS / 1000)
+            is_metered = True
             if not done:
                 if self._count >= SLOW_WRITES_MAX:
                     raise timed_out(REPEAT_MS, f", and {SLOW_WRITES_MAX} other writes are late")
@@ -46,6 +54,8 @@ class SlowWrites:
                 await self._wait_counted(attempts)
             return next(attempt for attempt in attempts if attempt.done()).result()
         finally:
+            if is_metered:
+                _meter_attempts(statuses, meter)
             for attempt in attempts:
                 attempt.cancel()
             await asyncio.gather(*attempts, return_exceptions=True)
@@ -58,6 +68,29 @@ class SlowWrites:
         finally:
             self._count -= 1
             self.on_count(self._count)
+
+
+async def _send_recorded(send: Send, statuses: list[int], timeout_ms: int) -> Object:
+    """Send one attempt and append its status, which is 0 until an answer comes."""
+    index = len(statuses)
+    statuses.append(0)
+    try:
+        answer = await send(timeout_ms)
+    except KubeError as error:
+        statuses[index] = error.status
+        raise
+    statuses[index] = HTTPStatus.OK.value
+    return answer
+
+
+def _meter_attempts(statuses: list[int], meter: Meter) -> None:
+    """Count each attempt, except the unanswered repeats of a first attempt that was answered.
+
+    Such a write was only slow, and its repeats had too little time.
+    """
+    for status in statuses:
+        if status or not statuses[0]:
+            meter(status)
 
 
 async def _repeat(send: Send) -> Object:

@@ -287,6 +287,15 @@ async def test_a_write_has_a_deadline_of_its_own_for_webhooks(tmp_path, monkeypa
         server.delay_s = 1.0
         with pytest.raises(KubeError, match="within 50 ms"):
             await kube.evict("shop", "orders-0", uid="pod-0")
+        with pytest.raises(KubeError, match="within 1 ms"):
+            await kube.create({"kind": "Event", "metadata": {"namespace": "shop"}})
+    assert server.counted == {("evict", "pods", 0): 1, ("create", "events", 0): 1}
+
+
+async def test_an_answered_write_is_counted_once(tmp_path: Path) -> None:
+    async with _connected(tmp_path) as (server, kube):
+        await kube.evict("shop", "orders-0", uid="u")
+    assert server.counted == {("evict", "pods", 200): 1}
 
 
 async def test_a_refused_connection_has_status_zero(tmp_path: Path) -> None:

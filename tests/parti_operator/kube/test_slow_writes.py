@@ -11,13 +11,13 @@ from tests.parti_operator.virtual_time import now_ms, run_virtual
 HANGS = 999_000, 200
 
 
-async def outcome(writes, *answers):
+async def outcome(writes, *answers, meter=lambda _: None):
     """Return a write's duration and status, given those of its attempts; the last one repeats."""
     began_ms, left = now_ms(), list(answers)
 
     async def send(timeout_ms):
         takes_ms, status = left.pop(0) if left[1:] else left[0]
-        await asyncio.sleep(min(takes_ms, timeout_ms) / 1000)
+        await asyncio.sleep(min(takes_ms, timeout_ms + 1) / 1000)
         if takes_ms > timeout_ms:
             raise timed_out(timeout_ms)
         if status != 200:
@@ -25,7 +25,7 @@ async def outcome(writes, *answers):
         return {"status": status}
 
     try:
-        status = (await writes.write(send, "/pods"))["status"]
+        status = (await writes.write(send, "/pods", meter))["status"]
     except KubeError as error:
         status = error.status
     return round(now_ms() - began_ms, -2), status
@@ -54,16 +54,38 @@ def test_a_write_ends_with_the_first_answer(answers, expected):
     run_virtual(main())
 
 
-@pytest.mark.parametrize(("lease_s", "expected"), [(3, []), (7, [1, 0])])
-def test_no_attempt_outlives_its_caller(lease_s, expected):
+METERED = {
+    "quick": [200],
+    "refused": [409],
+    "slow webhook": [200],
+    "slow denial": [403],
+    "hangs once": [0, 200],
+    "hangs three times": [0, 0, 0, 200],
+    "hangs always": [0] * 7,
+    "only its answer is lost": [0, 409],
+}
+
+
+@pytest.mark.parametrize("case", METERED)
+def test_unanswered_attempts_are_metered_unless_the_first_is_answered(case):
+    metered = []
+    run_virtual(outcome(SlowWrites(), *CASES[case][0], meter=metered.append))
+    assert metered == METERED[case]
+
+
+@pytest.mark.parametrize(("lease_s", "expected", "statuses"), [(3, [], []), (7, [1, 0], [0, 0])])
+def test_no_attempt_outlives_its_caller(lease_s, expected, statuses):
+    metered = []
+
     async def main():
         writes, counts, began_ms = SlowWrites(), [], now_ms()
         writes.on_count = counts.append
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(lease_s):
-                await outcome(writes, HANGS)
+                await outcome(writes, HANGS, meter=metered.append)
         assert round((now_ms() - began_ms) / 1000) == lease_s
         assert (len(asyncio.all_tasks()), counts) == (1, expected)
+        assert metered == statuses
 
     run_virtual(main())
 
@@ -72,8 +94,13 @@ def test_a_late_write_beyond_the_limit_times_out():
     async def main():
         writes = SlowWrites()
         for _ in range(2):
-            burst = (outcome(writes, (8_000, 200)) for _ in range(SLOW_WRITES_MAX + 1))
+            metered = []
+            burst = (
+                outcome(writes, (8_000, 200), meter=metered.append)
+                for _ in range(SLOW_WRITES_MAX + 1)
+            )
             ended = sorted(await asyncio.gather(*burst))
             assert ended == [(5_000, 0)] + [(8_000, 200)] * SLOW_WRITES_MAX
+            assert metered == [0] + [200] * SLOW_WRITES_MAX
 
     run_virtual(main())

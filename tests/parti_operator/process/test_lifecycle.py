@@ -120,7 +120,7 @@ def test_a_pass_that_waits_for_a_late_write_makes_room_for_another(monkeypatch) 
     config = load_config([], {"PARTI_OPERATOR_NAMESPACE": "shop"})
 
     async def reconcile(*_):
-        await dependencies.slow_writes.write(lambda _: asyncio.sleep(30), "/pods")
+        await dependencies.slow_writes.write(lambda _: asyncio.sleep(30), "/pods", lambda _: None)
 
     async def main() -> None:
         queue = Operator(config, dependencies)._queue
