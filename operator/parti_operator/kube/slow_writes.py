@@ -19,8 +19,10 @@ from parti_common.logs import event
 from parti_operator.kube.api import KubeError, Object, timed_out
 
 REPEAT_MS = 5_000
+PAUSE_MS = 2_000  # after a repeat has failed early; failed passes have the same pace
 WRITE_TIMEOUT_MS = 35_000  # an admission webhook may take 30 s
 SLOW_WRITES_MAX = 32  # further writes time out after `REPEAT_MS`
+_BUDGET = "disruption budget"  # in the message of an eviction that a budget forbids
 
 # Sends the write once, given the time to wait for its answer.
 Send = Callable[[int], Coroutine[Any, Any, Object]]
@@ -96,13 +98,29 @@ def _meter_attempts(statuses: list[int], meter: Meter) -> None:
 async def _repeat(send: Send) -> Object:
     """Repeat a write until it is answered, or until the first attempt's end cancels this task.
 
-    A refusal leaves the outcome unknown, because an earlier attempt's success may have caused it.
+    A refusal of the write itself leaves the outcome unknown, because an earlier attempt's success
+    may have caused it. Otherwise the next pass gets the same refusal, and reports it.
     """
-    waited_ms = REPEAT_MS
+    loop = asyncio.get_running_loop()
+    began_s = loop.time()
+
+    def unknown(detail: str) -> KubeError:
+        return timed_out(REPEAT_MS + round((loop.time() - began_s) * 1000), detail)
+
     while True:
         try:
             return await send(REPEAT_MS)
         except KubeError as error:
-            if not error.waited_ms:
-                raise timed_out(waited_ms, f", and a repeat failed: {error}") from error
-            waited_ms += error.waited_ms
+            if not _is_transient(error):
+                raise unknown(f", and a repeat failed: {error}") from error
+            pause_ms = 0 if error.waited_ms else PAUSE_MS
+        await asyncio.sleep(pause_ms / 1000)
+
+
+def _is_transient(error: KubeError) -> bool:
+    """Return whether a repeat's failure says nothing about the write: an outage or throttling.
+
+    An eviction also gets 429 from a disruption budget, which an earlier attempt may have used up.
+    """
+    is_throttled = error.status == HTTPStatus.TOO_MANY_REQUESTS and _BUDGET not in error.message
+    return error.is_no_answer or is_throttled

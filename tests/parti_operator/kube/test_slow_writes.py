@@ -9,6 +9,7 @@ from parti_operator.kube.slow_writes import SLOW_WRITES_MAX, SlowWrites
 from tests.parti_operator.virtual_time import now_ms, run_virtual
 
 HANGS = 999_000, 200
+NO_BUDGET = 100, 429, "Cannot evict pod as it would violate the pod's disruption budget."
 
 
 async def outcome(writes, *answers, meter=lambda _: None):
@@ -16,12 +17,12 @@ async def outcome(writes, *answers, meter=lambda _: None):
     began_ms, left = now_ms(), list(answers)
 
     async def send(timeout_ms):
-        takes_ms, status = left.pop(0) if left[1:] else left[0]
+        takes_ms, status, *words = left.pop(0) if left[1:] else left[0]
         await asyncio.sleep(min(takes_ms, timeout_ms + 1) / 1000)
         if takes_ms > timeout_ms:
             raise timed_out(timeout_ms)
         if status != 200:
-            raise KubeError(status, "Refused", "")
+            raise KubeError(status, "Refused", "".join(words))
         return {"status": status}
 
     try:
@@ -41,7 +42,13 @@ CASES = {
     "hangs three times": ([HANGS, HANGS, HANGS, (100, 200)], (15_100, 200)),
     "hangs always": ([HANGS], (35_000, 0)),
     "only its answer is lost": ([HANGS, (100, 409)], (5_100, 0)),
-    "the server has gone": ([HANGS, (100, 0)], (5_100, 0)),
+    "lost, then forbidden": ([HANGS, (100, 403)], (5_100, 0)),
+    "lost, then no budget": ([HANGS, NO_BUDGET], (5_100, 0)),
+    "lost, then throttled once": ([HANGS, (100, 429), (100, 200)], (7_200, 200)),
+    "lost, then no server once": ([HANGS, (100, 0), (100, 200)], (7_200, 200)),
+    "lost, then throttled always": ([HANGS, (100, 429)], (35_000, 0)),
+    "slow, and throttled": ([(8_000, 200), (100, 429)], (8_000, 200)),
+    "slow, and a proxy fails": ([(8_000, 200), (100, 503)], (8_000, 200)),
 }
 
 
@@ -63,6 +70,7 @@ METERED = {
     "hangs three times": [0, 0, 0, 200],
     "hangs always": [0] * 7,
     "only its answer is lost": [0, 409],
+    "slow, and throttled": [200, 429, 429],
 }
 
 
@@ -104,3 +112,16 @@ def test_a_late_write_beyond_the_limit_times_out():
             assert metered == [0] + [200] * SLOW_WRITES_MAX
 
     run_virtual(main())
+
+
+def test_a_refused_repeat_reports_since_when_the_write_has_failed():
+    answers = [timed_out(1), timed_out(1), KubeError(409, "Conflict", "it exists")]
+
+    async def send(timeout_ms):
+        error = answers.pop(0)
+        await asyncio.sleep(timeout_ms / 1000 if error.waited_ms else 0)
+        raise error
+
+    with pytest.raises(KubeError, match="it exists") as failure:
+        run_virtual(SlowWrites().write(send, "/pods", lambda _: None))
+    assert failure.value.waited_ms == 10_000
