@@ -28,6 +28,7 @@ from parti_operator.kube.api import (
     POD,
     Kind,
     KubeError,
+    MayRepeat,
     Object,
 )
 from parti_operator.kube.cache import Cache
@@ -131,13 +132,16 @@ class MemoryKube:
         *,
         uid: str,
         grace_seconds: int | None = None,
+        may_repeat: MayRepeat | None = None,
     ) -> None:
         async with self._call("delete", kind, namespace, name):
             found = self.find(kind, namespace, name)
             if found is not None and found["metadata"]["uid"] == uid:
                 self.begin_removal(kind, namespace, name, force=grace_seconds == 0)
 
-    async def evict(self, namespace: str, pod: str, *, uid: str) -> None:
+    async def evict(
+        self, namespace: str, pod: str, *, uid: str, may_repeat: MayRepeat | None = None
+    ) -> None:
         async with self._call("evict", POD, namespace, pod):
             found = self.find(POD, namespace, pod)
             if found is None or found["metadata"]["uid"] != uid:

@@ -13,13 +13,15 @@ writes follow these rules:
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
 from parti_operator.names import API_VERSION, KIND, PLURAL
 
 Object = dict[str, Any]
+# Asked before each repeat of a late write. If it returns False, all attempts are cancelled.
+MayRepeat = Callable[[], Awaitable[bool]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,10 +191,13 @@ class KubeApi(Protocol):
         *,
         uid: str,
         grace_seconds: int | None = None,
+        may_repeat: MayRepeat | None = None,
     ) -> None:
         """Delete the object with this UID. Do nothing if it is missing or has another UID."""
         ...
 
-    async def evict(self, namespace: str, pod: str, *, uid: str) -> None:
+    async def evict(
+        self, namespace: str, pod: str, *, uid: str, may_repeat: MayRepeat | None = None
+    ) -> None:
         """Evict the pod with this UID. Fails with 429 while the disruption budget forbids it."""
         ...

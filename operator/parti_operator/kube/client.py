@@ -19,7 +19,7 @@ import aiohttp
 from kubernetes.aio.client import ApiClient, ApiException, Configuration
 from kubernetes.aio.dynamic import DynamicClient
 
-from parti_operator.kube.api import EVENT, KINDS, POD, Kind, KubeError, Object, timed_out
+from parti_operator.kube.api import EVENT, KINDS, POD, Kind, KubeError, MayRepeat, Object, timed_out
 from parti_operator.kube.credentials import load_access
 from parti_operator.kube.slow_writes import SLOW_WRITES_MAX, SlowWrites
 from parti_operator.names import FIELD_MANAGER
@@ -127,37 +127,45 @@ class Kube:
         *,
         uid: str,
         grace_seconds: int | None = None,
+        may_repeat: MayRepeat | None = None,
     ) -> None:
         options = _delete_options(uid)
         if grace_seconds is not None:
             options["gracePeriodSeconds"] = grace_seconds
         try:
-            await self._request("delete", kind, _path(kind, namespace, name), body=options)
+            await self._request(
+                "delete", kind, _path(kind, namespace, name), may_repeat, body=options
+            )
         except KubeError as error:
             if not (error.is_missing or error.is_conflict):
                 raise
 
-    async def evict(self, namespace: str, pod: str, *, uid: str) -> None:
+    async def evict(
+        self, namespace: str, pod: str, *, uid: str, may_repeat: MayRepeat | None = None
+    ) -> None:
         body = {
             "apiVersion": "policy/v1",
             "kind": "Eviction",
             "metadata": {"name": pod, "namespace": namespace},
             "deleteOptions": _delete_options(uid),
         }
+        path = _path(POD, namespace, pod) + "/eviction"
         try:
-            await self._request("evict", POD, _path(POD, namespace, pod) + "/eviction", body=body)
+            await self._request("evict", POD, path, may_repeat, body=body)
         except KubeError as error:
             if not (error.is_missing or error.is_conflict):
                 raise
 
-    async def _request(self, verb: str, kind: Kind, path: str, **params: Any) -> Object:
+    async def _request(
+        self, verb: str, kind: Kind, path: str, may_repeat: MayRepeat | None = None, **params: Any
+    ) -> Object:
         # An Event is not worth delaying a cluster's next pass for.
         is_brief = _METHODS[verb] == "get" or kind == EVENT
         send = partial(self._send, _METHODS[verb], path, params)
         meter = partial(self._meter, verb, kind.plural)
         try:
             if not is_brief:
-                return await self.slow_writes.write(send, path, meter)
+                return await self.slow_writes.write(send, path, meter, may_repeat)
             answer = await send(REQUEST_TIMEOUT_MS)
         except KubeError as error:
             if is_brief:

@@ -16,7 +16,7 @@ from http import HTTPStatus
 from typing import Any
 
 from parti_common.logs import event
-from parti_operator.kube.api import KubeError, Object, timed_out
+from parti_operator.kube.api import KubeError, MayRepeat, Object, timed_out
 
 REPEAT_MS = 5_000
 PAUSE_MS = 2_000  # after a repeat has failed early; failed passes have the same pace
@@ -39,7 +39,9 @@ class SlowWrites:
         self.on_count: Callable[[int], None] = lambda _: None
         self._count = 0
 
-    async def write(self, send: Send, path: str, meter: Meter) -> Object:
+    async def write(
+        self, send: Send, path: str, meter: Meter, may_repeat: MayRepeat | None = None
+    ) -> Object:
         """Return the first answer to a write or to one of its repeats. Raises KubeError."""
         statuses: list[int] = []
         send = partial(_send_recorded, send, statuses)
@@ -52,7 +54,7 @@ class SlowWrites:
                 if self._count >= SLOW_WRITES_MAX:
                     raise timed_out(REPEAT_MS, f", and {SLOW_WRITES_MAX} other writes are late")
                 event(_log, "repeating a late write", level=logging.WARNING, path=path)
-                attempts.append(asyncio.create_task(_repeat(send)))
+                attempts.append(asyncio.create_task(_repeat(send, may_repeat)))
                 await self._wait_counted(attempts)
             return next(attempt for attempt in attempts if attempt.done()).result()
         finally:
@@ -95,7 +97,7 @@ def _meter_attempts(statuses: list[int], meter: Meter) -> None:
             meter(status)
 
 
-async def _repeat(send: Send) -> Object:
+async def _repeat(send: Send, may_repeat: MayRepeat | None) -> Object:
     """Repeat a write until it is answered, or until the first attempt's end cancels this task.
 
     A refusal of the write itself leaves the outcome unknown, because an earlier attempt's success
@@ -107,7 +109,7 @@ async def _repeat(send: Send) -> Object:
     def unknown(detail: str) -> KubeError:
         return timed_out(REPEAT_MS + round((loop.time() - began_s) * 1000), detail)
 
-    while True:
+    while may_repeat is None or await may_repeat():
         try:
             return await send(REPEAT_MS)
         except KubeError as error:
@@ -115,6 +117,7 @@ async def _repeat(send: Send) -> Object:
                 raise unknown(f", and a repeat failed: {error}") from error
             pause_ms = 0 if error.waited_ms else PAUSE_MS
         await asyncio.sleep(pause_ms / 1000)
+    raise unknown(", and a new observation does not confirm the write")
 
 
 def _is_transient(error: KubeError) -> bool:

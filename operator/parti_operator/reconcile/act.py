@@ -2,6 +2,9 @@
 
 Actions are idempotent and carry preconditions, so nothing is rolled back: the next pass observes
 the result. The Lease is checked before each action, and an action ends when the Lease does.
+
+A late eviction or deletion continues only while a new observation leads to it again. Its UID does
+not notice that another voter has died meanwhile, and a disruption budget notices that late.
 """
 
 from __future__ import annotations
@@ -9,6 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any, Final, Protocol
 
 from parti_operator.actions import (
@@ -42,6 +46,7 @@ from parti_operator.kube.api import (
     POD,
     KubeApi,
     KubeError,
+    MayRepeat,
     Object,
 )
 from parti_operator.kube.leader_election import LeaseLostError
@@ -55,6 +60,10 @@ EVICTION_AGAIN_MS = 5_000
 REFUSED_AGAIN_MS = 10_000
 _BUSY: Final = 429
 _LASTING: Final = frozenset({"CONFLICT", "INVALID_ARGUMENT", "STORE_FULL", "UNIMPLEMENTED"})
+
+# Observes the cluster again, and returns whether its plan still has the action.
+IsPlanned = Callable[[Action], Awaitable[bool]]
+_Removal = DeleteChild | EvictPod | DeletePod | DeleteClaim
 
 
 class ActionFailedError(Exception):
@@ -104,10 +113,6 @@ class Actor:
         self._handlers: dict[type[Any], Callable[[Observation, Any], Awaitable[None]]] = {
             ApplyChild: self._apply_child,
             WriteCertificate: self._write_certificate,
-            DeleteChild: self._delete_child,
-            EvictPod: self._evict_pod,
-            DeletePod: self._delete_pod,
-            DeleteClaim: self._delete_claim,
             GrowClaim: self._grow_claim,
             LabelClaim: self._label_claim,
             ClearAnnotation: self._clear_annotation,
@@ -122,21 +127,28 @@ class Actor:
             Split: self._send_to_leader,
         }
 
-    async def carry_out(self, observation: Observation, actions: tuple[Action, ...]) -> None:
+    async def carry_out(
+        self, observation: Observation, actions: tuple[Action, ...], is_planned: IsPlanned
+    ) -> None:
         """Run the actions in order. Raises ActionFailedError at a failure, or LeaseLostError."""
         for action in actions:
             assert observation.observed.live, f"{action.name} was planned from the cache"
             self._failpoints.before(action.name)
-            await self._carry_out(observation, action)
+            await self._carry_out(observation, action, is_planned)
             self._failpoints.after(action.name)
 
-    async def _carry_out(self, observation: Observation, action: Action) -> None:
+    async def _carry_out(
+        self, observation: Observation, action: Action, is_planned: IsPlanned
+    ) -> None:
         allowed_ms = self._permission.remaining_ms
         if allowed_ms <= 0:
             raise LeaseLostError("the lease may have expired")
         try:
             async with asyncio.timeout(ACTION_TIMEOUT_MS / 1000), self._while_leading(allowed_ms):
-                await self._handlers[type(action)](observation, action)
+                if isinstance(action, _Removal):
+                    await self._remove(observation, action, partial(is_planned, action))
+                else:
+                    await self._handlers[type(action)](observation, action)
         except (KubeError, SidecarError, TimeoutError, _TargetGoneError) as error:
             self._count(action.name, "failed")
             raise ActionFailedError(action, error, _retry_after_ms(action, error)) from error
@@ -183,24 +195,20 @@ class Actor:
         assert self._certificates is not None, "certificates are planned only with TLS support"
         await self._certificates.write(observation.observed.cluster.ref, action)
 
-    async def _delete_child(self, observation: Observation, action: DeleteChild) -> None:
+    async def _remove(
+        self, observation: Observation, action: _Removal, may_repeat: MayRepeat
+    ) -> None:
         namespace = observation.observed.cluster.ref.namespace
-        await self._kube.delete(KINDS[action.kind], namespace, action.object_name, uid=action.uid)
-
-    async def _evict_pod(self, observation: Observation, action: EvictPod) -> None:
-        await self._kube.evict(
-            observation.observed.cluster.ref.namespace, action.pod, uid=action.uid
-        )
-
-    async def _delete_pod(self, observation: Observation, action: DeletePod) -> None:
-        namespace = observation.observed.cluster.ref.namespace
-        await self._kube.delete(
-            POD, namespace, action.pod, uid=action.uid, grace_seconds=0 if action.force else None
-        )
-
-    async def _delete_claim(self, observation: Observation, action: DeleteClaim) -> None:
-        namespace = observation.observed.cluster.ref.namespace
-        await self._kube.delete(CLAIM, namespace, action.claim, uid=action.uid)
+        delete = partial(self._kube.delete, uid=action.uid, may_repeat=may_repeat)
+        match action:
+            case EvictPod():
+                await self._kube.evict(namespace, action.pod, uid=action.uid, may_repeat=may_repeat)
+            case DeletePod():
+                await delete(POD, namespace, action.pod, grace_seconds=0 if action.force else None)
+            case DeleteClaim():
+                await delete(CLAIM, namespace, action.claim)
+            case DeleteChild():
+                await delete(KINDS[action.kind], namespace, action.object_name)
 
     async def _grow_claim(self, observation: Observation, action: GrowClaim) -> None:
         patch = {

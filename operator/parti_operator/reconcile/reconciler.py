@@ -19,11 +19,12 @@ import logging
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 from parti_common.kube.quantities import misspelt_quantities
 from parti_common.logs import event
-from parti_operator.actions import GrowClaim
+from parti_operator.actions import Action, GrowClaim
 from parti_operator.kube.api import KubeError, Object
 from parti_operator.kube.cache import ClusterKey
 from parti_operator.kube.leader_election import LeaseLostError
@@ -276,9 +277,19 @@ class Reconciler:
         self._fleet.update(key, plan.rollout)
         return plan
 
-    async def _carry_out(self, key: ClusterKey, observation: Observation, plan: Plan) -> RequeueMs:
+    async def _is_planned(self, key: ClusterKey, action: Action) -> bool:
+        """Return whether a new live observation leads to the action; False if none can be made."""
         try:
-            await self._actor.carry_out(observation, plan.actions)
+            cached = await self._observer.observe(key)
+            live = cached and await self._observer.observe_live(key, cached)
+        except (InvalidSpecError, KubeError):
+            return False
+        return live is not None and action in self._plan(key, live).actions
+
+    async def _carry_out(self, key: ClusterKey, observation: Observation, plan: Plan) -> RequeueMs:
+        is_planned = partial(self._is_planned, key)
+        try:
+            await self._actor.carry_out(observation, plan.actions, is_planned)
         except ActionFailedError as failure:
             is_old = self._failures.note(key, observation.resource, failure.__cause__)
             lasts = is_old or failure.is_permanent
@@ -287,7 +298,7 @@ class Reconciler:
             elif lasts:
                 withdrawn = after_refusal(failure.action, observation.observed, self._wall_ms())
                 with suppress(ActionFailedError):  # already counted; the next pass retries
-                    await self._actor.carry_out(observation, withdrawn)
+                    await self._actor.carry_out(observation, withdrawn, is_planned)
             return await self._report_failure(key, observation, plan, failure, lasts=lasts)
         await self._report(key, observation.resource, plan)
         self._failures.clear(key)

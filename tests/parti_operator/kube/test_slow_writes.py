@@ -1,6 +1,7 @@
 """A write waits for slow admission webhooks, but one that hangs costs only five seconds."""
 
 import asyncio
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -12,7 +13,7 @@ HANGS = 999_000, 200
 NO_BUDGET = 100, 429, "Cannot evict pod as it would violate the pod's disruption budget."
 
 
-async def outcome(writes, *answers, meter=lambda _: None):
+async def outcome(writes, *answers, meter=lambda _: None, may_repeat=None):
     """Return a write's duration and status, given those of its attempts; the last one repeats."""
     began_ms, left = now_ms(), list(answers)
 
@@ -26,7 +27,7 @@ async def outcome(writes, *answers, meter=lambda _: None):
         return {"status": status}
 
     try:
-        status = (await writes.write(send, "/pods", meter))["status"]
+        status = (await writes.write(send, "/pods", meter, may_repeat))["status"]
     except KubeError as error:
         status = error.status
     return round(now_ms() - began_ms, -2), status
@@ -125,3 +126,11 @@ def test_a_refused_repeat_reports_since_when_the_write_has_failed():
     with pytest.raises(KubeError, match="it exists") as failure:
         run_virtual(SlowWrites().write(send, "/pods", lambda _: None))
     assert failure.value.waited_ms == 10_000
+
+
+@pytest.mark.parametrize("repeats", [0, 2])
+def test_a_write_ends_when_it_may_not_be_repeated(repeats):
+    may_repeat, metered = AsyncMock(side_effect=[True] * repeats + [False]), []
+    write = outcome(SlowWrites(), (25_000, 200), meter=metered.append, may_repeat=may_repeat)
+    assert run_virtual(write) == (5_000 * (repeats + 1), 0)
+    assert metered == [0] * (repeats + 1)

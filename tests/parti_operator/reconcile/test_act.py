@@ -6,6 +6,7 @@ import asyncio
 from collections import Counter
 from dataclasses import replace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -76,6 +77,7 @@ class _Fixture:
         self.sidecars = _FakeSidecars()
         self.permission = _Permission()
         self.crashes = 0
+        self.is_planned = AsyncMock()
         self.counted: Counter[tuple[str, str]] = Counter()
         self.resource = self.kube.put(particluster())
         self.observation = Observation(
@@ -93,7 +95,7 @@ class _Fixture:
         self.crashes += 1
 
     def do(self, *actions: Action) -> None:
-        run_virtual(self.actor.carry_out(self.observation, actions))
+        run_virtual(self.actor.carry_out(self.observation, actions, self.is_planned))
 
     def fails(self, action: Action) -> ActionFailedError:
         with pytest.raises(ActionFailedError) as failure:
@@ -341,7 +343,9 @@ def test_no_action_outlives_the_lease(lease_s, ends_s) -> None:
         began_s = loop.time()
         loop.call_later(lease_s - 0.01, setattr, fixture.permission, "remaining_ms", 0)
         with pytest.raises(ActionFailedError):
-            await fixture.actor.carry_out(fixture.observation, (SetIntent(9, Intent.DRAIN),))
+            await fixture.actor.carry_out(
+                fixture.observation, (SetIntent(9, Intent.DRAIN),), fixture.is_planned
+            )
         return asyncio.get_running_loop().time() - began_s
 
     assert run_virtual(main()) == pytest.approx(ends_s, abs=0.1)
@@ -360,3 +364,23 @@ def test_failpoints_surround_every_action() -> None:
     fixture = _Fixture("after:ApplyChild#2")
     fixture.do(ApplyChild(_service()), ApplyChild(_service()), ApplyChild(_service()))
     assert fixture.crashes == 1
+
+
+@pytest.mark.parametrize(
+    "action",
+    [
+        EvictPod("a", "u"),
+        DeletePod("a", "u"),
+        DeleteClaim("a", "u"),
+        DeleteChild("v1", "Service", "a", "u"),
+    ],
+)
+def test_a_repeat_of_a_removal_asks_whether_it_is_still_planned(action, monkeypatch) -> None:
+    async def late(*_, may_repeat, **__):
+        await may_repeat()
+
+    fixture = _Fixture()
+    for verb in "delete", "evict":
+        monkeypatch.setattr(fixture.kube, verb, late)
+    fixture.do(action)
+    fixture.is_planned.assert_awaited_once_with(action)
