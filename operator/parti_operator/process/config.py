@@ -89,7 +89,11 @@ _SETTINGS: Final = (
         'labels of every PodMonitor of a PartiCluster, as JSON: {"release": "prometheus"}',
     ),
     _Setting("http_address", "127.0.0.1:8080", "where /healthz, /readyz and /metrics are served"),
-    _Setting("concurrency", "16", "number of clusters that are reconciled at once"),
+    _Setting(
+        "concurrency",
+        "16",
+        "number of clusters that are reconciled at once; up to 32 more while writes are late",
+    ),
     _Setting("resync_seconds", "600", "interval between full resyncs of the cache"),
     _Setting("rolls_max", "1", "clusters that an operator upgrade rolls at once; 0: none"),
     _Setting("webhook_name", "", "MutatingWebhookConfiguration that injects senders"),
