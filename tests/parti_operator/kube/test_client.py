@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 import yaml
 from aiohttp import web
+from kubernetes.aio.client import Configuration
 
 from parti_operator.kube import client as kube_module
 from parti_operator.kube import slow_writes
@@ -296,6 +297,13 @@ async def test_an_answered_write_is_counted_once(tmp_path: Path) -> None:
     async with _connected(tmp_path) as (server, kube):
         await kube.evict("shop", "orders-0", uid="u")
     assert server.counted == {("evict", "pods", 200): 1}
+
+
+async def test_late_writes_and_their_repeats_have_connections_of_their_own(tmp_path) -> None:
+    async with _connected(tmp_path) as (_, kube):
+        await kube.get(POD, "shop", "orders-0")
+        limit = kube._client.rest_client.pool_manager.connector.limit
+    assert limit - Configuration().connection_pool_maxsize >= 2 * slow_writes.SLOW_WRITES_MAX
 
 
 async def test_a_refused_connection_has_status_zero(tmp_path: Path) -> None:

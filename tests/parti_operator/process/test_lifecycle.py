@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from typing import Any, cast
+from unittest import mock
 
 import pytest
 
+from parti_operator import main as entry_point
+from parti_operator.kube import client
 from parti_operator.kube.api import SECRET, SERVICE, KubeError
 from parti_operator.kube.cache import ClusterKey
 from parti_operator.kube.resync import RETURN_EVERY_MS
@@ -135,3 +138,12 @@ def test_a_pass_that_waits_for_a_late_write_makes_room_for_another(monkeypatch) 
 
     monkeypatch.setattr(lifecycle.Reconciler, "reconcile", reconcile)
     run_virtual(main())
+
+
+def test_the_operator_gets_the_late_writes_of_its_client(monkeypatch) -> None:
+    kube, operator = mock.AsyncMock(), mock.Mock(return_value=mock.AsyncMock())
+    monkeypatch.setattr(client, "connect", mock.AsyncMock(return_value=kube))
+    monkeypatch.setattr(lifecycle, "Operator", operator)
+    assert run_virtual(entry_point._run(load_config([], {}), NOTHING, {})) == 0
+    _, dependencies = operator.call_args.args
+    assert dependencies.slow_writes is kube.slow_writes
