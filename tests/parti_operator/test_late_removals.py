@@ -53,7 +53,8 @@ def kill_another_voter(rig):
 
 
 def fail_reads(rig):
-    rig.kube.fail("list", "pods", 500, times=1_000)
+    """The status of a read must not pass for that of the removal, to which 404 means done."""
+    rig.kube.fail("list", "pods", 404, times=1_000)
 
 
 def break_spec(rig):

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from parti_operator.kube.api import KubeError, timed_out
-from parti_operator.kube.slow_writes import SLOW_WRITES_MAX, SlowWrites
+from parti_operator.kube.slow_writes import REPEAT_MS, SLOW_WRITES_MAX, SlowWrites
 from tests.parti_operator.virtual_time import now_ms, run_virtual
 
 HANGS = 999_000, 200
@@ -134,3 +134,24 @@ def test_a_write_ends_when_it_may_not_be_repeated(repeats):
     write = outcome(SlowWrites(), (25_000, 200), meter=metered.append, may_repeat=may_repeat)
     assert run_virtual(write) == (5_000 * (repeats + 1), 0)
     assert metered == [0] * (repeats + 1)
+
+
+@pytest.mark.parametrize(("takes_ms", "expected"), [(4_900, []), (5_100, [1, 0])])
+def test_only_a_late_write_is_logged_and_makes_room(takes_ms, expected, caplog):
+    writes, counts = SlowWrites(), []
+    writes.on_count = counts.append
+    run_virtual(outcome(writes, (takes_ms, 200)))
+    assert (counts, bool(caplog.records)) == (expected, bool(expected))
+
+
+def test_the_first_attempts_answer_precedes_the_conflict_that_it_causes():
+    stored = asyncio.Event()
+
+    async def send(timeout_ms):
+        if timeout_ms == REPEAT_MS:
+            stored.set()
+            raise KubeError(409, "Conflict", "it exists")
+        await stored.wait()
+        return {"kind": "Pod"}
+
+    assert run_virtual(SlowWrites().write(send, "/pods", lambda _: None)) == {"kind": "Pod"}

@@ -347,3 +347,17 @@ def test_an_extra_slot_is_used_at_once_and_can_be_taken_back() -> None:
             assert harness.running == list(running)
 
     _play(harness, script)
+
+
+def test_an_extra_slot_is_used_by_a_key_that_becomes_due_later() -> None:
+    harness = _Harness()
+    harness.takes_ms = 35_000
+
+    async def script() -> None:
+        harness.queue.set_extra_slots(1)
+        for key, after_ms in ("a", 0), ("b", 0), ("c", 1_000):
+            harness.queue.add(key, after_ms)
+        await asyncio.sleep(2)
+        assert harness.running == list("abc")
+
+    _play(harness, script)
