@@ -60,6 +60,8 @@ def _waiting(queue: FairQueue | None) -> list:
         return []
     items = [item for each in queue.queues.values() for item in each]
     assert len(items) == queue.count
+    senders = ((group, item.sender()) for group, each in queue.queues.items() for item in each)
+    assert queue.senders == Counter(senders)
     assert Counter([*queue.queues]) == Counter([*queue.ready, *queue._limited])
     return items
 

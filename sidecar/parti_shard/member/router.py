@@ -278,8 +278,9 @@ class Router:
         self._owner.stop_admitting(now_ms)
         self._run_local(now_ms)
 
-    def tick(self, now_ms: int) -> None:
+    def tick(self, now_ms: int, wall_unix_ms: int = 0) -> None:
         """Check deadlines. The owner goes first: it knows which local messages did not run."""
+        self._core.unix_offset_ms = wall_unix_ms - now_ms
         self._owner.tick(now_ms)
         self._run_local(now_ms)
         self._origin.tick(now_ms)

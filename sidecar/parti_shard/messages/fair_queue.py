@@ -17,12 +17,13 @@ Item = TypeVar("Item", bound=Arrival)
 class FairQueue(Generic[Item]):
     """Waiting messages by group. A group in `queues` is either `ready` or was at its limit."""
 
-    __slots__ = ("_limited", "count", "queues", "ready", "running")
+    __slots__ = ("_limited", "count", "queues", "ready", "running", "senders")
 
     def __init__(self) -> None:
         self.count = 0  # waiting messages
         self.queues: dict[object, deque[Item]] = {}
         self.running: dict[object, int] = {}
+        self.senders: dict[tuple[object, object], int] = {}  # waiting messages by group and sender
         self.ready: OrderedDict[object, None] = OrderedDict()
         self._limited: dict[object, None] = {}
 
@@ -33,6 +34,8 @@ class FairQueue(Generic[Item]):
             self.ready[group] = None
         queue.append(item)
         self.count += 1
+        name = group, item.sender()
+        self.senders[name] = self.senders.get(name, 0) + 1
 
     def may_pass(self, group: object, limit: int) -> bool:
         """Return whether a new message of this group may start without waiting here."""
@@ -50,9 +53,16 @@ class FairQueue(Generic[Item]):
                 self.ready[group] = None
             else:
                 del self.queues[group]
-            self.count -= 1
+            self._uncount(group, queue[0])
             return queue.popleft()
         return None
+
+    def _uncount(self, group: object, item: Item) -> None:
+        self.count -= 1
+        name = group, item.sender()
+        left = self.senders.pop(name) - 1
+        if left:
+            self.senders[name] = left
 
     def started(self, group: object) -> None:
         self.running[group] = self.running.get(group, 0) + 1
@@ -76,7 +86,7 @@ class FairQueue(Generic[Item]):
         by_group: dict[object, list[Item]] = {}
         for group, item in items:
             by_group.setdefault(group, []).append(item)
-        self.count -= len(items)
+            self._uncount(group, item)
         for group, gone in by_group.items():
             remove_from(self.queues[group], gone)
             if not self.queues[group]:
@@ -88,6 +98,7 @@ class FairQueue(Generic[Item]):
         """Remove and return all waiting messages, group by group."""
         items = [item for queue in self.queues.values() for item in queue]
         self.count, self.queues, self._limited, self.ready = 0, {}, {}, OrderedDict()
+        self.senders = {}
         return items
 
 

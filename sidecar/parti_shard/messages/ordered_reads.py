@@ -1,32 +1,52 @@
 """Keeps a shared call behind the quick turns that its sender has sent before it.
 
 A worker runs turns that never await before a read that arrives after them, and programs rely on
-that. So such a read waits in its key's queue. It passes the turns only if one of the entity's calls
-stays unanswered for three seconds, or when a third of its own timeout is over.
+that. So such a read waits in its key's queue. It passes the turns only if they are slow, or if it
+would otherwise not be answered in time.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from itertools import islice
 from typing import Final, Generic
 
 from parti_shard.messages.fair_queue import FairQueue, Item
-from parti_shard.messages.shared_calls import group_of
+from parti_shard.messages.shared_calls import decode_call, group_of
 
-# A call is slow if it stays unanswered for two such intervals. In a burst for many entities, even a
+# A turn is slow if it stays unanswered for two such intervals. In a burst for many entities, even a
 # quick one waits at its owner for more than a second.
 _SAMPLE_EVERY_MS: Final = 1_500
-_SEARCHED_MAX: Final = 256  # of a key's waiting messages, for one of the same sender
+
+
+class _Wait(Generic[Item]):
+    """The wait of one read. It lasts a third of the read's timeout, or four fifths if extended."""
+
+    __slots__ = ("ahead", "by_key", "is_extended", "until_unix_ms")
+
+    def __init__(self, by_key: FairQueue[Item], ahead: int, until_unix_ms: int) -> None:
+        self.by_key = by_key
+        self.ahead = ahead  # the number of calls before it, when it began to wait
+        self.until_unix_ms = until_unix_ms  # for a stream: when its caller stops waiting for it
+        self.is_extended = False
+
+    def end_ms(self, read: Item, unix_offset_ms: int) -> int:
+        """Return when the wait ends."""
+        entered_ms, deadline_ms = read.entered_ms(), read.deadline_ms
+        if self.until_unix_ms:
+            deadline_ms = min(deadline_ms, self.until_unix_ms - unix_offset_ms)
+        timeout_ms = deadline_ms - entered_ms
+        return entered_ms + (timeout_ms * 4 // 5 if self.is_extended else timeout_ms // 3)
 
 
 class OrderedReads(Generic[Item]):
     """The shared calls that wait behind turns, for one owner or one worker."""
 
-    def __init__(self, sender: Callable[[Item], object], waits: Callable[[Item], bool]) -> None:
-        self._sender = sender
-        self._waits = waits
-        self._reads: dict[Item, FairQueue[Item]] = {}
+    def __init__(
+        self, is_waiting: Callable[[Item], bool], is_overloaded: Callable[[Item], bool]
+    ) -> None:
+        self._is_waiting = is_waiting
+        self._is_overloaded = is_overloaded  # its queue sheds calls after half of their timeout
+        self._waits: dict[Item, _Wait[Item]] = {}
         self._slow_keys: set[bytes] = set()
         # The highest unanswered ids at the last two samples.
         self._older_id = -1
@@ -34,21 +54,27 @@ class OrderedReads(Generic[Item]):
         self._sample_at_ms = 0
 
     def group(self, call: Item, by_key: FairQueue[Item], shared_methods: frozenset[str]) -> object:
-        """Return a call's group. A subscription never waits, because it sees changes later."""
+        """Return a call's group, which is its key if it is a turn or must wait behind one.
+
+        A stream's timeout limits its whole duration, so the deadline for its start is taken from
+        its payload. Without one, it is a subscription that many readers share, and does not wait.
+        """
         key = call.key
         group = group_of(key, call.payload, shared_methods)
-        if group is key or call.flow is not None or key in self._slow_keys:
+        if group is key or key in self._slow_keys or (key, call.sender()) not in by_key.senders:
             return group
-        if (queue := by_key.queues.get(key)) is not None:
-            sender = self._sender(call)
-            for ahead in islice(reversed(queue), _SEARCHED_MAX):
-                if self._sender(ahead) is sender:
-                    self._reads[call] = by_key
-                    return key
-        return group
+        until_unix_ms = 0 if call.flow is None else decode_call(call.payload).until_ms
+        if call.flow is not None and not until_unix_ms:
+            return group
+        self._waits[call] = _Wait(by_key, len(by_key.queues[key]), until_unix_ms)
+        return key
 
     def tick(
-        self, unanswered: Mapping[int, Item], shared_methods: frozenset[str], now_ms: int
+        self,
+        unanswered: Mapping[int, Item],
+        shared_methods: frozenset[str],
+        now_ms: int,
+        unix_offset_ms: int,
     ) -> list[tuple[object, Item]]:
         """Move the reads that may now pass to their own groups, and return them with those.
 
@@ -58,36 +84,56 @@ class OrderedReads(Generic[Item]):
             self._sample_at_ms = now_ms + _SAMPLE_EVERY_MS
             self._find_slow_keys(unanswered, shared_methods)
         moved: list[tuple[object, Item]] = []
-        for (by_key, key), due in self._take_due(now_ms).items():
+        for (by_key, key), due in self._take_due(now_ms, unix_offset_ms).items():
+            passing: list[tuple[object, Item]] = []
             # A move or a refusal may have taken them out of that queue.
-            reads = [call for call in by_key.queues.get(key, ()) if call in due]
-            passing = [(group_of(key, read.payload, shared_methods), read) for read in reads]
-            passing = [(group, read) for group, read in passing if group is not key]
+            for ahead, call in enumerate(by_key.queues.get(key, ())):
+                if call in due and not self._extend(call, due[call], ahead):
+                    group = group_of(key, call.payload, shared_methods)
+                    if group is not key:
+                        passing.append((group, call))
             by_key.remove([(key, read) for _, read in passing])
             for group, read in passing:
                 by_key.add(group, read)
             moved += passing
         return moved
 
-    def _take_due(self, now_ms: int) -> dict[tuple[FairQueue[Item], bytes], set[Item]]:
-        due: dict[tuple[FairQueue[Item], bytes], set[Item]] = {}
-        for read, by_key in list(self._reads.items()):
-            third_ms = read.half_time_ms - (read.deadline_ms - read.half_time_ms) // 3
-            if not self._waits(read):
-                del self._reads[read]
-            elif now_ms >= third_ms or read.key in self._slow_keys:
-                del self._reads[read]
-                due.setdefault((by_key, read.key), set()).add(read)
+    def _take_due(
+        self, now_ms: int, unix_offset_ms: int
+    ) -> dict[tuple[FairQueue[Item], bytes], dict[Item, _Wait[Item]]]:
+        due: dict[tuple[FairQueue[Item], bytes], dict[Item, _Wait[Item]]] = {}
+        for read, wait in list(self._waits.items()):
+            if not self._is_waiting(read):
+                del self._waits[read]
+            elif now_ms >= wait.end_ms(read, unix_offset_ms) or read.key in self._slow_keys:
+                due.setdefault((wait.by_key, read.key), {})[read] = self._waits.pop(read)
         return due
+
+    def _extend(self, read: Item, wait: _Wait[Item], ahead: int) -> bool:
+        """Extend a wait once if the read may be reached in time, and return whether it was.
+
+        That is expected if a quarter of the calls before it have left the queue.
+        """
+        if wait.is_extended or 4 * ahead > 3 * wait.ahead:
+            return False
+        if read.key in self._slow_keys or self._is_overloaded(read):
+            return False
+        wait.is_extended = True
+        self._waits[read] = wait
+        return True
 
     def _find_slow_keys(
         self, unanswered: Mapping[int, Item], shared_methods: frozenset[str]
     ) -> None:
-        """Find the keys with a slow call. Subscriptions last long, but delay nothing."""
+        """Find the keys with a slow turn. Shared calls may last long, but delay nothing.
+
+        An owner has freed the payloads of other members' calls, so no stream counts as a turn. One
+        that is a turn delays the calls behind it, and those do count.
+        """
         self._slow_keys.clear()
         for call_id, call in unanswered.items():
             if call_id > self._older_id:
                 break
-            if call.flow is None or group_of(call.key, call.payload, shared_methods) is call.key:
+            if call.flow is None and group_of(call.key, call.payload, shared_methods) is call.key:
                 self._slow_keys.add(call.key)
         self._older_id, self._newer_id = self._newer_id, max(unanswered, default=-1)

@@ -11,20 +11,28 @@ from typing import Final
 import msgspec
 
 
-class _Call(msgspec.Struct):
-    call: str  # "Kind.method"
+class EntityCall(msgspec.Struct, frozen=True):
+    """The fields of a call to an entity that a sidecar reads."""
+
+    call: str = ""  # "Kind.method"
+    until_ms: int = 0  # the deadline on the caller's wall clock
 
 
-_MSGPACK: Final = msgspec.msgpack.Decoder(_Call)
-_JSON: Final = msgspec.json.Decoder(_Call)
+_MSGPACK: Final = msgspec.msgpack.Decoder(EntityCall)
+_JSON: Final = msgspec.json.Decoder(EntityCall)
+
+
+def decode_call(payload: bytes) -> EntityCall:
+    """Return the call in a payload, or one without a method if the payload is something else."""
+    try:
+        return (_JSON if payload[:1].isascii() else _MSGPACK).decode(payload)
+    except (msgspec.DecodeError, ValueError, RecursionError):
+        return EntityCall()  # the worker tells the caller what is wrong
 
 
 def group_of(key: bytes, payload: bytes, shared_methods: frozenset[str]) -> object:
     """Return the group in which a message keeps its order: its key, and its method if shared."""
     if not shared_methods:
         return key
-    try:
-        method = (_JSON if payload[:1].isascii() else _MSGPACK).decode(payload).call
-    except (msgspec.DecodeError, ValueError, RecursionError):
-        return key  # the worker tells the caller what is wrong
-    return (key, method) if method in shared_methods else key
+    method = decode_call(payload).call
+    return (key, method) if method and method in shared_methods else key

@@ -251,7 +251,9 @@ class Dispatch:
                 self.refresh(lane, now_ms)
         self.refresh_all(self.held, now_ms)
         for link in self.links.values():
-            for group, read in link.reads.tick(link.unanswered, link.shared_methods, now_ms):
+            for group, read in link.ordered_reads.tick(
+                link.unanswered, link.shared_methods, now_ms, self._core.unix_offset_ms
+            ):
                 read.lane_group = group
         self._review_keys(now_ms)
 

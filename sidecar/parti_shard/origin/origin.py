@@ -164,7 +164,7 @@ class Origin:
                 return
             if lane.by_key is not None:
                 assert lane.via is not None
-                message.lane_group = lane.via.reads.group(
+                message.lane_group = lane.via.ordered_reads.group(
                     message, lane.by_key, lane.via.shared_methods
                 )
                 if lane.by_key.may_pass(message.lane_group, lane.key_limit()):

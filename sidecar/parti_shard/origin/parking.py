@@ -142,10 +142,10 @@ class Parking:
         """Give each key, and each of its shared methods, a queue that can pass the others."""
         by_key: FairQueue[Outgoing] = FairQueue()
         for message in unsettled:
-            message.lane_group = link.reads.group(message, by_key, link.shared_methods)
+            message.lane_group = link.ordered_reads.group(message, by_key, link.shared_methods)
             by_key.started(message.lane_group)
         for message in lane.parked:
-            message.lane_group = link.reads.group(message, by_key, link.shared_methods)
+            message.lane_group = link.ordered_reads.group(message, by_key, link.shared_methods)
             by_key.add(message.lane_group, message)
         lane.parked.clear()
         lane.by_key = by_key

@@ -41,10 +41,10 @@ class Worker:
         "last_delivery",
         "lease_sent_ms",
         "name",
+        "ordered_reads",
         "own_credits",
         "partition_credits",
         "progress",
-        "reads",
         "reserved",
         "revoke",
         "revoking",
@@ -65,8 +65,12 @@ class Worker:
         self.held: dict[PartitionId, HeldPartition] = {}
         self.delivered: dict[int, Arrival] = {}
         self.progress = Progress({}, None)
-        self.reads: OrderedReads[Arrival] = OrderedReads(
-            sender=lambda call: call.stream, waits=lambda call: call.intake_timer is not None
+        held = self.held  # a reference to the worker itself would make a cycle
+        self.ordered_reads: OrderedReads[Arrival] = OrderedReads(
+            is_waiting=lambda call: call.intake_timer is not None,
+            is_overloaded=lambda call: (
+                call.partition in held and held[call.partition].cutoff.half_ms > 0
+            ),
         )
         self.last_delivery = 0
         self.lease_sent_ms = 0

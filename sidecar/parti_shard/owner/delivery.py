@@ -106,7 +106,9 @@ class Delivery:
 
     def tick(self, worker: Worker, now_ms: int) -> None:
         """Wake the partitions and keys whose share has grown without a result of their own."""
-        for group, read in worker.reads.tick(worker.delivered, self._intake.shared_methods, now_ms):
+        for group, read in worker.ordered_reads.tick(
+            worker.delivered, self._intake.shared_methods, now_ms, self._core.unix_offset_ms
+        ):
             read.group = group
         if not self._core.stats.intake_messages:
             return
@@ -359,7 +361,7 @@ def _next_by_key(
         item = queue.popleft()
         if by_key.may_pass(item.key, limit):
             return item
-        item.group = worker.reads.group(item, by_key, intake.shared_methods)
+        item.group = worker.ordered_reads.group(item, by_key, intake.shared_methods)
         if by_key.may_pass(item.group, limit):
             return item
         by_key.add(item.group, item)

@@ -1,5 +1,8 @@
 """A shared call sees its sender's quick turns, and passes slow ones and those of other senders."""
 
+import sys
+from collections import deque
+
 import pytest
 
 from parti_shard.ids import BY_KEY
@@ -19,14 +22,16 @@ from tests.parti_shard.router_fakes import (
 )
 
 READ, TURN, TURNS = b'{"call":"A.read"}', b'{"call":"A.add"}', 100
+SHARED, SECOND_CLIENT, UNIX_MS = frozenset({"A.read"}), 77, 1_700_000_000_000
+AT_ORIGIN, AT_OWNER = (4, 100), (256, 12)  # a partition's window, and the worker's credits
 
 
-@pytest.fixture(params=[(4, 100), (256, 12), (8, 12)], ids=["origin", "owner", "both"])
+@pytest.fixture(params=[AT_ORIGIN, AT_OWNER, (8, 12)], ids=["origin", "owner", "both"])
 def bench(request):
     """Return a member whose limits put a backlog at its origin, at its owner, or at both."""
     window, places = request.param
     bench = make_bench(RouterLimits(partition_window=window, first_window=1_000), partitions=1)
-    order = {"key_order": True, "shared_methods": frozenset({"A.read"})}
+    order = {"key_order": True, "shared_methods": SHARED}
     bench.router.attach_worker(WORKER, "app", places, places, bench.now_ms, **order)
     bench.serve(0)
     bench.table.level = 5
@@ -39,53 +44,117 @@ def calls(*bodies, first=1, timeout_ms=0):
     return batch
 
 
-def subscription(first):
-    batch = calls(READ, first=first)
+def stream(first, until_ms=0):
+    batch = calls(b'{"call":"A.read","until_ms":%d}' % until_ms, first=first, timeout_ms=3_600_000)
     batch.stream_at = [0]
     return batch
 
 
-@pytest.mark.parametrize("read_at", [0, 1, 8])
-def test_a_read_follows_all_quick_turns_of_its_client(bench, read_at):
-    bench.send(subscription(first=1))  # it stays open, and does not make the entity slow
+def tick(bench, after_ms):
+    bench.now_ms += after_ms
+    bench.router.tick(bench.now_ms, UNIX_MS + bench.now_ms)
+    bench.check()
+
+
+def send_read(bench, kind, timeout_ms, first=TURNS + 1):
+    if kind == "call":
+        bench.send(calls(READ, first=first, timeout_ms=timeout_ms))
+    else:
+        bench.send(stream(first, UNIX_MS + bench.now_ms + timeout_ms))
+
+
+def run_until_read(bench, each_ms):
+    """Answer one turn every `each_ms`. Return how many precede the read, and how long it waits."""
+    began_ms, running, count = bench.now_ms, deque(), 0
+    for _ in range(2 * TURNS):
+        for number, body in bench.delivered():
+            if b"A.read" in body:
+                return count, bench.now_ms - began_ms
+            running.append(number)
+            count += body == TURN
+        tick(bench, each_ms)
+        bench.worker_sends(worker_ok(running.popleft()))
+    pytest.fail(f"the read was not delivered after {count} turns")
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("bench", [AT_ORIGIN, AT_OWNER], ids=["origin", "owner"], indirect=True)
+@pytest.mark.parametrize("kind", ["call", "stream"])
+@pytest.mark.parametrize(
+    ("timeout_ms", "sees_all", "waits_ms"),
+    [
+        (30_000, True, 2_000),
+        (2_600, True, 2_000),  # it has advanced enough after a third of its timeout
+        (2_000, False, 1_600),
+        (900, False, 300),
+    ],
+)
+def test_a_read_passes_quick_turns_only_to_meet_its_timeout(
+    bench, kind, timeout_ms, sees_all, waits_ms
+):
+    bench.send(calls(*[TURN] * TURNS))
+    send_read(bench, kind, timeout_ms)
+    count, waited_ms = run_until_read(bench, each_ms=20)
+    assert (count == TURNS) is sees_all
+    assert waits_ms - 200 <= waited_ms <= waits_ms + 60
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("lasting", ["subscription", "long read"])
+def test_a_lasting_shared_call_does_not_make_its_entity_slow(bench, lasting):
+    if lasting == "subscription":  # of another member, so that the owner frees its payload
+        batch = forward(READ, epoch=1, first=1)
+        batch.keys, batch.stream_at = [b"hot"], [0]
+        bench.arrive(batch)
+    else:
+        bench.send(calls(READ, first=TURNS + 2))
     assert payloads(bench.delivered()) == [READ]
-    bench.send(calls(*[TURN] * TURNS, first=2))
-    seen = []
-    for step in range(TURNS):
-        if step == read_at:
-            bench.send(calls(READ, first=TURNS + 2))
-        delivered = bench.delivered()
-        seen += payloads(delivered)
-        bench.tick(200)
-        if delivered:
-            bench.worker_sends(worker_ok(*(number for number, _ in delivered)))
-    assert seen == [TURN] * TURNS + [READ]
-
-
-def test_reads_pass_the_slow_turns_of_their_client(bench):
+    for _ in range(3):
+        tick(bench, 1_500)
     bench.send(calls(*[TURN] * TURNS, READ))
+    assert run_until_read(bench, each_ms=1)[0] == TURNS
+
+
+def test_a_read_follows_its_turns_although_many_calls_of_others_are_between(bench):
+    bench.router.open_client(SECOND_CLIENT)
+    bench.send(calls(*[TURN] * 20))
+    bench.send(calls(*[b'{"call":"A.other"}'] * 300), SECOND_CLIENT)
+    tick(bench, 50)
+    first = bench.delivered()
+    bench.send(calls(READ, first=21))
+    tick(bench, 50)
+    assert READ not in payloads(first + bench.delivered())
+
+
+@pytest.mark.parametrize("kind", ["call", "stream"])
+def test_reads_pass_the_slow_turns_of_their_client(bench, kind):
+    bench.send(calls(*[TURN] * TURNS))
+    send_read(bench, kind, 30_000)
     seen = []
     for _ in range(15):
         seen += bench.delivered()
-        bench.tick(300)
-    [read] = [number for number, body in seen if body == READ]
+        tick(bench, 300)
+    [read] = [number for number, body in seen if b"A.read" in body]
     bench.worker_sends(worker_ok(read))
     assert list(bench.outcomes(CLIENT)) == [TURNS + 1]
     bench.send(calls(READ, first=TURNS + 2))
     assert READ in payloads(bench.delivered())
 
 
-@pytest.mark.parametrize("reader", ["subscribes", "has another origin"])
+@pytest.mark.parametrize("reader", ["shares a subscription", "is another client", "is remote"])
 def test_other_reads_pass_at_once(bench, reader):
     bench.send(calls(*[TURN] * TURNS))
     bench.tick()
-    if reader == "subscribes":
-        bench.send(subscription(first=TURNS + 1))
+    if reader == "shares a subscription":
+        bench.send(stream(first=TURNS + 1))
+    elif reader == "is another client":
+        bench.router.open_client(SECOND_CLIENT)
+        bench.send(calls(READ), SECOND_CLIENT)
     else:
         batch = forward(READ, epoch=1, first=1)
         batch.keys = [b"hot"]
         bench.arrive(batch)
-    assert READ in payloads(bench.delivered())
+    assert any(b"A.read" in body for body in payloads(bench.delivered()))
 
 
 def test_only_the_read_that_runs_out_of_time_passes(bench):
@@ -99,12 +168,36 @@ def test_only_the_read_that_runs_out_of_time_passes(bench):
         assert seen.count(READ) == reads
 
 
-def test_a_waiting_read_whose_method_becomes_a_turn_keeps_its_place():
-    reads, by_key = OrderedReads(sender=lambda _: None, waits=lambda _: True), FairQueue()
-    sent = [
-        Arrival(InboundStream(1, 1), 1, 0, 1, b"hot", body, 0, 600) for body in (TURN, READ, TURN)
-    ]
+def waiting(*bodies, is_waiting=lambda _: True, is_overloaded=lambda _: False):
+    """Return the reads and the queue of an owner, and calls with a timeout of 600 ms in it."""
+    reads, by_key, sender = (
+        OrderedReads(is_waiting, is_overloaded),
+        FairQueue(),
+        InboundStream(1, 1),
+    )
+    sent = [Arrival(sender, 1, 0, 1, b"hot", body, 0, 600) for body in bodies]
     for call in sent:
-        by_key.add(reads.group(call, by_key, frozenset({"A.read"})), call)
-    assert not reads.tick({}, frozenset(), 300)
+        by_key.add(reads.group(call, by_key, SHARED), call)
+    return reads, by_key, sent
+
+
+@pytest.mark.parametrize("overloaded", [False, True])
+def test_under_overload_a_read_passes_before_it_could_be_shed(overloaded):
+    reads, by_key, _ = waiting(TURN, TURN, READ, is_overloaded=lambda _: overloaded)
+    by_key.take(1)
+    assert len(reads.tick({}, SHARED, 200, 0)) == overloaded
+
+
+def test_a_read_that_has_left_its_queue_is_forgotten_before_its_timeout():
+    reads, by_key, sent = waiting(TURN, READ, is_waiting=lambda _: False)
+    by_key.take_all()
+    references = sys.getrefcount(sent[1])
+    reads.tick({}, SHARED, 1, 0)
+    remaining = sys.getrefcount(sent[1])
+    assert remaining == references - 1
+
+
+def test_a_waiting_read_whose_method_becomes_a_turn_keeps_its_place():
+    reads, by_key, sent = waiting(TURN, READ, TURN)
+    assert not reads.tick({}, frozenset(), 300, 0)
     assert by_key.take_all() == sent
