@@ -15,6 +15,7 @@ from parti_shard.messages.arrival import Flow
 from parti_shard.messages.batches import CANCEL, Chunks, SendBatch
 from parti_shard.messages.context import Core
 from parti_shard.messages.outboxes import chunks_unread
+from parti_shard.messages.shared_calls import decode_call
 from parti_shard.origin.lanes import DONE, SENT, ClientStream, Outgoing, OwnerLink
 from parti_shard.origin.outcomes import Outcomes
 
@@ -96,13 +97,17 @@ class OriginStreams:
 
         The Python SDK subscribes with the longest timeout, and cancels when its caller's has
         passed. Other streams may take long for their first chunk, and their readers may leave.
+        If no worker has named its shared methods, as in an outage, each method counts as one.
         """
-        entered_ms = message.entered_ms()
-        return (
-            not message.has_relayed()
-            and message.deadline_ms - entered_ms > self._core.limits.timeout_ms_max // 2
-            and now_ms - entered_ms >= _CONFIRMED_WITHIN_MS
-        )
+        entered_ms, link = message.entered_ms(), message.lane.via
+        if message.has_relayed() or now_ms - entered_ms < _CONFIRMED_WITHIN_MS:
+            return False
+        if message.deadline_ms - entered_ms <= self._core.limits.timeout_ms_max // 2:
+            return False
+        method = decode_call(message.payload).call
+        if link is not None and link.shared_methods:
+            return method in link.shared_methods
+        return bool(method)
 
     def cancel(self, message: Outgoing, state: int) -> None:
         """Cancel a stream that ended here in `state`, without an answer from its owner."""

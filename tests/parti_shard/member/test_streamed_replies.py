@@ -385,20 +385,29 @@ def test_only_the_usual_ends_of_a_stream_count_as_cancelled(chunks, how, counted
     assert sampler.roll().failed.total() == (counted is not Reason.CANCELLED)
 
 
+WATCH, TURN = b'{"call":"Room.watch"}', b'{"call":"Room.ask"}'
+
+
 @pytest.mark.parametrize(
-    ("timeout_ms", "chunks", "waited_ms", "counted", "abandoned"),
+    ("call", "shared", "timeout_ms", "chunks", "waited_ms", "counted", "abandoned"),
     [
-        (3_600_000, [], 700, Reason.DEADLINE_EXCEEDED, 0),
-        (3_599_000, [], 700, Reason.DEADLINE_EXCEEDED, 0),
-        (3_600_000, [], 20, Reason.CANCELLED, 1),
-        (3_600_000, [b""], 700, Reason.CANCELLED, 0),
-        (600_000, [], 700, Reason.CANCELLED, 1),
+        (WATCH, {"Room.watch"}, 3_600_000, [], 700, Reason.DEADLINE_EXCEEDED, 0),
+        (WATCH, set(), 3_599_000, [], 700, Reason.DEADLINE_EXCEEDED, 0),
+        (WATCH, set(), 3_600_000, [], 20, Reason.CANCELLED, 1),
+        (WATCH, set(), 3_600_000, [b""], 700, Reason.CANCELLED, 0),
+        (WATCH, set(), 600_000, [], 700, Reason.CANCELLED, 1),
+        (TURN, {"Room.watch"}, 3_600_000, [], 700, Reason.CANCELLED, 1),
+        (b"a plain message", set(), 3_600_000, [], 700, Reason.CANCELLED, 1),
     ],
 )
 def test_a_subscription_that_waited_in_vain_counts_as_a_timeout(
-    timeout_ms, chunks, waited_ms, counted, abandoned
+    call, shared, timeout_ms, chunks, waited_ms, counted, abandoned
 ) -> None:
-    bench = sent(timeout_ms=timeout_ms)
+    bench = linked()
+    bench.table.level = 5
+    bench.results(ResultBatch([], [], [], key_order=True, shared_methods=frozenset(shared)))
+    bench.send(changed(send(call, timeout_ms=timeout_ms), stream_at=[0]))
+    assert bench.forwarded() == [(1, call)]
     bench.results(relayed(1, *chunks))
     bench.tick(waited_ms)
     bench.send(window(1, CANCEL))
