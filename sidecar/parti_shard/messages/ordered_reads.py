@@ -114,9 +114,7 @@ class OrderedReads(Generic[Item]):
 
         That is expected if a quarter of the calls before it have left the queue.
         """
-        if wait.is_extended or 4 * ahead > 3 * wait.ahead:
-            return False
-        if read.key in self._slow_keys or self._is_overloaded(read):
+        if wait.is_extended or 4 * ahead > 3 * wait.ahead or self._is_overloaded(read):
             return False
         wait.is_extended = True
         self._waits[read] = wait

@@ -99,6 +99,14 @@ def test_a_read_passes_quick_turns_only_to_meet_its_timeout(
     assert waits_ms - 200 <= waited_ms <= waits_ms + 60
 
 
+@pytest.mark.parametrize("bench", [AT_ORIGIN, AT_OWNER], ids=["origin", "owner"], indirect=True)
+def test_under_overload_a_read_passes_before_it_could_be_shed(bench):
+    bench.send(calls(*[TURN] * 20, timeout_ms=1_000))
+    bench.send(calls(*[TURN] * (TURNS - 20), first=21))
+    send_read(bench, "call", 9_000)
+    assert run_until_read(bench, each_ms=80)[1] < 9_000 / 2
+
+
 @pytest.mark.slow_cases
 @pytest.mark.parametrize("lasting", ["subscription", "long read"])
 def test_a_lasting_shared_call_does_not_make_its_entity_slow(bench, lasting):
@@ -168,10 +176,10 @@ def test_only_the_read_that_runs_out_of_time_passes(bench):
         assert seen.count(READ) == reads
 
 
-def waiting(*bodies, is_waiting=lambda _: True, is_overloaded=lambda _: False):
+def waiting(*bodies, is_waiting=lambda _: True):
     """Return the reads and the queue of an owner, and calls with a timeout of 600 ms in it."""
     reads, by_key, sender = (
-        OrderedReads(is_waiting, is_overloaded),
+        OrderedReads(is_waiting, lambda _: False),
         FairQueue(),
         InboundStream(1, 1),
     )
@@ -179,13 +187,6 @@ def waiting(*bodies, is_waiting=lambda _: True, is_overloaded=lambda _: False):
     for call in sent:
         by_key.add(reads.group(call, by_key, SHARED), call)
     return reads, by_key, sent
-
-
-@pytest.mark.parametrize("overloaded", [False, True])
-def test_under_overload_a_read_passes_before_it_could_be_shed(overloaded):
-    reads, by_key, _ = waiting(TURN, TURN, READ, is_overloaded=lambda _: overloaded)
-    by_key.take(1)
-    assert len(reads.tick({}, SHARED, 200, 0)) == overloaded
 
 
 def test_a_read_that_has_left_its_queue_is_forgotten_before_its_timeout():
