@@ -4,7 +4,7 @@ The plain run gives every call so much time that the same queue is first in, fir
 nothing. The timeouts of the protected run are then fitted to it, so that no seed is vacuous.
 
 That comparison cannot see harm that the plain run does too, such as an unfair order. So the last
-four properties take their timeouts from what a caller needs by itself.
+six properties take their timeouts from what a caller needs by itself.
 """
 
 from __future__ import annotations
@@ -181,6 +181,31 @@ def hang_ups(rng, slots, _run):
     about = f"{keys} keys leave after {timeouts_s} s, at {load} times the capacity"
     useful = 0.75, 2 * until_s / 3, until_s
     return Case(about, [Caller("leaving", calls), patient], patient.calls, useful)
+
+
+def early_cancels(rng, slots, _run):
+    """Under overload by clients that cancel just before their deadline, the server is useful."""
+    timeout_s, load = rng.choice((1, 2, 5)), rng.choice((2, 3))
+    draw, until_s = Draw(rng, slots, means_s=(timeout_s / 5, timeout_s / 10)), 6 * timeout_s
+    caller = draw.stream(load, int(load * slots * until_s / draw.mean_s)).again(timeout_s)
+    about = f"{draw.mean_s} of {timeout_s} s, at {load} times the capacity"
+    return Case(about, [caller], useful=(0.75, 2 * until_s / 3, until_s))
+
+
+def slow_timeouts(rng, slots, _run):
+    """Quick calls are served while slow ones time out, if their cancels free enough places."""
+    timeout_s, load, every = rng.choice((1, 2, 5)), rng.uniform(1.5, 2), rng.randint(5, 10)
+    draw = Draw(rng, slots, means_s=(rng.uniform(0.5, 0.8) * timeout_s,))
+    gap_s = draw.mean_s / (load * slots * every)
+    times_s = [number * gap_s for number in range(int(6 * timeout_s / gap_s))]
+    caller = Caller("stream", draw.calls(times_s)).again(timeout_s)
+    quick = [call for number, call in enumerate(caller.calls) if number % every]
+    for number, call in enumerate(caller.calls):
+        call.key = str(number)
+    for call in quick:
+        call.work_s = timeout_s / 200
+    about = f"one call in {every} takes {draw.mean_s:.2f} of {timeout_s} s, at a load of {load:.1f}"
+    return Case(about, [caller], quick)
 
 
 def reply_sizes(rng, slots, _run):

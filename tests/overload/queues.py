@@ -400,6 +400,7 @@ class Gateway(Queue):
             self.loop.call_later(timeout_ms / 1000, self._close, end, UNKNOWN)
         end.refuse = lambda _final: self._close(end, REFUSED)
         self._limit.admit(end)
+        return end
 
     def _start(self, end):
         end.started_ms = now_ms()
@@ -419,6 +420,16 @@ class UntimedGateway(Gateway):
     """The route has no timeout. A client hangs up after its own, which frees its place."""
 
     slots, wait_s, has_timeout, in_order_up_to = 4, 10, False, 0
+
+
+class GrpcGateway(Gateway):
+    """Clients round up the timeout that they send, and cancel their calls after the exact one."""
+
+    slots = 4
+
+    def arrive(self, number, key, timeout_ms):
+        end = super().arrive(number, key, timeout_ms + timeout_ms // 100)
+        self.loop.call_later(timeout_ms / 1000, self._close, end, UNKNOWN)
 
 
 class _End:

@@ -25,6 +25,7 @@ PAIRS += 4 * [
     (queues.UntimedGateway, harm.hang_ups),
     (queues.SlowReader, harm.reply_sizes),
 ]
+PAIRS += 2 * [(queues.GrpcGateway, check) for check in (harm.early_cancels, harm.slow_timeouts)]
 SEEDS = seeds_from("PARTI_HARM_SEEDS", len(PAIRS))
 
 

@@ -135,26 +135,44 @@ async def waiting_call(rig, tenant="bob", *fields):
     return call
 
 
-@pytest.mark.parametrize("has_started", [False, True])
-@pytest.mark.parametrize(("cancel_ms", "next_key"), [(4_850, "young"), (4_400, "old")])
-async def test_a_cancel_just_before_the_deadline_is_a_miss(has_started, cancel_ms, next_key):
-    async with grpc_rig(requests_max=1) as rig:
-        timeout = ("grpc-timeout", "5S")
-        _, running = await rig.begun()
-        leaving = await waiting_call(rig, "leaving", timeout)
+@pytest.mark.parametrize(
+    ("endings", "start_ms", "cancel_ms", "next_key"),
+    [
+        pytest.param("cccc", 2_000, 4_850, "young", id="four in a row"),
+        pytest.param("ccc", 2_000, 4_850, "old", id="too few"),
+        pytest.param("ccacc", 2_000, 4_850, "old", id="an answer in between"),
+        pytest.param("cccc", 2_000, 4_400, "old", id="well before the deadline"),
+        pytest.param("cccc", 900, 4_850, "old", id="started promptly"),
+    ],
+)
+async def test_cancels_just_before_the_deadline_are_a_miss(endings, start_ms, cancel_ms, next_key):
+    """Each letter is a call that its client cancels, or that the server answers."""
+    async with grpc_rig(requests_max=len(endings)) as rig:
+        timeout, numbers = ("grpc-timeout", "5S"), range(len(endings))
+        first = [(await rig.begun())[1]]
+        for number in numbers[1:]:
+            rig.client.call(ADD, ("x-tenant", f"first{number}"))
+            first.append(await rig.arrival(rig.server))
+        leaving = [await waiting_call(rig, f"leaving{number}", timeout) for number in numbers]
+        await rig.advance(start_ms)
+        running = []
+        for each in first:
+            each.answer()
+            running.append(await rig.arrival(rig.server))
         await rig.advance(200)
-        await waiting_call(rig, "old", timeout)
-        await rig.advance(1_800)
-        if has_started:
-            running.answer()
-            await rig.arrival(rig.server)
-        await rig.advance(cancel_ms - 2_000)
+        # These take the places that become free, except the last one.
+        for number in numbers[1:]:
+            await waiting_call(rig, f"patient{number}")
+        await waiting_call(rig, "old", ("grpc-timeout", f"{cancel_ms - start_ms}m"))
+        await rig.advance(cancel_ms - start_ms - 200)
         await waiting_call(rig, "young", timeout)
-        leaving.cancel(CANCEL)
-        if not has_started:
-            await until_open(rig, 3)
-            running.answer()
-        assert (await rig.arrival(rig.server)).fields["parti-key"] == next_key
+        for letter, call, at_server in zip(endings, leaving, running, strict=True):
+            if letter == "c":
+                call.cancel(CANCEL)
+            else:
+                at_server.answer()
+            arrived = await rig.arrival(rig.server)
+        assert arrived.fields["parti-key"] == next_key
 
 
 async def test_a_call_holds_its_place_until_its_first_reply():

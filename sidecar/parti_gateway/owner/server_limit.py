@@ -17,18 +17,19 @@ from itertools import chain
 from math import inf
 from typing import Final
 
+from parti_common.overload import PROMPT_SHARE
 from parti_common.slot_queue import NOTICE_MS, SlotQueue, last_start_ms
 from parti_gateway.context import Context
 from parti_gateway.http.refusals import unavailable
 from parti_gateway.limits import WAITING_MAX
 from parti_gateway.owner.ends import OwnerEnd
-from parti_gateway.owner.hang_ups import HangUps
+from parti_gateway.owner.hang_ups import WASTED_IN_A_ROW, HangUps
 
 # Beyond this length, the queue accepts only keys that have fewer than `FEW` requests in it.
 CROWDED: Final = WAITING_MAX * 7 // 8
 FEW: Final = 4
-# A client that leaves after this share of its timeout has missed its deadline. gRPC clients round
-# up the timeout that they send, so they cancel a call before the deadline that the gateway knows.
+# A client that leaves after this share of its timeout has timed out. gRPC clients round up the
+# timeout that they send, so they cancel a call before the deadline that the gateway knows.
 TIMED_OUT_SHARE: Final = 0.9
 
 
@@ -49,6 +50,7 @@ class ServerLimit:
         self._start = start
         self._times: dict[OwnerEnd, _Times] = {}  # of all streams that wait or hold a place
         self._hang_ups = HangUps()
+        self._timed_out = 0  # streams in a row that started late, and whose clients then timed out
         self._deferred: dict[bytes, dict[OwnerEnd, None]] = {}  # by key; oldest first
 
     def admit(self, end: OwnerEnd) -> None:
@@ -78,10 +80,8 @@ class ServerLimit:
             # The server's time counts even if the deadline has cut the request off.
             took_ms = min(now_ms - end.started_ms, times.timeout_ms)
             self.queue.backlog.ended(took_ms, (end.expires_ms or inf) - now_ms, times.timeout_ms)
-        age_ms = now_ms - times.arrived_ms
-        if end.is_abandoned and age_ms >= TIMED_OUT_SHARE * times.timeout_ms:
-            self.queue.backlog.missed(times.timeout_ms)
-        if end.is_abandoned and self._can_wait_from(times, age_ms):
+            self._count_timeout(end, times, now_ms - times.arrived_ms)
+        if end.is_abandoned and self._can_wait_from(times, now_ms - times.arrived_ms):
             self._hang_ups.hung_up(times.arrived_ms, end.started_ms, now_ms)
         elif end.started_ms:
             self._hang_ups.answered()
@@ -113,6 +113,17 @@ class ServerLimit:
                 self._start(taken[0])
             else:
                 self._refuse(taken[0], "the request would probably end after its deadline")
+
+    def _count_timeout(self, end: OwnerEnd, times: _Times, age_ms: int) -> None:
+        """Record a miss once the queue has made several clients in a row time out.
+
+        One is not enough: while only slow calls time out, shedding would refuse the quick ones.
+        """
+        has_timed_out = end.is_abandoned and age_ms >= TIMED_OUT_SHARE * times.timeout_ms
+        has_waited = end.started_ms - times.arrived_ms > PROMPT_SHARE * age_ms
+        self._timed_out = self._timed_out + 1 if has_timed_out and has_waited else 0
+        if self._timed_out >= WASTED_IN_A_ROW:
+            self.queue.backlog.missed(times.timeout_ms)
 
     def _can_wait_from(self, times: _Times, age_ms: float) -> bool:
         """Return whether a stream's deadline leaves it a whole `wait_ms` from this age on."""
