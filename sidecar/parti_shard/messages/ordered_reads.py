@@ -1,8 +1,9 @@
 """Keeps a shared call behind the quick turns that its sender has sent before it.
 
 A worker runs turns that never await before a read that arrives after them, and programs rely on
-that. So such a read waits in its key's queue. It passes the turns only if they are slow, or if it
-would otherwise not be answered in time.
+that. So such a read waits in its key's queue, and passes the turns only if it would otherwise not
+be answered in time. A read that arrives when the turns are known to be slow does not wait. Earlier
+reads keep waiting then, because a burst for many entities makes quick turns look slow too.
 """
 
 from __future__ import annotations
@@ -52,6 +53,9 @@ class OrderedReads(Generic[Item]):
         self._older_id = -1
         self._newer_id = -1
         self._sample_at_ms = 0
+        # The clocks at the last tick.
+        self._now_ms = 0
+        self._unix_offset_ms = 0
 
     def group(self, call: Item, by_key: FairQueue[Item], shared_methods: frozenset[str]) -> object:
         """Return a call's group, which is its key if it is a turn or must wait behind one.
@@ -63,10 +67,17 @@ class OrderedReads(Generic[Item]):
         group = group_of(key, call.payload, shared_methods)
         if group is key or key in self._slow_keys or (key, call.sender()) not in by_key.senders:
             return group
+        if call.group is not key:  # it has passed its turns in another queue
+            return group
         until_unix_ms = 0 if call.flow is None else decode_call(call.payload).until_ms
         if call.flow is not None and not until_unix_ms:
             return group
-        self._waits[call] = _Wait(by_key, len(by_key.queues[key]), until_unix_ms)
+        wait = _Wait(by_key, len(by_key.queues[key]), until_unix_ms)
+        if self._has_ended(call, wait):  # it has spent that time in another queue
+            wait.is_extended = True
+            if self._is_overloaded(call) or self._has_ended(call, wait):
+                return group
+        self._waits[call] = wait
         return key
 
     def tick(
@@ -75,16 +86,17 @@ class OrderedReads(Generic[Item]):
         shared_methods: frozenset[str],
         now_ms: int,
         unix_offset_ms: int,
-    ) -> list[tuple[object, Item]]:
-        """Move the reads that may now pass to their own groups, and return them with those.
+    ) -> list[Item]:
+        """Move the reads that may now pass to their own groups, and return them.
 
         `unanswered` has the calls at the owner or worker, by rising ids.
         """
+        self._now_ms, self._unix_offset_ms = now_ms, unix_offset_ms
         if shared_methods and now_ms >= self._sample_at_ms:
             self._sample_at_ms = now_ms + _SAMPLE_EVERY_MS
             self._find_slow_keys(unanswered, shared_methods)
-        moved: list[tuple[object, Item]] = []
-        for (by_key, key), due in self._take_due(now_ms, unix_offset_ms).items():
+        moved: list[Item] = []
+        for (by_key, key), due in self._take_due().items():
             passing: list[tuple[object, Item]] = []
             # A move or a refusal may have taken them out of that queue.
             for ahead, call in enumerate(by_key.queues.get(key, ())):
@@ -94,18 +106,20 @@ class OrderedReads(Generic[Item]):
                         passing.append((group, call))
             by_key.remove([(key, read) for _, read in passing])
             for group, read in passing:
+                read.group = group
                 by_key.add(group, read)
-            moved += passing
+                moved.append(read)
         return moved
 
-    def _take_due(
-        self, now_ms: int, unix_offset_ms: int
-    ) -> dict[tuple[FairQueue[Item], bytes], dict[Item, _Wait[Item]]]:
+    def _has_ended(self, read: Item, wait: _Wait[Item]) -> bool:
+        return self._now_ms >= wait.end_ms(read, self._unix_offset_ms)
+
+    def _take_due(self) -> dict[tuple[FairQueue[Item], bytes], dict[Item, _Wait[Item]]]:
         due: dict[tuple[FairQueue[Item], bytes], dict[Item, _Wait[Item]]] = {}
         for read, wait in list(self._waits.items()):
             if not self._is_waiting(read):
                 del self._waits[read]
-            elif now_ms >= wait.end_ms(read, unix_offset_ms) or read.key in self._slow_keys:
+            elif self._has_ended(read, wait):
                 due.setdefault((wait.by_key, read.key), {})[read] = self._waits.pop(read)
         return due
 

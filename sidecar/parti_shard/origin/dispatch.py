@@ -251,10 +251,10 @@ class Dispatch:
                 self.refresh(lane, now_ms)
         self.refresh_all(self.held, now_ms)
         for link in self.links.values():
-            for group, read in link.ordered_reads.tick(
+            for read in link.ordered_reads.tick(
                 link.unanswered, link.shared_methods, now_ms, self._core.unix_offset_ms
             ):
-                read.lane_group = group
+                read.lane_group = read.group
         self._review_keys(now_ms)
 
     # -- messages that come back

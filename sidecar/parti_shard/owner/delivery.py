@@ -106,10 +106,9 @@ class Delivery:
 
     def tick(self, worker: Worker, now_ms: int) -> None:
         """Wake the partitions and keys whose share has grown without a result of their own."""
-        for group, read in worker.ordered_reads.tick(
+        worker.ordered_reads.tick(
             worker.delivered, self._intake.shared_methods, now_ms, self._core.unix_offset_ms
-        ):
-            read.group = group
+        )
         if not self._core.stats.intake_messages:
             return
         if worker.shares_stale:

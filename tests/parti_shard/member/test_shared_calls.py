@@ -78,7 +78,6 @@ def run_until_read(bench, each_ms):
 
 
 @pytest.mark.slow_cases
-@pytest.mark.parametrize("bench", [AT_ORIGIN, AT_OWNER], ids=["origin", "owner"], indirect=True)
 @pytest.mark.parametrize("kind", ["call", "stream"])
 @pytest.mark.parametrize(
     ("timeout_ms", "sees_all", "waits_ms"),
@@ -135,18 +134,18 @@ def test_a_read_follows_its_turns_although_many_calls_of_others_are_between(benc
 
 
 @pytest.mark.parametrize("kind", ["call", "stream"])
-def test_reads_pass_the_slow_turns_of_their_client(bench, kind):
+def test_only_reads_that_arrive_behind_slow_turns_pass_at_once(bench, kind):
     bench.send(calls(*[TURN] * TURNS))
     send_read(bench, kind, 30_000)
     seen = []
     for _ in range(15):
-        seen += bench.delivered()
+        seen += payloads(bench.delivered())
         tick(bench, 300)
-    [read] = [number for number, body in seen if b"A.read" in body]
+    assert set(seen) == {TURN}
+    send_read(bench, kind, 30_000, first=TURNS + 2)
+    [read] = [number for number, body in bench.delivered() if b"A.read" in body]
     bench.worker_sends(worker_ok(read))
-    assert list(bench.outcomes(CLIENT)) == [TURNS + 1]
-    bench.send(calls(READ, first=TURNS + 2))
-    assert READ in payloads(bench.delivered())
+    assert list(bench.outcomes(CLIENT)) == [TURNS + 2]
 
 
 @pytest.mark.parametrize("reader", ["shares a subscription", "is another client", "is remote"])
@@ -187,6 +186,17 @@ def waiting(*bodies, is_waiting=lambda _: True):
     for call in sent:
         by_key.add(reads.group(call, by_key, SHARED), call)
     return reads, by_key, sent
+
+
+@pytest.mark.parametrize(
+    ("now_ms", "overloaded", "passes"), [(300, False, False), (300, True, True), (480, False, True)]
+)
+def test_time_in_another_queue_counts_towards_a_reads_wait(now_ms, overloaded, passes):
+    _, by_key, [turn] = waiting(TURN)
+    reads = OrderedReads(is_waiting=lambda _: True, is_overloaded=lambda _: overloaded)
+    reads.tick({}, SHARED, now_ms, 0)
+    read = Arrival(turn.stream, 2, 0, 1, b"hot", READ, 0, 600)
+    assert (reads.group(read, by_key, SHARED) != b"hot") is passes
 
 
 def test_a_read_that_has_left_its_queue_is_forgotten_before_its_timeout():
