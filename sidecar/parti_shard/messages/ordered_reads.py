@@ -3,7 +3,7 @@
 A worker runs turns that never await before a read that arrives after them, and programs rely on
 that. So such a read waits in its key's queue, and passes the turns only if it would otherwise not
 be answered in time. A read that arrives when the turns are known to be slow does not wait. Earlier
-reads keep waiting then, because a burst for many entities makes quick turns look slow too.
+reads wait until then, because a burst for many entities makes quick turns look slow too.
 """
 
 from __future__ import annotations
@@ -17,18 +17,21 @@ from parti_shard.messages.shared_calls import decode_call, group_of
 # A turn is slow if it stays unanswered for two such intervals. In a burst for many entities, even a
 # quick one waits at its owner for more than a second.
 _SAMPLE_EVERY_MS: Final = 1_500
+# An extended wait leaves a read at least this time, for two queues that act only at their ticks.
+_SPARE_MS: Final = 500
 
 
 class _Wait(Generic[Item]):
-    """The wait of one read. It lasts a third of the read's timeout, or four fifths if extended."""
+    """The wait of one read. It lasts a third of the read's timeout, or most of it if extended."""
 
-    __slots__ = ("ahead", "by_key", "is_extended", "until_unix_ms")
+    __slots__ = ("ahead", "by_key", "is_extended", "is_over", "until_unix_ms")
 
     def __init__(self, by_key: FairQueue[Item], ahead: int, until_unix_ms: int) -> None:
         self.by_key = by_key
         self.ahead = ahead  # the number of calls before it, when it began to wait
         self.until_unix_ms = until_unix_ms  # for a stream: when its caller stops waiting for it
         self.is_extended = False
+        self.is_over = False  # whatever the time is
 
     def end_ms(self, read: Item, unix_offset_ms: int) -> int:
         """Return when the wait ends."""
@@ -36,7 +39,9 @@ class _Wait(Generic[Item]):
         if self.until_unix_ms:
             deadline_ms = min(deadline_ms, self.until_unix_ms - unix_offset_ms)
         timeout_ms = deadline_ms - entered_ms
-        return entered_ms + (timeout_ms * 4 // 5 if self.is_extended else timeout_ms // 3)
+        if self.is_extended:
+            return deadline_ms - max(timeout_ms // 5, _SPARE_MS)
+        return entered_ms + timeout_ms // 3
 
 
 class OrderedReads(Generic[Item]):
@@ -65,7 +70,7 @@ class OrderedReads(Generic[Item]):
         """
         key = call.key
         group = group_of(key, call.payload, shared_methods)
-        if group is key or key in self._slow_keys or (key, call.sender()) not in by_key.senders:
+        if group is key or (key, call.sender()) not in by_key.senders:
             return group
         if call.group is not key:  # it has passed its turns in another queue
             return group
@@ -75,8 +80,10 @@ class OrderedReads(Generic[Item]):
         wait = _Wait(by_key, len(by_key.queues[key]), until_unix_ms)
         if self._has_ended(call, wait):  # it has spent that time in another queue
             wait.is_extended = True
-            if self._is_overloaded(call) or self._has_ended(call, wait):
-                return group
+            wait.is_over = self._is_overloaded(call)
+        wait.is_over |= key in self._slow_keys
+        if not self._waits and self._has_ended(call, wait):  # otherwise the next tick decides
+            return group
         self._waits[call] = wait
         return key
 
@@ -97,13 +104,7 @@ class OrderedReads(Generic[Item]):
             self._find_slow_keys(unanswered, shared_methods)
         moved: list[Item] = []
         for (by_key, key), due in self._take_due().items():
-            passing: list[tuple[object, Item]] = []
-            # A move or a refusal may have taken them out of that queue.
-            for ahead, call in enumerate(by_key.queues.get(key, ())):
-                if call in due and not self._extend(call, due[call], ahead):
-                    group = group_of(key, call.payload, shared_methods)
-                    if group is not key:
-                        passing.append((group, call))
+            passing = self._passing(by_key, key, due, shared_methods)
             by_key.remove([(key, read) for _, read in passing])
             for group, read in passing:
                 read.group = group
@@ -111,8 +112,32 @@ class OrderedReads(Generic[Item]):
                 moved.append(read)
         return moved
 
+    def _passing(
+        self,
+        by_key: FairQueue[Item],
+        key: bytes,
+        due: dict[Item, _Wait[Item]],
+        shared_methods: frozenset[str],
+    ) -> list[tuple[object, Item]]:
+        """Return the reads of a key that pass now with their groups, oldest first.
+
+        A read takes the earlier reads of its method along, so that they keep their order (G4).
+        """
+        passing: list[tuple[object, Item]] = []
+        groups: set[object] = set()
+        # A move or a refusal may have taken the due reads out of this queue.
+        for ahead, call in reversed(list(enumerate(by_key.queues.get(key, ())))):
+            is_due = call in due and not self._extend(call, due[call], ahead)
+            if is_due or (groups and call in self._waits):
+                group = group_of(key, call.payload, shared_methods)
+                if group is not key and (is_due or group in groups):
+                    self._waits.pop(call, None)
+                    groups.add(group)
+                    passing.append((group, call))
+        return passing[::-1]
+
     def _has_ended(self, read: Item, wait: _Wait[Item]) -> bool:
-        return self._now_ms >= wait.end_ms(read, self._unix_offset_ms)
+        return wait.is_over or self._now_ms >= wait.end_ms(read, self._unix_offset_ms)
 
     def _take_due(self) -> dict[tuple[FairQueue[Item], bytes], dict[Item, _Wait[Item]]]:
         due: dict[tuple[FairQueue[Item], bytes], dict[Item, _Wait[Item]]] = {}
@@ -128,7 +153,9 @@ class OrderedReads(Generic[Item]):
 
         That is expected if a quarter of the calls before it have left the queue.
         """
-        if wait.is_extended or 4 * ahead > 3 * wait.ahead or self._is_overloaded(read):
+        if wait.is_extended or wait.is_over or self._is_overloaded(read):
+            return False
+        if 4 * ahead > 3 * wait.ahead:
             return False
         wait.is_extended = True
         self._waits[read] = wait

@@ -84,7 +84,7 @@ def run_until_read(bench, each_ms):
     [
         (30_000, True, 2_000),
         (2_600, True, 2_000),  # it has advanced enough after a third of its timeout
-        (2_000, False, 1_600),
+        (2_000, False, 1_500),
         (900, False, 300),
     ],
 )
@@ -134,7 +134,7 @@ def test_a_read_follows_its_turns_although_many_calls_of_others_are_between(benc
 
 
 @pytest.mark.parametrize("kind", ["call", "stream"])
-def test_only_reads_that_arrive_behind_slow_turns_pass_at_once(bench, kind):
+def test_a_read_that_arrives_behind_slow_turns_passes_with_the_earlier_ones(bench, kind):
     bench.send(calls(*[TURN] * TURNS))
     send_read(bench, kind, 30_000)
     seen = []
@@ -143,9 +143,13 @@ def test_only_reads_that_arrive_behind_slow_turns_pass_at_once(bench, kind):
         tick(bench, 300)
     assert set(seen) == {TURN}
     send_read(bench, kind, 30_000, first=TURNS + 2)
-    [read] = [number for number, body in bench.delivered() if b"A.read" in body]
-    bench.worker_sends(worker_ok(read))
-    assert list(bench.outcomes(CLIENT)) == [TURNS + 2]
+    for _ in range(3):
+        tick(bench, 50)
+        if reads := [number for number, body in bench.delivered() if b"A.read" in body]:
+            bench.worker_sends(worker_ok(*reads))
+    assert list(bench.outcomes(CLIENT)) == [TURNS + 1, TURNS + 2]
+    send_read(bench, kind, 30_000, first=TURNS + 3)
+    assert any(b"A.read" in body for body in payloads(bench.delivered()))
 
 
 @pytest.mark.parametrize("reader", ["shares a subscription", "is another client", "is remote"])
@@ -165,8 +169,9 @@ def test_other_reads_pass_at_once(bench, reader):
 
 
 def test_only_the_read_that_runs_out_of_time_passes(bench):
-    bench.send(calls(*[TURN] * TURNS, READ))
-    bench.send(calls(READ, first=TURNS + 2, timeout_ms=600))
+    bench.send(calls(*[TURN] * TURNS))
+    bench.send(calls(READ, first=TURNS + 1, timeout_ms=600))
+    bench.send(calls(READ, first=TURNS + 2))
     for ticks, reads in (3, 0), (3, 1):
         seen = []
         for _ in range(ticks):
@@ -189,14 +194,27 @@ def waiting(*bodies, is_waiting=lambda _: True):
 
 
 @pytest.mark.parametrize(
-    ("now_ms", "overloaded", "passes"), [(300, False, False), (300, True, True), (480, False, True)]
+    ("now_ms", "overloaded", "passes"),
+    [(1_500, False, False), (1_500, True, True), (2_400, False, True)],
 )
 def test_time_in_another_queue_counts_towards_a_reads_wait(now_ms, overloaded, passes):
     _, by_key, [turn] = waiting(TURN)
     reads = OrderedReads(is_waiting=lambda _: True, is_overloaded=lambda _: overloaded)
     reads.tick({}, SHARED, now_ms, 0)
-    read = Arrival(turn.stream, 2, 0, 1, b"hot", READ, 0, 600)
+    read = Arrival(turn.stream, 2, 0, 1, b"hot", READ, 0, 3_000)
     assert (reads.group(read, by_key, SHARED) != b"hot") is passes
+
+
+def test_a_passing_read_takes_only_earlier_reads_of_its_method_along():
+    reads, by_key, [turn] = waiting(TURN)
+    shared = SHARED | {"A.export"}
+    sent = [
+        Arrival(turn.stream, 2, 0, 1, b"hot", body, 0, timeout_ms)
+        for body, timeout_ms in [(READ, 9_000), (b'{"call":"A.export"}', 9_000), (READ, 600)]
+    ]
+    for call in sent:
+        by_key.add(reads.group(call, by_key, shared), call)
+    assert reads.tick({}, shared, 200, 0) == [sent[0], sent[2]]
 
 
 def test_a_read_that_has_left_its_queue_is_forgotten_before_its_timeout():
