@@ -131,7 +131,6 @@ class OrderedReads(Generic[Item]):
             if is_due or (groups and call in self._waits):
                 group = group_of(key, call.payload, shared_methods)
                 if group is not key and (is_due or group in groups):
-                    self._waits.pop(call, None)
                     groups.add(group)
                     passing.append((group, call))
         return passing[::-1]
@@ -153,9 +152,7 @@ class OrderedReads(Generic[Item]):
 
         That is expected if a quarter of the calls before it have left the queue.
         """
-        if wait.is_extended or wait.is_over or self._is_overloaded(read):
-            return False
-        if 4 * ahead > 3 * wait.ahead:
+        if wait.is_extended or 4 * ahead > 3 * wait.ahead or self._is_overloaded(read):
             return False
         wait.is_extended = True
         self._waits[read] = wait
