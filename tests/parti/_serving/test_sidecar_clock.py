@@ -7,13 +7,15 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from parti import Client, Worker
+from parti import Client, Worker, _values
+from parti._serving import attachment
 from parti._serving.sidecar_clock import SAMPLES, SidecarClock
 from parti.testing import FakeSidecar, _fake
 from tests.parti.recording import echo
 
 HOUR_MS = 3_600_000
 TRANSIT_MS = 3  # transit time of a frame from the sidecar to the worker
+PAUSE_MS = 500
 Eventually = Callable[[Callable[[], bool]], Awaitable[None]]
 
 
@@ -73,3 +75,28 @@ async def test_messages_run_until_the_lease_ends_with_any_clock_offset(
         assert not waiting.done(), "the lease is over"
         sidecar.set_lease(60_000)
         assert (await waiting).payload == b"b"
+
+
+@pytest.mark.parametrize("ahead_ms", [0, HOUR_MS])
+async def test_a_pause_of_the_worker_at_its_welcome_extends_no_lease(
+    monkeypatch: pytest.MonkeyPatch, eventually: Eventually, ahead_ms: int
+) -> None:
+    """A process can be preempted between its readings of the loop's clock and the boot clock."""
+    loop = asyncio.get_running_loop()
+    boot_ns, loop_s = _values.lease_clock_ns, loop.time
+
+    def read_after_a_pause() -> int:
+        monkeypatch.setattr(_values, "lease_clock_ns", lambda: boot_ns() + PAUSE_MS * 1_000_000)
+        monkeypatch.setattr(loop, "time", lambda: loop_s() + PAUSE_MS / 1000)
+        return _values.boottime_ms()
+
+    monkeypatch.setattr(attachment, "boottime_ms", read_after_a_pause)
+    monkeypatch.setattr(_fake, "boottime_ms", lambda: _values.boottime_ms() + ahead_ms)
+    async with FakeSidecar(partitions=1) as sidecar, Worker(echo, sidecar.address) as worker:
+        await sidecar.wait_started()
+        runners = worker._attachment.runners
+        before_ms = runners.lease_until_ms
+        sidecar.set_lease(60_000)
+        ends_ms = _values.boottime_ms() + 60_000
+        await eventually(lambda: runners.lease_until_ms < before_ms)
+        assert runners.lease_until_ms <= ends_ms

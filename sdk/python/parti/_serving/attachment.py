@@ -116,8 +116,10 @@ class Attachment:
         self._ownership.sidecar_silence_s = frame.welcome.worker_silence_ms / 1000
         self.welcomed = True
         self._stream = stream
+        # The boot clock is read first, so that a pause between the readings extends no lease.
+        now_ms = boottime_ms()
         took_s = asyncio.get_running_loop().time() - stream.connected_s
-        self._clock.welcomed(frame.welcome.boottime_ms, boottime_ms(), took_s)
+        self._clock.welcomed(frame.welcome.boottime_ms, now_ms, took_s)
         self._handle(frame)
         self._on_welcome()
 
