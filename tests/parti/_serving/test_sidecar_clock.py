@@ -62,7 +62,7 @@ async def test_messages_run_until_the_lease_ends_with_any_clock_offset(
     ours = _fake.boottime_ms
     monkeypatch.setattr(_fake, "boottime_ms", lambda: ours() + ahead_ms + 100 * HOUR_MS)
     async with (
-        FakeSidecar(partitions=1) as sidecar,
+        FakeSidecar(partitions=2) as sidecar,
         Worker(echo, sidecar.address),
         Client(sidecar.address) as client,
     ):
@@ -71,8 +71,8 @@ async def test_messages_run_until_the_lease_ends_with_any_clock_offset(
         sidecar.set_lease(-1)
         waiting = asyncio.create_task(client.send(partition=0, payload="b"))
         await eventually(lambda: sidecar.running_count == 1)
-        await asyncio.sleep(0.1)
-        assert not waiting.done(), "the lease is over"
+        await sidecar.move(1)  # its frames follow the message on the worker's stream
+        assert sidecar.running_count == 1, "the lease is over"
         sidecar.set_lease(60_000)
         assert (await waiting).payload == b"b"
 
