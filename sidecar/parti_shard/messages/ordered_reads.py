@@ -2,8 +2,9 @@
 
 A worker runs turns that never await before a read that arrives after them, and programs rely on
 that. So such a read waits in its key's queue, and passes the turns only if it would otherwise not
-be answered in time. A read that arrives when the turns are known to be slow does not wait. Earlier
-reads wait until then, because a burst for many entities makes quick turns look slow too.
+be answered in time. A read that arrives when the turns are known to be slow does not wait, and
+takes the earlier reads of its method along. Slow turns alone end no wait, because a burst for many
+entities makes quick turns look slow too.
 """
 
 from __future__ import annotations
@@ -17,7 +18,8 @@ from parti_shard.messages.shared_calls import decode_call, group_of
 # A turn is slow if it stays unanswered for two such intervals. In a burst for many entities, even a
 # quick one waits at its owner for more than a second.
 _SAMPLE_EVERY_MS: Final = 1_500
-# An extended wait leaves a read at least this time, for two queues that act only at their ticks.
+# An extended wait ends at least this long before the read's deadline. The read may still have to
+# pass turns at both the sender and the owner, and each lets it pass only at its next tick.
 _SPARE_MS: Final = 500
 
 
@@ -31,7 +33,7 @@ class _Wait(Generic[Item]):
         self.ahead = ahead  # the number of calls before it, when it began to wait
         self.until_unix_ms = until_unix_ms  # for a stream: when its caller stops waiting for it
         self.is_extended = False
-        self.is_over = False  # whatever the time is
+        self.is_over = False  # the wait has ended early, because of overload or slow turns
 
     def end_ms(self, read: Item, unix_offset_ms: int) -> int:
         """Return when the wait ends."""
