@@ -47,5 +47,4 @@ def early_answers(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture
 def patient_dials(monkeypatch: pytest.MonkeyPatch) -> None:
     """Allow slow handshakes: members would redial, but a test's single call would fail."""
-    options = dict(grpc_transport._CHANNEL) | {"grpc.min_reconnect_backoff_ms": 20_000}
-    monkeypatch.setattr(grpc_transport, "_CHANNEL", list(options.items()))
+    monkeypatch.setattr(grpc_transport, "RECONNECT_ATTEMPT_MS", 20_000)

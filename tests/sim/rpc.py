@@ -192,9 +192,8 @@ class SimChannel:
         for end in self._ends:
             end.close()
 
-    def get_state(self, *, try_to_connect: bool) -> grpc.ChannelConnectivity:
+    def get_state(self, *, try_to_connect: bool = False) -> grpc.ChannelConnectivity:
         """Return READY; the call itself finds out whether the server is reachable."""
-        assert try_to_connect
         return grpc.ChannelConnectivity.READY
 
     def unary_unary(
@@ -331,7 +330,9 @@ class SimCall:
         return side
 
 
-def open_sim_channel(address: str, _purpose: object, _credentials: object) -> SimChannel:
+def open_sim_channel(
+    address: str, _purpose: object, _credentials: object, **_options: object
+) -> SimChannel:
     """Stand in for `open_channel` in a task of a simulated program."""
     loop = asyncio.get_running_loop()
     assert isinstance(loop, ActorLoop)

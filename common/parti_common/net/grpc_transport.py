@@ -96,7 +96,6 @@ _SERVER: Options = [
 _CHANNEL: Options = [
     *_COMMON,
     ("grpc.initial_reconnect_backoff_ms", RECONNECT_FIRST_MS),
-    ("grpc.min_reconnect_backoff_ms", RECONNECT_ATTEMPT_MS),
     ("grpc.max_reconnect_backoff_ms", RECONNECT_LAST_MS),
     ("grpc.dns_min_time_between_resolutions_ms", RESOLVE_AGAIN_AFTER_MS),
     ("grpc.use_local_subchannel_pool", 1),
@@ -112,14 +111,16 @@ def _ping_timeout(*, patient: bool, silence_ms: int = 0) -> Options:
 
 
 def open_channel(
-    address: str, purpose: Purpose, credentials: Identity | None = None
+    address: str, purpose: Purpose, credentials: Identity | None = None, *, connect_ms: int = 0
 ) -> grpc.aio.Channel:
     """Return a channel with its own connection to `address`; it connects on first use.
 
-    With credentials it uses TLS, and the server's certificate must name the same cluster.
+    With credentials it uses TLS, and the server's certificate must name the same cluster. A large
+    `connect_ms` extends the time that the connection's handshakes may take.
     """
     timeout = _ping_timeout(patient=purpose is Purpose.SNAPSHOT)
-    options = [*_CHANNEL, *timeout, ("parti.purpose", purpose.value)]
+    attempt = ("grpc.min_reconnect_backoff_ms", max(connect_ms, RECONNECT_ATTEMPT_MS))
+    options = [*_CHANNEL, *timeout, attempt, ("parti.purpose", purpose.value)]
     if credentials is None:
         return grpc.aio.insecure_channel(address, options=options)
     name = credentials.cluster

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import traceback
 from typing import TypeVar
 
@@ -9,6 +10,21 @@ import grpc.aio
 from google.protobuf.message import Message
 
 Reply = TypeVar("Reply", bound=Message)
+
+
+async def is_ready(channel: grpc.aio.Channel, timeout_s: float) -> bool:
+    """Return whether the channel connects within the timeout."""
+    try:
+        async with asyncio.timeout(timeout_s):
+            state = channel.get_state(try_to_connect=True)
+            while state is not grpc.ChannelConnectivity.READY:
+                if state is grpc.ChannelConnectivity.TRANSIENT_FAILURE:
+                    return False
+                await channel.wait_for_state_change(state)
+                state = channel.get_state(try_to_connect=True)
+    except TimeoutError:
+        return False
+    return True
 
 
 async def call_unary(

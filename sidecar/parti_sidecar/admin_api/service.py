@@ -135,7 +135,9 @@ class AdminService:
         if not self._calls.leads_here(context):
             try:
                 request, reply = admin_pb2.ListMembersRequest(), admin_pb2.ListMembersReply
-                return await self._calls.carry(PREFIX + "ListMembers", request, reply, context)
+                return await self._calls.carry(
+                    PREFIX + "ListMembers", request, reply, context, patient=False
+                )
             except PartiError as error:
                 _unless_leader_away(error)
         view = members_view(self._sidecar, member)
@@ -160,7 +162,9 @@ class AdminService:
             return partition_view(member.table, partition, text)
         try:
             reply = admin_pb2.ExplainPartitionReply
-            return await self._calls.carry(PREFIX + "ExplainPartition", request, reply, context)
+            return await self._calls.carry(
+                PREFIX + "ExplainPartition", request, reply, context, patient=False
+            )
         except PartiError as error:
             _unless_leader_away(error)
         text = "The leader cannot be reached; this answer comes from the queried member's table."

@@ -28,7 +28,7 @@ from parti_common.net.backoff import Backoff, Schedule
 from parti_common.net.connecting import ATTEMPT_DELAY_S, connect
 from parti_common.net.credentials import Credentials
 from parti_common.net.grpc_transport import Purpose, open_channel
-from parti_common.net.unary_calls import call_unary
+from parti_common.net.unary_calls import call_unary, is_ready
 from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
 from parti_shard.ids import NO_MEMBER, MemberId
@@ -285,30 +285,15 @@ async def ask(
 
 async def _connect(channel: grpc.aio.Channel, address: str) -> None:
     """Wait for the connection, to distinguish an absent peer from a lost answer."""
-    if await _is_ready(channel, CONNECT_TIMEOUT_S):
+    if await is_ready(channel, CONNECT_TIMEOUT_S):
         return
     if not await _listens(address):
         text = f"nothing listens at {address}"
         refuse(Reason.CONNECTION_LOST, text)
-    if not await _is_ready(channel, ASK_TIMEOUT_S):  # the peer may only be slow
+    if not await is_ready(channel, ASK_TIMEOUT_S):  # the peer may only be slow
         # For example, a member that rejects this certificate. A cluster may well exist.
         text = f"{address} accepts connections but no gRPC calls: check the port and TLS settings"
         raise PartiError(Failure(Reason.CONNECTION_LOST, Executed.UNKNOWN, text))
-
-
-async def _is_ready(channel: grpc.aio.Channel, timeout_s: float) -> bool:
-    """Return whether the channel connects within the timeout."""
-    try:
-        async with asyncio.timeout(timeout_s):
-            state = channel.get_state(try_to_connect=True)
-            while state is not grpc.ChannelConnectivity.READY:
-                if state is grpc.ChannelConnectivity.TRANSIENT_FAILURE:
-                    return False
-                await channel.wait_for_state_change(state)
-                state = channel.get_state(try_to_connect=True)
-    except TimeoutError:
-        return False
-    return True
 
 
 async def _listens(address: str) -> bool:

@@ -51,15 +51,21 @@ class LeaderCalls:
         request: Message,
         reply: type[Reply],
         context: grpc.aio.ServicerContext,
+        *,
+        patient: bool = True,
     ) -> Reply:
-        """Forward a call and return the leader's reply. Raises NO_LEADER or the leader's error."""
+        """Forward a call and return the leader's reply. Raises NO_LEADER or the leader's error.
+
+        A patient call waits for a busy leader to accept its connection. Calls that this member can
+        also answer itself should not be patient.
+        """
         if _forwarded_to(context):
             _no_leader("the call was forwarded to this member, but it is not the leader")
         member = self._sidecar.member
         if member is not None and member.me == self._sidecar.leader():
             _no_leader("this member leads, but has not caught up with its predecessors yet")
-        caller = self._caller(context)
-        return await self.order(method, request, reply, caller, context.time_remaining())
+        caller, remaining_s = self._caller(context), context.time_remaining()
+        return await self.order(method, request, reply, caller, remaining_s, patient=patient)
 
     async def order(
         self,
@@ -68,6 +74,8 @@ class LeaderCalls:
         reply: type[Reply],
         caller: str,
         remaining_s: float | None = None,
+        *,
+        patient: bool = True,
     ) -> Reply:
         """Call the leader, even if it is this member, on behalf of an authorized caller."""
         sidecar, leader = self._sidecar, self._sidecar.leader()
@@ -77,7 +85,15 @@ class LeaderCalls:
             _no_leader("the leader's address is not known here")
         metadata = ((HOP_KEY, _hop(leader)), (CALLER_KEY, caller))
         timeout_s = _timeout_s(remaining_s)
-        return await call_member(sidecar, leader, method, request, reply, timeout_s, metadata)
+
+        def check_leader() -> None:
+            if sidecar.leader() != leader:
+                _no_leader("the leader was lost before it accepted the connection")
+
+        check = check_leader if patient else None
+        return await call_member(
+            sidecar, leader, method, request, reply, timeout_s, metadata, while_connecting=check
+        )
 
     def _caller(self, context: grpc.aio.ServicerContext) -> str:
         return named(self._who(context) if self._who is not None else None, context)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import Final, TypeVar
 
 import grpc.aio
 from google.protobuf.message import Message
 
-from parti_common.net.grpc_transport import Purpose, open_channel
-from parti_common.net.unary_calls import call_unary
+from parti_common.net.grpc_transport import RECONNECT_ATTEMPT_MS, Purpose, open_channel
+from parti_common.net.unary_calls import call_unary, is_ready
 from parti_proto import admin_pb2
 from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.ids import MemberId
@@ -20,6 +21,8 @@ from parti_sidecar.running.sidecar import RunningSidecar
 ASK_TIMEOUT_S: Final = 1.0
 CALLS_AT_ONCE: Final = 32
 _LOCATING_SHARE: Final = 0.7  # of a call's timeout
+# A busy member accepts connections late, for example in a burst of calls.
+PATIENT_CONNECT_MS: Final = 5_000
 _STATUS_METHOD: Final = "/parti.v1.Admin/GetStatus"
 
 Reply = TypeVar("Reply", bound=Message)
@@ -33,19 +36,37 @@ async def call_member(
     reply: type[Reply],
     timeout_s: float,
     metadata: tuple[tuple[str, str], ...] = (),
+    *,
+    while_connecting: Callable[[], None] | None = None,
 ) -> Reply:
-    """Call a method of a member and return its reply. Raises PartiError if that fails."""
+    """Call a method of a member and return its reply. Raises PartiError if that fails.
+
+    A member that does not accept the connection quickly counts as dead. With `while_connecting`,
+    it gets more time, and that function is called at intervals so that it can end the wait by
+    raising an error.
+    """
     now_s = asyncio.get_running_loop().time
-    began_s = now_s()
+    deadline_s = now_s() + timeout_s
     address = await sidecar.locator.address_for_call(member, timeout_s * _LOCATING_SHARE)
-    timeout_s -= now_s() - began_s
     if not address:
         refuse(Reason.UNKNOWN_MEMBER, "the member's address is not known here")
-    async with open_channel(address, Purpose.CALLS, sidecar.credentials) as channel:
+    connect_ms = PATIENT_CONNECT_MS if while_connecting else 0
+    channel = open_channel(address, Purpose.CALLS, sidecar.credentials, connect_ms=connect_ms)
+    async with channel:
+        while while_connecting and await _is_still_connecting(channel, deadline_s):
+            while_connecting()
+        timeout_s = deadline_s - now_s()
         try:
             return await call_unary(channel, method, request, reply, timeout_s, metadata)
         except grpc.aio.AioRpcError as error:
             raise PartiError(failure_of(error)) from error
+
+
+async def _is_still_connecting(channel: grpc.aio.Channel, deadline_s: float) -> bool:
+    """Wait briefly for the connection, and return whether it may still be made in time."""
+    now_s = asyncio.get_running_loop().time
+    await is_ready(channel, min(RECONNECT_ATTEMPT_MS / 1000, deadline_s - now_s()))
+    return channel.get_state() is grpc.ChannelConnectivity.CONNECTING and now_s() < deadline_s
 
 
 async def status_at(
