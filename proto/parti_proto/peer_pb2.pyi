@@ -195,13 +195,14 @@ class ForwardFrame(_message.Message):
     def __init__(self, id: _Optional[_Iterable[int]] = ..., partition: _Optional[_Iterable[int]] = ..., epoch: _Optional[_Iterable[int]] = ..., key: _Optional[_Iterable[bytes]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., headers_at: _Optional[_Iterable[int]] = ..., headers: _Optional[_Iterable[bytes]] = ..., ping_at: _Optional[_Iterable[int]] = ..., packed: _Optional[bytes] = ..., streams: _Optional[_Union[_app_pb2.Streams, _Mapping]] = ...) -> None: ...
 
 class ForwardResults(_message.Message):
-    __slots__ = ("id", "epoch", "payload", "errors", "key_order", "shared_methods", "packed", "chunks")
+    __slots__ = ("id", "epoch", "payload", "errors", "key_order", "shared_methods", "awaiting_keys", "packed", "chunks")
     ID_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     ERRORS_FIELD_NUMBER: _ClassVar[int]
     KEY_ORDER_FIELD_NUMBER: _ClassVar[int]
     SHARED_METHODS_FIELD_NUMBER: _ClassVar[int]
+    AWAITING_KEYS_FIELD_NUMBER: _ClassVar[int]
     PACKED_FIELD_NUMBER: _ClassVar[int]
     CHUNKS_FIELD_NUMBER: _ClassVar[int]
     id: _containers.RepeatedScalarFieldContainer[int]
@@ -210,9 +211,10 @@ class ForwardResults(_message.Message):
     errors: _containers.RepeatedCompositeFieldContainer[_errors_pb2.ItemError]
     key_order: bool
     shared_methods: _containers.RepeatedScalarFieldContainer[str]
+    awaiting_keys: _containers.RepeatedScalarFieldContainer[bytes]
     packed: bytes
     chunks: _app_pb2.Chunks
-    def __init__(self, id: _Optional[_Iterable[int]] = ..., epoch: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., errors: _Optional[_Iterable[_Union[_errors_pb2.ItemError, _Mapping]]] = ..., key_order: _Optional[bool] = ..., shared_methods: _Optional[_Iterable[str]] = ..., packed: _Optional[bytes] = ..., chunks: _Optional[_Union[_app_pb2.Chunks, _Mapping]] = ...) -> None: ...
+    def __init__(self, id: _Optional[_Iterable[int]] = ..., epoch: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., errors: _Optional[_Iterable[_Union[_errors_pb2.ItemError, _Mapping]]] = ..., key_order: _Optional[bool] = ..., shared_methods: _Optional[_Iterable[str]] = ..., awaiting_keys: _Optional[_Iterable[bytes]] = ..., packed: _Optional[bytes] = ..., chunks: _Optional[_Union[_app_pb2.Chunks, _Mapping]] = ...) -> None: ...
 
 class JoinRequest(_message.Message):
     __slots__ = ("protocol_version", "cluster_id", "member_id", "name", "address", "zone", "returning", "level", "run", "from_ip")

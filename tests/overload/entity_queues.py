@@ -22,6 +22,7 @@ from parti.entities.stores.sqlite import MemoryStore
 from parti_host.host import Host
 from parti_http1.dialling import Endpoint
 from parti_proto import app_pb2
+from parti_shard.messages.batches import WorkerInput
 from tests.overload.judge import ANSWERED, FAILED, REFUSED, UNKNOWN
 from tests.overload.queues import FOR_EVER_MS, Origin, Queue
 from tests.overload.workloads import PLAIN_S
@@ -37,6 +38,7 @@ class Sidecar:
     def __init__(self):
         self.started, self._woken = asyncio.Event(), asyncio.Event()
         self._ids, self._replies, self._closed = itertools.count(1), {}, False
+        self.on_awaiting = lambda _keys: None
         self.connected_s = asyncio.get_running_loop().time()
 
     async def run_stream(self, worker, _kind, first):
@@ -77,6 +79,8 @@ class Sidecar:
     def _received(self, frame):
         if frame.started:
             self.started.set()
+        if keys := getattr(frame, "awaiting_keys", None):  # 0.7 has none
+            self.on_awaiting(frozenset(keys))
         if frame.closing:
             self._tell(revoke=[app_pb2.Revoke(partition=0, epoch=1)])
         errors = {error.position: error.detail for error in frame.results.errors}
@@ -100,7 +104,12 @@ class Routers(Origin):
     def __init__(self, sidecar, tasks, window, credits_):
         self._sidecar, self._tasks, self.window, self.credits = sidecar, tasks, window, credits_
         self._replies = [None]
+        sidecar.on_awaiting = self._awaiting
         super().__init__()
+
+    def _awaiting(self, keys):
+        self._owner.worker_input(self._worker, WorkerInput(awaiting_keys=keys), now_ms())
+        self._step_soon()
 
     def _attach(self):
         order = {"key_order": self._sidecar.hello.key_order}

@@ -301,3 +301,11 @@ def described(batch: ResultBatch | None) -> dict[int, str]:
             assert (ran_under == 0) or failure.executed is Executed.YES
             texts[item_id] = f"{failure.reason.name}/{failure.executed.name}"
     return texts
+
+
+def one_remote_partition(**limits):
+    """Return a member that is linked to the owner of the only partition."""
+    bench = make_bench(RouterLimits(**limits), partitions=1)
+    bench.grant(0, OTHER)
+    bench.router.peer_up(OTHER, bench.now_ms)
+    return bench

@@ -1471,8 +1471,11 @@ type WorkerFrame struct {
 	Prepared        []uint32      `protobuf:"varint,21,rep,packed,name=prepared,proto3" json:"prepared,omitempty"`                     // partitions whose Prepare has finished or failed
 	EntityCounts    *EntityCounts `protobuf:"bytes,30,opt,name=entity_counts,json=entityCounts,proto3" json:"entity_counts,omitempty"` // from workers of entities, every few seconds
 	FeedCounts      *FeedCounts   `protobuf:"bytes,40,opt,name=feed_counts,json=feedCounts,proto3" json:"feed_counts,omitempty"`       // from workers with feeds, up to once a second
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// From workers with `shared_methods`, repeated while it holds: the keys whose messages wait behind a
+	// handler that awaits. Shared calls that wait behind their sender's messages of these keys then pass.
+	AwaitingKeys  [][]byte `protobuf:"bytes,31,rep,name=awaiting_keys,json=awaitingKeys,proto3" json:"awaiting_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WorkerFrame) Reset() {
@@ -1585,6 +1588,13 @@ func (x *WorkerFrame) GetEntityCounts() *EntityCounts {
 func (x *WorkerFrame) GetFeedCounts() *FeedCounts {
 	if x != nil {
 		return x.FeedCounts
+	}
+	return nil
+}
+
+func (x *WorkerFrame) GetAwaitingKeys() [][]byte {
+	if x != nil {
+		return x.AwaitingKeys
 	}
 	return nil
 }
@@ -2089,7 +2099,8 @@ type Hello struct {
 	// let other keys pass the backlog of a busy key.
 	KeyOrder bool `protobuf:"varint,12,opt,name=key_order,json=keyOrder,proto3" json:"key_order,omitempty"`
 	// With `key_order`, an entity worker's shared methods, as "Kind.method". A message whose payload
-	// has one of them as its `call` may pass the backlog of its own key.
+	// has one of them as its `call` may pass the backlog of its own key, except for its sender's
+	// messages; see `WorkerFrame.awaiting_keys`.
 	SharedMethods []string `protobuf:"bytes,13,rep,name=shared_methods,json=sharedMethods,proto3" json:"shared_methods,omitempty"`
 	// Memory is passed only between workers that name the same format. Empty: none is used.
 	MemoryFormat   string            `protobuf:"bytes,20,opt,name=memory_format,json=memoryFormat,proto3" json:"memory_format,omitempty"`
@@ -3059,7 +3070,7 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"boottimeMs\x12(\n" +
 	"\x10memory_bytes_max\x18\x15 \x01(\x04R\x0ememoryBytesMax\x12\x16\n" +
 	"\x06packed\x18\x16 \x01(\bR\x06packed\x12*\n" +
-	"\x11worker_silence_ms\x18\x1e \x01(\rR\x0fworkerSilenceMs\"\x8b\x04\n" +
+	"\x11worker_silence_ms\x18\x1e \x01(\rR\x0fworkerSilenceMs\"\xb0\x04\n" +
 	"\vWorkerFrame\x12%\n" +
 	"\x05hello\x18\x01 \x01(\v2\x0f.parti.v1.HelloR\x05hello\x12+\n" +
 	"\astarted\x18\x02 \x03(\v2\x11.parti.v1.StartedR\astarted\x12+\n" +
@@ -3073,7 +3084,8 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\bprepared\x18\x15 \x03(\rR\bprepared\x12;\n" +
 	"\rentity_counts\x18\x1e \x01(\v2\x16.parti.v1.EntityCountsR\fentityCounts\x125\n" +
 	"\vfeed_counts\x18( \x01(\v2\x14.parti.v1.FeedCountsR\n" +
-	"feedCounts\"\xf4\x01\n" +
+	"feedCounts\x12#\n" +
+	"\rawaiting_keys\x18\x1f \x03(\fR\fawaitingKeys\"\xf4\x01\n" +
 	"\n" +
 	"FeedCounts\x12\x14\n" +
 	"\x05calls\x18\x01 \x01(\rR\x05calls\x12!\n" +

@@ -201,7 +201,7 @@ class Member:
         self._commits.tick(now_ms, self.replica.raw.last_index, self.replica.raw.commit_index)
         if self.session.draining:
             self.router.moves.sidecar_draining(now_ms)
-        self.router.tick(now_ms, self._wall_unix_ms())
+        self.router.tick(now_ms)
         self.leadership.tick()
         self.kv.tick(now_ms)
 

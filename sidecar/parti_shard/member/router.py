@@ -202,6 +202,10 @@ class Router:
             batch.key_order = self._intake.key_order
             batch.shared_methods = self._intake.shared_methods or None
             inbound.knows_order = True
+        if inbound.awaiting_keys:
+            batch = batch or ResultBatch([], [], [])
+            batch.awaiting_keys = frozenset(inbound.awaiting_keys)
+            inbound.awaiting_keys.clear()
         if inbound.outbox.ids:
             self._core.dirty[inbound.destination] = None
         return batch
@@ -239,6 +243,8 @@ class Router:
     def worker_input(self, worker: WorkerId, frame: WorkerInput, now_ms: int) -> None:
         """Process a worker's frame. On MalformedFrameError the caller closes the stream."""
         self._owner.input(worker, frame, now_ms)
+        if frame.awaiting_keys is not None:
+            self._origin.dispatch.local.ordered_reads.release(frame.awaiting_keys)
         if frame.results is not None:
             for observer in self.observers:
                 observer.answered(WORKER, worker, frame.results.ids, frame.results.failures)
@@ -278,9 +284,8 @@ class Router:
         self._owner.stop_admitting(now_ms)
         self._run_local(now_ms)
 
-    def tick(self, now_ms: int, wall_unix_ms: int = 0) -> None:
+    def tick(self, now_ms: int) -> None:
         """Check deadlines. The owner goes first: it knows which local messages did not run."""
-        self._core.unix_offset_ms = wall_unix_ms - now_ms
         self._owner.tick(now_ms)
         self._run_local(now_ms)
         self._origin.tick(now_ms)

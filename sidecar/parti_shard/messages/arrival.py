@@ -78,10 +78,6 @@ class Arrival:
         self.size_bytes = len(payload) + len(key)
         self.intake_timer: dict[Arrival, None] | None = None
 
-    def entered_ms(self) -> int:
-        """Return when the message entered this sidecar."""
-        return 2 * self.half_time_ms - self.deadline_ms
-
     def sender(self) -> object:
         """Return the stream on which a waiting message has entered this sidecar."""
         return self.stream

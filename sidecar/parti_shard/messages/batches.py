@@ -117,6 +117,7 @@ class ResultBatch(Batch):
         chunks: Chunks | None = None,
         key_order: bool | None = None,
         shared_methods: frozenset[str] | None = None,
+        awaiting_keys: frozenset[bytes] | None = None,
     ) -> None:
         self.ids = ids
         self.epochs = epochs
@@ -125,6 +126,7 @@ class ResultBatch(Batch):
         self.chunks = chunks
         self.key_order = key_order  # from an owner: as its worker announced it; None: unchanged
         self.shared_methods = shared_methods  # announced together with `key_order`
+        self.awaiting_keys = awaiting_keys  # from an owner: as its worker has just reported them
 
 
 class WorkerResults(Batch):
@@ -184,6 +186,7 @@ class WorkerInput(Batch):
         closing_within_ms: int = 0,
         busy: frozenset[int] | None = None,
         load: WorkerLoad | None = None,
+        awaiting_keys: frozenset[bytes] | None = None,
     ) -> None:
         self.started = [] if started is None else started  # (partition, epoch)
         self.results = results
@@ -197,6 +200,7 @@ class WorkerInput(Batch):
         self.closing_within_ms = closing_within_ms
         self.busy = busy  # replaces the set of busy partitions; None: unchanged
         self.load = load
+        self.awaiting_keys = awaiting_keys  # see `ordered_reads.py`
 
 
 class WorkerOutput(Batch):

@@ -151,14 +151,12 @@ class Core:
         "shed_log",
         "stats",
         "table",
-        "unix_offset_ms",
     )
 
     def __init__(self, me: MemberId, table: TableView, limits: RouterLimits) -> None:
         self.me = me
         self.table = table
         self.limits = limits
-        self.unix_offset_ms = 0  # the wall clock minus `now_ms`, at the last tick
         self.stats = RouterStats()
         self.recent_calls = RecentCalls()
         self.shed_log = ShedLog()

@@ -152,6 +152,7 @@ class InboundStream:
     """
 
     __slots__ = (
+        "awaiting_keys",
         "destination",
         "fenced",
         "id",
@@ -171,3 +172,4 @@ class InboundStream:
         self.fenced: dict[PartitionId, Epoch] = {}
         self.open = True
         self.knows_order = True  # the origin was told which order the worker needs
+        self.awaiting_keys: set[bytes] = set()  # reported by the worker, and not yet passed on

@@ -11,28 +11,25 @@ from typing import Final
 import msgspec
 
 
-class EntityCall(msgspec.Struct, frozen=True):
-    """The fields of a call to an entity that a sidecar reads."""
-
-    call: str = ""  # "Kind.method"
-    until_ms: int = 0  # the deadline on the caller's wall clock
+class _Call(msgspec.Struct):
+    call: str  # "Kind.method"
 
 
-_MSGPACK: Final = msgspec.msgpack.Decoder(EntityCall)
-_JSON: Final = msgspec.json.Decoder(EntityCall)
+_MSGPACK: Final = msgspec.msgpack.Decoder(_Call)
+_JSON: Final = msgspec.json.Decoder(_Call)
 
 
-def decode_call(payload: bytes) -> EntityCall:
-    """Return the call in a payload, or one without a method if the payload is something else."""
+def method_of(payload: bytes) -> str:
+    """Return the method that a payload calls, or "" if the payload is something else."""
     try:
-        return (_JSON if payload[:1].isascii() else _MSGPACK).decode(payload)
+        return (_JSON if payload[:1].isascii() else _MSGPACK).decode(payload).call
     except (msgspec.DecodeError, ValueError, RecursionError):
-        return EntityCall()  # the worker tells the caller what is wrong
+        return ""  # the worker tells the caller what is wrong
 
 
 def group_of(key: bytes, payload: bytes, shared_methods: frozenset[str]) -> object:
     """Return the group in which a message keeps its order: its key, and its method if shared."""
     if not shared_methods:
         return key
-    method = decode_call(payload).call
+    method = method_of(payload)
     return (key, method) if method and method in shared_methods else key

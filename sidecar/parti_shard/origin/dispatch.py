@@ -251,9 +251,7 @@ class Dispatch:
                 self.refresh(lane, now_ms)
         self.refresh_all(self.held, now_ms)
         for link in self.links.values():
-            for read in link.ordered_reads.tick(
-                link.unanswered, link.shared_methods, now_ms, self._core.unix_offset_ms
-            ):
+            for read in link.ordered_reads.tick(link.shared_methods):
                 read.lane_group = read.group
         self._review_keys(now_ms)
 

@@ -191,6 +191,8 @@ class Origin:
         if batch.key_order is not None:
             shared_methods = batch.shared_methods or frozenset()
             self.dispatch.set_order(link, shared_methods, key_order=batch.key_order)
+        if batch.awaiting_keys is not None:
+            link.ordered_reads.release(batch.awaiting_keys)
         if batch.chunks is not None:
             self._streams.relay(link, batch.chunks, now_ms)
         if batch.failures or not batch.epochs:

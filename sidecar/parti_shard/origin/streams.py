@@ -15,7 +15,7 @@ from parti_shard.messages.arrival import Flow
 from parti_shard.messages.batches import CANCEL, Chunks, SendBatch
 from parti_shard.messages.context import Core
 from parti_shard.messages.outboxes import chunks_unread
-from parti_shard.messages.shared_calls import decode_call
+from parti_shard.messages.shared_calls import method_of
 from parti_shard.origin.lanes import DONE, SENT, ClientStream, Outgoing, OwnerLink
 from parti_shard.origin.outcomes import Outcomes
 
@@ -104,7 +104,7 @@ class OriginStreams:
             return False
         if message.deadline_ms - entered_ms <= self._core.limits.timeout_ms_max // 2:
             return False
-        method = decode_call(message.payload).call
+        method = method_of(message.payload)
         if link is not None and link.shared_methods:
             return method in link.shared_methods
         return bool(method)

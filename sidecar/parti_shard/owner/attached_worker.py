@@ -65,12 +65,8 @@ class Worker:
         self.held: dict[PartitionId, HeldPartition] = {}
         self.delivered: dict[int, Arrival] = {}
         self.progress = Progress({}, None)
-        held = self.held  # a reference to the worker itself would make a cycle
         self.ordered_reads: OrderedReads[Arrival] = OrderedReads(
-            is_waiting=lambda call: call.intake_timer is not None,
-            is_overloaded=lambda call: (
-                call.partition in held and held[call.partition].cutoff.half_ms > 0
-            ),
+            lambda call: call.intake_timer is not None
         )
         self.last_delivery = 0
         self.lease_sent_ms = 0

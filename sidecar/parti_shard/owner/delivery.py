@@ -104,11 +104,18 @@ class Delivery:
             if holding.ready:
                 return
 
-    def tick(self, worker: Worker, now_ms: int) -> None:
+    def turns_await(self, worker: Worker, keys: frozenset[bytes]) -> None:
+        """Let reads pass these keys' turns, here and at the origins that have sent those turns."""
+        worker.ordered_reads.release(keys)
+        for item in worker.delivered.values():
+            stream = item.stream
+            if item.key in keys and stream is not None and stream is not self._intake.local:
+                stream.awaiting_keys.add(item.key)
+                self._core.dirty[stream.destination] = None
+
+    def tick(self, worker: Worker) -> None:
         """Wake the partitions and keys whose share has grown without a result of their own."""
-        worker.ordered_reads.tick(
-            worker.delivered, self._intake.shared_methods, now_ms, self._core.unix_offset_ms
-        )
+        worker.ordered_reads.tick(self._intake.shared_methods)
         if not self._core.stats.intake_messages:
             return
         if worker.shares_stale:

@@ -278,6 +278,8 @@ class Owner:
             worker.progress = Progress(worker.delivered, frame.load)
         if frame.busy is not None:
             self.moves.busy = frame.busy
+        if frame.awaiting_keys is not None:
+            self._delivery.turns_await(worker, frame.awaiting_keys)
         if frame.closing:
             self.moves.worker_closing(frame.closing_within_ms, now_ms)
 
@@ -393,7 +395,7 @@ class Owner:
         if worker is not None:
             self._end_handovers(worker, now_ms)
             self._end_backoffs(worker, now_ms)
-            self._delivery.tick(worker, now_ms)
+            self._delivery.tick(worker)
         self.warm.review(now_ms)
         self.moves.tick(now_ms)
         self.load.tick(now_ms)

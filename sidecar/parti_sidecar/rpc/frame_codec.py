@@ -108,6 +108,7 @@ def result_batch(frame: peer_pb2.ForwardResults) -> ResultBatch:
         chunks=_chunks(frame.chunks) if frame.HasField("chunks") else None,
         key_order=frame.key_order if frame.HasField("key_order") else None,
         shared_methods=frozenset(frame.shared_methods) if frame.shared_methods else None,
+        awaiting_keys=frozenset(frame.awaiting_keys) if frame.awaiting_keys else None,
     )
 
 
@@ -127,6 +128,7 @@ def worker_input(frame: app_pb2.WorkerFrame) -> WorkerInput:
         load=_worker_load(frame.load) if frame.HasField("load") else None,
         memory=(_memory_piece(frame.memory),) if frame.HasField("memory") else (),
         prepared=frame.prepared[:],
+        awaiting_keys=frozenset(frame.awaiting_keys) if frame.awaiting_keys else None,
     )
 
 
@@ -187,6 +189,8 @@ def forward_results(batch: ResultBatch) -> peer_pb2.ForwardResults:
         frame.key_order = batch.key_order
     if batch.shared_methods is not None:
         frame.shared_methods.extend(sorted(batch.shared_methods))
+    if batch.awaiting_keys is not None:
+        frame.awaiting_keys.extend(sorted(batch.awaiting_keys))
     if batch.chunks is not None:
         _fill_chunks(frame.chunks, batch.chunks)
     if batch.failures:
@@ -323,7 +327,7 @@ def unpack_worker(body: bytes) -> WorkerInput:
 def pack_results(batch: ResultBatch) -> bytes | None:
     """Write outcomes for a client or an origin."""
     announces = batch.key_order is not None or batch.shared_methods is not None
-    if batch.failures or batch.chunks is not None or announces:
+    if batch.failures or batch.chunks is not None or announces or batch.awaiting_keys is not None:
         return None
     return pack((batch.ids, batch.epochs, batch.payloads))
 

@@ -446,10 +446,3 @@ def test_a_worker_that_never_releases_is_cancelled_before_the_session_is_lost() 
     assert [harness.session(member) for member in (A, B, C)] == [1, 2, 3], (
         "no member lost its session"
     )
-
-
-def test_the_router_learns_the_wall_clock_for_the_deadlines_in_payloads() -> None:
-    harness = Harness(A)
-    harness.run(2 * TICK_MS)
-    offset_ms = harness.nodes[A].up.router._core.unix_offset_ms
-    assert harness.clock(A) + offset_ms == 1_700_000_000_000 + harness.now_ms

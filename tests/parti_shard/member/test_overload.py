@@ -17,6 +17,7 @@ from tests.parti_shard.router_fakes import (
     forward,
     linked,
     make_bench,
+    one_remote_partition,
     payloads,
     send,
     serving,
@@ -29,13 +30,6 @@ def by_key(*keys, first=1):
     batch = send(*keys, partition=BY_KEY, first=first)
     batch.keys = list(keys)
     return batch
-
-
-def one_remote_partition(**limits):
-    bench = make_bench(RouterLimits(**limits), partitions=1)
-    bench.grant(0, OTHER)
-    bench.router.peer_up(OTHER, bench.now_ms)
-    return bench
 
 
 def test_an_idempotent_message_is_not_repeated_after_two_workers_died_with_it():

@@ -1,4 +1,4 @@
-"""A shared call sees its sender's quick turns, and passes slow ones and those of other senders."""
+"""A shared call passes the turns of other senders, and its own sender's only if they await."""
 
 import sys
 from collections import deque
@@ -8,21 +8,24 @@ import pytest
 from parti_shard.ids import BY_KEY
 from parti_shard.limits import RouterLimits
 from parti_shard.messages.arrival import Arrival
+from parti_shard.messages.batches import ResultBatch, WorkerInput
 from parti_shard.messages.fair_queue import FairQueue
 from parti_shard.messages.ordered_reads import OrderedReads
 from parti_shard.messages.outboxes import InboundStream
 from tests.parti_shard.router_fakes import (
     CLIENT,
+    INBOUND,
     WORKER,
     forward,
     make_bench,
+    one_remote_partition,
     payloads,
     send,
     worker_ok,
 )
 
 READ, TURN, TURNS = b'{"call":"A.read"}', b'{"call":"A.add"}', 100
-SHARED, SECOND_CLIENT, UNIX_MS = frozenset({"A.read"}), 77, 1_700_000_000_000
+SHARED, SECOND_CLIENT, HOT = frozenset({"A.read"}), 77, frozenset({b"hot"})
 AT_ORIGIN, AT_OWNER = (4, 100), (256, 12)  # a partition's window, and the worker's credits
 
 
@@ -44,34 +47,43 @@ def calls(*bodies, first=1, timeout_ms=0):
     return batch
 
 
-def stream(first, until_ms=0):
-    batch = calls(b'{"call":"A.read","until_ms":%d}' % until_ms, first=first, timeout_ms=3_600_000)
-    batch.stream_at = [0]
-    return batch
+def send_read(bench, kind, timeout_ms=0, first=TURNS + 1):
+    batch = calls(READ, first=first, timeout_ms=timeout_ms)
+    batch.stream_at = [0] if kind == "stream" else []
+    bench.send(batch)
 
 
 def tick(bench, after_ms):
-    bench.now_ms += after_ms
-    bench.router.tick(bench.now_ms, UNIX_MS + bench.now_ms)
+    bench.tick(after_ms)
     bench.check()
 
 
-def send_read(bench, kind, timeout_ms, first=TURNS + 1):
-    if kind == "call":
-        bench.send(calls(READ, first=first, timeout_ms=timeout_ms))
-    else:
-        bench.send(stream(first, UNIX_MS + bench.now_ms + timeout_ms))
+def report(bench, keys=HOT):
+    bench.router.worker_input(WORKER, WorkerInput(awaiting_keys=keys), bench.now_ms)
 
 
-def run_until_read(bench, each_ms):
-    """Answer one turn every `each_ms`. Return how many precede the read, and how long it waits."""
-    began_ms, running, count = bench.now_ms, deque(), 0
+def delivered_reads(bench, keys):
+    """Return the reads that are delivered within three ticks, each after a report of `keys`."""
+    numbers = []
+    for _ in range(3):
+        report(bench, keys)
+        tick(bench, 50)
+        reads = [number for number, body in bench.delivered() if body == READ]
+        if reads:
+            bench.worker_sends(worker_ok(*reads))
+        numbers += reads
+    return numbers
+
+
+def turns_before_read(bench, each_ms):
+    """Answer one turn every `each_ms`, and return how many are delivered before the read."""
+    running, count = deque(), 0
     for _ in range(2 * TURNS):
         for number, body in bench.delivered():
-            if b"A.read" in body:
-                return count, bench.now_ms - began_ms
+            if body == READ:
+                return count
             running.append(number)
-            count += body == TURN
+            count += 1
         tick(bench, each_ms)
         bench.worker_sends(worker_ok(running.popleft()))
     pytest.fail(f"the read was not delivered after {count} turns")
@@ -79,47 +91,13 @@ def run_until_read(bench, each_ms):
 
 @pytest.mark.slow_cases
 @pytest.mark.parametrize("kind", ["call", "stream"])
-@pytest.mark.parametrize(
-    ("timeout_ms", "sees_all", "waits_ms"),
-    [
-        (30_000, True, 2_000),
-        (2_600, True, 2_000),  # it has advanced enough after a third of its timeout
-        (2_000, False, 1_500),
-        (900, False, 300),
-    ],
-)
-def test_a_read_passes_quick_turns_only_to_meet_its_timeout(
-    bench, kind, timeout_ms, sees_all, waits_ms
+@pytest.mark.parametrize(("each_ms", "timeout_ms"), [(1, 30_000), (20, 2_100), (290, 30_000)])
+def test_a_read_follows_turns_that_never_await_however_slow_they_are(
+    bench, kind, each_ms, timeout_ms
 ):
-    bench.send(calls(*[TURN] * TURNS))
+    bench.send(calls(*[TURN] * TURNS, timeout_ms=300_000))
     send_read(bench, kind, timeout_ms)
-    count, waited_ms = run_until_read(bench, each_ms=20)
-    assert (count == TURNS) is sees_all
-    assert waits_ms - 200 <= waited_ms <= waits_ms + 60
-
-
-@pytest.mark.parametrize("bench", [AT_ORIGIN, AT_OWNER], ids=["origin", "owner"], indirect=True)
-def test_under_overload_a_read_passes_before_it_could_be_shed(bench):
-    bench.send(calls(*[TURN] * 20, timeout_ms=1_000))
-    bench.send(calls(*[TURN] * (TURNS - 20), first=21))
-    send_read(bench, "call", 9_000)
-    assert run_until_read(bench, each_ms=80)[1] < 9_000 / 2
-
-
-@pytest.mark.slow_cases
-@pytest.mark.parametrize("lasting", ["subscription", "long read"])
-def test_a_lasting_shared_call_does_not_make_its_entity_slow(bench, lasting):
-    if lasting == "subscription":  # of another member, so that the owner frees its payload
-        batch = forward(READ, epoch=1, first=1)
-        batch.keys, batch.stream_at = [b"hot"], [0]
-        bench.arrive(batch)
-    else:
-        bench.send(calls(READ, first=TURNS + 2))
-    assert payloads(bench.delivered()) == [READ]
-    for _ in range(3):
-        tick(bench, 1_500)
-    bench.send(calls(*[TURN] * TURNS, READ))
-    assert run_until_read(bench, each_ms=1)[0] == TURNS
+    assert turns_before_read(bench, each_ms) == TURNS
 
 
 def test_a_read_follows_its_turns_although_many_calls_of_others_are_between(bench):
@@ -134,31 +112,65 @@ def test_a_read_follows_its_turns_although_many_calls_of_others_are_between(benc
 
 
 @pytest.mark.parametrize("kind", ["call", "stream"])
-def test_a_read_that_arrives_behind_slow_turns_passes_with_the_earlier_ones(bench, kind):
+def test_reads_pass_in_order_when_their_entitys_turn_awaits(bench, kind):
     bench.send(calls(*[TURN] * TURNS))
-    send_read(bench, kind, 30_000)
-    seen = []
-    for _ in range(15):
-        seen += payloads(bench.delivered())
-        tick(bench, 300)
-    assert set(seen) == {TURN}
-    send_read(bench, kind, 30_000, first=TURNS + 2)
-    for _ in range(3):
-        tick(bench, 50)
-        if reads := [number for number, body in bench.delivered() if b"A.read" in body]:
-            bench.worker_sends(worker_ok(*reads))
+    send_read(bench, kind)
+    send_read(bench, kind, first=TURNS + 2)
+    assert not delivered_reads(bench, frozenset({b"another"}))
+    assert len(delivered_reads(bench, HOT)) == 2
     assert list(bench.outcomes(CLIENT)) == [TURNS + 1, TURNS + 2]
-    send_read(bench, kind, 30_000, first=TURNS + 3)
-    assert any(b"A.read" in body for body in payloads(bench.delivered()))
 
 
-@pytest.mark.parametrize("reader", ["shares a subscription", "is another client", "is remote"])
+def test_one_report_takes_a_read_through_all_queues_of_a_member(bench):
+    bench.send(calls(*[TURN] * TURNS, READ))
+    tick(bench, 50)
+    assert READ not in payloads(bench.delivered())
+    bench.router.take_dirty()
+    report(bench)
+    assert "inbound" not in dict(bench.router.take_dirty()), "no other member has sent anything"
+    tick(bench, 50)
+    assert READ in payloads(bench.delivered())
+
+
+def test_a_report_does_not_release_later_reads(bench):
+    bench.send(calls(*[TURN] * TURNS))
+    tick(bench, 50)
+    report(bench)
+    send_read(bench, "call")
+    assert turns_before_read(bench, each_ms=1) == TURNS
+
+
+def test_an_owner_passes_a_report_once_to_the_origins_that_have_sent_to_its_keys(bench):
+    bench.router.open_inbound(other := 99, 3)
+    batch = forward(TURN, TURN, epoch=1, first=1)
+    batch.keys = [b"hot", b"quick"]
+    bench.arrive(batch)
+    bench.delivered()
+    for stream in (INBOUND, other):
+        bench.router.take_inbound(stream)  # the shared methods
+    bench.router.take_dirty()
+    report(bench, HOT | {b"another"})
+    assert ("inbound", INBOUND) in bench.router.take_dirty()
+    assert bench.router.take_inbound(INBOUND).awaiting_keys == HOT
+    assert bench.router.take_inbound(INBOUND) is bench.router.take_inbound(other) is None
+
+
+def test_an_origin_lets_a_read_pass_when_the_owner_reports_its_key():
+    bench = one_remote_partition(partition_window=4)
+    bench.results(ResultBatch([], [], [], key_order=True, shared_methods=SHARED))
+    bench.send(calls(*[TURN] * 20, READ))
+    bench.tick()
+    assert READ not in payloads(bench.forwarded())
+    bench.results(ResultBatch([], [], [], awaiting_keys=HOT))
+    bench.tick()
+    assert payloads(bench.forwarded()) == [READ]
+
+
+@pytest.mark.parametrize("reader", ["is another client", "is remote"])
 def test_other_reads_pass_at_once(bench, reader):
     bench.send(calls(*[TURN] * TURNS))
     bench.tick()
-    if reader == "shares a subscription":
-        bench.send(stream(first=TURNS + 1))
-    elif reader == "is another client":
+    if reader == "is another client":
         bench.router.open_client(SECOND_CLIENT)
         bench.send(calls(READ), SECOND_CLIENT)
     else:
@@ -168,65 +180,26 @@ def test_other_reads_pass_at_once(bench, reader):
     assert any(b"A.read" in body for body in payloads(bench.delivered()))
 
 
-def test_only_the_read_that_runs_out_of_time_passes(bench):
-    bench.send(calls(*[TURN] * TURNS))
-    bench.send(calls(READ, first=TURNS + 1, timeout_ms=600))
-    bench.send(calls(READ, first=TURNS + 2))
-    for ticks, reads in (3, 0), (3, 1):
-        seen = []
-        for _ in range(ticks):
-            bench.tick(50)
-            seen += payloads(bench.delivered())
-        assert seen.count(READ) == reads
-
-
 def waiting(*bodies, is_waiting=lambda _: True):
-    """Return the reads and the queue of an owner, and calls with a timeout of 600 ms in it."""
-    reads, by_key, sender = (
-        OrderedReads(is_waiting, lambda _: False),
-        FairQueue(),
-        InboundStream(1, 1),
-    )
+    """Return the reads and the queue of an owner, and the calls in that queue."""
+    reads, by_key, sender = OrderedReads(is_waiting), FairQueue(), InboundStream(1, 1)
     sent = [Arrival(sender, 1, 0, 1, b"hot", body, 0, 600) for body in bodies]
     for call in sent:
         by_key.add(reads.group(call, by_key, SHARED), call)
     return reads, by_key, sent
 
 
-@pytest.mark.parametrize(
-    ("now_ms", "overloaded", "passes"),
-    [(1_500, False, False), (1_500, True, True), (2_400, False, True)],
-)
-def test_time_in_another_queue_counts_towards_a_reads_wait(now_ms, overloaded, passes):
-    _, by_key, [turn] = waiting(TURN)
-    reads = OrderedReads(is_waiting=lambda _: True, is_overloaded=lambda _: overloaded)
-    reads.tick({}, SHARED, now_ms, 0)
-    read = Arrival(turn.stream, 2, 0, 1, b"hot", READ, 0, 3_000)
-    assert (reads.group(read, by_key, SHARED) != b"hot") is passes
-
-
-def test_a_passing_read_takes_only_earlier_reads_of_its_method_along():
-    reads, by_key, [turn] = waiting(TURN)
-    shared = SHARED | {"A.export"}
-    sent = [
-        Arrival(turn.stream, 2, 0, 1, b"hot", body, 0, timeout_ms)
-        for body, timeout_ms in [(READ, 9_000), (b'{"call":"A.export"}', 9_000), (READ, 600)]
-    ]
-    for call in sent:
-        by_key.add(reads.group(call, by_key, shared), call)
-    assert reads.tick({}, shared, 200, 0) == [sent[0], sent[2]]
-
-
-def test_a_read_that_has_left_its_queue_is_forgotten_before_its_timeout():
+def test_a_read_that_has_left_its_queue_is_forgotten():
     reads, by_key, sent = waiting(TURN, READ, is_waiting=lambda _: False)
     by_key.take_all()
     references = sys.getrefcount(sent[1])
-    reads.tick({}, SHARED, 1, 0)
+    reads.tick(SHARED)
     remaining = sys.getrefcount(sent[1])
     assert remaining == references - 1
 
 
 def test_a_waiting_read_whose_method_becomes_a_turn_keeps_its_place():
     reads, by_key, sent = waiting(TURN, READ, TURN)
-    assert not reads.tick({}, frozenset(), 300, 0)
+    reads.release(HOT)
+    assert not reads.tick(frozenset())
     assert by_key.take_all() == sent

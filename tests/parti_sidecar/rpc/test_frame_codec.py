@@ -103,6 +103,12 @@ def test_results_survive_the_wire_with_their_failures() -> None:
     assert for_client.SerializeToString() == raw, "clients and origins get the same shape"
 
 
+def test_awaiting_keys_travel_from_a_worker_to_an_origin() -> None:
+    keys = frame_codec.worker_input(app_pb2.WorkerFrame(awaiting_keys=[b"a", b"b"])).awaiting_keys
+    frame = frame_codec.forward_results(ResultBatch([], [], [], awaiting_keys=keys))
+    assert frame_codec.result_batch(frame).awaiting_keys == {b"a", b"b"}
+
+
 def test_an_error_position_outside_or_twice_is_refused() -> None:
     error = errors_pb2.ItemError(position=1)
     with pytest.raises(MalformedFrameError, match="errors names position 1 of 1 items"):

@@ -104,6 +104,11 @@ class Outbox:
         self._full.append(app_pb2.WorkerFrame(entity_counts=counts))
         self._wake()
 
+    def report_awaiting(self, keys: list[bytes]) -> None:
+        """Queue the keys of the entities whose turns await."""
+        self._full.append(app_pb2.WorkerFrame(awaiting_keys=keys))
+        self._wake()
+
     def report_feeds(self, counts: app_pb2.FeedCounts) -> None:
         """Queue a report about the worker's feeds."""
         self._full.append(app_pb2.WorkerFrame(feed_counts=counts))

@@ -19,6 +19,7 @@ from parti.entities import _limits as limits
 from parti.entities._model import wire
 from parti.entities._model.answers import answer, with_field
 from parti.entities._runtime.admission import BusyError
+from parti.entities._runtime.awaiting import AwaitingTurns
 from parti.entities._runtime.code import (
     CANCEL,
     InterruptedCallError,
@@ -68,6 +69,7 @@ class Calls:
     due: DueTurns
     repairs: Repairs
     conversions: Conversions
+    awaiting: AwaitingTurns
     # Gets a partition and a change of its queued calls. An entity's turns count as one handler.
     count_queued: Callable[[int, int], None]
 
@@ -131,6 +133,7 @@ class Calls:
         cell = self.memory.enter(self.holdings.of(message.partition), (kind, key))
         if is_turn and cell.turns:
             self.count_queued(message.partition, 1)
+            self.awaiting.watch(cell, message.key)
         cell.turns += is_turn
         return cell
 

@@ -23,6 +23,7 @@ from parti.entities import _limits as limits
 from parti.entities._model import activity
 from parti.entities._model.entity import Entity, Surroundings
 from parti.entities._runtime.admission import Admission
+from parti.entities._runtime.awaiting import AwaitingTurns
 from parti.entities._runtime.calls import Calls, describe_call
 from parti.entities._runtime.cleanup_calls import CleanupCalls
 from parti.entities._runtime.code import Code
@@ -158,6 +159,7 @@ class EntityWorker(Worker):
             DueTurns(common, turns, admission, committer),
             Repairs(common, admission, repeats),
             Conversions(common, code, admission),
+            AwaitingTurns(code.kinds, self._report_awaiting),
             self._count_queued,
         )
 
@@ -183,7 +185,8 @@ class EntityWorker(Worker):
         await super()._run_until_signal()
 
     async def _serve(self) -> None:
-        for loop in (self._committer.run, self._calls.scheduler.run, self._tidy):
+        calls = self._calls
+        for loop in (self._committer.run, calls.scheduler.run, calls.awaiting.run, self._tidy):
             self._common.spawn(loop())
         self._common.spawn(self._reattach_after_adoption())
         self._common.spawn(self._health.run(self.address, lambda: self.cluster_id))
@@ -240,6 +243,10 @@ class EntityWorker(Worker):
         self._reported = {name: now[name] for name in now.keys() - ENTITY_GAUGES}
         failing = dict.fromkeys(self._calls.kinds, 0) | self._calls.scheduler.failing()
         attachment.outbox.report(app_pb2.EntityCounts(**report, due_failing=failing))
+
+    def _report_awaiting(self, keys: list[bytes]) -> None:
+        if self._attachment is not None and self._attachment.welcomed:
+            self._attachment.outbox.report_awaiting(keys)
 
     async def _take(self, partition: int, epoch: int, lineage: Lineage) -> None:
         await self._calls.holdings.take(lineage.partitions, partition, epoch)
