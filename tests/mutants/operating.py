@@ -203,8 +203,8 @@ OPERATING: Final = (
         "the leader's pod is rolled before others, so leadership moves more than once",
         "parti_operator/plan/rollout/steps.py",
         "_sort_key",
-        "return *health, pod.ordinal not in state.roll.ordinals, not was_held, leads, votes, -pod.ordinal",
-        "return *health, pod.ordinal not in state.roll.ordinals, not was_held, not leads, votes, -pod.ordinal",
+        "return *health, pod.ordinal not in state.roll.ordinals, not was_held, leads, -pod.ordinal",
+        "return *health, pod.ordinal not in state.roll.ordinals, not was_held, not leads, -pod.ordinal",
         (_ROLLING + "the_leader_is_last",),
     ),
     Mutant(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from parti_operator.kube.api import POD
+from parti_operator.names import ADMIN_PORT
 from tests.parti_operator.memory_harness import MemoryHarness
 from tests.parti_operator.memory_sidecars import MemorySidecars
 from tests.parti_operator.rig import Rig
@@ -47,6 +48,8 @@ class TimedHarness(MemoryHarness):
             super()._set_ready(pod, ready=ready and self._has_lasted(pod, "exists", READY_MS))
 
     def _end(self, pod):
+        if process := self.sidecars.processes.get(f"{pod['status'].get('podIP')}:{ADMIN_PORT}"):
+            process.draining = True  # a voter gives its vote away meanwhile
         if self._has_lasted(pod, "terminates", GONE_MS):
             super()._end(pod)
 

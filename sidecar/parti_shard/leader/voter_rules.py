@@ -53,6 +53,7 @@ class Candidate(msgspec.Struct, frozen=True):
     node: str = ""  # empty if unknown
     stopping: bool = False  # its last report to this leader says that it is shutting down
     reported: bool = True  # it has reported to this leader in its open session
+    session: int = 0  # that session; the member that started last has the highest id
 
     @property
     def eligible(self) -> bool:
@@ -304,6 +305,7 @@ def _best_learner(
     """Return the learner whose zone, and then whose node, has the fewest voters.
 
     Among equals, cordoned and drained ones come last, because a rolling update stops them next.
+    The vote of a drained member goes to the one that started last, which that update has replaced.
     """
     fit = [
         member
@@ -312,7 +314,13 @@ def _best_learner(
     ]
     voters = (voter for voter in given.conf.voters if voter != leaving)
     crowding = _crowding(given, (*voters, *joining))
-    return min(fit, key=lambda m: (crowding(m), given.members[m].intent, m), default=None)
+    is_rolled = leaving in given.members and given.members[leaving].intent is Intent.DRAIN
+
+    def order(member: MemberId) -> tuple[tuple[int, int], int, int, int]:
+        candidate = given.members[member]
+        return crowding(member), candidate.intent, -candidate.session if is_rolled else 0, member
+
+    return min(fit, key=order, default=None)
 
 
 def _stays(given: Membership, member: MemberId) -> bool:

@@ -197,6 +197,7 @@ class Voters:
             node=record.node,
             stopping=self._is_stopping(member),
             reported=report is not None and report.session == record.session,
+            session=record.session,
         )
 
     def _is_stopping(self, member: MemberId) -> bool:

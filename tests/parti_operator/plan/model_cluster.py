@@ -323,6 +323,7 @@ class ClusterModel:
             live=member.member_id in self.alive,
             session_open=bool(member.session),
             owns_partitions=bool(self.owned(member.member_id)),
+            session=member.session,
         )
 
     # --- partitions

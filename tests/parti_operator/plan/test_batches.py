@@ -408,9 +408,9 @@ def test_a_raised_version_cordons_outdated_pods_only_if_the_updated_ones_can_tak
     assert set(current([7, 6, 5], of=small, **raised).wanted.values()) == {Intent.DRAIN}
 
 
-def test_learners_go_before_a_voter_with_a_higher_ordinal():
+def test_a_voter_goes_alone_in_the_order_of_its_ordinal():
     swapped = {7: {"role": Role.VOTER}, 2: {"role": Role.LEARNER}}
-    assert drained_by(current([15], of=swapped)) == {6, 5}
+    assert drained_by(current([15], of=swapped)) == {7}
 
 
 def test_a_drained_batch_shrinks_to_one_pod_if_no_updated_pod_got_a_partition() -> None:

@@ -354,7 +354,10 @@ def _large_step(harness: Harness, chance: Random) -> set[str]:
         member.role = Role.VOTER if member in voters else Role.LEARNER
     harness.cluster.leader = voters[0].member_id
     harness.cluster.changed()
-    moves = [scale(chance.randint(1, 4)) if chance.random() < 0.6 else image("app:2")]
+    if chance.random() < 0.6:
+        moves = [scale(chance.randint(1, 4))]
+    else:  # batches follow the first single pods, so the faults must often begin later
+        moves = [image("app:2"), *[operate()] * chance.randint(0, 40)]
     for _ in range(chance.randint(2, 6)):
         moves += [move for _ in range(chance.randint(0, 12)) for move in _pass(chance)]
         moves.append(_disturbance(chance))

@@ -172,6 +172,19 @@ def test_a_dead_voter_is_replaced_after_a_while_by_a_learner() -> None:
     assert conf(harness) == ConfState(voters=(A, B, D), learners=(C,))
 
 
+@pytest.mark.parametrize(("intent", "successor"), [(Intent.DRAIN, E), (Intent.NONE, D)])
+def test_in_a_roll_a_vote_goes_to_the_learner_that_started_last(intent, successor):
+    harness = grown(B, C, D, E)
+    harness.run(2_000)
+    assert voters(harness) == {A, B, C}
+    harness.restart(E)
+    harness.wait(harness.settled)
+    harness.propose(A, "intent", SetIntent(C, intent))
+    harness.run(2_000)
+    harness.crash(C)
+    harness.wait(lambda: voters(harness) == {A, B, successor}, 2 * REPLACE_AFTER_MS)
+
+
 def write(harness: Harness, count: int) -> None:
     """Propose an entry every 100 ms at the current leader."""
     for step in range(count):
