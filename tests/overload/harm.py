@@ -141,11 +141,11 @@ def overload(rng, slots, _run, *, onset=4):
 
 
 def shared_calls(rng, slots, _run):
-    """An entity's shared calls do not wait for its turns, which are served whole and in order."""
-    draw, size = Draw(rng, slots, means_s=(0.05, 0.2)), rng.randint(25, 50)
+    """Shared calls wait only a second for their client's turns, which are all served in order."""
+    draw, size = Draw(rng, slots, means_s=(0.05, 0.2)), rng.randint(50, 100)
     turns = rng.choice((draw.batches, draw.closed_loop))(size, rng.randint(1, 2))
     reads = draw.impatient(size * draw.mean_s / 2).with_calls(shared=True)
-    callers = [turns.with_calls(key="0").again(2 * size * draw.mean_s), reads.again(0.5)]
+    callers = [turns.with_calls(key="0").again(2 * size * draw.mean_s), reads.again(1.5)]
     return Case(f"{turns.name} of {size}", callers, _calls_of(callers))
 
 

@@ -1471,8 +1471,8 @@ type WorkerFrame struct {
 	Prepared        []uint32      `protobuf:"varint,21,rep,packed,name=prepared,proto3" json:"prepared,omitempty"`                     // partitions whose Prepare has finished or failed
 	EntityCounts    *EntityCounts `protobuf:"bytes,30,opt,name=entity_counts,json=entityCounts,proto3" json:"entity_counts,omitempty"` // from workers of entities, every few seconds
 	FeedCounts      *FeedCounts   `protobuf:"bytes,40,opt,name=feed_counts,json=feedCounts,proto3" json:"feed_counts,omitempty"`       // from workers with feeds, up to once a second
-	// From workers with `shared_methods`, repeated while it holds: the keys whose messages wait behind a
-	// handler that awaits. Shared calls that wait behind their sender's messages of these keys then pass.
+	// From workers with `shared_methods`, repeated while it holds: the keys whose messages have long waited
+	// behind handlers that await. Shared calls that wait behind messages of these keys then pass.
 	AwaitingKeys  [][]byte `protobuf:"bytes,31,rep,name=awaiting_keys,json=awaitingKeys,proto3" json:"awaiting_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1,9 +1,9 @@
 """Keeps a shared call behind the turns that its sender has sent before it, unless they await.
 
 A worker runs turns that never await before a read that arrives after them, and programs rely on
-that. So such a read waits in its key's queue. It passes only when the worker reports that a turn of
-that key awaits, because the worker then runs reads beside the turns anyway. A sidecar cannot infer
-this from answer times, since a burst for many entities makes quick turns look slow too.
+that. So such a read waits in its key's queue. It passes only when the worker reports that the turns
+of that key keep awaiting. A sidecar cannot infer this from answer times, since a burst for many
+entities makes quick turns look slow too.
 """
 
 from __future__ import annotations
@@ -24,12 +24,16 @@ class OrderedReads(Generic[Item]):
         self._released: dict[Item, FairQueue[Item]] = {}  # they pass at the next tick
 
     def group(self, call: Item, by_key: FairQueue[Item], shared_methods: frozenset[str]) -> object:
-        """Return a call's group, which is its key if it is a turn or must wait behind one."""
-        key = call.key
+        """Return a call's group. That is its key, unless it is a read that may pass now.
+
+        A read with nothing to pass also stays with its key, so that no later turn passes it.
+        """
+        key, sender = call.key, call.sender()
         group = group_of(key, call.payload, shared_methods)
-        if group is key or (key, call.sender()) not in by_key.senders:
+        if group is key or call.group is not key:  # the latter has passed in another queue
             return group
-        if call.group is not key:  # it has passed its turns in another queue
+        has_queue = key in by_key.queues or (group, sender) in by_key.senders
+        if has_queue and (key, sender) not in by_key.senders:
             return group
         self._queues[call] = by_key
         return key

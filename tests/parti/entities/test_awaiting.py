@@ -1,14 +1,16 @@
-"""A worker reports the entities whose calls wait behind a turn that awaits, and no others."""
+"""A worker reports the entities whose calls wait behind turns that keep awaiting, and no others."""
 
 from __future__ import annotations
 
 import asyncio
+from unittest.mock import Mock
 
 import pytest
 
 import parti
 from parti._serving.outbox import Outbox
 from parti.entities import _limits as limits
+from parti.entities._runtime.awaiting import AwaitingTurns
 from parti.entities.testing import Sandbox
 from tests.support.waiting import until
 
@@ -54,7 +56,7 @@ async def waiting_calls(box, reports, *queues):
     running = asyncio.gather(*calls)
     await until(lambda: STATE["waiting"] == len(queues) and box.sidecar.running_count == len(calls))
     reports.clear()
-    await until(lambda: len(reports) > 1)
+    await until(lambda: len(reports) > limits.AWAITING_SAMPLES)
     return running, reports[-1]
 
 
@@ -79,6 +81,28 @@ async def test_a_report_has_the_longest_queues(box, reports, monkeypatch):
 
 async def test_turns_that_never_await_are_not_reported(box, reports, monkeypatch):
     monkeypatch.setattr(limits, "AWAITING_EVERY_S", 0)
+    monkeypatch.setattr(limits, "AWAITING_SAMPLES", 1)
     await asyncio.gather(*(box.entity(Tenant, "a").add() for _ in range(100)))
     assert await box.entity(Tenant, "a").read() == 100
     assert not reports
+
+
+@pytest.mark.parametrize(
+    ("samples", "reported"),
+    [
+        ("aaaaaaaaaaa", [8, 9, 10]),
+        ("aaaaaaaa....", []),  # one turn of 0.8 s in a burst
+        ("a.a..aa..a.a" * 10, []),  # frequent reminders in a burst
+        ("....aaaaaaaaa", [12]),
+        ("aaaaaaaaaa.a..a", [8, 9, 11]),  # an import with some quick turns
+    ],
+)
+def test_an_entity_is_reported_once_it_has_mostly_awaited_for_a_second(samples, reported):
+    """Each letter is a sample that finds the entity's turn awaiting."""
+    cell, kinds = Mock(id=("A", "a"), turns=2), {"A": Mock(methods={"read": Mock(shared=True)})}
+    seen = []
+    turns = AwaitingTurns(kinds, lambda _keys: seen.append(position))
+    turns.watch(cell, b"a")
+    for position, sample in enumerate(samples):  # noqa: B007 - the report reads it
+        turns.record({cell} if sample == "a" else set())
+    assert seen == reported

@@ -75,18 +75,18 @@ def delivered_reads(bench, keys):
     return numbers
 
 
-def turns_before_read(bench, each_ms):
-    """Answer one turn every `each_ms`, and return how many are delivered before the read."""
+def calls_before(bench, last, each_ms):
+    """Answer one call every `each_ms`, and return how many are delivered before `last`."""
     running, count = deque(), 0
     for _ in range(2 * TURNS):
         for number, body in bench.delivered():
-            if body == READ:
+            if body == last:
                 return count
             running.append(number)
             count += 1
         tick(bench, each_ms)
         bench.worker_sends(worker_ok(running.popleft()))
-    pytest.fail(f"the read was not delivered after {count} turns")
+    pytest.fail(f"{last} was not delivered after {count} calls")
 
 
 @pytest.mark.slow_cases
@@ -97,7 +97,22 @@ def test_a_read_follows_turns_that_never_await_however_slow_they_are(
 ):
     bench.send(calls(*[TURN] * TURNS, timeout_ms=300_000))
     send_read(bench, kind, timeout_ms)
-    assert turns_before_read(bench, each_ms) == TURNS
+    assert calls_before(bench, READ, each_ms) == TURNS
+
+
+@pytest.mark.slow_cases
+def test_a_turn_follows_its_senders_earlier_reads(bench):
+    bench.send(calls(*[READ] * TURNS, TURN))
+    assert calls_before(bench, TURN, each_ms=20) == TURNS
+
+
+def test_a_read_follows_an_earlier_one_that_has_passed_a_backlog():
+    reads, by_key, [turn] = waiting(TURN)
+    other = InboundStream(2, 2)
+    first, second = (Arrival(other, 1, 0, 1, b"hot", READ, 0, 600) for _ in range(2))
+    by_key.add(group := reads.group(first, by_key, SHARED), first)
+    by_key.remove([(b"hot", turn)])
+    assert reads.group(second, by_key, SHARED) == group != b"hot"
 
 
 def test_a_read_follows_its_turns_although_many_calls_of_others_are_between(bench):
@@ -137,7 +152,7 @@ def test_a_report_does_not_release_later_reads(bench):
     tick(bench, 50)
     report(bench)
     send_read(bench, "call")
-    assert turns_before_read(bench, each_ms=1) == TURNS
+    assert calls_before(bench, READ, each_ms=1) == TURNS
 
 
 def test_an_owner_passes_a_report_once_to_the_origins_that_have_sent_to_its_keys(bench):

@@ -47,9 +47,10 @@ RESUMABLE_TURNS_MAX: Final = 2_048
 CREDITS: Final = PLACES * (DEPTH_MAX + 2) + SUBSCRIPTIONS_MAX
 # One entity may occupy at most half of the messages that a worker accepts at once.
 CALLS_PER_ENTITY_MAX: Final = 2_048
-# How often a worker reports the entities whose turns await, and how many: the longest queues first.
+# A worker samples which entities' turns await, and reports an entity after so many samples.
 AWAITING_EVERY_S: Final = 0.1
-AWAITING_KEYS_MAX: Final = 256
+AWAITING_SAMPLES: Final = 9
+AWAITING_KEYS_MAX: Final = 256  # in one report; the longest queues come first
 # Most read-only calls running on one entity; each nesting level allows as many more.
 SHARED_PER_ENTITY_MAX: Final = 128
 # After this time, a turn is assumed to be waiting for an entity call made by one of its tasks.

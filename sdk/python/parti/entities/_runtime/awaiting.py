@@ -1,7 +1,8 @@
-"""Reports the entities whose calls wait behind a turn that awaits.
+"""Reports the entities whose calls have waited for a second behind turns that await.
 
 A worker runs turns that never await before a shared call that arrives after them, and programs rely
-on that. So a sidecar lets a shared call pass its own client's turns only after such a report.
+on that. So a sidecar lets a shared call pass its own client's turns only after such a report. A
+short wait, such as that of a reminder in the middle of a burst, is not reported.
 """
 
 from __future__ import annotations
@@ -26,6 +27,8 @@ class AwaitingTurns:
         }
         self._report = report
         self._keys: dict[Cell, bytes] = {}
+        # For each entity, how many more samples have found its turn awaiting than have not.
+        self._scores: dict[Cell, int] = {}
         self._has_keys = asyncio.Event()
 
     def watch(self, cell: Cell, key: bytes) -> None:
@@ -35,15 +38,27 @@ class AwaitingTurns:
             self._has_keys.set()
 
     async def run(self) -> None:
-        """Report regularly. This task can only see a running turn while that turn awaits."""
+        """Sample regularly. This task can only see a running turn while that turn awaits."""
         while True:
             await self._has_keys.wait()
             await asyncio.sleep(limits.AWAITING_EVERY_S)
-            earlier = {cell for cell in self._keys if cell.turn is not None}
+            awaiting = self._running()
             await asyncio.sleep(0)  # one iteration of the loop lies between two turns
-            self._keys = {cell: key for cell, key in self._keys.items() if cell.turns > 1}
-            if not self._keys:
-                self._has_keys.clear()
-            if cells := [cell for cell in self._keys if cell.turn is not None or cell in earlier]:
-                longest = heapq.nlargest(limits.AWAITING_KEYS_MAX, cells, lambda cell: cell.turns)
-                self._report([self._keys[cell] for cell in longest])
+            self.record(awaiting | self._running())
+
+    def record(self, awaiting: set[Cell]) -> None:
+        """Count one sample, and report the entities that have mostly awaited for long enough."""
+        self._keys = {cell: key for cell, key in self._keys.items() if cell.turns > 1}
+        if not self._keys:
+            self._has_keys.clear()
+        enough, before = limits.AWAITING_SAMPLES, self._scores
+        self._scores = {
+            cell: max(0, min(enough, before.get(cell, 0) + (1 if cell in awaiting else -1)))
+            for cell in self._keys
+        }
+        if cells := [cell for cell, score in self._scores.items() if score == enough]:
+            longest = heapq.nlargest(limits.AWAITING_KEYS_MAX, cells, lambda cell: cell.turns)
+            self._report([self._keys[cell] for cell in longest])
+
+    def _running(self) -> set[Cell]:
+        return {cell for cell in self._keys if cell.turn is not None}
