@@ -38,7 +38,7 @@ spec:
     workerGrace: 10s
     failure: 10m
   sidecar:
-    image: ghcr.io/parti-dev/parti-sidecar:0.8.0.dev0
+    image: ghcr.io/parti-dev/parti-sidecar:0.9.0.dev0
     imagePullPolicy: IfNotPresent
     logLevel: info
     resources:
