@@ -2109,7 +2109,8 @@ spec:
                     description: When it began.
                   held:
                     type: boolean
-                    description: It is on hold, so its deadline does not run.
+                    description: It is paused, or the operator may not change the cluster, so its deadline
+                      does not run.
                   lastProgress:
                     type: string
                     format: date-time
@@ -2168,6 +2169,30 @@ spec:
                         type: string
                         format: date-time
                         description: Since when no pod of the revision has been unhealthy.
+                  errorHold:
+                    type: object
+                    description: The errors for which rollingUpdate.holdOnErrors keeps the revision from
+                      further pods.
+                    required:
+                    - pod
+                    - reason
+                    - keysLimit
+                    properties:
+                      pod:
+                        type: string
+                        description: The pod whose calls have failed.
+                      reason:
+                        type: string
+                        description: How they had failed when the hold began.
+                      keysLimit:
+                        type: integer
+                        format: int32
+                        description: The hold lasts while the pod fails for this many keys or more.
+                      feeds:
+                        type: array
+                        description: The hold also lasts until these feeds reach their broker.
+                        items:
+                          type: string
                   fallback:
                     type: object
                     description: What a pod gets that is created although the update has not replaced
@@ -2185,7 +2210,8 @@ spec:
                     description: When it began.
                   held:
                     type: boolean
-                    description: It is on hold, so its deadline does not run.
+                    description: It is paused, or the operator may not change the cluster, so its deadline
+                      does not run. holdOnErrors does not set this field, but errorHold.
                   lastProgress:
                     type: string
                     format: date-time

@@ -67,7 +67,10 @@ class Pod:
     mute: bool = False  # its application works, but its readiness probe fails
     fragile: bool = False  # its application crashes as soon as it has served a partition
     raising: bool = False  # its handlers fail for every key
-    failing_keys: int = 0  # as of the last tick in which it owned a partition
+    # Its sidecar's counts, as of the last tick in which it owned a partition.
+    calls: int = 0
+    failed_calls: int = 0
+    failing_keys: int = 0
     entity_version: int = 1
     start_ms: int = 0  # the time from the launch of its application until the startup probe passes
     launched_ms: int = 0
@@ -270,8 +273,8 @@ class Kubernetes:
             partitions_owned=owned,
             partitions_starting=max(0, owned - pod.owned_before) if self.shows_starts else 0,
             failing_keys=pod.failing_keys,
-            calls=1_000,
-            failed_calls=500 if pod.failing_keys else 0,
+            calls=pod.calls,
+            failed_calls=pod.failed_calls,
             entity_versions={"Cart": pod.entity_version},
             version="1.0.0",
         )
@@ -324,10 +327,13 @@ class Kubernetes:
             self.replies_before.append(self.replies())
 
     def _count_failures(self, pod: Pod) -> None:
-        if owned := self._owned(pod):
+        if pod.down:
+            pod.calls = pod.failed_calls = pod.failing_keys = 0
+        elif owned := self._owned(pod):
             poison = int(self.has_poison_key and self.cluster.owners[0] == pod.disk.member_id)
             all_fail = pod.raising or self.has_outage
             pod.failing_keys = owned * KEYS_PER_PARTITION if all_fail else poison
+            pod.calls, pod.failed_calls = 1_000, 1_000 if all_fail else 500 * poison
 
     def _age(self, pod: Pod) -> None:
         pod.launched_ms = pod.launched_ms if pod.age else self.now_ms

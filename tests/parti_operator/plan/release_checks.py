@@ -5,8 +5,19 @@ from __future__ import annotations
 from parti_operator import names
 from parti_operator.actions import DeletePod, EvictPod
 from parti_operator.observed import ChildKey, Intent
+from parti_operator.plan.rollout.waits import Pods, Wait
 from tests.parti_operator.kstatus import verdict
 from tests.parti_operator.network_policies import admits
+
+# A row that the product lacks. It shows whether every way to a pod asks the table of waits.
+FREEZE = "example.com/freeze"
+FROZEN = Wait(
+    "Frozen",
+    lambda state, _: "releases are frozen" if state.is_annotated(FREEZE) else "",
+    Pods.ALL,
+    applies_to_revert=False,
+    can_stall=False,
+)
 
 
 def check_clients(harness, served):

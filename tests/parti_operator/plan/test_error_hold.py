@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from parti_operator import names
+from parti_operator.observed import RolloutSlot
+from parti_operator.plan import plan
 from parti_operator.plan.model.pod_health import updated_members
+from parti_operator.plan.model.rollout_order import RolloutState
 from parti_operator.plan.rollout import waits
 from parti_operator.plan.rollout.rolling import plan_rolling
 from tests.parti_operator.kstatus import verdict
 from tests.parti_operator.plan.model_limits import Limited
 from tests.parti_operator.plan.model_operator import run, settle
 from tests.parti_operator.plan.observations import UID, member, pod, sidecar, state
+from tests.parti_operator.plan.release_checks import FREEZE, FROZEN
 
 HOLD = {"rollingUpdate": {"holdOnErrors": True}}
 QUIET = {"failing_keys": 0, "calls": 100}
@@ -55,7 +61,6 @@ def status_with(new, old, last_exit="", **changes):
         ),
         (BAD, {"failing_keys": None}, {}, False),
         ({"failing_keys": None}, {}, {}, False),
-        (None, {}, {}, True),
         ({"calls": 0}, {}, RESTARTED, True),
         ({"calls": 1, "failed_calls": 1, "failing_keys": 1}, {}, RESTARTED, True),
         ({"calls": 1}, {}, RESTARTED, False),
@@ -78,6 +83,58 @@ def test_the_status_names_the_pod_and_its_counts_and_does_not_change_with_each_c
     first = status_with(BAD, {"failing_keys": 7})
     assert all(part in first["reason"] for part in ("orders-2", "90 of 100", "40 keys", "7 keys"))
     assert status_with(BAD | {"calls": 120}, {}, status={"clusterID": UID, "roll": first}) == first
+
+
+def test_a_new_pod_that_does_not_answer_delays_the_roll_but_begins_no_hold():
+    waiting = status_with(None, {})
+    assert (waiting["cause"], "errorHold" in waiting) == ("ErrorsUnreported", False)
+
+
+ALL_FAIL = {"failing_keys": 40, "calls": 100, "failed_calls": 100}
+NONE_YET = {"calls": 0}
+SKIPPED = {"annotations": {names.SKIP_DRAIN_CHECK_ANNOTATION: "true"}}
+
+
+def as_0_8_wrote_it(roll):
+    return {name: value for name, value in roll.items() if name != "errorHold"}
+
+
+@pytest.mark.parametrize("stored", [dict, as_0_8_wrote_it])
+@pytest.mark.parametrize(
+    ("began", "new", "old", "changes", "lasts"),
+    [
+        ((BAD, {}), BAD, ALL_FAIL, {}, True),
+        ((BAD, {}), BAD, {"failing_keys": None}, {}, True),
+        ((BAD, {}), NONE_YET, NONE_YET, {}, True),
+        ((BAD, {}), {"calls": 2, "failed_calls": 2, "failing_keys": 2}, {}, {}, True),
+        ((BAD, {}), None, ALL_FAIL, {}, True),
+        ((BAD, {}), {}, ALL_FAIL, {}, False),
+        ((BAD, {}), {}, {}, {"spec": HOLD | {"minReadySeconds": 86_400}}, True),
+        ((BAD, {}), BAD | {"failing_keys": 1}, {}, {}, False),
+        ((BAD, {"failing_keys": 10}), BAD | {"failing_keys": 22}, ALL_FAIL, {}, False),
+        ((BAD, {"failing_keys": 10}), BAD | {"failing_keys": 23}, ALL_FAIL, {}, True),
+        ((BAD, {}), BAD | versions(Cart=2), versions(Cart=1), {}, False),
+        ((BAD, {}), BAD, {}, {"spec": {}}, False),
+        ((BAD, {}), BAD, {}, SKIPPED, False),
+        ((DOWN, UP), DOWN, DOWN, {}, True),
+        ((DOWN, UP), UP | NONE_YET, UP, {}, False),
+        ((DOWN, UP), UP | ALL_FAIL, ALL_FAIL, {}, True),
+        ((NONE_YET, {}, RESTARTED["last_exit"]), ALL_FAIL, ALL_FAIL, {}, True),
+        ((NONE_YET, {}, RESTARTED["last_exit"]), {"calls": 1}, {}, {}, False),
+    ],
+)
+def test_only_the_new_pods_success_or_a_user_ends_a_hold(began, new, old, changes, lasts, stored):
+    status = {"clusterID": UID, "roll": stored(status_with(*began))}
+    later = status_with(new, old, status=status, **changes)
+    assert (later.get("cause") == "Errors", "errorHold" in later) == (lasts, lasts)
+
+
+def test_a_hold_lasts_although_no_old_pod_reports_its_versions():
+    status = {"clusterID": UID, "roll": status_with(BAD | versions(Cart=2), versions(Cart=2))}
+    pods = (pod(0, revision="old"), pod(1, revision="old"), pod(2))
+    sidecars = {"orders-2": sidecar(2, **BAD | versions(Cart=2))}
+    later = plan_rolling(state(pods=pods, sidecars=sidecars, spec=HOLD, status=status)).status
+    assert later["errorHold"] == status["roll"]["errorHold"]
 
 
 def serving(**spec):
@@ -116,10 +173,23 @@ def old_applications_fail(harness):
     harness.pods[1].crashed = harness.pods[2].crashed = 12
 
 
+def lose_quorum(harness):
+    for ordinal in range(4):
+        harness.pods[ordinal].down = 20
+    for _ in range(3):
+        work(harness, 2)
+        harness.now_ms += 30_000
+    harness.pods[1].ending = 1
+
+
 MEANWHILE = {
+    "an outage": lambda harness: setattr(harness, "has_outage", True),
+    "a restart of its sidecar": lambda harness: setattr(harness.pods[4], "down", 3),
+    "a lost quorum": lose_quorum,
     "an eviction": lambda harness: setattr(harness.pods[1], "ending", 1),
     "its own deletion": lambda harness: setattr(harness.pods[4], "ending", 1),
     "a scale-up": lambda harness: harness.edit(replicas=6),
+    "the outage's end": lambda harness: setattr(harness, "has_outage", False),
     "a second bad release": lambda harness: harness.set_image("raising:2"),
     "failing old pods": old_applications_fail,
 }
@@ -140,6 +210,47 @@ def test_a_raising_release_keeps_one_pod_whatever_happens_and_is_reverted(batch)
         assert harness.status["roll"]["cause"] == "Errors", name
     harness.set_image("app:1")
     assert work(harness, 20)[1][-1] == "Current"
+
+
+@pytest.mark.slow
+def test_an_operator_upgrade_waits_for_a_held_release_and_lets_other_clusters_go_first():
+    harness = serving(minReadySeconds=6, **HOLD)
+    harness.set_image("raising")
+    work(harness, 15)
+    harness.resource["status"]["roll"] = as_0_8_wrote_it(harness.status["roll"])
+    held, harness.has_outage = harness.revision, True
+    harness.upgrade("parti-sidecar:next")
+    assert (work(harness, 5)[0], harness.revision) == (1, held)
+    [row] = (row for row in harness.status["conditions"] if row["type"] == "UpToDate")
+    assert "holdOnErrors" in row["message"]
+    seen = harness.observe(harness.objects(), harness.replies(), live=True)
+    for granted in (True, False):
+        made = plan(replace(seen, slot=RolloutSlot(granted)), harness.now_ms)
+        assert made.rollout == RolloutState(waits=True, ready=False, stalled=granted)
+    harness.set_image("app:1")
+    settle(harness)
+    assert harness.status["template"]["sidecarImage"] == "parti-sidecar:next"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_paused", [True, False])
+def test_a_scale_up_without_room_stays_postponed_while_no_deadline_runs(monkeypatch, is_paused):
+    monkeypatch.setattr(waits, "WAITS", (FROZEN, *waits.WAITS))
+    harness = serving()
+    harness.quota = 5
+    harness.edit(replicas=6)
+    work(harness, 3)
+    harness.set_image("app:2")
+    work(harness, 3)
+    replicas = set()
+    for waits_now in (True, False):
+        harness.edit(paused=waits_now and is_paused)
+        harness.annotate(FREEZE, "true" if waits_now and not is_paused else None)
+        for _ in range(4):
+            work(harness, 1)
+            harness.now_ms += 60_000 * waits_now
+            replicas.add(harness.replicas)
+    assert replicas == {5}
 
 
 @pytest.mark.slow

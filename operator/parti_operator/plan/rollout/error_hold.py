@@ -1,72 +1,157 @@
-"""The predicate of `rollingUpdate.holdOnErrors`: a new pod fails where old ones do not. Pure.
+"""Decide whether `rollingUpdate.holdOnErrors` holds a rolling update. Pure.
 
-It compares distinct failing keys and not error rates. So a poison key counts once however often it
-is repeated, and an outage of a dependency counts on both sides.
+A hold begins when a new pod fails where old ones do not. The comparison uses distinct failing keys
+and not error rates. So a poison key counts once however often it is repeated, and an outage of a
+dependency counts on both sides.
+
+The hold is then recorded in `status.roll.errorHold`, with the limit that the pod has exceeded. The
+old pods no longer matter, since their failures do not make the release any better. It ends when:
+
+- The new pod is available, its calls succeed, and its failures are below the recorded limit.
+- The template changes. An operator upgrade does not change it meanwhile (see `release`).
+- A user turns `holdOnErrors` off, or sets the annotation `skip-drain-check`.
+
+A release that raises an entity's version is never held. Its new pods fail while they wait for old
+ones, and a pipeline must not roll it back.
 """
 
 from __future__ import annotations
 
+from math import ceil
+
 from parti_operator import names
-from parti_operator.observed import SidecarSeen
+from parti_operator.observed import MemberSeen, PodSeen, SidecarSeen
+from parti_operator.plan.membership.replacing import is_lost_with_node
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_health import (
     is_healthy,
+    is_outdated,
     may_raise_entity_version,
     needs_replacing,
     updated_members,
+    why_unavailable,
 )
+from parti_operator.plan.model.roll_record import ErrorHold
+from parti_operator.plan.rollout.stopping import is_on_trial
 
 FAILED_PERCENT_MIN = 5
 FAILING_KEYS_MIN = 3  # beyond twice those of the worst old pod
 
+_Reports = list[tuple[SidecarSeen, int]]  # each with its member's weight
 
-def excess_errors(state: ClusterState, _going: tuple[int, ...]) -> str:
-    """Return a message that names the first such pod and its counts, or "".
 
-    A release that raises an entity's version is never held. Its new pods fail while they wait for
-    old ones, and a pipeline must not roll it back.
+def plan_hold(state: ClusterState) -> ErrorHold | None:
+    """Return `status.roll.errorHold`, or None if errors do not hold the roll."""
+    before = recorded_hold(state)
+    if before is not None and not _is_over(state, before):
+        return before
+    old = _reports_to_compare(state)
+    holds = (_new_hold(state, member, old) for member in updated_members(state) if old)
+    return next(filter(None, holds), None)
+
+
+def recorded_hold(state: ClusterState) -> ErrorHold | None:
+    """Return the hold in the status, unless a user or a newer revision has ended it."""
+    seen = state.observed.stateful_set
+    is_newest = seen is not None and seen.update_revision in ("", state.roll.revision)
+    return state.roll.error_hold if is_newest and _is_enabled(state) else None
+
+
+def held_by_errors(state: ClusterState, _going: tuple[int, ...]) -> str:
+    """Return the reason of the hold, or "".
+
+    Only a pod of the revision can end a hold. So if none is left, one pod may get it again.
     """
-    if not state.spec.holds_on_errors or state.is_annotated(names.SKIP_DRAIN_CHECK_ANNOTATION):
-        return ""
-    sidecars = state.observed.sidecars
-    outdated = state.members_at(o for o in state.pods if needs_replacing(state, o))
-    answers = ((sidecars.get(member.name), member.capacity) for member in outdated)
-    old = [(seen, weight) for seen, weight in answers if seen and seen.failing_keys is not None]
-    if not old or may_raise_entity_version(state):
-        return ""
-    for member in updated_members(state):
-        own, subject = sidecars.get(member.name), f"holdOnErrors: {member.name}"
-        if own is None and is_healthy(state, state.ordinal(member)):
-            return f"{subject} does not report its errors"
-        if own and (feeds := _feeds_of_old_pods_only(own, old)):
-            return f"{subject} cannot reach the broker of {feeds}, which old pods reach"
-        if own and (counts := _excess_keys(own, member.capacity, old)):
-            # The first counts stay, or every pass would write the status and cause another pass.
-            text = f"{subject} failed "
-            return state.roll.reason if state.roll.reason.startswith(text) else text + counts
-        if own and state.pods[state.ordinal(member)].last_exit and _only_old_pods_served(own, old):
-            # A restarted sidecar has lost its counts, which may have held the release.
-            return f"{subject} has restarted, and has no successful call yet"
+    hold = plan_hold(state)
+    return hold.reason if hold and (state.view is None or _updated(state)) else ""
+
+
+def unreported_errors(state: ClusterState, _going: tuple[int, ...]) -> str:
+    """Return a message that names a healthy new pod whose sidecar has not answered, or ""."""
+    for member in updated_members(state) if _reports_to_compare(state) else ():
+        if member.name not in state.observed.sidecars and is_healthy(state, state.ordinal(member)):
+            return f"holdOnErrors: {member.name} does not report its errors"
     return ""
 
 
-def _only_old_pods_served(own: SidecarSeen, old: list[tuple[SidecarSeen, int]]) -> bool:
+def _is_enabled(state: ClusterState) -> bool:
+    return state.spec.holds_on_errors and not state.is_annotated(names.SKIP_DRAIN_CHECK_ANNOTATION)
+
+
+def _updated(state: ClusterState) -> list[PodSeen]:
+    return [pod for pod in state.desired_pods if not is_outdated(state, pod)]
+
+
+# --- the beginning of a hold
+
+
+def _reports_to_compare(state: ClusterState) -> _Reports:
+    """Return the reports of the old pods that count their failures; [] if no hold may begin."""
+    if not _is_enabled(state) or not is_on_trial(state) or may_raise_entity_version(state):
+        return []
+    outdated = state.members_at(o for o in state.pods if needs_replacing(state, o))
+    answers = ((state.observed.sidecars.get(member.name), member.capacity) for member in outdated)
+    return [(seen, weight) for seen, weight in answers if seen and seen.failing_keys is not None]
+
+
+def _new_hold(state: ClusterState, member: MemberSeen, old: _Reports) -> ErrorHold | None:
+    """Return a hold if the member fails where old ones do not. A greater weight has more keys."""
+    if (own := state.observed.sidecars.get(member.name)) is None:
+        return None
+    keys = [(seen.failing_keys or 0, max(1, member.capacity / max(1, each))) for seen, each in old]
+    limit = ceil(FAILING_KEYS_MIN + 2 * max(count * factor for count, factor in keys))
+    reached = {feed for seen, _ in old for feed in seen.feeds_connected}
+    if feeds := tuple(sorted(own.feeds_disconnected & reached)):
+        listed = ", ".join(f"the feed {feed}" for feed in feeds)
+        text = f"cannot reach the broker of {listed}, which old pods reach"
+    elif _fails(own, limit):
+        text = (
+            f"failed {own.failed_calls} of {own.calls} calls, for {own.failing_keys} keys,"
+            f" and the worst old pod for {max(count for count, _ in keys)} keys"
+        )
+    elif state.pods[state.ordinal(member)].last_exit and _only_old_pods_served(own, old):
+        # A restarted sidecar has lost its counts, perhaps before the operator has seen them.
+        text = "has restarted, and has no successful call yet"
+    else:
+        return None
+    return ErrorHold(member.name, f"holdOnErrors: {member.name} {text}", limit, feeds)
+
+
+def _fails(own: SidecarSeen, keys_limit: int) -> bool:
+    is_frequent = own.failed_calls * 100 >= own.calls * FAILED_PERCENT_MIN
+    return is_frequent and (own.failing_keys or 0) >= keys_limit
+
+
+def _only_old_pods_served(own: SidecarSeen, old: _Reports) -> bool:
     has_none = own.failing_keys is not None and own.calls <= own.failed_calls
     return has_none and any(seen.calls > seen.failed_calls for seen, _ in old)
 
 
-def _feeds_of_old_pods_only(own: SidecarSeen, old: list[tuple[SidecarSeen, int]]) -> str:
-    reached = {feed for seen, _ in old for feed in seen.feeds_connected}
-    return ", ".join(f"the feed {feed}" for feed in sorted(own.feeds_disconnected & reached))
+# --- the end of a hold
 
 
-def _excess_keys(own: SidecarSeen, weight: int, old: list[tuple[SidecarSeen, int]]) -> str:
-    """Describe the counts if they are too high. A pod with a greater weight has more keys."""
-    keys = [(seen.failing_keys or 0, max(1, weight / max(1, theirs))) for seen, theirs in old]
-    limit = FAILING_KEYS_MIN + 2 * max(count * factor for count, factor in keys)
-    if (own.failing_keys or 0) < limit or own.failed_calls * 100 < own.calls * FAILED_PERCENT_MIN:
-        return ""
-    return (
-        f"{own.failed_calls} of {own.calls} calls, for {own.failing_keys} keys,"
-        f" and the worst old pod for {max(count for count, _ in keys)} keys"
+def _is_over(state: ClusterState, hold: ErrorHold) -> bool:
+    """Return whether the release has proved to work, or there is nothing left to protect."""
+    if state.view is None:
+        return False
+    old = [pod for pod in state.observed.pods if is_outdated(state, pod)]
+    if not old and not is_on_trial(state):
+        return True
+    # A hold can begin before the new pod has reported its versions. Without a working old pod,
+    # every version above 1 would seem to be raised.
+    has_old_versions = any(state.sidecar(pod) and is_healthy(state, pod.ordinal) for pod in old)
+    if has_old_versions and may_raise_entity_version(state):
+        return True
+    live = [pod for pod in _updated(state) if not is_lost_with_node(state, pod)]
+    named = [pod for pod in live if pod.name == hold.pod]
+    return any(_has_recovered(state, pod, hold) for pod in named or live)
+
+
+def _has_recovered(state: ClusterState, pod: PodSeen, hold: ErrorHold) -> bool:
+    own = state.sidecar(pod)
+    if own is None or why_unavailable(state, pod.ordinal) or _fails(own, hold.keys_limit):
+        return False
+    is_quiet_feed = bool(hold.feeds) and not own.calls
+    return own.feeds_connected >= set(hold.feeds) and (
+        own.calls > own.failed_calls or is_quiet_feed
     )

@@ -1,7 +1,9 @@
 """Decide whether another pod may get the newest revision. Pure.
 
-Every way by which a pod can get it asks `first_wait`, so a new rule is one row of `WAITS` and its
-predicate. A predicate gets the ordinals of the pods in question, and returns a message or "".
+Once a cluster is bootstrapped, every way by which a pod can get it asks `first_wait`, so a new rule
+is one row of `WAITS` and its predicate. Only a user's `skip-drain-check` overrides the answer, for
+pods that the user deletes. A predicate gets the ordinals of the pods in question, and returns a
+message or "".
 """
 
 from __future__ import annotations
@@ -13,8 +15,8 @@ from typing import NamedTuple
 from parti_operator.observed import Role
 from parti_operator.plan.model import pod_health as health
 from parti_operator.plan.model.cluster_state import ClusterState
-from parti_operator.plan.model.roll_record import WAITING
-from parti_operator.plan.rollout.error_hold import excess_errors
+from parti_operator.plan.model.roll_record import ERRORS, WAITING
+from parti_operator.plan.rollout.error_hold import held_by_errors, unreported_errors
 from parti_operator.plan.rollout.release import is_template_pending
 from parti_operator.plan.rollout.room import excused
 from parti_operator.plan.rollout.stopping import is_on_trial, updated_pods
@@ -33,9 +35,11 @@ class Pods(Flag):
     CREATED = auto()  # by the StatefulSet controller; during a wait, they get the fallback
     BATCH = auto()  # beyond the first of a batch
     DRAINED_BATCH = auto()  # the same, when they are about to be evicted
+    LEADERLESS = auto()  # replaced or created without a leader, when the revision may be the repair
     NONE_LEFT = auto()  # the roll is about to end
     SERVING = HEALTHY | UNHEALTHY
-    ALL = SERVING | UNSERVING | CREATED | BATCH
+    LED = SERVING | UNSERVING | CREATED | BATCH  # all ways that need a leader
+    ALL = LED | LEADERLESS
 
 
 class Wait(NamedTuple):
@@ -139,11 +143,12 @@ def _controller(state: ClusterState, _: Ordinals) -> str:
 
 # The first row that applies counts.
 WAITS = (
-    Wait("Errors", excess_errors, Pods.ALL, applies_to_revert=False),
+    Wait(ERRORS, held_by_errors, Pods.ALL | Pods.NONE_LEFT),  # no hold begins for a revert
+    Wait("ErrorsUnreported", unreported_errors, Pods.LED, applies_to_revert=False),
     Wait("ScaleDown", _scale_down, Pods.HEALTHY),
     Wait("PodRestarting", _restarting_pod, Pods.SERVING, keeps_drains=True),
     Wait("PodUnavailable", _unavailable_pod, Pods.SERVING),
-    Wait("RevisionUnproven", _unproven, Pods.ALL & ~Pods.BATCH, applies_to_revert=False),
+    Wait("RevisionUnproven", _unproven, Pods.LED & ~Pods.BATCH, applies_to_revert=False),
     Wait("Quorum", _quorum, Pods.SERVING),
     Wait("NoReceiver", _no_receiver, Pods.SERVING),
     Wait("RevisionUntried", _untried, Pods.BATCH),

@@ -17,6 +17,7 @@ from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_problems import LISTED_MAX, failing_pods, listed
 from parti_operator.plan.model.timestamps import as_text
 from parti_operator.plan.model.worker_problems import database_problem, described, refusal
+from parti_operator.plan.rollout.error_hold import recorded_hold
 from parti_operator.plan.rollout.fallback import is_restoring
 from parti_operator.plan.rollout.release import is_template_pending
 from parti_operator.plan.status.findings import Findings
@@ -306,9 +307,11 @@ def _up_to_date(state: ClusterState, found: Findings) -> Condition:
 
 
 def _slot_waits_for(state: ClusterState, found: Findings) -> str:
-    """Return what delays this cluster's operator upgrade, which may be a pause or a conflict."""
+    """Return what delays this cluster's operator upgrade, such as a pause or a conflict."""
     if state.spec.paused:
         return "held up by spec.paused"
+    if recorded_hold(state) is not None:
+        return "held up by a release that holdOnErrors holds"
     return f"held up by {found.refused[0]}" if found.refused else state.observed.slot.waits_for
 
 
