@@ -36,13 +36,11 @@ asyncio.run(main(*sys.argv[1:]))
 """
 
 
+_, OLDEST, *BETWEEN, NEWEST = RELEASES  # 0.1 has no feeds
+
+
 @pytest.mark.parametrize(
-    "release",
-    [
-        "0.2.0",
-        *(pytest.param(x, marks=pytest.mark.long) for x in ("0.3.0", "0.4.0", "0.5.0", "0.6.0")),
-        "0.7.0",
-    ],
+    "release", [OLDEST, *(pytest.param(x, marks=pytest.mark.long) for x in BETWEEN), NEWEST]
 )
 async def test_positions_pass_to_a_worker_of_a_release_and_back(broker, sidecar, release):
     name, seen = await broker.stream(), Seen()

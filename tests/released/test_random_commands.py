@@ -46,6 +46,7 @@ PARTITIONS = 8
         ("0.6.0", 4),
         ("0.6.0", 5),
         ("0.7.0", 5),
+        ("0.8.0", 5),
     ],
 )
 @pytest.mark.parametrize("seed", range(2))
