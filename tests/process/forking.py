@@ -15,15 +15,13 @@ import importlib
 import json
 import os
 import runpy
-import select
 import signal
 import socket
 import subprocess
 import sys
 import threading
-import weakref
+import time
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple, cast
@@ -49,6 +47,7 @@ OPERATOR_IMPORTS: Final = tuple(
 )
 REQUEST_BYTES_MAX: Final = 1 << 18
 START_S: Final = 60.0
+POLL_S: Final = 0.005
 _ENV: Final = "/usr/bin/env"
 _ASKING: Final = threading.Lock()  # serializes requests, so each thread gets its own reply
 
@@ -96,47 +95,50 @@ def as_program(command: Sequence[str], environment: Mapping[str, str]) -> Progra
 
 
 class Fork:
-    """A program started as a fork, with as much of `subprocess.Popen` as the tests use."""
+    """A program started as a fork, with as much of `subprocess.Popen` as the tests use.
+
+    It polls instead of using a pidfd, because conda-forge's Python has no `os.pidfd_open`.
+    """
 
     def __init__(self, program: Program, log: Path) -> None:
         with _ASKING, log.open("ab") as output:
-            self.pid = _ask(program, output.fileno())
-        self._descriptor = os.pidfd_open(self.pid)
+            self.pid = cast("int", _ask(program, output.fileno()))
         self._exit_code: int | None = None
-        weakref.finalize(self, os.close, self._descriptor)
+        self._reaping = threading.Lock()  # the pid may be reused as soon as it is reaped
 
     def send_signal(self, number: signal.Signals) -> None:
         """Signal the process, not its group; do nothing if it has exited."""
-        with suppress(ProcessLookupError):
-            signal.pidfd_send_signal(self._descriptor, number)
+        with self._reaping:
+            if self._exit_code is None:
+                os.kill(self.pid, number)
 
     def poll(self) -> int | None:
         """Return the exit code (-N after signal N), or None while the process runs."""
-        try:
-            return self.wait(0)
-        except subprocess.TimeoutExpired:
-            return None
+        with self._reaping:
+            # The state is read first, because the template may be busy for seconds with imports.
+            if self._exit_code is None and processes._state(self.pid) == "Z":
+                with _ASKING:
+                    self._exit_code = _ask(self.pid)
+            return self._exit_code
 
     def wait(self, timeout_s: float) -> int:
         """Wait for the process and return its exit code. Raises subprocess.TimeoutExpired."""
-        end = select.poll()
-        end.register(self._descriptor, select.POLLIN)  # readable once all its threads have exited
-        if not end.poll(timeout_s * 1000):
-            raise subprocess.TimeoutExpired(f"process {self.pid}", timeout_s)
-        with _ASKING:
-            if self._exit_code is None:
-                self._exit_code = _ask(self.pid)
-            return self._exit_code
+        deadline = time.monotonic() + timeout_s
+        while (code := self.poll()) is None:
+            if time.monotonic() >= deadline:
+                raise subprocess.TimeoutExpired(f"process {self.pid}", timeout_s)
+            time.sleep(POLL_S)
+        return code
 
 
-def _ask(request: Program | int, *descriptors: int) -> int:
+def _ask(request: Program | int, *descriptors: int) -> int | None:
     """Ask the template to start a program (returns its pid) or reap a pid (returns its exit
-    code).
+    code, or None until all its threads have exited).
     """
     template = _template()
     try:
         socket.send_fds(template, [json.dumps(request).encode()], descriptors)
-        return int(template.recv(REQUEST_BYTES_MAX))
+        return json.loads(template.recv(REQUEST_BYTES_MAX))
     except BaseException:
         template.close()  # a late reply would be mistaken for the next request's
         raise
@@ -170,8 +172,8 @@ def main() -> None:
             return
         request = json.loads(message)
         if isinstance(request, int):
-            _, status = os.waitpid(request, 0)  # does not block: it has exited
-            requests.send(b"%d" % os.waitstatus_to_exitcode(status))
+            reaped, status = os.waitpid(request, os.WNOHANG)
+            requests.send(b"%d" % os.waitstatus_to_exitcode(status) if reaped else b"null")
             continue
         program = Program(*request)
         for module in OPERATOR_IMPORTS if program.module == OPERATOR else IMPORTED_BEFORE:
