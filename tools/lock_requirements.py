@@ -6,7 +6,7 @@ already; `--upgrade` takes the newest of everything. `dev.txt` holds all extras 
 tool that lists what is in them.
 
 Each line has the hashes of all files of its release, for any platform: what a mirror or a cache has
-changed is not installed.
+changed is not installed. Run this with the oldest Python that parti supports.
 """
 
 from __future__ import annotations
@@ -25,6 +25,9 @@ TARGETS = {
     "operator": "operator",
 }
 SBOM_TOOL = "cyclonedx-bom>=7"
+# No release of these packages has wheels for all supported Pythons. So `dev.txt` has a second pin
+# of each, for this Python and later ones.
+PINNED_TWICE = {"numpy": "3.15"}
 TIMEOUT_S = 600
 
 
@@ -38,7 +41,7 @@ def resolve(extras: str, constraints: Path | None) -> list[str]:
         command += ["--ignore-installed", "--report", str(report)]
         command += ["--disable-pip-version-check", f"{ROOT}[{extras}]"]
         if constraints is not None:
-            pins = (line.split()[0] for line in constraints.read_text().splitlines())
+            pins = (line.partition(" --hash")[0] for line in constraints.read_text().splitlines())
             plain.write_text("\n".join(pins))
             command += ["--constraint", str(plain)]
         subprocess.run(command, check=True, timeout=TIMEOUT_S)
@@ -47,13 +50,15 @@ def resolve(extras: str, constraints: Path | None) -> list[str]:
     return sorted((f"{each['name']}=={each['version']}" for each in metadata), key=str.lower)
 
 
-def with_hashes(pins: list[str], *, alone: bool = True) -> list[str]:
+def with_hashes(pins: list[str], *, alone: bool = True, python: str = "") -> list[str]:
     """Return the pins with the hashes of their files, one pin a line.
 
-    With `alone=False`, their dependencies are resolved and included.
+    With `alone=False`, their dependencies are resolved and included. With `python`, only
+    releases with wheels for that version are chosen.
     """
     command = [sys.executable, "-m", "uv", "--quiet", "pip", "compile", "-"]
-    command += ["--no-deps"] if alone else ["--python-version", "3.11", "--only-binary", ":all:"]
+    command += ["--no-deps"] if alone else []
+    command += ["--python-version", python, "--only-binary", ":all:"] if python else []
     command += ["--generate-hashes", "--no-annotate", "--no-header"]
     done = subprocess.run(
         command,
@@ -68,6 +73,21 @@ def with_hashes(pins: list[str], *, alone: bool = True) -> list[str]:
     return lines
 
 
+def with_second_pins(lines: list[str], kept: list[str]) -> list[str]:
+    """Add the second pins of `PINNED_TWICE`: those among the lines `kept`, or else the newest."""
+    result = []
+    for line in lines:
+        name = line.partition("==")[0]
+        if python := PINNED_TWICE.get(name):
+            older, newer = (f" ; python_version {sign} '{python}' " for sign in ("<", ">="))
+            pins = [old.split()[0] for old in kept if old.startswith(f"{name}==") and newer in old]
+            [second] = with_hashes(pins or [name], python=python)
+            result += [line.replace(" ", older, 1), second.replace(" ", newer, 1)]
+        else:
+            result.append(line)
+    return result
+
+
 def main() -> None:
     """Write the files; `dev` first, since the others take its versions."""
     parser = argparse.ArgumentParser(description=__doc__)
@@ -78,9 +98,11 @@ def main() -> None:
     for name, extras in TARGETS.items():
         fresh = upgrade and name == "dev"
         pins = resolve(extras, None if fresh else dev)
-        (folder / f"{name}.txt").write_text("\n".join(with_hashes(pins)) + "\n")
+        lines = with_second_pins(with_hashes(pins), [] if fresh else dev.read_text().splitlines())
+        (folder / f"{name}.txt").write_text("\n".join(lines) + "\n")
         sys.stdout.write(f"requirements/{name}.txt: {len(pins)} packages\n")
-    (folder / "sbom.txt").write_text("\n".join(with_hashes([SBOM_TOOL], alone=False)) + "\n")
+    lines = with_hashes([SBOM_TOOL], alone=False, python="3.11")
+    (folder / "sbom.txt").write_text("\n".join(lines) + "\n")
 
 
 if __name__ == "__main__":
