@@ -33,6 +33,7 @@ from tests.support.optional import cannot, require_external
 
 REQUIRED: Final = "PARTI_PROGRAMS_REQUIRED"
 BUILD_S: Final = 1_200.0
+NEWEST_PYTHON: Final = "3.15.1"  # the newest for which all pinned packages have wheels
 BENCH: Final = Path(__file__).with_name("bench") / "go"
 
 
@@ -158,6 +159,16 @@ def conda_package(package: str, version: str, name: str) -> Built:
     return Built(version, lambda home: conda.install([f"{package}={version}"], [name], home))
 
 
+def conda_python(version: str, name: str) -> Built:
+    """An interpreter of conda-forge, without packages."""
+
+    def build(home: Path) -> None:
+        conda.install([f"python={version}"], ["python"], home)
+        (home / "python").rename(home / name)
+
+    return Built(version, build)
+
+
 def npm_folder(source: Path) -> Built:
     """The `node_modules` that the lock file in a folder of this tree pins."""
     files = [source / name for name in ("package.json", "package-lock.json", ".npmrc")]
@@ -263,6 +274,7 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "weed": conda_package("seaweedfs", "4.18", "weed"),
     "actionlint": conda_package("actionlint", "1.7.12", "actionlint"),
     "traefik": conda_package("traefik", "3.7.1", "traefik"),
+    "newest-python": conda_python(NEWEST_PYTHON, "newest-python"),
     "created-id-servers": npm_libraries(
         "@modelcontextprotocol/sdk@1.32.3", "@tus/file-store@2.1.1", "@tus/server@2.4.5"
     ),
