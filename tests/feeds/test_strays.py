@@ -10,12 +10,14 @@ from pathlib import Path
 import pytest
 from aiokafka import AIOKafkaProducer
 from aiokafka.admin import NewPartitions
+from nats import connect
 from redis.asyncio import Redis
 
 import parti
 from parti.feeds import SourceError
 from parti.feeds import _limits as limits
-from parti.nats import NatsStream
+from parti.nats import NatsStream, prepare, stream_config
+from parti.nats._server import ApiError, Server
 from parti.testing import FakeSidecar
 from tests.feeds.commands import parti_command, python
 from tests.feeds.memory import Seen, stored
@@ -89,13 +91,49 @@ async def test_a_record_is_a_stray_exactly_if_no_filter_of_the_server_matches(na
 
 
 async def test_a_large_stream_is_searched_only_for_untransformed_subjects(nats, monkeypatch):
-    monkeypatch.setattr(limits, "STRAY_NAMES_MAX", 0)
+    monkeypatch.setattr(limits, "STRAY_SUBJECTS_MAX", 0)
     name = await redeclared(nats, 1)
     await nats.create(name, 1)
     async with nats.source(name) as source:
         assert await source.stray_records() == {f"{name}.a": 2}
         await nats.call("STREAM.PURGE", name, {"filter": f"{name}.*"})
         assert await source.stray_records() is None
+
+
+async def test_the_subjects_of_a_healthy_stream_with_many_keys_are_never_listed(nats, monkeypatch):
+    name, matched, call = await nats.stream(2), [], Server.call
+
+    async def recording(server, verb, body=None, consumer=""):
+        answer = await call(server, verb, body, consumer)
+        matched.append(answer.get("total", 0))  # the subjects that the server had to sort
+        return answer
+
+    async with await connect(nats.address) as client:
+        for key in range(12_000):
+            await client.publish(f"{name}.{key}", b"1")
+            if key % 4_000 == 3_999:
+                await client.request(f"{name}.{key}", b"1", timeout=30)
+    monkeypatch.setattr(Server, "call", recording)
+    assert await prepare(stream_config(name, f"{name}.*", 2), nats.address) == "unchanged"
+    async with nats.source(name) as source:
+        assert await source.stray_records() is None
+    assert set(matched) == {0}
+
+
+@pytest.mark.parametrize("error", [ConnectionError("no answer"), ApiError("denied")], ids=repr)
+async def test_prepare_restores_a_transform_although_the_count_fails(
+    nats, monkeypatch, caplog, error
+):
+    name, call = await redeclared(nats, 2), Server.call
+
+    async def failing(server, verb, body=None, consumer=""):
+        if body and body.get("subjects_filter") == ">":
+            raise error
+        return await call(server, verb, body, consumer)
+
+    monkeypatch.setattr(Server, "call", failing)
+    assert await prepare(stream_config(name, f"{name}.*", 2), nats.address) == "updated"
+    assert str(error) in caplog.text
 
 
 async def test_redis_streams_with_other_numbers_are_strays(brokers, monkeypatch):
@@ -107,7 +145,7 @@ async def test_redis_streams_with_other_numbers_are_strays(brokers, monkeypatch)
             await redis.xadd(name + ending, {"key": "a"})
     async with broker.source(name, 2) as source:
         assert await source.stray_records() == {name + one: 1 for one in likely + others}
-        monkeypatch.setattr(limits, "STRAY_NAMES_MAX", 0)
+        monkeypatch.setattr(limits, "STRAY_KEYS_MAX", 0)
         assert await source.stray_records() == {name + one: 1 for one in likely}
 
 

@@ -8,6 +8,7 @@ from typing import Any, Final, Literal
 
 from parti.feeds import SourceError
 from parti.feeds._hashes import KeyHash
+from parti.feeds._retries import describe
 from parti.feeds._strays import stray_text
 from parti.nats._layout import Layout, stored_layout
 from parti.nats._server import ApiError, NoStreamError, Server, checked_name
@@ -84,8 +85,7 @@ async def prepare(
             return "created"
         if (layout := stored_layout(config)) is None:
             raise ValueError("the configuration has to come from stream_config")
-        if strays := await strays_of(server, layout, info["state"]):
-            logger.warning("stream %s: %s", server.stream, stray_text(strays))
+        await _log_strays(server, layout, info["state"])
         lost = "subject_transform" in config and await _lost_transform(server, info, layout)
         changed = _adapted(info, config, layout, restore=lost)
         if changed == info["config"]:
@@ -94,6 +94,15 @@ async def prepare(
         return "updated"
     finally:
         await server.close()
+
+
+async def _log_strays(server: Server, layout: Layout, state: Mapping[str, Any]) -> None:
+    """Warn of stray records. The count is only advice, so its failure is only logged."""
+    try:
+        if strays := await strays_of(server, layout, state):
+            logger.warning("stream %s: %s", server.stream, stray_text(strays))
+    except Exception as error:  # noqa: BLE001 - any error of the broker's client
+        logger.warning("stream %s: cannot count stray records: %s", server.stream, describe(error))
 
 
 def _default_consumers(partitions: int) -> int:

@@ -44,12 +44,13 @@ async def strays_of(
 ) -> dict[str, int] | None:
     """Return the number of stray records by subject, or None if it is unknown.
 
-    Listing all subjects of a large stream would hold up the server, or exceed a message. Then those
-    that have missed the transform are listed, if a pattern can tell them from the others.
+    The server sorts all matching subjects for each list, and publishers wait meanwhile. So in a
+    large stream only the subjects that have missed the transform are listed, if a pattern can tell
+    them from the others. The same happens if the list would exceed a message.
     """
     template, complete = layout.template, False
     subjects: Mapping[str, int] = {}
-    if state.get("num_subjects", 0) <= limits.STRAY_NAMES_MAX:
+    if state.get("num_subjects", 0) <= limits.STRAY_SUBJECTS_MAX:
         subjects, complete = await subjects_of(server)
     if not complete and template.shows_transform:
         untransformed, _ = await subjects_of(server, template.subjects)
