@@ -105,6 +105,7 @@ class _Connection:
         failure = self._translate(error)
         if isinstance(request, _UNSAFE_TO_REPEAT) and _is_unanswered(error):
             failure.message += _UNKNOWN
+            failure.is_unknown = True
         return failure
 
     def stream(self, method: Callable[..., Any], request: object) -> Iterator[Any]:
@@ -260,4 +261,5 @@ def _refusal(detail: errors_pb2.ErrorDetail) -> CliError:
         errors_pb2.EXECUTED_UNKNOWN: _UNKNOWN,
     }.get(detail.executed, "")
     text = detail.message or "no further explanation"
-    return CliError(f"{reason}: {text}{executed}", hint=_HINTS.get(detail.reason, ""))
+    hint, is_unknown = _HINTS.get(detail.reason, ""), detail.executed == errors_pb2.EXECUTED_UNKNOWN
+    return CliError(f"{reason}: {text}{executed}", hint=hint, is_unknown=is_unknown)

@@ -31,16 +31,20 @@ class ExitCode(IntEnum):
 class CliError(Exception):
     """A command failed. `hint` tells the user how to fix it.
 
-    Line breaks in the message are shown as escapes, unless it is `multiline`.
+    Line breaks in the message are shown as escapes, unless it is `multiline`. `is_unknown` means
+    that the command's request may have been executed.
     """
 
     exit_code = ExitCode.FAILED
 
-    def __init__(self, message: str, *, hint: str = "", multiline: bool = False) -> None:
+    def __init__(
+        self, message: str, *, hint: str = "", multiline: bool = False, is_unknown: bool = False
+    ) -> None:
         super().__init__(message)
         self.message = message
         self.hint = hint
         self.multiline = multiline
+        self.is_unknown = is_unknown
 
     def __str__(self) -> str:
         return f"{self.message}\n{self.hint}" if self.hint else self.message

@@ -158,14 +158,16 @@ class Status(_message.Message):
     def __init__(self, cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., name: _Optional[str] = ..., version: _Optional[str] = ..., state: _Optional[str] = ..., raft_role: _Optional[str] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., session: _Optional[int] = ..., lease_remaining_ms: _Optional[int] = ..., worker_attached: _Optional[bool] = ..., partitions: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., partitions_free: _Optional[int] = ..., partitions_revoking: _Optional[int] = ..., parked_messages: _Optional[int] = ..., in_flight_messages: _Optional[int] = ..., policy: _Optional[_Union[Policy, _Mapping]] = ..., mode: _Optional[str] = ..., lease_ttl_ms: _Optional[int] = ..., drained: _Optional[bool] = ..., apply_lag: _Optional[int] = ..., protocol_version: _Optional[int] = ..., config_index: _Optional[int] = ..., incarnation: _Optional[int] = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., level: _Optional[int] = ..., newest_level: _Optional[int] = ..., partitions_unsplit: _Optional[int] = ..., former_partitions: _Optional[_Iterable[int]] = ..., worker_ignores_splits: _Optional[bool] = ..., move_waits_for: _Optional[str] = ..., worker_item_sets: _Optional[_Union[_app_pb2.ItemSets, _Mapping]] = ..., troubles: _Optional[_Iterable[_Union[Trouble, _Mapping]]] = ..., database_problem: _Optional[str] = ..., partitions_starting: _Optional[int] = ..., health: _Optional[_Union[Health, _Mapping]] = ..., recent_calls: _Optional[_Union[RecentCalls, _Mapping]] = ..., feeds_connected: _Optional[_Mapping[str, bool]] = ..., entity_versions: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class RecentCalls(_message.Message):
-    __slots__ = ("calls", "failed_calls", "failing_keys")
+    __slots__ = ("calls", "failed_calls", "failing_keys", "inconclusive_calls")
     CALLS_FIELD_NUMBER: _ClassVar[int]
     FAILED_CALLS_FIELD_NUMBER: _ClassVar[int]
     FAILING_KEYS_FIELD_NUMBER: _ClassVar[int]
+    INCONCLUSIVE_CALLS_FIELD_NUMBER: _ClassVar[int]
     calls: int
     failed_calls: int
     failing_keys: int
-    def __init__(self, calls: _Optional[int] = ..., failed_calls: _Optional[int] = ..., failing_keys: _Optional[int] = ...) -> None: ...
+    inconclusive_calls: int
+    def __init__(self, calls: _Optional[int] = ..., failed_calls: _Optional[int] = ..., failing_keys: _Optional[int] = ..., inconclusive_calls: _Optional[int] = ...) -> None: ...
 
 class Health(_message.Message):
     __slots__ = ("problems",)
@@ -174,12 +176,14 @@ class Health(_message.Message):
     def __init__(self, problems: _Optional[_Iterable[_Union[Problem, _Mapping]]] = ...) -> None: ...
 
 class Problem(_message.Message):
-    __slots__ = ("kind", "text")
+    __slots__ = ("kind", "text", "peer")
     KIND_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
+    PEER_FIELD_NUMBER: _ClassVar[int]
     kind: str
     text: str
-    def __init__(self, kind: _Optional[str] = ..., text: _Optional[str] = ...) -> None: ...
+    peer: str
+    def __init__(self, kind: _Optional[str] = ..., text: _Optional[str] = ..., peer: _Optional[str] = ...) -> None: ...
 
 class TlsState(_message.Message):
     __slots__ = ("mode", "certificate_sha256", "trusted_sha256", "expires_unix_ms", "plain_connections", "complaint", "outdated_streams")

@@ -83,7 +83,7 @@ EXECUTED_YES: Executed
 EXECUTED_UNKNOWN: Executed
 
 class ErrorDetail(_message.Message):
-    __slots__ = ("reason", "executed", "retry_after_ms", "owner", "epoch", "table_index", "message", "newer_reason", "not_executed", "partitions", "worker_died", "indirect", "duplicate_identity")
+    __slots__ = ("reason", "executed", "retry_after_ms", "owner", "epoch", "table_index", "message", "newer_reason", "not_executed", "partitions", "worker_died", "indirect", "duplicate_identity", "worker_refuses")
     REASON_FIELD_NUMBER: _ClassVar[int]
     EXECUTED_FIELD_NUMBER: _ClassVar[int]
     RETRY_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
@@ -97,6 +97,7 @@ class ErrorDetail(_message.Message):
     WORKER_DIED_FIELD_NUMBER: _ClassVar[int]
     INDIRECT_FIELD_NUMBER: _ClassVar[int]
     DUPLICATE_IDENTITY_FIELD_NUMBER: _ClassVar[int]
+    WORKER_REFUSES_FIELD_NUMBER: _ClassVar[int]
     reason: Reason
     executed: Executed
     retry_after_ms: int
@@ -110,7 +111,8 @@ class ErrorDetail(_message.Message):
     worker_died: bool
     indirect: bool
     duplicate_identity: bool
-    def __init__(self, reason: _Optional[_Union[Reason, str]] = ..., executed: _Optional[_Union[Executed, str]] = ..., retry_after_ms: _Optional[int] = ..., owner: _Optional[int] = ..., epoch: _Optional[int] = ..., table_index: _Optional[int] = ..., message: _Optional[str] = ..., newer_reason: _Optional[_Union[Reason, str]] = ..., not_executed: _Optional[bool] = ..., partitions: _Optional[int] = ..., worker_died: _Optional[bool] = ..., indirect: _Optional[bool] = ..., duplicate_identity: _Optional[bool] = ...) -> None: ...
+    worker_refuses: bool
+    def __init__(self, reason: _Optional[_Union[Reason, str]] = ..., executed: _Optional[_Union[Executed, str]] = ..., retry_after_ms: _Optional[int] = ..., owner: _Optional[int] = ..., epoch: _Optional[int] = ..., table_index: _Optional[int] = ..., message: _Optional[str] = ..., newer_reason: _Optional[_Union[Reason, str]] = ..., not_executed: _Optional[bool] = ..., partitions: _Optional[int] = ..., worker_died: _Optional[bool] = ..., indirect: _Optional[bool] = ..., duplicate_identity: _Optional[bool] = ..., worker_refuses: _Optional[bool] = ...) -> None: ...
 
 class ItemError(_message.Message):
     __slots__ = ("position", "detail")

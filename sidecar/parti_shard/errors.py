@@ -71,6 +71,11 @@ class Failure(msgspec.Struct, frozen=True):
     indirect: bool = False  # from a worker: its handler timed out, or one of its own calls failed
     routine: bool = False  # at the origin: a stream has ended in a usual way, which is no error
     duplicate_identity: bool = False  # another process with the caller's member id is alive
+    worker_refuses: bool = False  # the message has the error with which a worker gave it back
+
+    def is_refusal_by_worker(self) -> bool:
+        """Return whether an owner refuses because its worker does not accept the partition."""
+        return self.worker_refuses or WORKER_REFUSES in self.message  # the latter is of 0.8
 
 
 class PartiError(Exception):
@@ -114,5 +119,5 @@ class MalformedFrameError(PartiError):
 
 
 # In the text of an owner's refusal, this precedes the error with which its worker gave the
-# partition back. The origin tells it to callers whose messages time out.
+# partition back. Releases up to 0.8 lack `worker_refuses`, and look for these words instead.
 WORKER_REFUSES = ", whose worker does not accept it: "

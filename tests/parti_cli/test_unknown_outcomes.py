@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -11,7 +12,9 @@ import grpc
 import pytest
 from click.testing import CliRunner
 
+from parti_cli.connection import AppConnection
 from parti_cli.main import root
+from parti_proto import app_pb2
 
 UNKNOWN = "it may have been executed"
 
@@ -26,6 +29,18 @@ def test_a_timeout_is_an_unknown_outcome_except_for_reads(line: str) -> None:
         stderr = error_output(f"{line} --timeout 0.1", frozen.getsockname()[1])
     assert "did not answer" in stderr
     assert (UNKNOWN in stderr) == ("get" not in line)
+
+
+@pytest.mark.parametrize(
+    ("answer", "is_unknown"), [({"unknown": "lost"}, True), ({"error": ["E", [UNKNOWN]]}, False)]
+)
+def test_an_entity_call_names_its_id_only_if_its_outcome_is_unknown(
+    monkeypatch, answer, is_unknown
+):
+    reply = app_pb2.SendReply(payload=json.dumps(answer).encode())
+    monkeypatch.setattr(AppConnection, "call", lambda *_: reply)
+    stderr = error_output("entities call Cart a add --id 17 --timeout 0.01", 1)
+    assert (UNKNOWN in stderr, "--id 17" in stderr) == (True, is_unknown)
 
 
 def test_a_refused_connection_is_not_an_unknown_outcome() -> None:

@@ -288,7 +288,7 @@ def _once(settings: Settings, key: str, payload: dict[str, Any], call_id: str | 
             return ask(app, settings, key, {**payload, "id": name})
         except CliError as error:
             repeat = f"Repeat it with --id {name}, so that it cannot run twice."
-            error.hint = error.hint or (repeat if "may have been executed" in error.message else "")
+            error.hint = error.hint or (repeat if error.is_unknown else "")
             raise
 
 

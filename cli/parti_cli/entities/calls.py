@@ -42,6 +42,7 @@ def ask(app: AppConnection, settings: Settings, key: str, payload: object) -> An
             answer = _decoded(app.call(app.stub.Send, request).payload)
         except CliError as error:
             if attempts.doubt:
+                error.is_unknown = True
                 error.message = (
                     f"{attempts.doubt} (it may have been executed); then: {error.message}"
                 )
@@ -59,7 +60,7 @@ def ask(app: AppConnection, settings: Settings, key: str, payload: object) -> An
     refusal = Failure(REASON_INVALID_ARGUMENT, EXECUTED_NO, answer.get("refused", ""))
     outcome = attempts.outcome(failure or refusal)
     if outcome.executed != EXECUTED_NO:
-        raise CliError(f"{outcome.message} (it may have been executed)")
+        raise CliError(f"{outcome.message} (it may have been executed)", is_unknown=True)
     if failure is not None:
         raise CliError(f"not executed: {failure.message}")
     hint = "Update the workers." if any(x in answer["refused"] for x in _OLDER_WORKER) else ""

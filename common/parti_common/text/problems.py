@@ -33,7 +33,7 @@ def unanswered(asker: str) -> admin_pb2.Health:
 
 
 def link_text(peer: str, failure: str) -> str:
-    """Return the text of a failing link. The live page recognizes the peer by its beginning."""
+    """Return the text of a failing link. Members up to 0.8 name the peer only in this text."""
     return f"the link to {peer} {failure}"
 
 

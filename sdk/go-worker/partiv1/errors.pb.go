@@ -241,8 +241,10 @@ type ErrorDetail struct {
 	Indirect bool `protobuf:"varint,12,opt,name=indirect,proto3" json:"indirect,omitempty"`
 	// With CONFLICT, between members: another process with the caller's member id is alive.
 	DuplicateIdentity bool `protobuf:"varint,13,opt,name=duplicate_identity,json=duplicateIdentity,proto3" json:"duplicate_identity,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// With an owner's refusal: its worker has given the partition back, and `message` has the error.
+	WorkerRefuses bool `protobuf:"varint,14,opt,name=worker_refuses,json=workerRefuses,proto3" json:"worker_refuses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ErrorDetail) Reset() {
@@ -366,6 +368,13 @@ func (x *ErrorDetail) GetDuplicateIdentity() bool {
 	return false
 }
 
+func (x *ErrorDetail) GetWorkerRefuses() bool {
+	if x != nil {
+		return x.WorkerRefuses
+	}
+	return false
+}
+
 // An item of a frame that did not succeed; items that are not listed did.
 type ItemError struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -423,7 +432,7 @@ var File_parti_v1_errors_proto protoreflect.FileDescriptor
 
 const file_parti_v1_errors_proto_rawDesc = "" +
 	"\n" +
-	"\x15parti/v1/errors.proto\x12\bparti.v1\"\xd8\x03\n" +
+	"\x15parti/v1/errors.proto\x12\bparti.v1\"\xff\x03\n" +
 	"\vErrorDetail\x12(\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x10.parti.v1.ReasonR\x06reason\x12.\n" +
 	"\bexecuted\x18\x02 \x01(\x0e2\x12.parti.v1.ExecutedR\bexecuted\x12$\n" +
@@ -442,7 +451,8 @@ const file_parti_v1_errors_proto_rawDesc = "" +
 	"\vworker_died\x18\v \x01(\bR\n" +
 	"workerDied\x12\x1a\n" +
 	"\bindirect\x18\f \x01(\bR\bindirect\x12-\n" +
-	"\x12duplicate_identity\x18\r \x01(\bR\x11duplicateIdentity\"V\n" +
+	"\x12duplicate_identity\x18\r \x01(\bR\x11duplicateIdentity\x12%\n" +
+	"\x0eworker_refuses\x18\x0e \x01(\bR\rworkerRefuses\"V\n" +
 	"\tItemError\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\rR\bposition\x12-\n" +
 	"\x06detail\x18\x02 \x01(\v2\x15.parti.v1.ErrorDetailR\x06detail*\x95\x06\n" +

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from parti_shard.errors import WORKER_REFUSES, Executed, Failure, Reason
+from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import NO_EPOCH, MemberId, StreamId
 from parti_shard.messages.batches import ResultBatch, SendBatch
 from parti_shard.messages.context import Core
@@ -290,7 +290,7 @@ class Origin:
     def _failed(self, message: Outgoing, failure: Failure, epoch: int, now_ms: int) -> None:
         refused = failure.executed is Executed.NO and failure.reason in PUT_BACK
         lost = failure.executed is Executed.UNKNOWN and failure.reason in LOST
-        if refused and WORKER_REFUSES in failure.message:
+        if refused and failure.is_refusal_by_worker():
             self._worker_refusals[message.lane.partition] = failure.message, now_ms
         if failure.reason is Reason.DEADLINE_EXCEEDED and failure.executed is Executed.NO:
             message.missed(now_ms)

@@ -100,6 +100,7 @@ class Gate:
             table.owner[partition],
             table.epoch[partition],
             table.applied_index,
+            worker_refuses=bool(error),
         )
 
     def set_lease(self, session: SessionId, live_until_ms: int, overtime_from_ms: int) -> None:

@@ -23,6 +23,12 @@ PROBLEMS_MAX: Final = 16  # per member, so that the reports of a large cluster f
 TEXT_CHARS_MAX: Final = 400
 FEEDS_FRESH_MS: Final = 2_000  # reading the checkpoints of many partitions takes long
 
+_Found = tuple[ProblemKind, str] | tuple[ProblemKind, str, str]  # a link's problem has its peer
+
+
+def _problem(kind: ProblemKind, text: str, peer: str = "") -> admin_pb2.Problem:
+    return admin_pb2.Problem(kind=kind, text=text[:TEXT_CHARS_MAX], peer=peer)
+
 
 class OwnProblems:
     """Builds this member's `Health`. `failing_links` returns each link's failure by peer name."""
@@ -44,14 +50,10 @@ class OwnProblems:
         member = self._sidecar.member
         if member is None:
             return None
-        return admin_pb2.Health(
-            problems=[
-                admin_pb2.Problem(kind=kind, text=text[:TEXT_CHARS_MAX])
-                for kind, text in islice(self._problems(member), PROBLEMS_MAX)
-            ]
-        )
+        found = islice(self._problems(member), PROBLEMS_MAX)
+        return admin_pb2.Health(problems=[_problem(*each) for each in found])
 
-    def _problems(self, member: Member) -> Iterator[tuple[ProblemKind, str]]:
+    def _problems(self, member: Member) -> Iterator[_Found]:
         if member.disk.is_stalled:
             yield ProblemKind.DISK, "disk stalled: a write to the data directory does not finish"
         if member.replica.leader == NO_MEMBER:
@@ -61,13 +63,13 @@ class OwnProblems:
             yield ProblemKind.NO_LEASE, "no lease: no leader has confirmed it lately"
         yield from self._problems_of_work(member)
 
-    def _problems_of_work(self, member: Member) -> Iterator[tuple[ProblemKind, str]]:
+    def _problems_of_work(self, member: Member) -> Iterator[_Found]:
         if has_lost_worker(member):
             yield ProblemKind.NO_WORKER, "no worker: the application has gone and is not back"
         if problem := self._entities.database_problem:
             yield ProblemKind.DATABASE, f"the database of entities fails: {problem}"
         for peer, failure in sorted(self._failing_links().items()):
-            yield ProblemKind.LINK, link_text(peer, failure)
+            yield ProblemKind.LINK, link_text(peer, failure), peer
         for feed in self._stalled_feeds(member):
             yield ProblemKind.FEED, f"feed {feed} is stalled: see `parti feeds list {feed}`"
         for kind, count in sorted(self._entities.due_failing.items()):

@@ -97,6 +97,7 @@ def detail_of(failure: Failure) -> errors_pb2.ErrorDetail:
         partitions=failure.partitions,
         worker_died=failure.worker_died,
         duplicate_identity=failure.duplicate_identity,
+        worker_refuses=failure.worker_refuses,
         message=failure.message,
     )
 
@@ -116,6 +117,7 @@ def failure_from(detail: errors_pb2.ErrorDetail) -> Failure:
         worker_died=detail.worker_died,
         indirect=detail.indirect,
         duplicate_identity=detail.duplicate_identity,
+        worker_refuses=detail.worker_refuses,
     )
 
 

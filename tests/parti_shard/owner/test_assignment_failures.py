@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
+from parti_shard.errors import Reason
 from parti_shard.ids import WorkerId
 from parti_shard.limits import RouterLimits
 from parti_shard.messages.batches import WorkerInput
 from parti_shard.owner.assignment_failures import LOST_WHILE_LOADING
+from parti_sidecar.rpc.status import detail_of, failure_from
 from tests.parti_shard.router_fakes import ME, WORKER, Bench, serving
 
 LIMITS = RouterLimits()
@@ -30,6 +33,16 @@ def test_three_failed_starts_are_reported_with_the_last_error() -> None:
     fails(bench, 1, "still no database")
     ((partition, failure),) = bench.router.assignment_failures().items()
     assert (partition, failure.failures, failure.error) == (0, 3, "still no database")
+
+
+def test_a_refusal_says_in_a_field_that_the_worker_is_its_cause() -> None:
+    bench = serving()
+    gate = bench.router._gate
+    assert not gate.refusal(Reason.NO_WORKER, 0).is_refusal_by_worker()
+    fails(bench, 3)
+    received = failure_from(detail_of(gate.refusal(Reason.NO_WORKER, 0)))
+    assert replace(received, message="other words").is_refusal_by_worker()
+    assert replace(received, worker_refuses=False).is_refusal_by_worker(), "as 0.8 sends it"
 
 
 def taken(bench: Bench) -> None:

@@ -133,19 +133,25 @@ def _without_links_to_dead(
     A silent member that still has a session may only be cut off from some of the others.
     """
     expired = {row.name for row in page.members if not row.has_session}
-    links = tuple(
-        link_text(member.name, "")
+    dead = {
+        member.name
         for member in traffic.members
         if member.name in expired
         and any(each.kind == ProblemKind.NO_ANSWER for each in member.health.problems)
-    )
-    if not links:
+    }
+    if not dead:
         return traffic
     traffic = copy.deepcopy(traffic)  # all viewers share the original
     for member in traffic.members:
-        for problem in [each for each in member.health.problems if each.text.startswith(links)]:
+        for problem in [each for each in member.health.problems if _is_link_to(each, dead)]:
             member.health.problems.remove(problem)
     return traffic
+
+
+def _is_link_to(problem: admin_pb2.Problem, peers: set[str]) -> bool:
+    if problem.peer:
+        return problem.peer in peers
+    return problem.text.startswith(tuple(link_text(peer, "") for peer in peers))  # up to 0.8
 
 
 def _all_are_served(page: ClusterPage, traffic: admin_pb2.GetTrafficReply) -> bool:
