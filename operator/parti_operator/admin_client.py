@@ -245,6 +245,7 @@ def sidecar_seen(status: admin_pb2.Status) -> SidecarSeen:
         entity_versions=dict(status.entity_versions),
         calls=recent.calls,
         failed_calls=recent.failed_calls,
+        inconclusive_calls=recent.inconclusive_calls,
         feeds_connected=frozenset(name for name in feeds if feeds[name]),
         feeds_disconnected=frozenset(name for name in feeds if not feeds[name]),
     )

@@ -254,10 +254,11 @@ class SidecarSeen:
     # The partitions that its worker has repeatedly failed to accept, even if they have moved away.
     partitions_failed: int = 0
     failure: str = ""  # the worker's error for one of them
-    # These three cover the 30 s before its application's last answer.
+    # These four cover the 30 s before its application's last answer.
     failing_keys: int | None = None  # None if the sidecar is too old to count
     calls: int = 0
     failed_calls: int = 0
+    inconclusive_calls: int = 0  # timeouts and refusals, which the release need not have caused
     # The feeds that reach their broker, and those that do not. If that is unknown, in neither.
     feeds_connected: frozenset[str] = frozenset()
     feeds_disconnected: frozenset[str] = frozenset()

@@ -34,6 +34,7 @@ class Counts:
     server_has_answered: bool = False
     calls: int = 0
     failed_calls: int = 0
+    inconclusive_calls: int = 0
     failing_key_hashes: set[int] = field(default_factory=set)
 
     def began(self, route: str, waited_ms: int) -> None:

@@ -175,6 +175,7 @@ class Report(_Message, frozen=True):
     calls: int = 0
     failed_calls: int = 0
     failing_key_hashes: list[int] = []
+    inconclusive_calls: int = 0  # answers that report overload or a timeout
 
 
 Order = Identity | TableRows | Lease | Start | Revoke | Located | Draining | Leave

@@ -138,6 +138,7 @@ class Gateway:
             server_has_answered=counts.server_has_answered,
             calls=counts.calls,
             failed_calls=counts.failed_calls,
+            inconclusive_calls=counts.inconclusive_calls,
             failing_key_hashes=list(counts.failing_key_hashes),
             failing_links=self.dispatcher.links.failing(self._reported_ms),
         )

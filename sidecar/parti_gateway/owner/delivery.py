@@ -25,7 +25,8 @@ from parti_gateway.owner.pool import Pool, ServerConnection
 from parti_http1.dialling import acknowledge_at_once
 
 # The statuses of a handler that has failed. 503 stands for overload, and 504 for a timeout.
-_FAILED: Final = frozenset(range(500, 600)) - {503, 504}
+_INCONCLUSIVE: Final = frozenset({503, 504})
+_FAILED: Final = frozenset(range(500, 600)) - _INCONCLUSIVE
 
 
 class OwnerSide(EndsOwner, Protocol):
@@ -196,7 +197,8 @@ class Delivery(OwnerEnd):
         head, reader.head, reader.interim = reader.head, b"", b""
         self._owner.context.counts.server_has_answered = True
         if head:
-            self.count_answer(self._owner.context.counts, failed=reader.status in _FAILED)
+            failed, inconclusive = reader.status in _FAILED, reader.status in _INCONCLUSIVE
+            self.count_answer(self._owner.context.counts, failed=failed, inconclusive=inconclusive)
             self._owner.answered(self)
         if head and self._span is not None:
             self._span.end(self._owner.context.counts, reader.status)

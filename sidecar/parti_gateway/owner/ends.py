@@ -29,12 +29,14 @@ class OwnerEnd(ABC):
         self.is_open = True
         self.is_tunnel = False
 
-    def count_answer(self, counts: Counts, *, failed: bool) -> None:
+    def count_answer(self, counts: Counts, *, failed: bool, inconclusive: bool = False) -> None:
         """Count the server's answer, except on a local route. A partition stands in for no key."""
         if self.held is None:
             return
         counts.calls += 1
-        if failed:
+        if inconclusive:
+            counts.inconclusive_calls += 1
+        elif failed:
             counts.failed_calls += 1
             if len(counts.failing_key_hashes) < REPORTED_KEYS_MAX:
                 key_hash = xxh3_64_intdigest(self.key) if self.key else self.held.partition

@@ -43,6 +43,9 @@ _FIRST_WINDOW_AFTER_BYTES: Final = INITIAL_WINDOW_BYTES // 2
 _FAILED: Final = frozenset(
     {statuses.UNKNOWN, statuses.UNIMPLEMENTED, statuses.INTERNAL, statuses.DATA_LOSS}
 )
+_INCONCLUSIVE: Final = frozenset(
+    {statuses.DEADLINE_EXCEEDED, statuses.RESOURCE_EXHAUSTED, statuses.UNAVAILABLE}
+)
 # The message for the client, by the reason under which a cut is counted.
 _CAUSES: Final = {
     "move": "the key is moving to another owner, and the call had not ended within finishTime",
@@ -185,7 +188,8 @@ class GrpcDelivery(OwnerEnd):
             block = calls.relayed(event.last, 0 if self._is_answered else response.http_status)
             self._answered(response.http_status)
             status = response.status()
-            self.count_answer(self._context.counts, failed=status in _FAILED)
+            failed, inconclusive = status in _FAILED, status in _INCONCLUSIVE
+            self.count_answer(self._context.counts, failed=failed, inconclusive=inconclusive)
             link.send(self._link_stream, frames.TRAILERS, status, block)
             self._close("")
         elif isinstance(event, DataSent):
@@ -203,7 +207,8 @@ class GrpcDelivery(OwnerEnd):
     def _on_reset(self, code: int) -> None:
         """End the call with the status that a gRPC client derives from the server's reset."""
         self._context.counts.cuts["server_lost"] += 1
-        self.count_answer(self._context.counts, failed=code == errors.INTERNAL_ERROR)
+        failed = code == errors.INTERNAL_ERROR
+        self.count_answer(self._context.counts, failed=failed, inconclusive=not failed)
         why = f"{BAD_RESPONSE} the server has reset the call with the HTTP/2 error code {code}"
         self._link.send(self._link_stream, frames.RESET, statuses.of_reset(code), why.encode())
         self._close(BAD_RESPONSE)

@@ -2,7 +2,8 @@
 
 The operator compares the counts of new and old pods to hold a bad release. A release that is held
 may be rolled back, so a failure counts only if the handler itself has caused it. In particular,
-calls between pods are refused or time out while a release raises the version of an entity.
+calls between pods are refused or time out while a release raises the version of an entity. Such
+calls count as inconclusive, because they must not end a hold either.
 
 The window ends at the last answer and not at the present, so that a pod with little traffic does
 not look healthy between two failures. Only hashes of keys are kept.
@@ -37,6 +38,7 @@ class _Second:
         self.at_s = at_s
         self.calls = 0
         self.failed = 0
+        self.inconclusive = 0
 
 
 class RecentCalls:
@@ -64,16 +66,25 @@ class RecentCalls:
             if len(failed_at_s) > FAILING_KEYS_MAX:
                 del failed_at_s[next(iter(failed_at_s))]
 
+    def add_inconclusive(self, count: int) -> None:
+        """Count answers among the last ones that show neither a working nor a failing handler."""
+        self._newest.inconclusive += count
+
     def add_failed_message(self, item: Arrival, failure: Failure, now_ms: int) -> None:
         """Count a message's failure if its handler caused it. A partition stands in for no key."""
         # An HTTP worker in Go closes the connection when its handler panics.
-        if failure.reason is not Reason.HANDLER_FAILED and not failure.worker_died:
-            return
+        has_run = failure.reason is Reason.HANDLER_FAILED or failure.worker_died
         is_cancelled = item.stream is None or (item.flow is not None and item.flow.cancelled)
-        if is_cancelled or item.deadline_ms <= now_ms:
-            return
-        if not (failure.indirect or _INDIRECT.search(failure.message)):
+        is_awaited = not is_cancelled and item.deadline_ms > now_ms
+        if has_run and is_awaited and not (failure.indirect or _INDIRECT.search(failure.message)):
             self.add_failures(1, [xxh3_64_intdigest(item.key) if item.key else item.partition])
+        elif failure.reason is not Reason.CANCELLED:  # readers end healthy streams that way
+            self.add_inconclusive(1)
+
+    def inconclusive(self) -> int:
+        """Return the number of inconclusive calls in the window."""
+        after_s = self._newest.at_s - WINDOW_S
+        return sum(each.inconclusive for each in self._seconds if each.at_s > after_s)
 
     def totals(self) -> tuple[int, int, int]:
         """Return the numbers of calls, of failed calls and of failing keys in the window."""

@@ -69,6 +69,7 @@ def tls_state(tls_listeners: TlsListeners, outdated_streams: int) -> admin_pb2.T
 def _fill_recent_calls(status: admin_pb2.Status, member: Member) -> None:
     recent, router = status.recent_calls, member.router
     recent.calls, recent.failed_calls, recent.failing_keys = router.recent_calls.totals()
+    recent.inconclusive_calls = router.recent_calls.inconclusive()
     if router.worker_attached:
         status.feeds_connected.update(router.feeds_connected)
 

@@ -101,6 +101,7 @@ class Attachment:
         recent = self._member.router.recent_calls
         recent.add_answers(notice.calls, self._sidecar.now_ms())
         recent.add_failures(notice.failed_calls, notice.failing_key_hashes)
+        recent.add_inconclusive(notice.inconclusive_calls)
         self._server.has_answered |= notice.server_has_answered
         if notice.load:
             # As messages or charges, a request counts once, and an open connection once a second.

@@ -108,6 +108,8 @@ def as_0_8_wrote_it(roll):
         ((BAD, {}), NONE_YET, NONE_YET, {}, True),
         ((BAD, {}), {"calls": 2, "failed_calls": 2, "failing_keys": 2}, {}, {}, True),
         ((BAD, {}), None, ALL_FAIL, {}, True),
+        ((BAD, {}), {"inconclusive_calls": 50}, {}, {}, True),
+        ((BAD, {}), {"inconclusive_calls": 49}, {}, {}, False),
         ((BAD, {}), {}, ALL_FAIL, {}, False),
         ((BAD, {}), {}, {}, {"spec": HOLD | {"minReadySeconds": 86_400}}, True),
         ((BAD, {}), BAD | {"failing_keys": 1}, {}, {}, False),

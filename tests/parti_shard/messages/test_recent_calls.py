@@ -64,6 +64,8 @@ def test_only_a_handlers_own_failure_counts(failure, count):
     bench.send(send(b"a"))
     assert bench.delivered()
     assert totals_after(bench, failure) == (1, count, count)
+    is_inconclusive = not count and failure.reason is not Reason.CANCELLED
+    assert bench.router.recent_calls.inconclusive() == is_inconclusive
 
 
 @pytest.mark.parametrize("how", ["deadline", "reader leaves"])

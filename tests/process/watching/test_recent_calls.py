@@ -104,6 +104,7 @@ async def test_the_failures_of_an_http_server_behind_the_gateway(tmp_path):
             await harness.ask("m1", f"/docs/{how}", method="POST", body=how.encode())
         await eventually(lambda: seen(harness.cluster).calls == len(answers), "the report")
         assert failures(harness.cluster) == (4, 3)
+        assert seen(harness.cluster).inconclusive_calls == 2
 
 
 async def test_the_failures_of_a_grpc_server_behind_the_gateway(tmp_path):
@@ -115,6 +116,7 @@ async def test_the_failures_of_a_grpc_server_behind_the_gateway(tmp_path):
             await add(harness.cluster.addresses("m1").gateway, how, how.encode())
         await eventually(lambda: seen(harness.cluster).calls == len(answers), "the report")
         assert failures(harness.cluster) == (5, 4)
+        assert seen(harness.cluster).inconclusive_calls == 3
 
 
 @pytest.mark.external

@@ -151,7 +151,8 @@ def _has_recovered(state: ClusterState, pod: PodSeen, hold: ErrorHold) -> bool:
     own = state.sidecar(pod)
     if own is None or why_unavailable(state, pod.ordinal) or _fails(own, hold.keys_limit):
         return False
+    # While a dependency is down, calls may time out before they reach the release's fault.
+    succeeded = own.calls - own.failed_calls - own.inconclusive_calls
     is_quiet_feed = bool(hold.feeds) and not own.calls
-    return own.feeds_connected >= set(hold.feeds) and (
-        own.calls > own.failed_calls or is_quiet_feed
-    )
+    works = succeeded > own.inconclusive_calls or is_quiet_feed
+    return works and own.feeds_connected >= set(hold.feeds)
