@@ -30,7 +30,10 @@ SYNCS_ALLOWED: Final = 10
 CHECK_EVERY_US: Final = 50 * MS
 PROBE_EVERY_US: Final = 1 * S
 
-SINGLE_FAULTS: Final = ("kill", "power cut", "freeze", "isolation", "stalled disk", "full disk")
+SINGLE_FAULTS: Final = (
+    *("kill", "power cut", "freeze", "isolation", "undiallable"),
+    *("stalled disk", "full disk"),
+)
 ROUND_US: Final = 200 * MS  # between two messages to each partition during a single fault
 MOVE_SHARE: Final = 0.15  # of the rounds begin a move
 UNPAUSED_US: Final = 250 * MS  # a reply may take this long, with a new connection on a slow network
@@ -120,10 +123,13 @@ class Pauses:
     def check(self) -> None:
         """Assert the bounds of G9."""
         own_us = self.lease_ttl_ms * MS + (2 * S if self.led else 1 * S)
+        # An undiallable member renews, or leads, until it notices that it gets no answers.
+        is_late = self.fault == "undiallable"
+        own_us += is_late * S
         # A move needs a leader, and an election can outlast a lease below the default.
         moved_us = own_us if self.led else 2 * UNPAUSED_US
         is_short = self.lease_ttl_ms < LeaseTimes().ttl_ms
-        others_us = own_us if self.led and is_short else UNPAUSED_US
+        others_us = own_us if self.led and (is_short or is_late) else UNPAUSED_US
         assert self.own_us <= own_us, f"the member's partitions paused too long: {self}"
         assert self.moved_us <= moved_us, f"a move paused its partition too long: {self}"
         assert self.others_us <= others_us, f"other members' partitions paused: {self}"
@@ -227,6 +233,9 @@ class SingleFault:
                     if other is not machine:
                         sim.network.block(machine.name, other.name, ends)
                         sim.network.block(other.name, machine.name, ends)
+            case "undiallable":
+                ends = [end for actor in sim.actors() for end in actor.ends]
+                sim.network.make_undiallable(machine.name, ends)
             case "stalled disk":
                 machine.stalled_until_us = sim.timeline.now_us + 3_600 * S
             case _:

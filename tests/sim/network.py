@@ -40,6 +40,7 @@ class End:
         self.open = True
         self.peer = self
         self.path = ("", "")
+        self.was_accepted = False  # the other end has dialled the stream
         self.on_frame: Callable[[Any], object] = _ignore
         self.on_closed: Callable[[], object] = _nothing
         self.on_room: Callable[[], object] | None = None
@@ -171,6 +172,13 @@ class End:
             end._broken = True
             end._closed_within(self._network.rng.choice((0, 1 * MS, 50 * MS, 2 * S)))
 
+    def vanish(self) -> None:
+        """Drop all packets of the stream; each end notices that only by its keepalive."""
+        for end in (self, self.peer):
+            end._lose()
+            end._broken = True
+            end._closed_within(self._network.keepalive_us())
+
     def watch_silence(self) -> None:
         """Start the keepalive timers, which close each end if the path is still blocked."""
         for end in (self, self.peer):
@@ -203,6 +211,7 @@ class Network:
         self.counts = counts
         self.usual_us = rng.choice(LATENCIES_US)
         self._blocked: set[tuple[str, str]] = set()
+        self._undiallable: set[str] = set()
         self._slow: dict[tuple[str, str], tuple[int, int]] = {}
         self._held: dict[End, None] = {}
 
@@ -228,12 +237,23 @@ class Network:
             if end.path in ((source, target), (target, source)):
                 end.watch_silence()
 
+    def make_undiallable(self, target: str, ends: list[End]) -> None:
+        """Drop the streams that other machines dial to this one. Those that it dials still work."""
+        self._undiallable.add(target)
+        for end in ends:
+            if end.was_accepted and not self.can_dial(end.peer.path):
+                end.vanish()
+
+    def can_dial(self, path: tuple[str, str]) -> bool:
+        return path[0] == path[1] or path[1] not in self._undiallable
+
     def slow(self, source: str, target: str) -> None:
         self._slow[source, target] = SLOW_US
 
     def heal(self) -> None:
         """Remove all blocks and delays."""
         self._blocked.clear()
+        self._undiallable.clear()
         self._slow.clear()
         held, self._held = list(self._held), {}
         for end in held:
@@ -275,7 +295,8 @@ class _Attempt:
         self._over = False
         self._end: End | None = None
         timeline = network.timeline
-        if server is None or not server.alive:
+        is_up = server is not None and server.alive
+        if not is_up or not network.can_dial((client.machine.name, server.machine.name)):
             wait_us = network.rng.choice((1 * MS, RECONNECT_ATTEMPT_MS * MS))
             timeline.after(wait_us, lambda: client.enter(self._timed_out))
             return
@@ -283,6 +304,7 @@ class _Attempt:
         ours, theirs = End(network, client, room), End(network, server, room)
         ours.meet(theirs)
         theirs.meet(ours)
+        theirs.was_accepted = True
         theirs.on_frame = lambda _handshake: self._arrived(server, theirs)
         ours.on_frame = self._answered
         ours.on_closed = self._timed_out
