@@ -174,14 +174,31 @@ async def test_a_timeout_applies_only_while_the_subscription_is_interrupted(box,
     assert await anext(patient) == ["hi"]
 
 
+async def test_a_new_reader_gets_no_state_from_before_an_interruption(box, reader):
+    staying, hasty = reader(), reader(timeout=0.001)
+    assert await anext(staying) == await anext(hasty) == []
+    await box.sidecar.revoke(0)
+    with pytest.raises(parti.UnknownOutcome, match="not confirmed"):
+        await anext(hasty)  # the client now knows of the interruption
+    patient = asyncio.ensure_future(anext(reader()))
+    with pytest.raises(parti.UnknownOutcome, match="not confirmed"):
+        await anext(reader(timeout=0.01))
+    assert not patient.done()
+    await box.sidecar.assign(0)
+    assert await patient == []  # although the owner has only repeated the last chunk
+    await box.entity(Room, "a").say()
+    assert await anext(staying) == await anext(reader()) == ["hi"]
+
+
 async def test_a_refusal_names_the_limit_and_spares_further_readers(box, reader, monkeypatch):
     monkeypatch.setattr(limits, "SUBSCRIPTIONS_PER_PARTITION_MAX", 1)
     first = reader()
     assert await anext(first) == await anext(reader()) == []
-    waiting = asyncio.ensure_future(anext(reader("b")))
+    waiting = asyncio.ensure_future(anext(reader(headers={"user": "bob"})))
     await until(lambda: box.worker.entity_counts.busy > 1)
-    with pytest.raises(parti.UnknownOutcome, match=r"1 subscriptions.*limit.*fan_out"):
-        await anext(reader("b", timeout=0.001))
+    with pytest.raises(parti.UnknownOutcome, match=r"1 subscriptions.*limit.*headers") as raised:
+        await anext(reader(headers={"user": "bob"}, timeout=0.001))
+    assert "fan_out=True" not in str(raised.value)
     assert waiting.cancel()
     await asyncio.wait([waiting])
 

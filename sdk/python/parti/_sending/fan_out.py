@@ -25,6 +25,7 @@ class Broadcast(Generic[T]):
         self.failure = ""  # why the last attempt to subscribe has ended
         self._is_confirmed = False
         self._latest: T | None = None
+        self._is_stale = False  # the source was interrupted, and the owner has sent nothing since
         self._changed = asyncio.Event()
         context = contextvars.Context()
         self.task = context.run(asyncio.create_task, source(self), name="parti-fan-out")
@@ -38,7 +39,14 @@ class Broadcast(Generic[T]):
     def interrupt(self, failure: str) -> None:
         """Record that the source has to subscribe again, which starts the readers' timeouts."""
         self._is_confirmed, self.failure = False, failure
+        self._is_stale = True
         self._wake()
+
+    def refresh(self) -> None:
+        """Record that the latest chunk is current. The owner may have sent the same one again."""
+        if self._is_stale:
+            self._is_stale = False
+            self._wake()
 
     def publish(self, chunk: T) -> None:
         """Replace the latest chunk."""
@@ -48,11 +56,17 @@ class Broadcast(Generic[T]):
     async def read(self, timeout_s: float) -> AsyncGenerator[T, None]:
         """Yield the latest chunk whenever it is new to this reader, and end as the source does.
 
+        A reader that joins during an interruption gets no chunk until the owner has sent one.
         Raises TimeoutError after waiting `timeout_s` for the owner's confirmation.
         """
         seen: T | None = None
+        outdated = self._latest if self._is_stale else None
+
+        def has_news() -> bool:
+            return self._latest is not seen and not (self._is_stale and self._latest is outdated)
+
         while True:
-            if self._latest is not None and self._latest is not seen:
+            if self._latest is not None and has_news():
                 seen = self._latest
                 yield seen
             elif self.task.done():
@@ -61,7 +75,7 @@ class Broadcast(Generic[T]):
                 await self._changed.wait()
             else:
                 async with asyncio.timeout(timeout_s):
-                    while self._latest is seen and self._awaits_confirmation():
+                    while not has_news() and self._awaits_confirmation():
                         await self._changed.wait()
         if self.task.cancelled():
             raise RuntimeError("the client was closed during the subscription")

@@ -157,6 +157,8 @@ class Caller:
                         for event in _events(ids, _received(chunk)) if chunk else ():
                             yield event
                             backoff.reset()
+                        if shared and chunk:
+                            shared.refresh()
                         chunk = await _next(chunks)
                 break
             except _FAILURES as error:

@@ -75,7 +75,8 @@ class Generators:
 
     async def _subscribe(self, request: Request) -> AsyncGenerator[bytes, None]:
         cell, msgpack = request.cell, request.msgpack
-        with self._subscriptions.slot(cell):
+        fan_out = getattr(request.target.method, "fan_out", False)  # only Python's methods have it
+        with self._subscriptions.slot(cell, fan_out=fan_out):
             if not cell.state:
                 await self._admission.load(request)
             yield b""  # confirms the subscription, whose first chunk may take long

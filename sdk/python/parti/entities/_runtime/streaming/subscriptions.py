@@ -23,13 +23,13 @@ class Subscriptions:
         self._count = 0
 
     @contextlib.contextmanager
-    def slot(self, cell: Cell) -> Iterator[None]:
+    def slot(self, cell: Cell, *, fan_out: bool) -> Iterator[None]:
         """Count a subscription to an entity; raise BusyError above a limit."""
         holding = cell.holding
         if self._count >= limits.SUBSCRIPTIONS_MAX:
-            raise BusyError(_refusal("worker", self._count))
+            raise BusyError(_refusal("worker", self._count, fan_out=fan_out))
         if holding.subscriptions >= limits.SUBSCRIPTIONS_PER_PARTITION_MAX:
-            raise BusyError(_refusal("partition", holding.subscriptions))
+            raise BusyError(_refusal("partition", holding.subscriptions, fan_out=fan_out))
         self._add(cell, 1)
         try:
             yield
@@ -42,8 +42,13 @@ class Subscriptions:
         cell.subscriptions += count
 
 
-def _refusal(scope: str, count: int) -> str:
+def _refusal(scope: str, count: int, *, fan_out: bool) -> str:
     remedy = "let viewers share one, in Python with @parti.shared(fan_out=True)"
+    if fan_out:
+        remedy = (
+            "viewers share one only in a Python client, and if their key, arguments and headers "
+            "are equal, so send nothing that differs between users, and filter the shared state"
+        )
     return f"this {scope} has {count} subscriptions already, which is its limit: {remedy}"
 
 
