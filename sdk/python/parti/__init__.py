@@ -42,6 +42,7 @@ from parti._serving.handler import GiveBack
 from parti._serving.lineage import Ancestor, Lineage
 from parti._sync.chunks import SyncReplyStream
 from parti._sync.client import SyncClient
+from parti._sync.heartbeats import heartbeats
 from parti._sync.item_sets import SyncItemSet
 from parti._sync.kv import SyncElection, SyncKv, SyncLock
 from parti._values import (
@@ -126,6 +127,7 @@ __all__ = [
     "events",
     "feeds",
     "field",
+    "heartbeats",
     "kv",
     "partition_of",
     "resumable",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections import deque
+from collections.abc import AsyncGenerator
 from typing import Self
 
 from parti._sending.chunks import ReplyStream, next_chunks
@@ -44,3 +45,16 @@ class SyncReplyStream:
         """Cancel the stream unless it has ended. Any thread may call this."""
         with contextlib.suppress(RuntimeError):  # closing the client has already cancelled it
             self._loop.call(self._stream.aclose())
+
+
+def source_of(stream: SyncReplyStream) -> tuple[LoopThread, AsyncGenerator[bytes, None]]:
+    """Return the loop of a stream, and a generator of its unread chunks for that loop."""
+    loop, fetched, rest = stream._loop, stream._chunks, stream._stream  # noqa: SLF001  # own class
+
+    async def read() -> AsyncGenerator[bytes, None]:
+        while fetched:
+            yield fetched.popleft()
+        async for chunk in rest:
+            yield chunk
+
+    return loop, read()

@@ -7,8 +7,9 @@ import contextlib
 import os
 import sys
 import threading
+import weakref
 from collections.abc import AsyncGenerator, Coroutine, Iterator
-from typing import Any, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 from parti._context.blocking import THIS_THREAD
 from parti._context.call_chain import CALLER, current_chain
@@ -20,6 +21,11 @@ from parti._sync.event_loop import new_loop
 T = TypeVar("T")
 
 STOP_S = 5.0  # time for cancelled calls to finish when the loop stops
+
+# For each result of `LoopThread.iterate`, its loop and the async generator that it reads.
+SOURCES: Final[weakref.WeakKeyDictionary[Any, tuple[LoopThread, AsyncGenerator[Any, None]]]] = (
+    weakref.WeakKeyDictionary()
+)
 
 
 class Job(Generic[T]):
@@ -110,6 +116,11 @@ class LoopThread:
 
         The garbage collector may end the iteration in any thread, including the loop's.
         """
+        chunks = self._iterate(stream)
+        SOURCES[chunks] = self, stream
+        return chunks
+
+    def _iterate(self, stream: AsyncGenerator[T, None]) -> Iterator[T]:
         try:
             while True:
                 yield self.call(_step(stream))
