@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import sys
 from contextlib import aclosing
 from types import ModuleType
@@ -20,7 +21,7 @@ from parti_cli.dev.cluster import DevCluster
 from tests.manual.pages import DOCS, blocks
 from tests.manual.terminal import follow, type_in
 from tests.programs import program
-from tests.support.web_servers import ONLY_LOOPBACK, running_uvicorn
+from tests.support.web_servers import ONLY_LOOPBACK, running_gunicorn, running_uvicorn
 
 PAGE = DOCS / "build/entities/web.md"
 WAIT_MS = 120_000
@@ -48,19 +49,20 @@ async def test_the_page_shows_bids_before_and_after_a_stop(tmp_path):
                     executable_path=chromium, args=[ONLY_LOOPBACK]
                 )
                 tab = await browser.new_page()
-                await tab.goto(url, timeout=WAIT_MS)
+                await tab.goto(f"{url}/#ann", timeout=WAIT_MS)
 
-                async def bid(price):
-                    target = f"{url}/lamp/bids?price={price}"
+                async def bid(user, price, leading):
+                    target = f"{url}/lamp/bids?user={user}&price={price}"
                     response = await tab.request.post(target, timeout=WAIT_MS)
-                    shown = f'{{"price": {price}, "online": 1}}'
+                    shown = f'{{"price": {price}, "online": 1, "leading": {leading}}}'
                     await expect(tab.locator("#state")).to_have_text(shown, timeout=WAIT_MS)
                     return response.status
 
-                assert await bid(5) == 200
+                assert await bid("ann", 5, "true") == 200
                 for line in blocks(PAGE, "console")[-1].splitlines():
                     await asyncio.to_thread(type_in, tmp_path, line.removeprefix("$ "))
-                assert [await bid(5), await bid(6)] == [422, 200]
+                assert await bid("bob", 5, "true") == 422
+                assert await bid("bob", 6, "false") == 200
                 await browser.close()
 
 
@@ -78,7 +80,7 @@ async def test_the_page_shows_bids_before_and_after_a_stop(tmp_path):
 async def test_each_error_has_its_status(web, error, status):
     web.app.state.client = Mock(entity=Mock(side_effect=error))
     async with AsyncClient(transport=ASGITransport(web.app), base_url="http://localhost") as http:
-        assert (await http.post("/lamp/bids?price=1")).status_code == status
+        assert (await http.post("/lamp/bids?user=ann&price=1")).status_code == status
 
 
 @pytest.mark.slow
@@ -91,7 +93,7 @@ async def test_a_user_stays_online_while_the_page_reports(web):
             await sandbox.move("lamp")
             await sandbox.run_for(60)
             async with aclosing(lamp.follow()) as states:
-                assert (await anext(states))["online"] == online
+                assert (await anext(states)).online == online
 
 
 @pytest.mark.slow
@@ -100,7 +102,7 @@ async def test_a_price_that_cannot_be_sent_is_declined(web, price, status):
     http = AsyncClient(transport=ASGITransport(web.app), base_url="http://localhost")
     async with Sandbox(web.Auction) as sandbox, http:
         web.app.state.client = sandbox.client
-        assert (await http.post(f"/lamp/bids?price={price}")).status_code == status
+        assert (await http.post(f"/lamp/bids?user=a&price={price}")).status_code == status
 
 
 @pytest.mark.slow
@@ -109,9 +111,9 @@ async def test_a_browser_that_leaves_closes_its_subscription(web, is_stalled):
     has_left = asyncio.Event()
 
     async def states():
-        yield {}
+        yield (state := sys.modules["auction"].State(0, "", 0))
         while is_stalled:
-            yield {}
+            yield state
         await asyncio.Event().wait()
 
     async def receive():
@@ -126,10 +128,35 @@ async def test_a_browser_that_leaves_closes_its_subscription(web, is_stalled):
 
     subscription = states()
     web.app.state.client = Mock(**{"entity.return_value.follow.return_value": subscription})
-    request = {"method": "GET", "path": "/lamp/events", "query_string": b"", "headers": []}
+    request = {"method": "GET", "path": "/lamp/events", "query_string": b"user=a", "headers": []}
     try:
         await web.app({"type": "http", **request}, receive, send)
     except* anyio.BrokenResourceError:
         pass  # FastAPI raises this when a stalled browser leaves.
     assert has_left.is_set()
     assert subscription.ag_frame is None
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("viewers", [5, pytest.param(20, marks=pytest.mark.long)])
+async def test_viewers_who_leave_a_quiet_auction_free_the_threads_of_flask(web, tmp_path, viewers):
+    for code in blocks(PAGE, "python"):
+        (tmp_path / code.split()[1]).write_text(code)
+    arguments = blocks(PAGE, "sh")[1].removeprefix("parti dev run -- gunicorn ") + " --threads 4"
+    async with Sandbox(web.Auction) as sandbox, AsyncClient(timeout=60, trust_env=False) as http:
+
+        async def first_event(user):
+            async with (
+                http.stream("GET", f"{url}/lamp/events?user={user}") as response,
+                aclosing(response.aiter_lines()) as lines,
+            ):
+                async for line in lines:
+                    if line.startswith("data: "):
+                        return json.loads(line.removeprefix("data: "))
+            return None
+
+        await sandbox.entity(web.Auction, "lamp").bid("ann", 5)
+        with running_gunicorn(arguments, tmp_path, sandbox.sidecar.address) as url:
+            for viewer in range(viewers):
+                assert await first_event(viewer) == {"price": 5, "online": 0, "leading": False}
+            assert await first_event("ann") == {"price": 5, "online": 0, "leading": True}
