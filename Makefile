@@ -12,10 +12,10 @@ CHECK_PYTHON := $(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' 
 # Without cached bytecode, each of the many processes that the tests start would compile parti again,
 # which takes longer than the rest of its start.
 unexport PYTHONDONTWRITEBYTECODE
-PYTEST := $(BIN)/python -m pytest --durations=10
+PYTEST := $(BIN)/python -m pytest --durations=10 $(PYTEST_OPTIONS)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo docs check test slow test-all test-deps verify unit quick pure smoke process external explore long networks soak kube kube-deps scenarios testbed kube-up kube-down mutants model fuzz dependencies compiled test-compiled images dist bench format proto clean
+.PHONY: help setup demo docs check test slow test-all test-deps verify unit quick pure smoke process external newest-python explore long networks soak kube kube-deps scenarios testbed kube-up kube-down mutants model fuzz dependencies compiled test-compiled images dist bench format proto clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
@@ -56,8 +56,10 @@ check: $(STAMP) ## Lint, types and the tests of the files that differ from SINCE
 	$(BIN)/python tools/check.py $(SINCE)
 	@$(MAKE) --no-print-directory types
 
-ALL_SUITES = $(BIN)/python tools/beside.py "$(MAKE) pure" "$(MAKE) quick smoke"
-# The budget is far above the 0.3 s from which a test is marked, so that a slow machine fails none.
+BESIDE := $(BIN)/python tools/beside.py
+# The real processes of `smoke` mostly wait, so they go first, while `pure` has work for the processors.
+ALL_SUITES = $(BESIDE) "$(MAKE) pure" "$(MAKE) smoke quick"
+# The budget is far above the 0.1 s from which a test is marked, so that a slow machine fails none.
 test: verify ## All checks, and the quicker tests that need only the virtual environment
 	PARTI_CPU_BUDGET_S=10 SELECTED="and not slow" $(ALL_SUITES)
 
@@ -70,9 +72,10 @@ test-all: ## `make test` and `make slow`, then with compiled modules, external p
 	$(MAKE) test-compiled
 	$(MAKE) --jobs=1 external model kube
 
+INSTALLER ?= tests.programs
 test-deps: $(STAMP) ## Install the brokers, databases, toolchains and released versions that tests use
 	$(BIN)/python -m tests.released.programs
-	$(BIN)/python -m tests.programs
+	$(BIN)/python -m $(INSTALLER)
 
 verify: $(STAMP) ## Check formatting, lint, types, import contracts, generated code and pages
 	$(BIN)/ruff format --check .
@@ -135,10 +138,13 @@ smoke: $(STAMP) ## About thirty of the tests with real sidecar processes
 	$(PYTEST) -n 2 $(SHARED) -m "process and not external $(SELECTED)" $(SMOKE)
 
 process: $(STAMP) ## Tests with real sidecar processes; they need an otherwise idle machine
-	$(PYTEST) -n 2 -m "process and not external" $(PROCESS)
+	$(PYTEST) -n 2 $(SHARED) -m "process and not external" $(PROCESS)
 
 external: test-deps ## Tests with brokers, PostgreSQL, a browser, other languages or released versions
 	$(PYTEST) -n 2 $(SHARED) -m external --ignore=tests/kube
+
+newest-python: $(STAMP) ## The API's checks, entities' types and the smoke tests on the newest Python; needs micromamba
+	$(BIN)/python -m tests.newest_python
 
 # Each day has its own range of seeds.
 SEEDS ?= 5000
@@ -220,6 +226,21 @@ COMPILED_TESTS ?= quick pure process
 test-compiled: compiled ## The targets in COMPILED_TESTS on compiled modules, with 480 simulated clusters
 	PYTHONPATH=$(COMPILED) PARTI_SIM_SEEDS=$${PARTI_SIM_SEEDS:-480} \
 	  PYTEST_ADDOPTS="$$PYTEST_ADDOPTS -p tests.compiled -o pythonpath=. $(NOT_COMPILED:%=--deselect %)" $(MAKE) $(COMPILED_TESTS)
+
+# These two targets of `.ci/run` together run the slow tests and those with processes once.
+SKIPPED := $(CURDIR)/build/skipped-on-compiled.txt
+.PHONY: ci-compiled ci-plain beside-processes
+ci-compiled: compiled
+	: > $(SKIPPED)
+	PARTI_SKIPPED_FILE=$(SKIPPED) PARTI_SIM_SEEDS=60 $(MAKE) test-compiled --assume-old=compiled COMPILED_TESTS=beside-processes
+
+beside-processes:
+	$(BESIDE) "$(MAKE) pure" "$(MAKE) process quick"
+
+ci-plain: export PARTI_VENV_ONLY := 1
+ci-plain: $(STAMP)
+	$(PYTEST) -n 2 $(SHARED) -m "(slow or process) and not external" --timeout 600 $(NOT_COMPILED)
+	$(PYTEST) -n 2 $(SHARED) --timeout 600 @$(SKIPPED)
 
 images: ## Build the images; with REGISTRY=HOST/PATH, push them there. Prints the flags for Helm
 	@$(PYTHON) tools/images.py --registry="$(REGISTRY)" --tag="$(TAG)" --platform="$(PLATFORM)" \

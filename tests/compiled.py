@@ -1,13 +1,15 @@
 """The plugin for running tests on compiled modules: `make test-compiled`.
 
 Compiled code binds its own functions, methods and `Final` values when it is built. A test that
-replaces one of them would prove nothing, so it is skipped here; `make test` or `make slow` runs it.
+replaces one of them would prove nothing, so it is skipped here. The ids of such tests are appended
+to the file that `PARTI_SKIPPED_FILE` names, from which `.ci/run` runs them on the plain source.
 """
 
 from __future__ import annotations
 
 import importlib
 import inspect
+import os
 import pkgutil
 import re
 import sys
@@ -48,8 +50,11 @@ def pytest_sessionstart() -> None:
 def pytest_sessionfinish(session: pytest.Session) -> None:
     reporter = session.config.pluginmanager.get_plugin("terminalreporter")
     skipped = reporter.stats.get("skipped", ()) if reporter else ()
-    count = sum("compiled" in str(report.longrepr[2]) for report in skipped)
-    if count > SKIPPED_MAX:
+    tests = [report.nodeid for report in skipped if "compiled" in str(report.longrepr[2])]
+    if path := os.environ.get("PARTI_SKIPPED_FILE"):
+        with Path(path).open("a") as file:
+            file.writelines(f"{test}\n" for test in tests)
+    if (count := len(tests)) > SKIPPED_MAX:
         reporter.write_line(f"{count} tests are skipped on compiled modules; {SKIPPED_MAX} may be")
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
 

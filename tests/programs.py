@@ -14,7 +14,7 @@ import hashlib
 import os
 import shutil
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -338,9 +338,9 @@ def missing_packages() -> list[str]:
     ]
 
 
-def install_all() -> None:
-    """Install every missing program. Exit if one is demanded and cannot be installed."""
-    for each in PROGRAMS:
+def install(names: Iterable[str]) -> None:
+    """Install the missing ones of these programs. Exit if one is demanded and cannot be had."""
+    for each in names:
         try:
             program(each)
         except pytest.skip.Exception as reason:
@@ -353,4 +353,4 @@ if __name__ == "__main__":
     if sys.argv[1:] == ["--missing-packages"]:
         sys.stdout.writelines(f"{package}\n" for package in missing_packages())
     else:
-        install_all()
+        install(PROGRAMS)

@@ -1,6 +1,6 @@
 """Fills the caches of the testbed without starting a cluster: `make kube-deps`.
 
-`make kube` builds the same programs and images on demand. CI runs this earlier, beside other tests.
+`make kube` builds the same programs and images on demand. CI runs this earlier, as its own step.
 """
 
 from __future__ import annotations

@@ -1,0 +1,45 @@
+# What `run` and `full` share. Each of them defines a function `step_NAME` for each step, and calls `run_steps`.
+# A test that cannot get its Kubernetes, server or released version fails here instead of being skipped.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+export PARTI_KUBE_REQUIRED=1 PARTI_PROGRAMS_REQUIRED=1
+# A shallow clone has no released programs to build; everywhere else they are demanded.
+if [ "$(git rev-parse --is-shallow-repository)" = false ]; then
+  export PARTI_RELEASED_REQUIRED=1
+fi
+if [ -d ../shared ]; then
+  export PARTI_PUBLIC_DATA_REQUIRED=1
+fi
+# The distribution's Python is built for speed; one that a version manager compiled first in the
+# path may need a third more time.
+python=/usr/bin/python3
+if "$python" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))'; then
+  export PYTHON=$python
+fi
+
+# Runs a command with the usual limit of a user. That of root is higher, and would hide leaked sockets.
+with_few_files() {
+  (ulimit -Sn 1024 && "$@")
+}
+
+# Runs the named steps until one fails, and prints the time of each.
+run_steps() {
+  local name start times=""
+  for name in "$@"; do
+    if ! declare -F "step_$name" > /dev/null; then
+      echo "There is no step '$name'. The steps are: ${STEPS[*]}" >&2
+      exit 2
+    fi
+  done
+  for name in "$@"; do
+    echo "==== step $name"
+    start=$SECONDS
+    "step_$name"
+    echo "==== step $name took $((SECONDS - start)) s"
+    times+=$(printf '%6d s  %s' $((SECONDS - start)) "$name")$'\n'
+  done
+  printf '%s%6d s  in all\n' "$times" "$SECONDS"
+  if [ -z "${PARTI_PUBLIC_DATA_REQUIRED:-}" ]; then
+    echo "NOT RUN: Raft's conformance scripts and the public histories, because ../shared is absent."
+  fi
+}

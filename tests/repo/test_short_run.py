@@ -1,0 +1,84 @@
+"""`.ci/run` omits only tests that a change is unlikely to break, and prints each step's time."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from types import SimpleNamespace
+
+import pytest
+
+from tests import short_run
+from tests.mutants.table import MUTANTS
+from tests.programs import PROGRAMS
+from tests.short_run import GROUPS, chosen, needed_programs
+from tests.support.layout import ROOT
+
+JAVA = "tests/examples/test_java.py"
+
+
+def item(test, *markers, **parameters):
+    return SimpleNamespace(
+        nodeid=test,
+        iter_markers=lambda: [SimpleNamespace(name=name) for name in markers],
+        callspec=SimpleNamespace(params=parameters),
+    )
+
+
+def test_the_groups_name_only_what_exists():
+    paths = list(short_run.COMPILED_AGAIN)
+    for group in GROUPS.values():
+        paths += [*group.folders, *(f"tests/{test}".partition("::")[0] for test in group.tests)]
+        assert set(group.programs) <= set(PROGRAMS)
+    assert [path for path in paths if not list(ROOT.glob(f"{path}*"))] == []
+
+
+@pytest.mark.parametrize(
+    ("changed", "runs"), [("README.md", False), ("examples/java/pom.xml", True), (JAVA, True)]
+)
+def test_a_group_runs_and_is_built_only_after_a_change_of_its_files(changed, runs):
+    external, plain = item(f"{JAVA}::test_a", "external"), item(f"{JAVA}::test_b")
+    assert chosen([external, plain], [changed]) == ([external, plain] if runs else [plain])
+    assert ("example-java" in needed_programs([changed])) == runs
+    assert {"postgres", "nats-server", "redis-server", "kafka"} <= set(needed_programs([changed]))
+
+
+@pytest.mark.parametrize(
+    ("file", "marker", "more", "seeds"),
+    [
+        ("tests/test_a.py", "slow", {}, [0, 3]),
+        ("tests/test_a.py", "process", {}, [0, 1, 2, 3]),
+        ("tests/test_a.py", "slow", {"size": 3}, [0, 1, 2, 3]),
+        ("tests/sim/test_sim.py", "slow", {}, [0, 1, 2, 3]),
+    ],
+)
+def test_a_slow_random_test_runs_every_third_seed(file, marker, more, seeds):
+    items = [item(f"{file}::test_a[{seed}]", marker, seed=seed, **more) for seed in range(4)]
+    assert [each.callspec.params["seed"] for each in chosen(items, [])] == seeds
+
+
+def test_every_case_of_a_test_that_detects_a_mutant_runs():
+    tests = {test for mutant in MUTANTS for test in mutant.killers if "::" in test}
+    items = [
+        item(test if "[" in test else f"{test}[{seed}]", "slow", seed=seed)
+        for test in tests
+        for seed in range(3)
+    ]
+    assert chosen(items, []) == items
+
+
+@pytest.mark.parametrize(
+    ("steps", "code", "ended"), [("", 1, ["a"]), ("c a", 0, ["c", "a"]), ("a d", 2, [])]
+)
+def test_steps_run_in_order_until_one_fails(tmp_path, steps, code, ended):
+    (folder := tmp_path / ".ci").mkdir()
+    shutil.copy(ROOT / ".ci" / "steps.sh", folder)
+    (folder / "run").write_text(
+        '. "$(dirname "$0")/steps.sh"; STEPS=(a b c)\n'
+        "step_a() { true; }; step_b() { false; true; }; step_c() { true; }\n"
+        'run_steps "${@:-${STEPS[@]}}"\n'
+    )
+    command = ["bash", folder / "run", *steps.split()]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    timed = [line.split()[2] for line in done.stdout.splitlines() if " took " in line]
+    assert (done.returncode, timed) == (code, ended), done.stderr

@@ -1,0 +1,181 @@
+"""The pytest plugin that chooses the tests of `.ci/run`. `.ci/full` runs the others too.
+
+It omits each group below, unless one of the group's folders has changed since the last release,
+which passed `.ci/full`. It always runs a test file that has changed itself. Of a slow random test,
+it runs every third seed. `python -m tests.short_run` installs the programs of the chosen tests.
+"""
+
+from __future__ import annotations
+
+import subprocess
+from collections import Counter
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from typing import Final
+
+import pytest
+
+from tests.mutants.table import MUTANTS
+from tests.programs import PROGRAMS, install
+from tests.released.programs import RELEASES, missing_history
+from tests.support.layout import ROOT
+
+
+@dataclass(frozen=True, slots=True)
+class Group:
+    """Tests that need external programs, and that changes outside `folders` rarely break."""
+
+    tests: tuple[str, ...]  # the beginnings of their ids, below tests/
+    folders: tuple[str, ...] = ()
+    programs: tuple[str, ...] = ()  # builds that no other test of a short run needs
+
+
+_HELLO: Final = "process/http_workers/test_hello.py::test_the_hello_example_counts_visits"
+_SCENARIOS: Final = ("manual", "applications", "operating", "encryption", "operator_away", "faults")
+GROUPS: Final = {
+    "the live page in a browser": Group(
+        (
+            "process/watching/test_incidents.py",
+            "process/watching/test_page.py",
+            "process/watching/test_users_text.py",
+            "process/features/test_entity_host.py",
+        ),
+        ("sidecar/parti_sidecar/http_api/live/",),
+    ),
+    "the site in a browser": Group(
+        ("manual/test_site.py",), ("tools/build_site.py", "tools/site.yml", "docs/site.css")
+    ),
+    "the editor in a browser": Group(
+        ("examples/docs/",), ("examples/docs/", "tests/examples/docs/"), ("example-docs",)
+    ),
+    "the agent in a browser": Group(("examples/test_agent.py",), ("examples/agent/",)),
+    "Java": Group(
+        ("examples/test_java.py", f"{_HELLO}[java]"),
+        ("examples/java/", "examples/http/java/"),
+        ("example-java", "hello-java"),
+    ),
+    "Rust": Group((f"{_HELLO}[rust]",), ("examples/http/rust/",), ("hello-rust",)),
+    "object storage": Group(
+        ("parti_cli/test_backup_buckets.py",),
+        ("common/parti_common/backups/",),
+        ("azurite", "weed"),
+    ),
+    "conformance to HTTP/2 and gRPC": Group(
+        (
+            "parti_sidecar/rpc/test_http2_conformance.py",
+            "process/gateway/test_grpc.py",
+            "process/limits/test_grpc_clients.py",
+        ),
+        ("sidecar/parti_http2/", "tests/grpc_clients/", "tests/interop_go/", "tests/h2spec_go/"),
+        ("h2spec", "interop_go", "grpc-client-go", "grpc-client-js", "grpc-client-java"),
+    ),
+    "conformance to HTTP/1.1": Group(
+        ("parti_gateway/test_beside_nginx.py",), ("sidecar/parti_gateway/http/",)
+    ),
+    "conformance to the OpenAPI document": Group(
+        ("process/features/test_openapi.py",),
+        ("sidecar/parti_sidecar/http_api/openapi.yaml",),
+        ("schemathesis",),
+    ),
+    "trials of the benchmarks": Group(
+        (
+            "bench/test_commands.py",
+            "process/http_workers/test_bench.py",
+            "process/selftest/test_bench.py",
+            "process/watching/test_cost.py",
+        ),
+        ("tests/bench/",),
+        ("http-load",),
+    ),
+    "further scenarios on Kubernetes": Group(
+        ("kube/test_pushed_images.py", *(f"kube/scenarios/test_{name}.py" for name in _SCENARIOS))
+    ),
+}
+# On compiled modules, only these quick tests run again after `make test`.
+COMPILED_AGAIN: Final = (
+    "tests/parti_raft/",
+    "tests/parti_shard/",
+    "tests/parti_kv/",
+    "tests/parti_http2/",
+    "tests/parti_gateway/",
+    "tests/parti_server/",
+    "tests/parti_common/",
+    "tests/parti_sidecar/",
+    "tests/parti/_",
+    "tests/parti/test_",
+    "tests/sim/",
+)
+SEED_STEP: Final = 3
+# The simulator's seeds are either few, or have once failed.
+_ALL_SEEDS: Final = "tests/sim/test_sim.py"
+_KILLERS: Final = frozenset(test for mutant in MUTANTS for test in mutant.killers)
+
+
+def changed_files() -> list[str]:
+    """Return the files that differ from the last release, or all if the clone lacks it."""
+    release = list(RELEASES.values())[-1]
+    command = ["ls-files"] if missing_history(release) else ["diff", "--name-only", release, "--"]
+    return subprocess.check_output(["git", *command], cwd=ROOT, text=True, timeout=60).splitlines()
+
+
+def omitted(changed: Collection[str]) -> tuple[str, ...]:
+    """Return the beginnings of the ids of the external tests that these changes do not need."""
+    return tuple(
+        f"tests/{test}"
+        for group in GROUPS.values()
+        if not any(path.startswith(group.folders) for path in changed)
+        for test in group.tests
+        if f"tests/{test}".partition("::")[0] not in changed
+    )
+
+
+def needed_programs(changed: Collection[str]) -> list[str]:
+    """Return the programs that a short run uses after these changes."""
+    tests = omitted(changed)
+    unused = {
+        name
+        for group in GROUPS.values()
+        if all(f"tests/{test}" in tests for test in group.tests)
+        for name in group.programs
+    }
+    return [name for name in PROGRAMS if name not in unused]
+
+
+def chosen(items: Iterable[pytest.Item], changed: Collection[str]) -> list[pytest.Item]:
+    """Return the tests of a short run. Each test that a mutant names is among them."""
+    prefixes, cases, kept = omitted(changed), Counter[str](), []
+    for item in items:
+        function = item.nodeid.partition("[")[0]
+        markers = {marker.name for marker in item.iter_markers()}
+        is_kept = True
+        if markers & {"external", "kube"} and item.nodeid.startswith(prefixes):
+            is_kept = False
+        elif "slow" in markers and _is_only_seeded(item) and not function.startswith(_ALL_SEEDS):
+            is_kept = cases[function] % SEED_STEP == 0
+            cases[function] += 1
+        if is_kept or _KILLERS & {item.nodeid, function, function.partition("::")[0]}:
+            kept.append(item)
+    return kept
+
+
+def _is_only_seeded(item: pytest.Item) -> bool:
+    """Return whether a test's cases differ only by their seeds, so that none is special."""
+    return hasattr(item, "callspec") and set(item.callspec.params) in ({"seed"}, {"seeds"})
+
+
+def _is_run_compiled(item: pytest.Item) -> bool:
+    is_quick = not (item.get_closest_marker("slow") or item.get_closest_marker("process"))
+    return not is_quick or item.nodeid.startswith(COMPILED_AGAIN)
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    kept = chosen(items, changed_files())
+    if config.pluginmanager.has_plugin("tests.compiled"):
+        kept = [item for item in kept if _is_run_compiled(item)]
+    config.hook.pytest_deselected(items=list(set(items) - set(kept)))
+    items[:] = kept
+
+
+if __name__ == "__main__":
+    install(needed_programs(changed_files()))
