@@ -52,17 +52,15 @@ def _broken(rule: Rule, texts: dict[str, str]) -> list[str]:
 @pytest.mark.parametrize(
     ("rule", "suffixes"),
     [
-        (rules.long_functions, (".py",)),
-        (rules.long_file, (".py", ".proto", ".go", ".ts")),
+        (rules.long_python, (".py",)),
+        (rules.long_file, (".proto", ".go", ".ts")),
         (rules.unfinished, ()),
         (rules.machine_paths, ()),
         (rules.foreign_hosts, ()),
     ],
 )
 def test_rule_holds_everywhere(rule: Rule, suffixes: tuple[str, ...]) -> None:
-    exempt = rules.TABLES if rule is rules.long_file else ()
-    texts = {name: text for name, text in _texts(*suffixes).items() if name not in exempt}
-    assert _broken(rule, texts) == []
+    assert _broken(rule, _texts(*suffixes)) == []
 
 
 def test_every_module_has_a_docstring() -> None:
@@ -129,8 +127,8 @@ def test_documented_make_targets_exist() -> None:
     assert broken == {}
 
 
-def _function(lines: int) -> str:
-    body = "\n".join("    x = 1" for _ in range(lines - 1))
+def _function(statements: int) -> str:
+    body = "\n".join("    # why\n    x = (\n        1\n    )" for _ in range(statements))
     return f"@decorated\ndef sample() -> None:\n{body}\n"
 
 
@@ -138,12 +136,13 @@ _HASH = " --hash=sha256:" + "0a" * 32
 _HOST = "packages.example" + ".org"
 
 _BAD = {
-    "long function": (rules.long_functions, _function(71), "2: sample has 71 lines"),
+    "long function": (rules.long_python, _function(56), "2: sample has 56 statements"),
     "long method": (
-        rules.long_functions,
-        "class A:\n    async def f(self):\n" + "        x = 1\n" * 70,
-        "2: f has 71 lines",
+        rules.long_python,
+        "class A:\n    async def f(self):\n" + "        if x: x = 1; y = 2\n" * 19,
+        "2: f has 57 statements",
     ),
+    "long module": (rules.long_python, "x = 1\n" * 451, "451 statements"),
     "long file": (rules.long_file, "x = 1\n" * 701, "701 lines"),
     "no docstring": (rules.missing_docstring, "import os\n", "no module docstring"),
     "work put off": (rules.unfinished, "a\n# TO" + "DO: later\n", "2: TO" + "DO"),
@@ -167,7 +166,8 @@ def test_rule_notices_a_bad_sample(rule: Rule, text: str, complaint: str) -> Non
 
 
 _GOOD = {
-    "long enough": (rules.long_functions, _function(70)),
+    "long enough": (rules.long_python, _function(55)),
+    "module at the limit": (rules.long_python, "x = 1\n\n" * 450),
     "file at the limit": (rules.long_file, "x = 1\n" * 700),
     "docstring": (rules.missing_docstring, '"""What for."""\n'),
     "empty module": (rules.missing_docstring, ""),

@@ -11,14 +11,10 @@ import re
 import tomllib
 from collections.abc import Callable, Collection, Iterable, Iterator
 
-FUNCTION_LINES_MAX = 70
-FILE_LINES_MAX = 700
-# Declarative tables, which are read by row and may have any length.
-TABLES = (
-    "sidecar/parti_sidecar/config/settings.py",
-    "sidecar/parti_sidecar/metrics/catalog.py",
-    "tools/limit_tables.py",
-)
+# Python is measured in statements, so that a comment or a line break never breaks a limit.
+FUNCTION_STATEMENTS_MAX = 55
+MODULE_STATEMENTS_MAX = 450
+FILE_LINES_MAX = 700  # for other languages
 
 # Concatenated, so that this file does not break its own rules.
 _UNFINISHED = ("TO" + "DO", "FIX" + "ME", "X" + "XX")
@@ -48,17 +44,20 @@ HOSTS_ALLOWED = frozenset(
 )
 
 
-def long_functions(source: str) -> list[str]:
-    """Report functions of more than `FUNCTION_LINES_MAX` lines, decorators not counted."""
-    if source.count("\n") < FUNCTION_LINES_MAX:
-        return []
-    found = []
-    for node in _statements(ast.parse(source)):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            lines = (node.end_lineno or node.lineno) - node.lineno + 1
-            if lines > FUNCTION_LINES_MAX:
-                found.append(f"{node.lineno}: {node.name} has {lines} lines")
+def long_python(source: str) -> list[str]:
+    """Report a module, and each of its functions, that has more statements than its limit."""
+    module = ast.parse(source)
+    count = _statement_count(module)
+    found = [f"{count} statements"] if count > MODULE_STATEMENTS_MAX else []
+    for node in _statements(module):
+        is_function = isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
+        if is_function and (count := _statement_count(node)) > FUNCTION_STATEMENTS_MAX:
+            found.append(f"{node.lineno}: {node.name} has {count} statements")
     return found
+
+
+def _statement_count(node: ast.AST) -> int:
+    return sum(isinstance(each, ast.stmt) for each in _statements(node))
 
 
 def _statements(node: ast.AST) -> Iterator[ast.AST]:

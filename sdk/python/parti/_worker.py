@@ -153,7 +153,8 @@ class Worker:
         if sources:
             feeds = Feeds(sources, concurrency, self.partition_credits)
             self._ownership.partition_tasks.append(feeds)
-            self._ownership.check_key, self._ownership.report_feeds = feeds.check_key, feeds.report
+            self._ownership.check_key = feeds.check_key
+            self._ownership.report_feeds = feeds.report
         self._follows_splits = on_assigned is None or takes_lineage(on_assigned)
         self._attachment: Attachment | None = None
         self._changed = asyncio.Event()  # set when the worker attaches or stops
