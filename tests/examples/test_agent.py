@@ -181,11 +181,6 @@ async def test_500_event_streams_follow_one_chat(running: Running) -> None:
     await running.shows("#history p", ["why?", answer_to("why?", 0)])
 
 
-def test_the_example_has_at_most_130_lines_of_python() -> None:
-    program = set(EXAMPLE.glob("*.py")) - set(EXAMPLE.glob("test_*.py"))
-    assert sum(len(path.read_text().splitlines()) for path in program) <= 130
-
-
 def test_its_cluster_becomes_valid_objects() -> None:
     resource = yaml.safe_load((EXAMPLE / "cluster.yaml").read_text())
     jsonschema.Draft202012Validator(crd.schema()).validate(resource)

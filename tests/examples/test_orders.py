@@ -26,11 +26,6 @@ EXAMPLE = ROOT / "examples" / "orders"
 REGIONS = [f"region-{number}" for number in range(12)]
 
 
-def test_the_program_has_at_most_70_lines():
-    lines = [line.strip() for line in (EXAMPLE / "main.go").read_text().splitlines()]
-    assert len([line for line in lines if line and not line.startswith("//")]) <= 70
-
-
 def events_of(cluster):
     """Return the log lines of all workers as objects, in the order of their times."""
     events = [

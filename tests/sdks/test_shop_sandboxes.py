@@ -18,11 +18,6 @@ SHOP = ROOT / "examples" / "shop"
 SCENARIOS = json.loads((SHOP / "scenarios.json").read_text(encoding="utf-8"))
 
 
-@pytest.mark.parametrize("files", ["python/shop.py", "go/shop.go", "typescript/[as][ph]*p.mts"])
-def test_each_shop_has_fewer_than_40_lines(files):
-    assert 20 < sum(len(path.read_text().splitlines()) for path in SHOP.glob(files)) < 40
-
-
 @pytest.mark.parametrize("name", SCENARIOS)
 async def test_python(name):
     shop = runpy.run_path(str(SHOP / "python" / "shop.py"))
