@@ -4,17 +4,68 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 import parti
 from parti_sidecar.config.settings import SETTINGS
 from tests.kube.scenarios.console import section
 from tests.manual.pages import DOCS, PAGES, ROOT, product_strings, written
 
+_NUMBER = r"(\d+(?:\.\d+)?)"
+# For each claim of the README: its words, and the words of its row on the performance page.
+_CLAIMS = {
+    "move": ("graceful move pauses a partition for # ms", r"\| graceful move \| # ms"),
+    "crash": (
+        "crash pauses it for # s, or up to # s if the leader",
+        r"\| killed member \| # s, the default lease; up to # s for the leader",
+    ),
+    "lone message": ("Python takes about # times as long", r"\| Python \| # \|"),
+}
+# The README gives these as a range, which covers the table's machine and the second one.
+_RANGES = {
+    "messages": (
+        "carries # to # times as many to one owner",
+        r"\| Python \| [\d.]+ \| # \|",
+        "Python with 64 in flight carried # to # times",
+    ),
+    "entities": (
+        "PostgreSQL answer # to # times as many calls",
+        r"\| entity calls on PostgreSQL, 64 in flight, per second \|[^|]+\|[^|]+\| # ",
+        "entities answered # times",
+    ),
+}
 
-def test_the_figures_of_the_readme_are_the_measured_ones() -> None:
-    figure = re.compile(r"\d+(?:\.\d+)? m?s\b|\d+\.\d+")  # a time or a ratio
-    quoted = set(figure.findall(section(written(ROOT / "README.md"), "Figures")))
-    assert quoted
-    assert quoted <= set(figure.findall(written(DOCS / "reference/performance.md")))
+
+def readme_figures() -> str:
+    return section(written(ROOT / "README.md"), "Figures")
+
+
+def figures(pattern: str, text: str) -> list[float]:
+    """Return the numbers that stand for each # of a pattern, which must match exactly once."""
+    [found] = re.finditer(pattern.replace("#", _NUMBER), " ".join(text.split()))
+    return [float(number) for number in found.groups()]
+
+
+@pytest.mark.parametrize(("claim", "row"), _CLAIMS.values(), ids=_CLAIMS)
+def test_a_figure_of_the_readme_is_that_of_its_row(claim: str, row: str) -> None:
+    measured = figures(row, written(DOCS / "reference/performance.md"))
+    assert figures(claim, readme_figures()) == [round(value, 1) for value in measured]
+
+
+@pytest.mark.parametrize(("claim", "row", "second"), _RANGES.values(), ids=_RANGES)
+def test_a_range_of_the_readme_closely_covers_its_rows(claim: str, row: str, second: str) -> None:
+    page = written(DOCS / "reference/performance.md")
+    measured = figures(row, page) + figures(second, page)
+    low, high = figures(claim, readme_figures())
+    assert 0.85 * min(measured) <= low <= min(measured)
+    assert max(measured) <= high <= 1.15 * max(measured)
+
+
+def test_every_figure_of_the_readme_is_compared() -> None:
+    text = " ".join(readme_figures().split())
+    for claim, *_ in (*_CLAIMS.values(), *_RANGES.values()):
+        text = re.sub(claim.replace("#", _NUMBER), "", text)
+    assert re.findall(_NUMBER, text.replace("64 in flight", "")) == []
 
 
 _TIMES = {"ms": 1, "s": 1_000, "second": 1_000, "minute": 60_000, "hour": 3_600_000}
