@@ -124,7 +124,10 @@ def test_partitions_return_after_a_roll_in_little_more_than_two_moves(measure, s
     cluster = Cluster(*((3, 64), (5, 64), (10, 128))[seed], measure=measure, seed=seed)
     before, epochs = list(cluster.table.owner), sum(cluster.table.epoch)
     cluster.roll(cordons=cordons)
-    assert cluster.share_kept(before) >= {"count": 1, "few weights": 0.85}.get(measure, 0.9)
+    # Without cordons, a partition is placed again whenever its interim owner is drained. Where a
+    # few partitions carry all the weight, balance then keeps more of them from returning.
+    kept_min = 0.85 if measure == "few weights" and not cordons else 0.9
+    assert cluster.share_kept(before) >= (1 if measure == "count" else kept_min)
     assert sum(cluster.table.epoch) - epochs <= 2.5 * len(before)
 
 
@@ -222,6 +225,32 @@ def test_the_other_members_share_the_load_throughout_a_roll(measure, changes_lea
     """A new leader has not measured the load yet, and must not wait for that."""
     peak = Cluster(5, 100, measure).roll(changes_leader=changes_leader)
     assert peak <= 5 / 4 * (1 if measure == "count" else 1.15)
+
+
+@pytest.mark.parametrize("other", [Intent.NONE, Intent.DRAIN, Intent.CORDON])
+@pytest.mark.parametrize(
+    ("policy", "returns"),
+    [
+        ({"partition_cooldown_ms": 0}, 3),
+        ({"partition_cooldown_ms": 300_000}, 1),
+        ({"coalesce_quiet_ms": 10_000, "coalesce_max_ms": 120_000}, 0),
+    ],
+    ids=["at once", "cooldown", "quiet time"],
+)
+def test_returns_to_a_crashing_application_obey_the_policy(policy, returns, other):
+    """A member that someone has left drained is no sign of a roll."""
+    cluster = Cluster(members=3, partitions=6)
+    cluster.apply([SetIntent(3, other)])
+    cluster.run(3_000)
+    cluster.apply([SetPolicy(replace(cluster.table.policy, **policy))])
+    returned = Counter()
+    for _ in range(3):
+        cluster.renew(1, ready=False)
+        cluster.settle()
+        assert not cluster.owned(1)
+        cluster.run(3_000)
+        returned.update(cluster.owned(1))
+    assert max(returned.values(), default=0) == returns
 
 
 def test_no_partition_returns_by_itself_with_manual_rebalancing():
