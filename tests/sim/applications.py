@@ -15,6 +15,7 @@ from parti_proto import app_pb2, errors_pb2
 from parti_shard.errors import Reason
 from parti_shard.keys import partition_of
 from parti_sidecar.rpc.status import failure_from
+from tests.sim import shared_calls
 from tests.sim.actors import Actor
 from tests.sim.network import End
 from tests.sim.timeline import MS
@@ -112,7 +113,12 @@ class Worker(Application):
 
     def _accept(self, server: Process, end: End) -> bool:
         key_order = self.sim.plan.key_order and self.rng.random() < KEY_ORDER
-        return server.accept_worker(self.name, 40, 10, end, key_order=key_order)
+        methods: frozenset[str] = frozenset()
+        if key_order and self.sim.plan.shared_methods:
+            methods = self.rng.choice(shared_calls.ANNOUNCED)
+        return server.accept_worker(
+            self.name, 40, 10, end, key_order=key_order, shared_methods=methods
+        )
 
     def _lost(self) -> None:
         for epoch in self._epochs.values():
@@ -180,7 +186,13 @@ class Worker(Application):
                 continue
             assert epoch.started, f"{epoch.row} gets messages before it has started"
             epoch.waiting.append((item_id, uid))
+            if self.sim.plan.shared_methods and self.sim.message_checks.sent[uid].awaits:
+                self._report_awaiting(key)
             self._run(epoch)
+
+    def _report_awaiting(self, key: bytes) -> None:
+        frame = app_pb2.WorkerFrame(awaiting_keys=[key])
+        self.after(self.rng.randint(0, 300 * MS), partial(self._send_frame, frame))
 
     def _run(self, epoch: Epoch) -> None:
         while epoch.waiting and not epoch.running:
@@ -285,6 +297,8 @@ class Client(Application):
         if self.sim.load_on:
             messages = self.rng.choice((1, 1, 2, 6))
             partitions = [self.rng.randrange(plan.slots) for _ in range(messages)]
+            if plan.shared_methods:
+                partitions = shared_calls.burst(self.rng, plan.slots)
             self.send(partitions, self.rng.choice(plan.timeouts_ms), idempotent_share=0.3)
         self.after(self.rng.randint(*plan.send_every_us), self._work)
 
@@ -306,6 +320,8 @@ class Client(Application):
             uid = f"{self.name}:{self._last_id}".encode()
             idempotent = self.rng.random() < idempotent_share
             index = self.rng.choice(KEYS) if self.sim.plan.key_order else None
+            if self.sim.plan.shared_methods:
+                uid = shared_calls.call(uid, self.rng)
             self.sim.message_checks.send(uid, target, index, idempotent=idempotent)
             self._waiting[self._last_id] = uid, done[position] if done else None
             frame.id.append(self._last_id)

@@ -40,6 +40,7 @@ class Machine:
         self.process: Process | None = None
         self.worker: Worker | None = None
         self.client: Client | None = None
+        self.second_client: Client | None = None
         self.store_user: StoreUser | None = None
         self.slow_disk = False
         self.slow_sync_us = 0  # if set, every sync takes about this long
@@ -112,7 +113,7 @@ class Machine:
 
     def applications(self) -> list[Actor]:
         """Return the applications that run beside the sidecar."""
-        found = (self.worker, self.client, self.store_user)
+        found = (self.worker, self.client, self.second_client, self.store_user)
         return [application for application in found if application is not None]
 
     def _give_up_disk(self, damage: str) -> None:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from parti_shard.errors import Executed, Failure
 from parti_shard.messages.batches import ForwardBatch, SendBatch
+from tests.sim import shared_calls
 
 if TYPE_CHECKING:
     from tests.sim.process import Process
@@ -21,12 +22,20 @@ class Sent:
     key: int | None  # with key order, its key's index in that partition
     idempotent: bool
     origin: str = ""  # the run of the member that it entered at
+    stream: int = 0  # its client's stream there
     order: int = 0  # its position in the order of entry
     admissions: list[tuple[str, int]] = field(default_factory=list)  # process, epoch
     executions: list[tuple[str, int]] = field(default_factory=list)
     outcome: str = ""  # empty, the client's outcome, or "gone" if the client was lost
     executed: Executed = Executed.UNKNOWN
     again: bool = False  # retried after an unknown outcome
+
+    is_read: bool = False  # it calls a shared method
+
+    @property
+    def awaits(self) -> bool:
+        """Whether it is a turn of an entity that workers report as awaiting."""
+        return not self.is_read and shared_calls.turns_await(self.partition)
 
     def describe(self) -> str:
         return (
@@ -44,17 +53,19 @@ class MessageChecks:
         self._entered = 0
         self._last_run: dict[tuple[str, int, int | None, int], int] = {}
         self._last_order: dict[tuple[str, int, int | None], tuple[int, bytes]] = {}
+        # By client stream, key and `is_read`: the latest of the calls that have been admitted.
+        self._latest_call: dict[tuple[str, int, int, int | None, bool], Sent] = {}
 
     def send(self, uid: bytes, partition: int, key: int | None, *, idempotent: bool) -> None:
-        self.sent[uid] = Sent(partition, key, idempotent)
+        self.sent[uid] = Sent(partition, key, idempotent, is_read=shared_calls.is_read(uid))
 
-    def entered(self, process: Process, batch: SendBatch) -> None:
+    def entered(self, process: Process, stream: int, batch: SendBatch) -> None:
         """Record the order in which a client's messages reach their origin, for G4."""
         for uid in batch.payloads:
             message = self.sent[uid]
             assert not message.origin, f"{uid!r} entered twice"
             self._entered += 1
-            message.origin, message.order = process.name, self._entered
+            message.origin, message.stream, message.order = process.name, stream, self._entered
 
     def sent_again(self, uid: bytes) -> None:
         """Note the retry of an idempotent message, which exempts it from the order check."""
@@ -72,11 +83,29 @@ class MessageChecks:
                 f"{uid!r} is admitted after its outcome: {message.describe()}"
             )
             if not message.admissions and not overtime and not message.again:
-                # With key order, the keys of a partition that will be split may pass each other.
-                shared = partition if message.key is None else message.partition
-                for lane in sorted({message.partition, shared}):
-                    self._in_order(uid, message, lane)
+                self._first_admitted(uid, message, partition)
             message.admissions.append((process.name, epoch))
+
+    def _first_admitted(self, uid: bytes, message: Sent, partition: int) -> None:
+        if not message.is_read:
+            # With key order, the keys of a partition that will be split may pass each other.
+            shared = partition if message.key is None else message.partition
+            for lane in sorted({message.partition, shared}):
+                self._in_order(uid, message, lane)
+        if not shared_calls.turns_await(message.partition):
+            self._reads_and_turns_in_order(uid, message)
+
+    def _reads_and_turns_in_order(self, uid: bytes, message: Sent) -> None:
+        """Check that a client's reads and turns of one entity do not pass each other."""
+        calls = message.origin, message.stream, message.partition, message.key
+        other = self._latest_call.get((*calls, not message.is_read), message)
+        passing = "turn" if message.is_read else "read"
+        assert other.order <= message.order, (
+            f"a later {passing} of its client has passed {uid!r}:\n  {message.describe()}\n"
+            f"  {other.describe()}"
+        )
+        if self._latest_call.get((*calls, message.is_read), message).order <= message.order:
+            self._latest_call[*calls, message.is_read] = message
 
     def _in_order(self, uid: bytes, message: Sent, partition: int) -> None:
         lane = message.origin, partition, message.key
@@ -89,7 +118,7 @@ class MessageChecks:
 
     def executed(self, where: str, uid: bytes, epoch: int) -> None:
         message = self.sent[uid]
-        if not message.executions and not message.again:
+        if not message.executions and not message.again and not message.is_read:
             self._runs_in_order(uid, message, epoch)
         message.executions.append((where, epoch))
         assert len(message.executions) == 1 or message.idempotent, (

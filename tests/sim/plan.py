@@ -68,6 +68,8 @@ WARM_SEEDS_FROM: Final = 50_000_000  # from here on workers pass memory on and p
 SPLIT_SEEDS_FROM: Final = 10_000_000  # from here on each cluster multiplies its partitions twice
 OUTAGE_SEEDS_FROM: Final = 100_000_000  # from here on availability is judged during the faults
 KEY_SEEDS_FROM: Final = 200_000_000  # from here on every second hundred has workers with key order
+# These have workers with shared methods too, and so has every fourth hundred of the later seeds.
+SHARED_SEEDS: Final = range(300_000_000, 400_000_000)
 # Most runs are short, because many short runs find more than a few long ones.
 DISRUPTION_FOR_US: Final = (1 * S, 2 * S, 2 * S, 3 * S, 3 * S, 5 * S, 8 * S, 15 * S)
 PACES_US: Final = ((50 * MS, 500 * MS), (200 * MS, 2 * S), (1 * S, 4 * S))  # between disruptions
@@ -105,6 +107,7 @@ class Plan(msgspec.Struct, frozen=True):
     judges_availability: bool = False
     ends_with_single_fault: bool = False  # G9 is checked after the history
     key_order: bool = False  # most workers announce key order, and each partition has several keys
+    shared_methods: bool = False  # messages are turns and reads, from two clients on each machine
 
     @property
     def slots(self) -> int:
@@ -118,6 +121,8 @@ class Plan(msgspec.Struct, frozen=True):
 
 
 def make_plan(seed: int) -> Plan:
+    if seed in SHARED_SEEDS or (seed >= SHARED_SEEDS.stop and seed // 100 % 4 == 0):
+        return _shared_plan(seed)
     if seed >= KEY_SEEDS_FROM and seed // 100 % 2 == 0:
         return _key_plan(seed)
     if seed >= OUTAGE_SEEDS_FROM:
@@ -158,6 +163,18 @@ def _key_plan(seed: int) -> Plan:
         slow_handlers_us=rng.choice((20 * MS, 40 * MS)) if plan.quiet else 100 * MS,
         send_every_us=(30 * MS, 200 * MS),
         store_users=0,
+    )
+
+
+def _shared_plan(seed: int) -> Plan:
+    """Return a plan in which reads and turns of one key meet in backlogs."""
+    plan = _key_plan(seed)
+    return replace(
+        plan,
+        shared_methods=True,
+        slow_handlers_us=plan.slow_handlers_us // 2,
+        send_every_us=(100 * MS, 600 * MS),
+        disruption_for_us=min(plan.disruption_for_us, 2 * S),
     )
 
 

@@ -176,7 +176,7 @@ class Process(Actor):
 
         def read(data: bytes) -> None:
             batch = send_batch(app_pb2.SendFrame.FromString(data))
-            self.sim.message_checks.entered(self, batch)
+            self.sim.message_checks.entered(self, stream, batch)
             router.client_frame(stream, batch, self.now_ms())
             driver.settle()
 
@@ -191,7 +191,14 @@ class Process(Actor):
         return True
 
     def accept_worker(
-        self, name: str, credits_: int, each: int, end: End, *, key_order: bool
+        self,
+        name: str,
+        credits_: int,
+        each: int,
+        end: End,
+        *,
+        key_order: bool,
+        shared_methods: frozenset[str],
     ) -> bool:
         """Attach a worker for the lifetime of its stream; return False if not serving."""
         if self.member is None or self.stopping:
@@ -223,7 +230,8 @@ class Process(Actor):
             router.detach_worker(worker, self.now_ms())
             driver.settle()
 
-        router.attach_worker(worker, name, credits_, each, self.now_ms(), key_order=key_order)
+        order = {"key_order": key_order, "shared_methods": shared_methods}
+        router.attach_worker(worker, name, credits_, each, self.now_ms(), **order)
         driver.add_writer(destination, Pump(self.loop, end, take, prompt=False).wake)
         end.on_frame, end.on_closed = read, closed
         driver.settle()

@@ -348,8 +348,9 @@ class _Run:
         """Return any unanswered or parked message, or difference of tables; empty if none."""
         sim = self.sim
         for machine in sim.machines:
-            if machine.client is not None and machine.client.alive and machine.client.unanswered:
-                return f"{machine.client.unanswered} messages of {machine.client.name}"
+            for client in (machine.client, machine.second_client):
+                if client is not None and client.alive and client.unanswered:
+                    return f"{client.unanswered} messages of {client.name}"
         tables = [member.table for _, member in sim.members()]
         for process, member in sim.members():
             if member.router.stats.parked_messages:

@@ -156,6 +156,8 @@ class Simulation:
         self._workers += 1
         name = f"c{self._workers}@{machine.name}"
         machine.client = Client(machine, self.fork_rng(name), name)
+        if self.plan.shared_methods and not (machine.second_client and machine.second_client.alive):
+            machine.second_client = Client(machine, self.fork_rng(f"{name}b"), f"{name}b")
 
     def new_store_user(self, machine: Machine) -> None:
         self._workers += 1

@@ -6,8 +6,9 @@ from collections import deque
 
 import pytest
 
+from parti_shard.messages.ordered_reads import OrderedReads
 from parti_shard.origin.parking import Parking
-from tests.sim.plan import KEY_SEEDS_FROM
+from tests.sim.plan import KEY_SEEDS_FROM, SHARED_SEEDS
 from tests.sim.reports import report
 from tests.sim.run import run_seed
 
@@ -20,6 +21,20 @@ def test_each_key_keeps_its_order_while_keys_pass_each_other(seed: int) -> None:
     result = run_seed(seed)
     assert not result.error, report(result)
     assert result.counts["outcome: OK"] > 0, f"seed {seed} serves nothing and proves nothing"
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("seed", SHARED_SEEDS[:6])
+def test_a_clients_reads_and_turns_keep_their_order(seed: int) -> None:
+    result = run_seed(seed)
+    assert not result.error, report(result)
+    assert result.counts["outcome: OK"] > 0, f"seed {seed} serves nothing and proves nothing"
+
+
+@pytest.mark.slow
+def test_the_simulator_detects_a_turn_that_passes_its_clients_read(monkeypatch) -> None:
+    monkeypatch.setattr(OrderedReads, "follows_reads", lambda _reads, _call: False)
+    assert any("a later turn of its client" in run_seed(seed).error for seed in SHARED_SEEDS[:40])
 
 
 def joined_newest_first(_parking, lane) -> None:
