@@ -18,7 +18,9 @@ from tests.mutants.ownership import OWNERSHIP
 from tests.mutants.raft_elections import RAFT_ELECTIONS
 from tests.mutants.raft_groups import RAFT_GROUPS
 from tests.mutants.raft_log import RAFT_LOG
+from tests.mutants.reads import READS
 from tests.mutants.releases import RELEASES
+from tests.mutants.slow_writes import SLOW_WRITES
 from tests.mutants.splits import SPLITS
 from tests.mutants.stores import STORES
 
@@ -31,6 +33,7 @@ MUTANTS: Final = (
     *OWNERSHIP,
     *LEVELS,
     *MESSAGES,
+    *READS,
     *MOVES,
     *OUTAGES,
     *SPLITS,
@@ -39,6 +42,7 @@ MUTANTS: Final = (
     *ENTITIES,
     *FEEDS,
     *OPERATING,
+    *SLOW_WRITES,
     *RELEASES,
 )
 FAST: Final = tuple(mutant for mutant in MUTANTS if mutant.fast)

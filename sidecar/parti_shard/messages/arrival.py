@@ -7,12 +7,24 @@ they run once per message.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from enum import Enum
+from typing import TYPE_CHECKING, Final
 
 from parti_shard.ids import Epoch, PartitionId
 
 if TYPE_CHECKING:
     from parti_shard.messages.outboxes import InboundStream
+
+
+class Passes(Enum):
+    """Which waiting turns of its entity a call may pass; see `ordered_reads.py`."""
+
+    NONE = 0  # It is a turn, or a read that waits in its key's queue.
+    OTHER_SENDERS = 1  # It is a read in its method's queue, until its sender sends a turn.
+    ALL = 2  # It is a read that a report has released, also for its later queues at this member.
+
+
+PASSES_NONE: Final = Passes.NONE  # quicker to look up in the constructors
 
 
 class Flow:
@@ -44,6 +56,7 @@ class Arrival:
         "intake_timer",
         "key",
         "partition",
+        "passes",
         "payload",
         "ping",
         "size_bytes",
@@ -68,6 +81,7 @@ class Arrival:
         self.epoch = epoch
         self.key = key
         self.group: object = key  # under which `HeldPartition.by_key` counts it
+        self.passes: Passes = PASSES_NONE
         self.payload = payload
         self.headers = b""
         self.deadline_ms = now_ms + timeout_ms
@@ -77,6 +91,10 @@ class Arrival:
         self.flow: Flow | None = None
         self.size_bytes = len(payload) + len(key)
         self.intake_timer: dict[Arrival, None] | None = None
+
+    def regroup(self, group: object) -> None:
+        """Note that this message, which waits at the owner, has moved to another group."""
+        self.group = group
 
     def sender(self) -> object:
         """Return the stream on which a waiting message has entered this sidecar."""

@@ -251,8 +251,7 @@ class Dispatch:
                 self.refresh(lane, now_ms)
         self.refresh_all(self.held, now_ms)
         for link in self.links.values():
-            for read in link.ordered_reads.tick(link.shared_methods):
-                read.lane_group = read.group
+            link.ordered_reads.tick(link.shared_methods)
         self._review_keys(now_ms)
 
     # -- messages that come back

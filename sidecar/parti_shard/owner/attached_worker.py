@@ -66,7 +66,7 @@ class Worker:
         self.delivered: dict[int, Arrival] = {}
         self.progress = Progress({}, None)
         self.ordered_reads: OrderedReads[Arrival] = OrderedReads(
-            lambda call: call.intake_timer is not None
+            lambda call: call.intake_timer is not None, Arrival.regroup
         )
         self.last_delivery = 0
         self.lease_sent_ms = 0

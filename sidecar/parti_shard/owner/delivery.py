@@ -365,7 +365,7 @@ def _next_by_key(
     queue = holding.queue
     while queue and queue[0].epoch == holding.epoch:
         item = queue.popleft()
-        if by_key.may_pass(item.key, limit):
+        if by_key.may_pass(item.key, limit) and not worker.ordered_reads.follows_reads(item):
             return item
         item.group = worker.ordered_reads.group(item, by_key, intake.shared_methods)
         if by_key.may_pass(item.group, limit):

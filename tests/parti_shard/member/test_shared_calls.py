@@ -25,7 +25,8 @@ from tests.parti_shard.router_fakes import (
 )
 
 READ, TURN, TURNS = b'{"call":"A.read"}', b'{"call":"A.add"}', 100
-SHARED, SECOND_CLIENT, HOT = frozenset({"A.read"}), 77, frozenset({b"hot"})
+COUNT, CLEAR = b'{"call":"A.count"}', b'{"call":"A.clear"}'
+SHARED, SECOND_CLIENT, HOT = frozenset({"A.read", "A.count"}), 77, frozenset({b"hot"})
 AT_ORIGIN, AT_OWNER = (4, 100), (256, 12)  # a partition's window, and the worker's credits
 
 
@@ -104,6 +105,46 @@ def test_a_read_follows_turns_that_never_await_however_slow_they_are(
 def test_a_turn_follows_its_senders_earlier_reads(bench):
     bench.send(calls(*[READ] * TURNS, TURN))
     assert calls_before(bench, TURN, each_ms=20) == TURNS
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize(("others", "answered"), [(TURNS, 0), (8, 0), (8, 12), (20, 45)], ids=str)
+def test_a_turn_follows_its_senders_reads_that_pass_another_backlog(bench, others, answered):
+    """The other client's backlog may also be gone before the turn is sent."""
+    bench.router.open_client(SECOND_CLIENT)
+    bench.send(calls(*[TURN] * others), SECOND_CLIENT)
+    tick(bench, 50)
+    bench.send(calls(*[READ, COUNT, READ] * 20))
+    running, order = deque(), []
+    for step in range(others + 61):
+        if step == answered:
+            bench.send(calls(CLEAR, first=61))
+        for number, body in bench.delivered():
+            running.append(number)
+            order.append(body)
+        tick(bench, 5)
+        bench.worker_sends(worker_ok(running.popleft()))
+    assert order.count(READ) + order.count(COUNT) == 60
+    assert not {READ, COUNT} & set(order[order.index(CLEAR) :])
+
+
+def test_a_turn_leaves_other_senders_reads_and_released_reads_in_their_queue():
+    reads, by_key, [first, released] = waiting(TURN, READ)
+    reads.release(HOT)
+    reads.tick(SHARED)
+    passing = Arrival(InboundStream(2, 2), 1, 0, 1, b"hot", READ, 0, 600)
+    last = Arrival(first.stream, 1, 0, 1, b"hot", TURN, 0, 600)
+    for call in (passing, last):
+        by_key.add(reads.group(call, by_key, SHARED), call)
+    assert list(by_key.queues[b"hot", "A.read"]) == [released, passing]
+
+
+def test_a_report_releases_the_reads_that_a_turn_has_recalled(bench):
+    bench.router.open_client(SECOND_CLIENT)
+    bench.send(calls(*[TURN] * TURNS), SECOND_CLIENT)
+    tick(bench, 50)
+    bench.send(calls(*[READ] * 6, CLEAR))
+    assert sum(len(delivered_reads(bench, HOT)) for _ in range(3)) == 6
 
 
 def test_a_read_follows_an_earlier_one_that_has_passed_a_backlog():
@@ -197,24 +238,29 @@ def test_other_reads_pass_at_once(bench, reader):
 
 def waiting(*bodies, is_waiting=lambda _: True):
     """Return the reads and the queue of an owner, and the calls in that queue."""
-    reads, by_key, sender = OrderedReads(is_waiting), FairQueue(), InboundStream(1, 1)
+    reads, by_key = OrderedReads(is_waiting, Arrival.regroup), FairQueue()
+    sender = InboundStream(1, 1)
     sent = [Arrival(sender, 1, 0, 1, b"hot", body, 0, 600) for body in bodies]
     for call in sent:
         by_key.add(reads.group(call, by_key, SHARED), call)
     return reads, by_key, sent
 
 
-def test_a_read_that_has_left_its_queue_is_forgotten():
-    reads, by_key, sent = waiting(TURN, READ, is_waiting=lambda _: False)
+@pytest.mark.parametrize("passes", [False, True])
+def test_a_read_that_has_left_its_queue_is_forgotten(passes):
+    reads, by_key, [turn] = waiting(TURN, is_waiting=lambda _: False)
+    read = Arrival(InboundStream(2, 2) if passes else turn.stream, 1, 0, 1, b"hot", READ, 0, 600)
+    by_key.add(reads.group(read, by_key, SHARED), read)
     by_key.take_all()
-    references = sys.getrefcount(sent[1])
+    references = sys.getrefcount(read)
     reads.tick(SHARED)
-    remaining = sys.getrefcount(sent[1])
+    assert not reads.follows_reads(read)
+    remaining = sys.getrefcount(read)
     assert remaining == references - 1
 
 
 def test_a_waiting_read_whose_method_becomes_a_turn_keeps_its_place():
     reads, by_key, sent = waiting(TURN, READ, TURN)
     reads.release(HOT)
-    assert not reads.tick(frozenset())
+    reads.tick(frozenset())
     assert by_key.take_all() == sent
