@@ -294,14 +294,13 @@ async def test_a_load_needs_no_write_and_a_list_keeps_its_classes_as_a_log(store
 async def test_an_argument_with_equal_texts_inherits_nothing_and_the_loss_is_counted():
     def desk(cls):
         class Desk(parti.Entity):
-            order: Any = None
+            order: cls | None = None
 
             async def put(self, order):
                 self.order, before = order, self.order
                 return before
 
             put.__annotations__ = {"order": cls, "return": cls | None}
-            __annotations__["order"] = cls | None
 
         return Desk
 
