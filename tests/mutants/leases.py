@@ -22,7 +22,7 @@ LEASES: Final = (
         "a worker interprets the sidecar's lease end on its own clock",
         "parti/_serving/sidecar_clock.py",
         "SidecarClock.here",
-        "if self._is_ours or not theirs_ms:",
+        "if not theirs_ms:",
         "if theirs_ms:",
         (_SIDECAR_CLOCK + "a_lease_is_never_over_later_than_the_sidecar_says",),
     ),

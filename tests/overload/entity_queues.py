@@ -39,7 +39,7 @@ class Sidecar:
         self.started, self._woken = asyncio.Event(), asyncio.Event()
         self._ids, self._replies, self._closed = itertools.count(1), {}, False
         self.on_awaiting = lambda _keys: None
-        self.connected_s = asyncio.get_running_loop().time()
+        self.connected_ms = 0
 
     async def run_stream(self, worker, _kind, first):
         self._worker, self.hello = worker, app_pb2.WorkerFrame.FromString(first).hello

@@ -23,6 +23,7 @@ from typing import Final, Protocol, cast
 
 from google.protobuf.message import DecodeError
 
+from parti_common.clocks import lease_clock_ms
 from parti_common.streams.errors import BadFrameError, Side, WireError, broken
 from parti_common.streams.framing import FrameKind, FrameSplitter, frame_header, framed
 from parti_common.streams.large_blocks import reuse_large_blocks
@@ -67,7 +68,7 @@ class FrameStream(asyncio.Protocol):
     def __init__(self, user: StreamUser, side: Side, *, bytes_max: int) -> None:
         self._loop = asyncio.get_running_loop()
         self.closed: asyncio.Future[None] = self._loop.create_future()
-        self.connected_s = 0.0  # loop time at which the connection was established
+        self.connected_ms = 0  # lease-clock time at which the connection was established
         self.served = False  # set by the user once a received request may have been executed
         self.ended_silently = False  # ended without an END frame, as when the peer is killed
         self._user = user
@@ -169,7 +170,7 @@ class FrameStream(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)  # uvloop's is not a subclass
-        self.connected_s = self._loop.time()
+        self.connected_ms = lease_clock_ms()
         tune(self._transport, self._side.unconfirmed_ms)
         self._timer = self._loop.call_later(CHECK_EVERY_MS / 1000, self._check_liveness)
         try:

@@ -93,10 +93,15 @@ const clockSamples = 16
 // A lease cannot arrive before it was written, so each one gives an upper bound of the offset, and
 // the smallest recent one is used. Until there are enough of them, the lower bound from the welcome
 // is used, which can only end a lease early.
+//
+// The clocks count as the same if the welcome's bounds allow that. A slow welcome can thus hide an
+// offset, so the upper bound still shortens the leases if it proves that this clock is behind.
 type sidecarClock struct {
 	differs bool
 	least   int64
 	most    []int64
+
+	lastWritten, lastRead int64
 }
 
 // newSidecarClock estimates the offset from a welcome that was written between two local times.
@@ -108,14 +113,24 @@ func newSidecarClock(written uint64, asked, answered int64) sidecarClock {
 // local returns the local end of a lease that has arrived at the local time now.
 func (c *sidecarClock) local(l *pb.Lease, now int64) int64 {
 	until := int64(l.UntilBoottimeMs)
-	if !c.differs {
-		return until
-	}
 	if l.WrittenBoottimeMs != 0 {
-		c.most = append(c.most[max(0, len(c.most)+1-clockSamples):], now-int64(l.WrittenBoottimeMs))
+		c.addSample(int64(l.WrittenBoottimeMs), now)
+	}
+	if !c.differs {
+		return until + min(0, slices.Min(c.most))
 	}
 	if len(c.most) < clockSamples {
 		return until + c.least
 	}
 	return until + slices.Min(c.most)
+}
+
+// addSample records a lease's upper bound. Leases that have piled up during a pause count as one:
+// they were all read late, and would otherwise displace the accurate samples.
+func (c *sidecarClock) addSample(written, now int64) {
+	if c.lastWritten != 0 && 2*(now-c.lastRead) < written-c.lastWritten {
+		c.most = c.most[:len(c.most)-1]
+	}
+	c.lastWritten, c.lastRead = written, now
+	c.most = append(c.most[max(0, len(c.most)+1-clockSamples):], now-written)
 }

@@ -49,6 +49,14 @@ def test_a_shared_clock_needs_no_conversion(took_s: float) -> None:
     assert clock.here(HOUR_MS + 2_000, HOUR_MS + 50, HOUR_MS + 90) == HOUR_MS + 2_000
 
 
+def test_an_offset_that_a_slow_welcome_hides_extends_no_lease() -> None:
+    clock, behind_ms = SidecarClock(), 1_000
+    clock.welcomed(HOUR_MS, HOUR_MS + 3_000 - behind_ms, 3.010)
+    written_ms = HOUR_MS + 3_200
+    ends_ms = clock.here(written_ms + 2_000, written_ms, written_ms + TRANSIT_MS - behind_ms)
+    assert ends_ms + behind_ms == written_ms + 2_000 + TRANSIT_MS
+
+
 def test_leases_of_a_sidecar_that_reports_no_clock_are_not_converted() -> None:
     clock = SidecarClock()
     clock.welcomed(0, HOUR_MS, 0.010)

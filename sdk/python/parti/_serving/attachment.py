@@ -116,9 +116,8 @@ class Attachment:
         self._ownership.sidecar_silence_s = frame.welcome.worker_silence_ms / 1000
         self.welcomed = True
         self._stream = stream
-        # The boot clock is read first, so that a pause between the readings extends no lease.
         now_ms = boottime_ms()
-        took_s = asyncio.get_running_loop().time() - stream.connected_s
+        took_s = (now_ms - stream.connected_ms) / 1000  # the loop's clock would omit a suspend
         self._clock.welcomed(frame.welcome.boottime_ms, now_ms, took_s)
         self._handle(frame)
         self._on_welcome()
@@ -173,12 +172,12 @@ class Attachment:
         return self.assignments.closing and not self.assignments.by_partition
 
     def _handle(self, frame: app_pb2.SidecarFrame) -> None:
-        """Process the parts of a frame in field order, as the protocol requires."""
+        """Process the parts of a frame in field order, except for the lease.
+
+        It comes last, so that no thread sees a new session's lease before the frame's
+        cancellations.
+        """
         assignments = self.assignments
-        if frame.HasField("lease"):
-            lease = frame.lease
-            until_ms, written_ms = lease.until_boottime_ms, lease.written_boottime_ms
-            self.runners.prolong(self._clock.here(until_ms, written_ms, boottime_ms()))
         for assign in frame.assign[:]:  # iterating over a copy is faster
             assignments.assign(assign)
         if frame.HasField("deliver"):
@@ -196,6 +195,10 @@ class Attachment:
             assignments.preparations.follow(order)
         if frame.closed and not assignments.closing:
             raise closed_error(frame)
+        if frame.HasField("lease"):
+            lease = frame.lease
+            until_ms, written_ms = lease.until_boottime_ms, lease.written_boottime_ms
+            self.runners.prolong(self._clock.here(until_ms, written_ms, boottime_ms()))
 
 
 def _arrays_of(frame: app_pb2.Deliver) -> Messages:

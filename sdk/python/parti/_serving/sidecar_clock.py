@@ -5,6 +5,9 @@ virtual machine or a time namespace has its own, so the offset is estimated. Eac
 time at which it was written and cannot arrive earlier. That gives an upper bound, and the smallest
 of the recent samples is used. Until there are enough samples, the lower bound from the welcome is
 used, which can only end a lease early: the welcome was written after it was requested.
+
+The clocks count as the same if the welcome's bounds allow that. A slow welcome can thus hide an
+offset, so the upper bound still shortens the leases if it proves that this clock is behind.
 """
 
 from __future__ import annotations
@@ -27,6 +30,7 @@ class SidecarClock:
         self._ahead_least_ms = 0  # lower bound of this clock minus the sidecar's
         self._ahead_most_ms: deque[int] = deque(maxlen=SAMPLES)
         self._is_ours = True
+        self._last_written_ms = self._last_read_ms = 0
 
     def welcomed(self, theirs_ms: int, now_ms: int, took_s: float) -> None:
         """Estimate the offset from the welcome, and warn if the clocks differ.
@@ -49,9 +53,22 @@ class SidecarClock:
 
     def here(self, until_ms: int, theirs_ms: int, now_ms: int) -> int:
         """Return the local deadline of a lease that the sidecar wrote at `theirs_ms`."""
-        if self._is_ours or not theirs_ms:
+        if not theirs_ms:
             return until_ms
-        self._ahead_most_ms.append(now_ms - theirs_ms)
+        self._add_sample(theirs_ms, now_ms)
+        if self._is_ours:
+            return until_ms + min(0, *self._ahead_most_ms)
         if len(self._ahead_most_ms) < SAMPLES:
             return until_ms + self._ahead_least_ms
         return until_ms + min(self._ahead_most_ms)
+
+    def _add_sample(self, theirs_ms: int, now_ms: int) -> None:
+        """Record a lease's upper bound. Leases that have piled up during a pause count as one.
+
+        They were all read late, and would otherwise displace the accurate samples.
+        """
+        read_ms, written_ms = now_ms - self._last_read_ms, theirs_ms - self._last_written_ms
+        if self._last_written_ms and 2 * read_ms < written_ms:
+            self._ahead_most_ms.pop()
+        self._last_written_ms, self._last_read_ms = theirs_ms, now_ms
+        self._ahead_most_ms.append(now_ms - theirs_ms)
