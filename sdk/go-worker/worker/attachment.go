@@ -144,7 +144,7 @@ func (a *attachment) apply(frame *pb.SidecarFrame) error {
 	}
 	for _, order := range frame.Revoke {
 		if e := a.find(order.Partition, order.Epoch); e != nil {
-			e.revoke()
+			e.beginHandover()
 		}
 	}
 	if piece := frame.Memory; piece != nil {

@@ -19,7 +19,7 @@ var (
 	// owner waits for the function, for at most the setting handover_ms.
 	ErrMoving error = interruption("parti: the partition is moving")
 	// ErrLeaseExpired means that another owner may be running. The function starts again if the
-	// lease is renewed.
+	// lease is renewed and the partition is not leaving.
 	ErrLeaseExpired error = interruption("parti: the lease has expired")
 	// ErrCutOff means that the partition was taken by force or the sidecar was lost, so another owner
 	// may be running. It also ends the contexts of handlers and of Open.

@@ -28,7 +28,7 @@ type epoch struct {
 	alive    context.Context // ends when the epoch is cut off or released
 	cutOff   context.CancelFunc
 	serving  context.Context // ends earlier, when the epoch is revoked: nothing starts afterwards
-	revoke   context.CancelFunc
+	revoke   context.CancelCauseFunc
 	started  chan struct{}
 	released chan struct{}
 	work     sync.WaitGroup // lanes and background work; it grows only under mu while serving
@@ -49,7 +49,7 @@ func newEpoch(a *attachment, order *pb.Assign) *epoch {
 		lanes: map[laneName]*lane{}, calls: map[*source]bool{},
 	}
 	e.alive, e.cutOff = withCause(a.ctx, ErrCutOff)
-	e.serving, e.revoke = withCause(e.alive, ErrMoving)
+	e.serving, e.revoke = context.WithCancelCause(e.alive)
 	count := cmp.Or(order.Partitions, a.welcome.Partitions)
 	e.grant = &Grant{Partition: e.partition, Epoch: int64(order.Epoch), Count: int(count), epoch: e}
 	for _, former := range order.FormerPartitions {
@@ -86,7 +86,7 @@ func (e *epoch) live(predecessors []*epoch, ahead *preparation) {
 		released.Error = wireText(fmt.Sprint(err))
 	}
 	e.mu.Lock()
-	e.revoke()
+	e.beginHandover()
 	e.mu.Unlock()
 	e.work.Wait()
 	var memory []byte
@@ -176,6 +176,20 @@ func (e *epoch) start(opened Partition) {
 	}
 }
 
+// beginHandover revokes the epoch. Without a lease, the cause does not claim that the next owner
+// waits: the order may have been read after a pause.
+func (e *epoch) beginHandover() {
+	if e.lease.held() {
+		e.revoke(ErrMoving)
+	} else {
+		e.revoke(ErrLeaseExpired)
+	}
+}
+
+// isGraceful reports whether the next owner waits for this epoch. Without a lease that is unknown,
+// so it waits for a renewal or the cut-off.
+func (e *epoch) isGraceful() bool { return e.lease.wait(e.alive) != nil }
+
 // closePartition calls Close, and returns the memory for the next owner or nil.
 func (e *epoch) closePartition(opened Partition) (memory []byte) {
 	e.callbacks <- struct{}{}
@@ -185,13 +199,14 @@ func (e *epoch) closePartition(opened Partition) (memory []byte) {
 		e.report(context.Background(), "parti: "+what+" failed", e.source(what), err)
 		return err == nil
 	}
-	if warm, ok := opened.(WarmPartition); ok && e.MemoryFormat != "" && e.alive.Err() == nil {
+	if warm, ok := opened.(WarmPartition); ok && e.MemoryFormat != "" && e.isGraceful() {
 		if !succeeds("Memory", func() (err error) { memory, err = warm.Memory(); return err }) {
 			memory = nil
 		}
 		memory = slices.Clone(memory) // Close may reuse the buffer
 	}
-	if !succeeds("Close", func() error { return opened.Close(e.alive.Err() == nil) }) {
+	graceful := e.isGraceful()
+	if !succeeds("Close", func() error { return opened.Close(graceful) }) {
 		return nil
 	}
 	return memory

@@ -16,6 +16,8 @@ type Partition interface {
 	// Close is called once, after the last handler and all background work have returned. If
 	// graceful is true, the next owner waits for Close, for at most the setting handover_ms.
 	// Otherwise the epoch was cut off, and another owner may be running already. An error is logged.
+	//
+	// If the lease has expired during a move, Close waits for its renewal or for the cut-off.
 	Close(graceful bool) error
 }
 

@@ -88,6 +88,17 @@ func (s *Sandbox) revoke(partitions []*partition) {
 			s.send(&pb.SidecarFrame{Revoke: []*pb.Revoke{{Partition: p.number, Epoch: p.epoch, WithinMs: uint32(waitMax.Milliseconds())}}})
 		}
 	}
+	s.endLeaselessHandovers()
+}
+
+// endLeaselessHandovers cancels the handovers that cannot be graceful, as a sidecar does after
+// handover_ms.
+func (s *Sandbox) endLeaselessHandovers() {
+	for _, p := range s.partitions {
+		if s.leaseless && p.revoked && !p.released {
+			s.send(&pb.SidecarFrame{Cancel: []*pb.Cancel{{Partition: p.number, Epoch: p.epoch}}})
+		}
+	}
 }
 
 func (s *Sandbox) cutOff(p *partition) {

@@ -181,7 +181,14 @@ func (s *Sandbox) Split() error {
 
 // ExpireLease ends the worker's lease, as a frozen sidecar or a lost quorum does. The worker notices
 // it before any later message: it holds messages, and cancels its items and background work.
-func (s *Sandbox) ExpireLease() { s.update(func() { s.leaseless = true; s.sendLease() }) }
+// Until RenewLease, a move or a stop cuts the partition off.
+func (s *Sandbox) ExpireLease() {
+	s.update(func() {
+		s.leaseless = true
+		s.sendLease()
+		s.endLeaselessHandovers()
+	})
+}
 
 // RenewLease gives the worker its lease back, under the same epochs.
 func (s *Sandbox) RenewLease() { s.update(func() { s.leaseless = false; s.sendLease() }) }
