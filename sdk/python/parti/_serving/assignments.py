@@ -254,7 +254,6 @@ class Assignments:
             assignment.enter(State.DRAINING)
         assignment.end.begin()
         self._runners.end_pauses(assignment)
-        self._runners.ending.add((assignment.partition, assignment.epoch))
         self._runners.recheck_unleased()
         for task in assignment.partition_tasks:
             task.cancel()
@@ -288,7 +287,6 @@ class Assignments:
         else:
             self.memory_outbox.release(partition, assignment.epoch, memory)
         assignment.enter(State.RELEASED)
-        self._runners.ending.discard((partition, assignment.epoch))
         assignment.predecessor = None
         for owned in (self.by_partition, self._ownership.unreleased):
             if owned.get(partition) is assignment:

@@ -10,14 +10,16 @@ import asyncio
 import contextlib
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Iterator, Mapping
+from functools import partial
 from typing import Final, Self, TypeVar, cast
 
 from parti import _limits as limits
 from parti._errors import Executed, Reason
 from parti._serving.assignment_state import Assignment
 from parti._serving.handler import GiveBack, payload_of
+from parti._serving.lease import Lease
 from parti._serving.outbox import Outbox
-from parti._serving.threads.handler_threads import HandlerThreads
+from parti._serving.threads.handler_threads import HandlerThreads, ThreadChunks
 from parti._values import Message
 from parti_proto import app_pb2
 
@@ -102,7 +104,7 @@ def control_streams(
 
 
 async def run_generator(
-    result: object, message: Message, outbox: Outbox, threads: HandlerThreads, bytes_max: int
+    chunks: AsyncIterator[object], message: Message, outbox: Outbox, bytes_max: int
 ) -> bytes:
     """Run a handler's generator to its end, and return the payload of the final result.
 
@@ -110,11 +112,11 @@ async def run_generator(
     """
     flow = cast("_Flow | None", outbox.flows.get(message.id))
     watcher = None
-    if flow is not None and isinstance(result, Interruptible):
+    if flow is not None and isinstance(chunks, Interruptible):
         outbox.mark_interruptible(message.id)
         watcher = asyncio.create_task(flow.cancel_at_move(message))
     try:
-        async with closing_chunks(as_async(result, threads)) as chunks:
+        async with closing_chunks(chunks):
             if flow is None:
                 return await joined(chunks, message, bytes_max)
             await _stream(chunks, message.id, flow, outbox, bytes_max)
@@ -124,10 +126,18 @@ async def run_generator(
             watcher.cancel()
 
 
-def as_async(result: object, threads: HandlerThreads) -> AsyncIterator[object]:
-    """Return a handler's generator as an async iterator; a plain generator runs in a thread."""
+def as_async(
+    result: object, message: Message, threads: HandlerThreads, lease: Lease
+) -> AsyncIterator[object]:
+    """Return a handler's generator as an async iterator; a plain generator runs in a thread.
+
+    Its first step may wait for a slot, and then needs the lease. The message cannot be given back
+    instead, because the handler that returned the generator may have had an effect.
+    """
     if isinstance(result, Iterator):
-        return threads.iterate(result)
+        result = threads.iterate(result)
+    if isinstance(result, ThreadChunks):
+        result.begin_when(partial(lease.may_continue, message), partial(lease.wait, message))
     return cast("AsyncIterator[object]", result)
 
 

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import functools
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from concurrent.futures import Executor
 from datetime import timedelta
-from typing import Any, TypeVar, cast
+from types import AsyncGeneratorType, CoroutineType
+from typing import Any, Final, TypeVar, cast
 
 from parti._arguments import seconds
 from parti._errors import PartiError
-from parti._serving.threads.handler_threads import HandlerThreads
+from parti._serving.lease import Lease
+from parti._serving.threads.handler_threads import HandlerThreads, ThreadChunks
 from parti._serving.threads.in_thread import in_thread
 from parti._values import Message
 
@@ -25,6 +29,7 @@ AsyncOnRevoked = Callable[[int, int], Awaitable[HandlerResult]]
 OnRevoked = AsyncOnRevoked | Callable[[int, int], HandlerResult]
 
 T = TypeVar("T")
+_DEFERRED: Final = (CoroutineType, AsyncGeneratorType)  # results whose code has not run yet
 
 
 def is_async(function: Callable[..., object]) -> bool:
@@ -50,13 +55,11 @@ class NotStartedError(Exception):
     """The message was not started: its lease, epoch or deadline ended while it was waiting."""
 
 
-def async_handler(
-    handler: Handler, threads: HandlerThreads, may_start: Callable[[Message], bool]
-) -> AsyncHandler:
+def async_handler(handler: Handler, threads: HandlerThreads, lease: Lease) -> AsyncHandler:
     """Return the handler as an async function.
 
-    A plain function may have to wait for a thread, so `may_start` is checked again in that thread.
-    If it returns False, the call raises NotStartedError.
+    A plain function may have to wait for a thread, so the lease is checked again in that thread.
+    If the message may not start any more, the call raises NotStartedError.
     """
     if is_async(handler):
         return cast("AsyncHandler", handler)
@@ -67,17 +70,96 @@ def async_handler(
 
     if inspect.isasyncgenfunction(handler) or inspect.isasyncgenfunction(type(handler).__call__):
         return in_loop
+    return _PlainHandler(plain, threads, lease).call
 
-    def start(message: Message) -> HandlerOutput:
-        if not may_start(message):
+
+class _PlainHandler:
+    """Calls a plain function in a thread."""
+
+    def __init__(
+        self, function: Callable[[Message], object], threads: HandlerThreads, lease: Lease
+    ) -> None:
+        self._function = function
+        self._threads = threads
+        self._lease = lease
+        self._yields = _is_generator_function(function)
+
+    async def call(self, message: Message) -> HandlerOutput:
+        """Return the function's result, or that of the coroutine that it returns."""
+        start = functools.partial(self._start, message)
+        result = await (self._call_with_slot if self._yields else self._threads.call)(
+            start, message
+        )
+        if isinstance(result, _DEFERRED):
+            result = await self._continue(result, message)
+        return cast("HandlerOutput", result)
+
+    def _start(self, message: Message) -> object:
+        if not self._lease.may_start(message):
             raise NotStartedError
-        return plain(message)
+        return self._function(message)
 
-    async def threaded(message: Message) -> HandlerOutput:
-        result = await threads.call(functools.partial(start, message), message)
-        return cast("HandlerOutput", await result if inspect.iscoroutine(result) else result)
+    async def _call_with_slot(self, start: Callable[[], object], message: Message) -> object:
+        """Call a generator function only once its first step can follow at once.
 
-    return threaded
+        Until then not even its decorators have run, so a move can pass the message on.
+        """
+        await _take_slot(self._threads.steps, message)
+        result = None
+        try:
+            result = await self._threads.call(start, message)
+        finally:
+            if type(result) is ThreadChunks:
+                result.has_slot = True
+            else:
+                self._threads.steps.release()
+        # If a decorator answers by itself, such answers must not wait behind generators.
+        self._yields &= type(result) is ThreadChunks
+        return result
+
+    async def _continue(self, deferred: object, message: Message) -> object:
+        """Begin the `async def` function behind a plain decorator, once the lease holds."""
+        if not isinstance(deferred, CoroutineType):
+            await self._lease.wait(message)
+            return deferred
+        with contextlib.closing(deferred):
+            await self._lease.wait(message)
+            return await deferred
+
+
+def _is_generator_function(function: Callable[..., object]) -> bool:
+    """Return whether a callable is a plain generator function, also behind `functools.wraps`."""
+    try:
+        inner = inspect.unwrap(function, stop=inspect.isgeneratorfunction)
+    except ValueError:  # a proxy that has every attribute
+        return False
+    if isinstance(inner, functools.partial):
+        return _is_generator_function(inner.func)
+    if inspect.isroutine(inner):
+        return inspect.isgeneratorfunction(inner)
+    return _is_generator_function(type(inner).__call__)
+
+
+async def _take_slot(steps: asyncio.Semaphore, message: Message) -> None:
+    """Acquire a slot; raise NotStartedError if the message's epoch or deadline ends first."""
+    if not steps.locked():
+        await steps.acquire()
+        return
+    scope = asyncio.timeout(message.remaining if message.deadline_ms else None)
+
+    async def expire_at_move() -> None:
+        await message.until_ending()
+        if not scope.expired():
+            scope.reschedule(0)
+
+    watcher = asyncio.create_task(expire_at_move())
+    try:
+        async with scope:
+            await steps.acquire()
+    except TimeoutError:
+        raise NotStartedError from None
+    finally:
+        watcher.cancel()
 
 
 def payload_of(result: object) -> bytes:

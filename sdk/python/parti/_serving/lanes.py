@@ -42,7 +42,7 @@ from parti._errors import Executed, Reason
 from parti._runtime.waiting import ShedError
 from parti._serving.assignment_state import SERVING, Assignment, Lane, Runner
 from parti._serving.crash import Crash
-from parti._serving.generators import StreamCancelledError, is_generator, run_generator
+from parti._serving.generators import StreamCancelledError, as_async, is_generator, run_generator
 from parti._serving.handler import (
     GiveBack,
     Handler,
@@ -51,10 +51,11 @@ from parti._serving.handler import (
     is_indirect,
     payload_of,
 )
+from parti._serving.lease import Lease
 from parti._serving.runner_task import CAUGHT, keep_result, resume, run, yield_to_loop
 from parti._serving.shedding import Shedding, refuse
 from parti._serving.threads.handler_threads import HandlerThreads
-from parti._values import Message, WorkerCounts, boottime_ms
+from parti._values import Message, WorkerCounts
 from parti_common.clocks import lease_clock_ns
 from parti_common.overload import REFUSAL
 
@@ -73,17 +74,14 @@ class Runners:
     """The tasks that run a worker's message queues, one task for each suspended handler."""
 
     def __init__(self, handler: Handler, threads: HandlerThreads, counts: WorkerCounts) -> None:
-        # The lease's deadline. It starts at 0, so no handler starts before the first lease arrives.
-        self._lease_until_ms = 0
-        self.prolonged = asyncio.Event()  # pulsed on every lease renewal
+        self._lease = Lease()
+        self.prolonged = self._lease.prolonged
         self.crash = Crash()
         self.ends_suspended = True  # whether a runner ends after a handler that suspended
         self.describe: Callable[[Message], str] | None = None  # names a failed message in the log
         # A default reply size limit, used until the sidecar reports its own.
         self.payload_bytes_max = limits.GRPC_MESSAGE_BYTES_MAX // 2
-        # The (partition, epoch) pairs that are ending, for which no new handler may start.
-        self.ending: set[tuple[int, int]] = set()
-        self._handler = async_handler(handler, threads, self._may_start)
+        self._handler = async_handler(handler, threads, self._lease)
         self._threads = threads
         self.offer_ids = itertools.count(-1, -1)
         # The outcome callbacks of messages that feeds submitted, by message id.
@@ -109,7 +107,7 @@ class Runners:
 
     @property
     def lease_until_ms(self) -> int:
-        return self._lease_until_ms
+        return self._lease.until_ms
 
     def schedule(self, lane: Lane) -> None:
         """Mark a lane with messages as ready; call `wake` afterwards."""
@@ -130,7 +128,7 @@ class Runners:
 
     def prolong(self, lease_until_ms: int) -> None:
         """Store a new lease deadline, even a past one, and wake everything that waits for it."""
-        self._lease_until_ms = lease_until_ms
+        self._lease.until_ms = lease_until_ms
         self.prolonged.set()
         self.prolonged.clear()
         self.recheck_unleased()
@@ -280,7 +278,7 @@ class Runners:
                     self._end_slice(runner, lane)
                     return None
                 self._slice_until_ms = now_ms + limits.WORKER_SLICE_MS
-            if now_ms >= self._lease_until_ms and not assignment.ending:
+            if now_ms >= self._lease.until_ms and not assignment.ending:
                 lane.runner, lane.began_ms = None, 0
                 self._unleased.append(lane)
                 return None
@@ -329,8 +327,9 @@ class Runners:
             if type(runner.result) is not bytes and is_generator(runner.result):
                 lane.suspended = True
                 outbox, bytes_max = lane.assignment.outbox, self.payload_bytes_max
-                chunks = run_generator(runner.result, message, outbox, self._threads, bytes_max)
-                if (wait := _start(runner, chunks)) is not None:
+                chunks = as_async(runner.result, message, self._threads, self._lease)
+                work = run_generator(chunks, message, outbox, bytes_max)
+                if (wait := _start(runner, work)) is not None:
                     return wait
         except CAUGHT as error:
             self.raised(runner, error)
@@ -375,13 +374,6 @@ class Runners:
         self._paused.pop(lane).cancel()
         self._ready.append(lane)
         self.wake()
-
-    def _may_start(self, message: Message) -> bool:
-        """Return whether the message's epoch, lease and deadline are all valid. Thread-safe."""
-        if (message.partition, message.epoch) in self.ending:
-            return False
-        now_ms = boottime_ms()
-        return now_ms < self._lease_until_ms and not 0 < message.deadline_ms <= now_ms
 
     def _refuse(self, lane: Lane, message: Message) -> None:
         """Refuse a message whose deadline has passed or whose epoch is ending."""

@@ -158,7 +158,11 @@ class SyncLock:
 
     def acquire(self, *, wait: bool = True, timeout: float | timedelta | None = None) -> bool:
         """Acquire the lock, within `timeout` seconds if given; return whether it is held."""
-        return self._loop.call(self._lock.acquire(wait=wait, timeout=timeout))
+        acquired = self._loop.call(self._lock.acquire(wait=wait, timeout=timeout))
+        if acquired and not self.held:  # the process was paused before this thread continued
+            self.release()
+            return False
+        return acquired
 
     def wait_lost(self, timeout: float | timedelta | None = None) -> bool:
         """Wait until the lock is lost or `timeout` seconds pass; return whether it is lost."""

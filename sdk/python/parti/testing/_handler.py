@@ -11,8 +11,19 @@ from datetime import timedelta
 from parti._arguments import as_bytes, check_function, header_bytes, seconds
 from parti._serving import generators
 from parti._serving.handler import Handler, async_handler, payload_of
+from parti._serving.lease import Lease
 from parti._serving.threads.handler_threads import HandlerThreads
 from parti._values import Message, boottime_ms
+
+
+class _EndlessLease(Lease):
+    """A lease that lets every message run, even after its deadline."""
+
+    def may_start(self, _message: Message) -> bool:
+        return True
+
+    def may_continue(self, _message: Message) -> bool:
+        return True
 
 
 async def run_handler(
@@ -41,8 +52,10 @@ async def run_handler(
         deadline_ms=0 if timeout_s == math.inf else boottime_ms() + int(timeout_s * 1000),
     )
     with closing(HandlerThreads()) as threads:
-        result = await async_handler(handler, threads, lambda _: True)(message)
+        lease = _EndlessLease()
+        result = await async_handler(handler, threads, lease)(message)
         if not generators.is_generator(result):
             return payload_of(result)
-        async with generators.closing_chunks(generators.as_async(result, threads)) as chunks:
+        chunks = generators.as_async(result, message, threads, lease)
+        async with generators.closing_chunks(chunks):
             return await generators.joined(chunks, message, sys.maxsize)

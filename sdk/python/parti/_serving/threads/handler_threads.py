@@ -12,7 +12,7 @@ import asyncio
 import contextvars
 import functools
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any, Final, NamedTuple, Self
@@ -25,6 +25,7 @@ from parti._serving.threads.thread_jobs import Job, ThreadJobs
 from parti._values import Message, boottime_ms
 
 _END: Final = object()
+_NOT_BEGUN: Final = object()
 
 
 class _Begun(NamedTuple):
@@ -202,21 +203,48 @@ class ThreadChunks:
         self._chunks, self._thread = begun
         self._threads = threads
         self._run = functools.partial(in_thread, self._thread.submit, context=context)
+        self.has_slot = False  # whether it holds one of `threads.steps`, for its next step
+        self._may_begin: Callable[[], bool] | None = None
+        self._wait: Callable[[], Awaitable[None]] | None = None
+
+    def begin_when(
+        self, may_begin: Callable[[], bool], wait: Callable[[], Awaitable[None]]
+    ) -> None:
+        """Check `may_begin` in the thread just before the first step; await `wait` if it fails."""
+        self._may_begin, self._wait = may_begin, wait
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> object:
-        async with self._threads.steps:
-            chunk = await self._run(functools.partial(next, self._chunks, _END), cancellable=True)
+        if not self.has_slot:
+            self.has_slot = await self._threads.steps.acquire()
+        try:
+            while (chunk := await self._run(self._step, cancellable=True)) is _NOT_BEGUN:
+                assert self._wait is not None
+                await self._wait()
+        finally:
+            self._release_slot()
         if chunk is _END:
             raise StopAsyncIteration
         return chunk
 
     async def aclose(self) -> None:
         """Run the generator's `finally` blocks in its thread, and release that thread."""
+        self._release_slot()
         try:
             if hasattr(self._chunks, "close"):
                 await self._run(self._chunks.close, cancellable=False)
         finally:
             self._threads.put_back(self._thread)
+
+    def _step(self) -> object:
+        if self._may_begin is not None and not self._may_begin():
+            return _NOT_BEGUN
+        self._may_begin = None
+        return next(self._chunks, _END)
+
+    def _release_slot(self) -> None:
+        if self.has_slot:
+            self.has_slot = False
+            self._threads.steps.release()
