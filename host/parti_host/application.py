@@ -1,7 +1,8 @@
 """Sends jobs to the application in batches, repeats lost ones, and detects when it is gone.
 
 After any broken connection nothing is sent until the manifest has been read again. So a job never
-reaches a process that is exiting, or a new version that the host does not know yet.
+reaches a process that is exiting, or a new version that the host does not know yet. Jobs can
+wait for that or for a connection, so the lease is checked again when they are sent.
 """
 
 from __future__ import annotations
@@ -49,6 +50,7 @@ class Application:
     def __init__(self, endpoint: Endpoint, manifest: Manifest, counts: HostCounts) -> None:
         self.manifest = manifest
         self.is_up = True  # false from a broken connection until the next good probe
+        self.has_lease: Callable[[], bool] = lambda: False  # set by the worker
         self._endpoint = endpoint
         self._counts = counts
         self._loop = asyncio.get_running_loop()
@@ -153,6 +155,9 @@ class Application:
     def _flush(self) -> None:
         now_ms = self._now_ms()
         while self.is_up and (self._queue or (self._suspects and self._suspect is None)):
+            if not self.has_lease():
+                self._flush_later()
+                return
             connection = self._pool.take(now_ms)
             if connection is None:
                 self._pool.dial(max(1, math.ceil(len(self._queue) / self.manifest.batch)))
@@ -161,6 +166,11 @@ class Application:
                 self._send(connection, jobs)
             else:
                 self._pool.put(connection, now_ms)
+
+    def _flush_later(self) -> None:
+        if not self._flush_scheduled:
+            self._flush_scheduled = True
+            self._loop.call_later(limits.LEASE_POLL_S, self._flush_when_complete, len(self._queue))
 
     def _next_jobs(self) -> list[Job]:
         if self._suspects and self._suspect is None:

@@ -219,6 +219,7 @@ class HostWorker(EntityWorker):
         self._application = application
         self._reads = LogReads()
         super().__init__(**options)
+        application.has_lease = self._has_lease
         self._ownership.runs_application_code = False
         if not is_first:
             self._health.reached.set()

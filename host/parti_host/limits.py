@@ -24,6 +24,7 @@ ALONE_S: Final = 0.5
 LOSS_SAVE_S_MAX: Final = 5.0
 
 EXPIRY_PAUSE_S: Final = 0.02  # at least, between two searches for jobs that have timed out
+LEASE_POLL_S: Final = 0.02  # while jobs wait for a lease
 PROBE_EVERY_S: Final = 2.0
 PROBE_TIMEOUT_S: Final = 3.0
 PROBE_FAILURES_MAX: Final = 3

@@ -56,6 +56,27 @@ async def test_a_turn_that_a_crash_interrupts_counts_once(box, app):
     assert (box.host.counts.lost_turns, box.host.counts.attaches) == (1, 1)
 
 
+@pytest.mark.parametrize("is_cut_off", [False, True])
+async def test_a_lost_turn_is_not_sent_again_without_a_lease(box, app, is_cut_off):
+    turn = ensure_future(box.entity(Log, "a").add_slowly("g"))
+    await until(lambda: len(app.seen) == 1)
+    application, partition = box.host.application, box.sidecar.partition_of("a")
+    box.sidecar.set_lease(-1)
+    await until(lambda: not box.worker._has_lease())
+    app.crash()
+    await until(lambda: box.host.counts.lost_turns and application.is_up)
+    await asyncio.sleep(0.05)  # time for a mistake
+    assert len(app.seen) == 1
+    GATES["g"].open.set()
+    if is_cut_off:
+        box.sidecar.cut_off(partition)
+    box.sidecar.set_lease(60_000)
+    if is_cut_off:
+        await box.sidecar.assign(partition)
+    assert await turn == 1
+    assert len(app.seen) == 2
+
+
 async def test_long_turns_that_a_crash_interrupts_do_not_wait_for_each_other(box, app, monkeypatch):
     monkeypatch.setattr(limits, "ALONE_S", 0.01)
     turns = gather(*(box.entity(Log, key).add_slowly("g") for key in KEYS))
