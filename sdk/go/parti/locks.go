@@ -55,15 +55,18 @@ type Lock struct {
 	validUntil time.Time
 }
 
-// Lock waits for a lock until ctx ends. Waiters are served in order of arrival.
+// Lock waits for a lock until ctx ends. Waiters are served in order of arrival. One that is paused
+// for longer than its TTL queues again.
 func (c *Client) Lock(ctx context.Context, name string, options ...LockOption) (*Lock, error) {
 	return c.Elect(ctx, name, nil, options...)
 }
 
 // TryLock returns a lock if it is free, and [ErrLocked] otherwise.
 func (c *Client) TryLock(ctx context.Context, name string, options ...LockOption) (*Lock, error) {
-	lock, err := c.newAcquisition(name, nil, options).ask(ctx, 0)
+	a := c.newAcquisition(name, nil, options)
+	lock, err := a.ask(ctx, 0)
 	if lock == nil && err == nil {
+		a.release() // the session of a grant that came too late
 		err = ErrLocked
 	}
 	return lock, err
@@ -116,7 +119,8 @@ func (a *acquisition) request(action string) request {
 	return request{method: "POST", path: "/v1/lock/" + action, query: query, repeatable: true, unqueued: true}
 }
 
-// ask requests the lock once. It returns nil and no error if the lock is still taken.
+// ask requests the lock once. It returns nil and no error if the lock is still taken, or if the
+// grant has expired before it was read, as after a pause of this process.
 func (a *acquisition) ask(ctx context.Context, wait time.Duration) (*Lock, error) {
 	r := a.request("acquire")
 	r.query.Set("name", a.name)
@@ -128,7 +132,7 @@ func (a *acquisition) ask(ctx context.Context, wait time.Duration) (*Lock, error
 	if err != nil {
 		return nil, err
 	}
-	if a.session = got.Session; !got.Held {
+	if a.session = got.Session; !got.Held || time.Until(got.until) <= 0 {
 		return nil, nil
 	}
 	lock := &Lock{Token: got.Token, acquisition: *a, validUntil: got.until}

@@ -129,6 +129,28 @@ func TestALockIsLostWhenItsSessionIsOver(t *testing.T) {
 	equal(t, errors.Is(lock.Release(), parti.ErrLockLost), true)
 }
 
+const expiredGrant = `{"held":true,"session":1,"token":5,"valid_ms":0}`
+
+func TestAWaiterWhoseGrantHasExpiredQueuesAgain(t *testing.T) {
+	client, _ := scripted(t, answer(expiredGrant), refuse("SESSION_OVER"),
+		answer(`{"held":true,"session":2,"token":7,"valid_ms":600000}`), answer(`{}`))
+	lock := of(client.Lock(t.Context(), "a")).ok(t)
+	equal(t, lock.Token, 7)
+	equal(t, lock.Release(), nil)
+}
+
+func TestASingleAttemptReleasesAGrantThatHasExpired(t *testing.T) {
+	client, seen := scripted(t, answer(expiredGrant), answer(`{}`))
+	_, err := client.TryLock(t.Context(), "a")
+	equal(t, err, parti.ErrLocked)
+	<-seen
+	if len(seen) != 1 {
+		t.Fatalf("%d requests follow the attempt", len(seen))
+	}
+	released := (<-seen).URL
+	equal(t, []string{released.Path, released.Query().Get("session")}, []string{"/v1/lock/release", "1"})
+}
+
 func TestARenewalExtendsALockAndAFailedOneIsRepeated(t *testing.T) {
 	t.Parallel()
 	client, _ := scripted(t, answer(`{"held":true,"session":1,"token":5,"valid_ms":6000}`),

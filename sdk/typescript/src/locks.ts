@@ -121,7 +121,9 @@ export async function tryAcquire(transport: Transport, name: string, options: Lo
   // Not repeatable: a repeat would find the lock taken by the first attempt.
   const request = { ...acquisition(name, options, { wait_ms: 0 }), repeatable: false };
   const grant = await ask(transport, request);
-  return grant.held ? new Lock(name, transport, grant) : undefined;
+  if (isValid(grant)) return new Lock(name, transport, grant);
+  if (grant.session) await release(transport, grant.session);
+  return undefined;
 }
 
 /** @internal Waits in the lock's queue, and leaves the queue if the wait fails. */
@@ -136,7 +138,7 @@ export async function acquire(transport: Transport, name: string, options: LockO
       if (session) Object.assign(request, { timeoutMs: 2 * WAIT_MS, signal: options.signal });
       try {
         const grant = await ask(transport, request);
-        if (grant.held) return new Lock(name, transport, grant);
+        if (isValid(grant)) return new Lock(name, transport, grant);
         [session, answeredAt] = [grant.session, performance.now()];
       } catch (error) {
         if (isSessionOver(error)) session = undefined;
@@ -156,6 +158,11 @@ async function ask(transport: Transport, request: Request): Promise<Grant> {
   const onAttempt = () => (sentAt = performance.now());
   const grant = await transport.json<Grant & { valid_ms: number }>({ ...request, onAttempt });
   return { ...grant, validUntil: sentAt + grant.valid_ms };
+}
+
+/** Whether the lock was granted, and the grant has not expired during a pause of this process. */
+function isValid(grant: Grant): boolean {
+  return grant.held && performance.now() < grant.validUntil;
 }
 
 /** Ends a session. A failure is ignored, because the session then expires. */

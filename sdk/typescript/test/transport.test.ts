@@ -125,10 +125,27 @@ test("a lock is lost as soon as its session is over", async (t) => {
 });
 
 test("a blocked process sees that its lock is lost", async (t) => {
-  const { client } = await scripted(t, answer('{"held":true,"session":1,"token":5,"valid_ms":20}'));
-  const lock = await client.lock("a");
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 25);
+  let now = 0;
+  t.mock.method(performance, "now", () => now);
+  const granted = answer('{"held":true,"session":1,"token":5,"valid_ms":6000}');
+  const lock = await (await scripted(t, granted)).client.lock("a");
+  now = 6000;
   assert.throws(() => lock.token, { name: "LockLost" });
+});
+
+const EXPIRED_GRANT = '{"held":true,"session":1,"token":5,"valid_ms":0}';
+
+test("a waiter whose grant has expired queues again", async (t) => {
+  const granted = answer('{"held":true,"session":2,"token":7,"valid_ms":600000}');
+  const steps = [answer(EXPIRED_GRANT), refuse("SESSION_OVER"), granted, answer("{}")];
+  const { client } = await scripted(t, ...steps);
+  assert.equal(await client.withLock("a", (lock) => lock.token), 7);
+});
+
+test("a single attempt releases a grant that has expired", async (t) => {
+  const { client, seen } = await scripted(t, answer(EXPIRED_GRANT), answer("{}"));
+  assert.equal(await client.tryLock("a"), undefined);
+  assert.equal(seen[1]?.query.get("session"), "1");
 });
 
 test("a renewal extends a lock, and a failed one is repeated", async (t) => {
