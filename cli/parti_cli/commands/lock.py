@@ -17,6 +17,7 @@ import parti
 from parti_cli import output
 from parti_cli.errors import CannotConnectError, CliError, UsageError
 from parti_cli.lock import exec_child
+from parti_cli.lock.descendants import Descendants, reap_orphans
 from parti_cli.lock.shebang import explain_script
 from parti_cli.params.numbers import Seconds
 from parti_cli.params.options import Settings, app_options, as_bytes
@@ -26,7 +27,7 @@ __all__ = ["lock"]
 
 RETRY_S = 0.2  # Interval between attempts to reach the sidecar, which may still be starting.
 HOLDER_LOOKUP_S = 1.0  # after a timeout, the extra time allowed for looking up the holder
-TERMINATE_S = 5.0  # grace period between SIGTERM and SIGKILL when the lock is lost
+TERMINATE_S = 5.0  # grace period between SIGTERM and SIGKILL
 
 
 class _WithCommand(click.Command):
@@ -94,13 +95,18 @@ def lock(
     """Run COMMAND while holding the lock NAME: `parti lock nightly -- ./report.sh`.
 
     The command gets the fencing token in PARTI_LOCK_TOKEN. It increases with each holder, so a
-    database can reject a former holder. If the lock is lost, the command receives SIGTERM and is
-    killed 5 s later; if `parti lock` itself is killed, so is the command (Linux). Exits with the
-    command's exit code, or 1 if the lock was not acquired or was lost.
+    database can reject a former holder. Exits with the command's exit code, or 1 if the lock was
+    not acquired or was lost.
 
-    If `parti lock` is killed, the command's child processes live on, and the lock is free when its
-    TTL expires. Put `--` before COMMAND. Otherwise `parti lock` takes its own long options, such as
-    --timeout, from the command's arguments, and warns.
+    If the lock is lost, the command and its child processes receive SIGTERM, and are killed 5 s
+    later. A SIGTERM to `parti lock` goes to the command, and the children that it leaves behind are
+    then stopped in the same way. Daemons that have detached keep running. If `parti lock` is
+    killed, so is the command, but its children live on, and the lock is free when its TTL expires.
+    On other systems than Linux, only the command gets signals, and it survives a killed
+    `parti lock`.
+
+    Put `--` before COMMAND. Otherwise `parti lock` takes its own long options, such as --timeout,
+    from the command's arguments, and warns.
     """
     if settings.as_json:
         raise UsageError("`parti lock` has no JSON output: omit -o json")
@@ -161,13 +167,9 @@ async def _run(
         if not acquired:
             raise CliError(f"the lock {name} was lost" if wait else _held_by_other(name))
         try:
-            code = await _run_while_held(held, command)
+            return await _run_while_held(held, command)
         finally:
-            lost = held.lost.is_set()
             await held.release()
-    if lost:
-        raise CliError(f"the lock {name} was lost, and the command was stopped")
-    return code
 
 
 def _termination_signals() -> list[signal.Signals]:
@@ -197,33 +199,47 @@ def _held_by_other(name: str) -> str:
 
 
 async def _run_while_held(held: parti.Lock, command: Sequence[str]) -> int:
+    """Run the command and return its exit code. Raises CliError if the lock is lost.
+
+    A signal goes only to the command, which may stop its children in its own way. Those that it
+    leaves behind are stopped before the lock is released.
+    """
     environment = os.environ | {"PARTI_LOCK_NAME": held.name, "PARTI_LOCK_TOKEN": str(held.token)}
     wrapped = (sys.executable, "-I", "-S", exec_child.__file__, str(os.getpid()), *command)
+    descendants, received = Descendants(), set[int]()
     process = await asyncio.create_subprocess_exec(*wrapped, env=environment)
+
+    def pass_on(number: int) -> None:
+        descendants.spare_daemons(process.pid)
+        received.add(number)
+        with contextlib.suppress(ProcessLookupError):  # it has just exited
+            process.send_signal(number)
+
     loop = asyncio.get_running_loop()
     for number in _termination_signals():
-        loop.add_signal_handler(number, _signal, process, number)
+        loop.add_signal_handler(number, pass_on, number)
     # The terminal sends Ctrl-C to the command as well, which decides what it means.
     loop.add_signal_handler(signal.SIGINT, lambda: None)
+    loop.add_signal_handler(signal.SIGCHLD, reap_orphans, process.pid)
     ending = asyncio.ensure_future(process.wait())
     losing = asyncio.ensure_future(held.lost.wait())
     try:
         await asyncio.wait({ending, losing}, return_when=asyncio.FIRST_COMPLETED)
-        if not ending.done():
-            await _terminate(process, ending)
-        code = await ending
     finally:
         losing.cancel()
-    return code if code >= 0 else 128 - code
+    if held.lost.is_set():
+        descendants.spare_daemons(process.pid)
+        left = await descendants.stop(process, TERMINATE_S)
+        result = _still_running(left) if left else "the command was stopped"
+        raise CliError(f"the lock {held.name} was lost, and {result}")
+    code = await ending
+    code = code if code >= 0 else 128 - code
+    # A command may take SIGHUP for a request to reload, and end normally much later.
+    was_stopped = signal.SIGTERM in received or code - 128 in received
+    if was_stopped and (left := await descendants.stop(process, TERMINATE_S)):
+        output.note(f"parti: {_still_running(left)}")
+    return code
 
 
-def _signal(process: asyncio.subprocess.Process, number: int) -> None:
-    with contextlib.suppress(ProcessLookupError):  # it has just exited
-        process.send_signal(number)
-
-
-async def _terminate(process: asyncio.subprocess.Process, ending: asyncio.Future[int]) -> None:
-    _signal(process, signal.SIGTERM)
-    await asyncio.wait({ending}, timeout=TERMINATE_S)
-    if not ending.done():
-        _signal(process, signal.SIGKILL)
+def _still_running(pids: Sequence[int]) -> str:
+    return f"these processes of the command could not be stopped: {' '.join(map(str, pids))}"

@@ -1,1 +1,1 @@
-"""Starting the program that `parti lock` runs."""
+"""Starting and stopping the program that `parti lock` runs."""
