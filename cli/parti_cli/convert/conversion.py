@@ -19,7 +19,7 @@ from parti_cli.convert.manifests import Object
 from parti_cli.convert.obstacles import name_obstacles
 from parti_cli.convert.pod_defaults import keep_defaults
 from parti_cli.convert.selectors import fields_named
-from parti_cli.convert.source import Autoscaler, Source, name_of
+from parti_cli.convert.source import Autoscaler, Source, name_of, passed_over_warnings
 from parti_common.formats.gateway_routes import Route
 from parti_common.kube.clusters import (
     API_VERSION,
@@ -84,6 +84,7 @@ def convert(
 ) -> Draft:
     """Return the PartiCluster, which must not be used if it has refusals. Raises ValueError."""
     draft = Draft({"apiVersion": API_VERSION, "kind": KIND})
+    draft.warnings += passed_over_warnings(source)
     _copy_metadata(draft, source, name or name_of(source.deployment))
     _copy_size(draft, source)
     _copy_updates(draft, source)

@@ -9,7 +9,15 @@ from typing import Final, NamedTuple
 from parti_cli.convert.manifests import Object, check_shape
 from parti_cli.convert.shapes import SHAPES
 
-__all__ = ["WORKLOADS", "Autoscaler", "Source", "choose_source", "labels_of", "name_of"]
+__all__ = [
+    "WORKLOADS",
+    "Autoscaler",
+    "Source",
+    "choose_source",
+    "labels_of",
+    "name_of",
+    "passed_over_warnings",
+]
 
 _AS_DEPLOYMENT: Final = (
     "copy its manifest, write `kind: Deployment` there, and convert that with -f"
@@ -60,6 +68,9 @@ class Source:
     neighbours: Sequence[Object]
     unchecked: Sequence[Object]  # the namespace's other objects, whose fields may have any type
     foreign: Sequence[Object]  # the objects of other namespaces, which are unchecked too
+    passed_over: Sequence[
+        Object
+    ] = ()  # the input's other workloads, unless the user named this one
 
     def of_kind(self, kind: str) -> list[Object]:
         return [each for each in self.neighbours if each["kind"] == kind]
@@ -142,13 +153,29 @@ def choose_source(objects: Sequence[Object], name: str = "", namespace: str = ""
     check_shape(deployment)
     namespace = _metadata(deployment, "namespace") or namespace
     others = [each for each in objects if each is not deployment and _is_in(each, namespace)]
+    workloads = (each for each in objects if each["kind"] in WORKLOADS)
     return Source(
         deployment,
         namespace,
         neighbours=[each for each in others if _is_usable(each)],
         unchecked=[each for each in others if not _is_usable(each)],
         foreign=[each for each in objects if not _is_in(each, namespace)],
+        passed_over=[] if name else [each for each in workloads if each is not deployment],
     )
+
+
+def passed_over_warnings(source: Source) -> list[str]:
+    """Return a warning for each workload that the user may have meant instead of the Deployment."""
+    return [
+        f"The Deployment {name_of(source.deployment)} was converted, and not the {each['kind']} "
+        f"{_with_namespace(each)}. If you meant that one, "
+        f"{_REMEDIES.get(each['kind'], 'choose it with --namespace')}."
+        for each in source.passed_over
+    ]
+
+
+def _with_namespace(found: Object) -> str:
+    return name_of(found) + (f" (in {place})" if (place := _metadata(found, "namespace")) else "")
 
 
 def _other_workload(objects: Sequence[Object], name: str) -> str:
@@ -179,10 +206,7 @@ def _is_usable(neighbour: Object) -> bool:
 
 
 def _why_not_one(present: list[Object], chosen: list[Object], name: str, namespace: str) -> str:
-    listed = [
-        name_of(each) + (f" (in {place})" if (place := _metadata(each, "namespace")) else "")
-        for each in chosen or present
-    ]
+    listed = [_with_namespace(each) for each in chosen or present]
     if not chosen:
         wanted = (f" {name}" if name else "") + (f" in {namespace}" if namespace else "")
         only = ", ".join(listed)

@@ -11,6 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from parti_cli.convert.kube_yaml import dump, load_all
+from parti_cli.convert.source import WORKLOADS
 from parti_cli.errors import CliError
 from parti_cli.kube.kubectl import Kubectl
 from parti_cli.plugin import plugin
@@ -45,6 +46,17 @@ def test_every_form_gives_the_same_result(form):
     assert (result.stdout, result.stderr) == (expected.stdout, expected.stderr)
     annotations = cluster_of(result)["spec"]["template"]["metadata"]["annotations"]
     assert annotations == {"note": "Zoë's 🛒\n\tcart: #1\n"}
+
+
+@pytest.mark.parametrize("kind", sorted(WORKLOADS))
+def test_a_warning_names_each_workload_that_was_passed_over(kind):
+    others = [{"kind": kind, "metadata": {"name": name, "namespace": "chat"}} for name in "ab"]
+    given = yaml.safe_dump_all([*others, *OBJECTS])
+    unnamed, named = (run(given, *name, ROUTE, "--namespace=shop") for name in ((), ("orders",)))
+    assert cluster_of(unnamed) == cluster_of(named)
+    for name in "ab":
+        assert f"{kind} {name} (in chat)" in unnamed.stderr
+    assert "chat" not in named.stderr
 
 
 def test_files_and_folders_are_read_together(tmp_path):
