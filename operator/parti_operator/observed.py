@@ -121,6 +121,7 @@ class PodSeen:
     # The time of the pod's creation while it has no node, and "" afterwards.
     unscheduled_since: str = ""
     node_is_silent: bool = False  # Kubernetes has marked it unready, since its kubelet is silent
+    ends_by: str = ""  # the end of its grace period; "" unless it is terminating
     is_gated: bool = False  # its containers are ready, but a readiness gate is not
 
 

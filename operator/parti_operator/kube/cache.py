@@ -187,8 +187,14 @@ class Cache:
         if key is not None:
             self._changed(key)
         if kind == NODE:
-            for owner in self._clusters_on(name):
+            for owner in self._clusters_on(name) | self._crowded_clusters():
                 self._changed(owner)
+
+    def _crowded_clusters(self) -> set[ClusterKey]:
+        """Return the clusters that wait for a free node, on which they have no pod."""
+        clusters = self._objects.get(PARTI_CLUSTER, {}).items()
+        spreads = ((ref, (each.get("status") or {}).get("spread") or {}) for ref, each in clusters)
+        return {ClusterKey(*ref) for ref, spread in spreads if "majorityOn" in spread}
 
     def _clusters_on(self, node: str) -> set[ClusterKey]:
         pods = self._objects.get(POD, {}).values()

@@ -192,6 +192,7 @@ def pod_seen(object_: Mapping[str, Any]) -> PodSeen:
         launched=_launched(status),
         unscheduled_since="" if node else metadata.get("creationTimestamp") or "",
         node_is_silent=is_overruled and ready.get("reason") != _GATED,
+        ends_by=metadata.get("deletionTimestamp") or "",
         is_gated=is_overruled and ready.get("reason") == _GATED,
     )
 

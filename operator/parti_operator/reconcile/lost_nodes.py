@@ -10,13 +10,18 @@ bring the pod back.
 
 from __future__ import annotations
 
+import logging
 from dataclasses import replace
 
+from parti_common.logs import event
 from parti_operator.kube import parsing as facts
 from parti_operator.kube.api import NODE, VOLUME, Kind, KubeApi, KubeError, Object
 from parti_operator.observed import ClaimSeen, NodeState, Observed
+from parti_operator.plan.model.spread_record import read_spread
 
 _FORBIDDEN = 403
+
+_log = logging.getLogger(__name__)
 
 
 class NodeVerifier:
@@ -24,6 +29,7 @@ class NodeVerifier:
 
     def __init__(self, kube: KubeApi) -> None:
         self._kube = kube
+        self._has_warned = False
 
     async def observe(self, observed: Observed) -> Observed:
         """Return `observed` with lost nodes and claim locations verified. Raises KubeError."""
@@ -43,8 +49,8 @@ class NodeVerifier:
             else claim
             for claim in known.claims
         ]
-        spread = observed.status.get("spread", {})
-        node_name = spread.get("majorityOn") if "calmSince" in spread else None
+        spread = read_spread(observed.status)
+        node_name = spread.majority_on if spread.calm_since else None
         crowded = {pod.ordinal: pod.node for pod in observed.pods if pod.node == node_name}
         claims = [await self._with_locality(each, crowded.get(each.ordinal)) for each in claims]
         return replace(known, claims=tuple(claims))
@@ -73,6 +79,10 @@ class NodeVerifier:
         except KubeError as error:
             if error.status != _FORBIDDEN:  # a custom Role may not allow reading volumes
                 raise
+            if not self._has_warned:
+                text = "volumes cannot be read, so none counts as local: allow get on them"
+                event(_log, text, level=logging.WARNING, reason=str(error))
+            self._has_warned = True
             return None
 
     async def _is_there(self, host: str) -> bool:

@@ -194,6 +194,15 @@ def test_a_node_change_notifies_the_clusters_on_that_node() -> None:
     assert seen.take_changed() == [ORDERS]
 
 
+def test_a_change_of_any_node_notifies_the_clusters_that_wait_for_a_free_one() -> None:
+    seen, crowded = _Seen(), {"spread": {"majorityOn": "node-2"}}
+    seen.cache.put(PARTI_CLUSTER, _object(PARTI_CLUSTER, "orders", 1, status=crowded))
+    seen.cache.put(PARTI_CLUSTER, _object(PARTI_CLUSTER, "spread", 2))
+    seen.take_changed()
+    seen.cache.put(NODE, _node(3, "True", "12:00"))
+    assert seen.take_changed() == [ORDERS]
+
+
 def test_a_node_heartbeat_notifies_no_cluster() -> None:
     seen = _Seen()
     seen.cache.put(POD, _pod(1, "node-1"))

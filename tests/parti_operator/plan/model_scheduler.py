@@ -12,6 +12,7 @@ from random import Random
 from parti_operator.observed import NodeState
 
 HOSTNAME, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
+CORDON = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
 PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 
 
@@ -75,6 +76,8 @@ class Scheduler:
     def shown(self, seen):
         """Return the observation with these nodes and volumes, and a leader that knows nodes."""
         nodes = {name: replace(each, zone=self.zone(name)) for name, each in seen.nodes.items()}
+        if self.cordoned in nodes:
+            nodes[self.cordoned] = replace(nodes[self.cordoned], taints=(CORDON,))
         is_local = self.has_local_disks and self.reads_nodes and seen.live
         claims = tuple(
             replace(claim, node=claim.node if self.has_local_disks else "", is_local=is_local)

@@ -9,6 +9,7 @@ from parti_operator.actions import EvictPod
 from parti_operator.kube.cache import ClusterKey
 from parti_operator.metrics import Metrics
 from parti_operator.observed import Intent
+from parti_operator.plan.settings.spreading import CALM_MS
 from parti_operator.reconcile.reconciler import _reading
 from tests.parti_operator.plan.model_operator import run
 
@@ -38,8 +39,8 @@ def is_whole(harness):
     return ready == harness.spec.replicas and "intents" not in harness.status
 
 
-def rest(harness):
-    """Run the operator until an hour changes nothing, and return the pods that it has evicted."""
+def rest(harness, quiet_ms=HOUR_MS):
+    """Run the operator until that time changes nothing, and return the pods that it has evicted."""
     evicted, idle = {}, 0
     harness.keeps_history = True  # `run` reads it
     harness.tick()
@@ -51,9 +52,11 @@ def rest(harness):
         idle = (
             idle + 1 if is_whole(harness) and not made.actions and harness.status == before else 0
         )
-        if idle == 2:
+        if idle == 2 and "calmSince" not in harness.status.get("spread", {}):
             return list(evicted.values())
-        harness.now_ms += HOUR_MS * idle
+        is_due = "calmSince" in harness.status.get("spread", {})
+        harness.now_ms += idle * (CALM_MS if is_due else quiet_ms)
+        idle *= not is_due
     raise AssertionError(f"the operator does not come to rest, and has evicted {evicted}")
 
 
@@ -63,8 +66,10 @@ def check_at_rest(harness):
     Return the evicted pods.
     """
     crowded, evicted = majority_node(harness), rest(harness)
-    # Each eviction but the last must have taken a vote from the node.
-    evictions_max = len(harness.cluster.voters()) // 2 + 1 if crowded else 0
+    # Each eviction but the last must have taken a vote from the node, or is a retry of one. Without
+    # nodes, those after ten minutes and after an hour fall into this time.
+    is_blind = harness.scheduler and not harness.scheduler.reads_nodes
+    evictions_max = len(harness.cluster.voters()) // 2 + 1 + 2 * bool(is_blind) if crowded else 0
     assert len(evicted) <= evictions_max, f"too many evictions: {evicted}"
     assert {member.intent for member in harness.cluster.members.values()} == {Intent.NONE}
     node = majority_node(harness)

@@ -12,13 +12,13 @@ from parti_operator.kube.parsing import node_seen
 from parti_operator.observed import Intent, NodeState
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.usable_nodes import SEEN_NODES_MAX, is_tied_to_node, usable_nodes
-from parti_operator.plan.settings.spreading import CALM_MS, EVICTION_MS_MAX
+from parti_operator.plan.settings.spreading import CALM_MS, EVICTION_MS_MAX, RETRIES_MS
 from tests.parti_operator.defaults import cluster_spec
 from tests.parti_operator.plan.model_cluster import RefusedError
 from tests.parti_operator.plan.model_harness import Harness
 from tests.parti_operator.plan.model_operator import run, settle
 from tests.parti_operator.plan.model_scheduler import Scheduler
-from tests.parti_operator.plan.node_checks import alert_fires, check_at_rest
+from tests.parti_operator.plan.node_checks import alert_fires, check_at_rest, rest
 from tests.parti_operator.plan.observations import NOW_MS, claim, observed, state
 
 
@@ -66,6 +66,46 @@ def test_a_pod_that_the_scheduler_puts_back_is_evicted_once():
     harness.scheduler.puts_back = True
     assert (check_at_rest(harness), check_at_rest(harness)) == (["orders-1"], [])
     assert "put it on node node-0" in harness.status["spread"]["reason"]
+
+
+@pytest.mark.slow
+def test_without_nodes_a_futile_eviction_is_repeated_at_growing_intervals_and_then_given_up():
+    harness = crowded(reads_nodes=False)
+    harness.scheduler.cordoned = "node-2"
+    for wait_ms in RETRIES_MS:
+        assert len(rest(harness, 0)) == 1
+        harness.now_ms += wait_ms - 2 * CALM_MS
+        assert not rest(harness, 0)
+        assert "tries again at" in harness.status["spread"]["reason"]
+        harness.now_ms += 2 * CALM_MS
+    assert (len(rest(harness)), rest(harness, RETRIES_MS[-1])) == (1, [])
+    assert "given up after 7" in harness.status["spread"]["reason"]
+
+
+def test_a_futile_eviction_is_repeated_when_a_node_returns():
+    harness = crowded()
+    harness.scheduler.puts_back = True
+    rest(harness)
+    harness.scheduler.puts_back, harness.scheduler.cordoned = False, "node-2"
+    assert not rest(harness)
+    harness.scheduler.cordoned = ""
+    assert (rest(harness, 0), alert_fires(harness)) == (["orders-1"], False)
+
+
+@pytest.mark.parametrize("reads_nodes", [True, False])
+def test_the_only_eviction_of_0_8_is_repeated(reads_nodes):
+    harness = crowded(reads_nodes=reads_nodes)
+    spread = {**harness.status.get("spread", {}), "eviction": {"votes": 2, "outcome": "futile"}}
+    harness.write_status({**harness.status, "spread": spread}, harness.version)
+    assert (rest(harness, 0), alert_fires(harness)) == (["orders-1"], False)
+
+
+def test_an_eviction_that_ran_out_of_time_is_repeated():
+    harness = crowded()
+    operate(harness, 2)
+    assert harness.status["spread"]["eviction"]["pod"] == "orders-1"
+    harness.now_ms += EVICTION_MS_MAX
+    assert (rest(harness, 0), rest(harness)) == ([], ["orders-1"])
 
 
 def test_nothing_is_drained_before_the_cluster_has_been_calm_for_a_while():

@@ -98,7 +98,9 @@ def on_lost_node(state: ClusterState, pod: PodSeen) -> PodProblem | None:
         return None
     if nodes is None:
         text = f"node {pod.node} does not answer"
-        return PodProblem("NodeUnreachable", text) if pod.node_is_silent else None
+        # A pod that was unready before its node died shows that only by outliving its grace period.
+        is_left = bool(pod.ends_by) and _lasts(state, pod.ends_by)
+        return PodProblem("NodeUnreachable", text) if pod.node_is_silent or is_left else None
     node = nodes.get(pod.node)
     # A new node may reach the cache after its pods; pods of a deleted node are terminating.
     healthy = not pod.deleting if node is None else node.state is NodeState.READY

@@ -24,8 +24,7 @@ def seen_nodes(state: ClusterState) -> list[str]:
     if state.observed.nodes is not None:
         return []
     current = sorted(pod.node for pod in state.observed.pods if pod.node)
-    earlier = state.status.get("spread", {}).get("seenNodes", ())
-    return list(dict.fromkeys((*current, *earlier)))[:SEEN_NODES_MAX]
+    return list(dict.fromkeys((*current, *state.spread.seen_nodes)))[:SEEN_NODES_MAX]
 
 
 def usable_nodes(state: ClusterState) -> set[str]:

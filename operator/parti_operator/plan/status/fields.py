@@ -49,7 +49,7 @@ def status_of(state: ClusterState, found: Findings) -> dict[str, Any]:
         "scaling": found.scaling.status,
         "roll": found.rolling.status,
         "rolloutsDisabled": (found.release.waits and state.observed.slot.disabled) or None,
-        "spread": found.spreading.status or None,
+        "spread": found.spreading.record.as_status() or None,
         "template": template_record(state, found.release),
         "storageSize": _storage_size(state),
         "split": found.splitting.status,
