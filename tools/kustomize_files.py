@@ -1,7 +1,9 @@
 """Build the files that teach kustomize the PartiCluster kind, for `tools.render_manifests`.
 
 `manifests/kustomize` is a component with the transformer configuration and the OpenAPI schema, for
-overlays that hold PartiClusters. `manifests/kustomization.yaml` adds the operator to it.
+overlays that hold PartiClusters. `manifests/kustomization.yaml` adds the operator to it. The
+components `manifests/namespaced` and `manifests/watch-nodes` narrow that operator's permissions, as
+the chart's values `watch.namespaces` and `watch.nodes` do.
 """
 
 from __future__ import annotations
@@ -64,26 +66,65 @@ def sidecar_image_patch(install: list[Object]) -> Object:
     [image] = (row["value"] for row in container["env"] if row["name"] == _SIDECAR_VARIABLE)
     source = {"fieldRef": {"fieldPath": f"metadata.annotations['{_SIDECAR_ANNOTATION}']"}}
     variable = {"name": _SIDECAR_VARIABLE, "value": None, "valueFrom": source}
-    template = {
-        "metadata": {"annotations": {_SIDECAR_ANNOTATION: image}},
-        "spec": {"containers": [{"name": container["name"], "env": [variable]}]},
-    }
+    metadata = {"annotations": {_SIDECAR_ANNOTATION: image}}
+    return _operator_patch(install, variable, metadata=metadata)
+
+
+def namespaced(install: list[Object]) -> Object:
+    """Return the component with which the operator has no permission for the whole cluster.
+
+    The ClusterRoleBinding stays without subjects, because `kubectl apply` would not delete it from
+    an earlier installation. Users bind its ClusterRole in each of their namespaces.
+    """
+    [binding] = (each for each in install if each["kind"] == "ClusterRoleBinding")
+    target = {"kind": binding["kind"], "name": binding["metadata"]["name"]}
+    emptied = [{"op": "replace", "path": "/subjects", "value": []}]
+    unset = _variable_patch(install, {"name": "PARTI_OPERATOR_ALL_NAMESPACES", "$patch": "delete"})
+    return _component(patches=[{"target": target, "patch": json.dumps(emptied)}, unset])
+
+
+def watch_nodes(install: list[Object]) -> Object:
+    """Return the component that lets a namespaced operator read nodes and volumes."""
+    variable = {"name": "PARTI_OPERATOR_READ_NODES", "value": "true"}
+    return _component(resources=["roles.yaml"], patches=[_variable_patch(install, variable)])
+
+
+def node_roles(rendered: list[Object]) -> list[Object]:
+    """Return the ClusterRole and binding of `watch.nodes`, named unlike those of the base."""
+    [binding] = (each for each in rendered if each["kind"] == "ClusterRoleBinding")
+    given = binding["roleRef"]["name"]
+    [role] = (r for r in rendered if (r["kind"], r["metadata"]["name"]) == ("ClusterRole", given))
+    name = {"name": f"{given}-nodes"}
+    return [
+        role | {"metadata": role["metadata"] | name},
+        binding | {"metadata": binding["metadata"] | name, "roleRef": binding["roleRef"] | name},
+    ]
+
+
+def _variable_patch(install: list[Object], variable: Object) -> Object:
+    return {"patch": json.dumps(_operator_patch(install, variable))}
+
+
+def _operator_patch(install: list[Object], variable: Object, **template: Object) -> Object:
+    """Return a patch of the operator's Deployment, with one variable of its container."""
+    [deployment] = (each for each in install if each["kind"] == "Deployment")
+    [container] = deployment["spec"]["template"]["spec"]["containers"]
+    pod = {"containers": [{"name": container["name"], "env": [variable]}]}
     return {
         "apiVersion": "apps/v1",
         "kind": "Deployment",
         "metadata": {key: deployment["metadata"][key] for key in ("name", "namespace")},
-        "spec": {"template": template},
+        "spec": {"template": {**template, "spec": pod}},
     }
+
+
+def _component(**fields: object) -> Object:
+    return {"apiVersion": "kustomize.config.k8s.io/v1alpha1", "kind": "Component", **fields}
 
 
 def component() -> Object:
     """Return the component that loads the transformer configuration and the schema."""
-    return {
-        "apiVersion": "kustomize.config.k8s.io/v1alpha1",
-        "kind": "Component",
-        "configurations": ["transformers.yaml"],
-        "openapi": {"path": "schema.json"},
-    }
+    return _component(configurations=["transformers.yaml"], openapi={"path": "schema.json"})
 
 
 def transformers() -> Object:

@@ -81,6 +81,12 @@ def roles() -> list[Object]:
     ]
 
 
+def node_roles() -> list[Object]:
+    """Return the permissions of `watch.nodes`."""
+    rendered = objects({"crds": {"install": False}, "watch": {"nodes": True}})
+    return kustomize_files.node_roles([without_helm(one) for one in rendered])
+
+
 def install() -> list[Object]:
     """Return all objects of an installation, beginning with the namespace and the CRD."""
     namespace = {
@@ -136,6 +142,13 @@ FILES: dict[str, Callable[[], str]] = {
     "manifests/kustomize/sidecar-image.yaml": lambda: dumped(
         [kustomize_files.sidecar_image_patch(install())]
     ),
+    "manifests/namespaced/kustomization.yaml": lambda: dumped(
+        [kustomize_files.namespaced(install())]
+    ),
+    "manifests/watch-nodes/kustomization.yaml": lambda: dumped(
+        [kustomize_files.watch_nodes(install())]
+    ),
+    "manifests/watch-nodes/roles.yaml": lambda: dumped(node_roles()),
     "manifests/kustomize/kustomization.yaml": lambda: dumped([kustomize_files.component()]),
     "manifests/kustomize/transformers.yaml": lambda: dumped([kustomize_files.transformers()]),
     "manifests/kustomize/schema.json": lambda: kustomize_files.schema(*crd()),
@@ -155,6 +168,7 @@ def main() -> None:
     names = stale(ROOT)
     if "--check" not in sys.argv[1:]:
         for name in names:
+            (ROOT / name).parent.mkdir(exist_ok=True)
             (ROOT / name).write_text(FILES[name](), encoding="utf-8")
     elif names:
         print(f"out of date: {', '.join(names)}; run: python -m tools.render_manifests")

@@ -40,6 +40,8 @@ watch:
   all: false
   # -- Otherwise manage these namespaces, which must exist; empty means the release's namespace.
   namespaces: []
+  # -- Also read nodes and persistent volumes, and nothing else outside those namespaces; needs a ClusterRole. watch.all includes it.
+  nodes: false
 
 crds:
   # -- Install the CRD of PartiCluster with the chart.

@@ -61,6 +61,7 @@ MATRIX: Mapping[str, Mapping[str, Any]] = {
     "defaults": {},
     "whole cluster": {"watch": {"all": True}},
     "two namespaces": {"watch": {"namespaces": ["shop", "stock"]}},
+    "with nodes": {"watch": {"namespaces": ["shop"], "nodes": True}},
     "everything": EVERYTHING,
     "rights by somebody else": {
         "rbac": {"create": False, "aggregate": False},

@@ -132,6 +132,7 @@ def _environment(rendered: list[Object]) -> dict[str, str]:
         ({}, ("parti-system",)),
         ({"watch": {"namespaces": ["shop", "stock"]}}, ("shop", "stock")),
         ({"watch": {"all": True}}, ()),
+        ({"watch": {"nodes": True}}, ("parti-system",)),
     ],
 )
 def test_the_operator_understands_its_settings(
@@ -148,6 +149,7 @@ def test_the_operator_understands_its_settings(
     environment = _environment(rendered)
     config = load_config([], environment)
     assert config.namespaces == namespaces
+    assert config.reads_nodes == bool({"all", "nodes"} & values.get("watch", {}).keys())
     assert (config.namespace, config.pod_name) == ("parti-system", "parti-operator-0")
     assert config.sidecar_image == "ghcr.io/parti-dev/parti-sidecar:9.9.9"
     assert config.lease_name == chart.one(rendered, "Deployment")["metadata"]["name"]
@@ -297,7 +299,7 @@ def test_wrong_values_are_refused_with_their_name(
         ({"crds": {"keep": False}}, "crds.keep is false"),
         ({"crds": {"install": False}}, "crds.install is false"),
         ({"rbac": {"create": False}}, "rbac.create is false"),
-        ({}, "without watch.all"),
+        ({}, "without watch.nodes"),
         ({"monitoring": {"prometheusRule": {"enabled": True}}}, "podMonitor.enabled is false"),
     ],
 )

@@ -73,6 +73,16 @@ def test_a_namespaced_operator_reads_no_cluster_scoped_objects() -> None:
     assert not any(one["kind"] == "ClusterRoleBinding" for one in rendered)
 
 
+def test_watch_nodes_adds_only_reads_of_nodes_and_volumes() -> None:
+    without, added = (chart.rendered({"watch": {"nodes": each}}) for each in (False, True))
+    role, binding = (one for one in added if one not in without and one["kind"] != "Deployment")
+    assert (role["kind"], binding["roleRef"]["name"]) == ("ClusterRole", role["metadata"]["name"])
+    reads = {("", "nodes", verb) for verb in READ}
+    assert rights_of(role["rules"]) == {*reads, ("", "persistentvolumes", "get")}
+    everywhere = chart.rendered({"watch": {"all": True}})
+    assert chart.rendered({"watch": {"all": True, "nodes": True}}) == everywhere
+
+
 def test_each_namespace_has_its_role_and_the_release_that_of_the_lease() -> None:
     rendered = chart.rendered({"watch": {"namespaces": ["shop", "stock"]}})
     roles = [one for one in rendered if one["kind"] == "Role"]

@@ -8,14 +8,18 @@ from pathlib import Path
 import pytest
 import yaml
 
+from parti_operator.process.config import load_config
+from tests.charts.rights import rights_of
 from tests.kube.clusters import cannot
+from tests.kube.scenarios.console import section
 from tests.kube.testbed import host, programs
 from tests.kube.testbed.kubectl import Kubectl
+from tests.manual.pages import fenced
 from tools.render_manifests import ROOT
 
 PAGE = (ROOT / "docs" / "run/kubernetes.md").read_text(encoding="utf-8")
-OVERLAY = yaml.safe_load(
-    PAGE.partition("## Kustomize")[2].partition("```yaml\n")[2].partition("```")[0]
+OVERLAY, NAMESPACED = (
+    yaml.safe_load(code) for kind, code in fenced(section(PAGE, "Kustomize")) if kind == "yaml"
 )
 CLUSTER = """
 apiVersion: parti.dev/v1alpha1
@@ -121,6 +125,21 @@ def test_the_operator_and_its_default_sidecar_come_from_the_private_registry(bui
     )
     assert "ghcr.io" not in str(template)
     assert len(container["env"]) > 1
+
+
+@pytest.mark.parametrize("reads_nodes", [True, False])
+def test_a_namespaced_operator_reads_at_most_nodes_and_volumes_elsewhere(tmp_path, reads_nodes):
+    built = build(
+        tmp_path, NAMESPACED | {"components": NAMESPACED["components"][: 1 + reads_nodes]}
+    )
+    bindings = (one for (kind, _), one in built.items() if kind == "ClusterRoleBinding")
+    roles = (built["ClusterRole", one["roleRef"]["name"]] for one in bindings if one["subjects"])
+    resources = {resource for role in roles for _, resource, _ in rights_of(role["rules"])}
+    assert resources == ({"nodes", "persistentvolumes"} if reads_nodes else set())
+    [container] = containers(built, "Deployment", "parti-operator")
+    config = load_config([], {row["name"]: row.get("value", "") for row in container["env"]})
+    assert (config.namespaces, config.reads_nodes) == (("shop",), reads_nodes)
+    assert ("ClusterRole", PAGE.partition("--clusterrole ")[2].split()[0]) in built
 
 
 def test_images_reaches_a_pinned_sidecar_and_no_unrelated_variable(built: dict) -> None:

@@ -67,7 +67,7 @@ An installation that makes ClusterRoles, the CRD or a PodMonitor is not that of 
 {{- $wanted := .root.Values.rbac.podMonitors }}
 {{- if kindIs "invalid" $wanted }}
 {{- with .root.Values }}
-{{- $wanted = or .watch.all .rbac.aggregate .crds.install (.injection).enabled (.monitoring.podMonitor).enabled }}
+{{- $wanted = or .watch.all .watch.nodes .rbac.aggregate .crds.install (.injection).enabled (.monitoring.podMonitor).enabled }}
 {{- end }}
 {{- if not $wanted }}
 {{- $role := lookup "rbac.authorization.k8s.io/v1" "Role" .namespace (include "parti.operatorName" .root) }}

@@ -53,6 +53,10 @@ spec:
             {{- else }}
             - name: PARTI_OPERATOR_NAMESPACES
               value: {{ include "parti.namespaces" . | fromJsonArray | join "," | quote }}
+            {{- if .Values.watch.nodes }}
+            - name: PARTI_OPERATOR_READ_NODES
+              value: "true"
+            {{- end }}
             {{- end }}
             - name: PARTI_OPERATOR_LEASE_NAME
               value: {{ include "parti.operatorName" . }}

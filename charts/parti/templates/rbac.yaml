@@ -1,5 +1,5 @@
 {{- if .Values.rbac.create }}
-{{- if .Values.watch.all }}
+{{- if or .Values.watch.all .Values.watch.nodes }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -7,8 +7,10 @@ metadata:
   labels:
     {{- include "parti.labels" . | nindent 4 }}
 rules:
+  {{- if .Values.watch.all }}
   {{- include "parti.rules" . | nindent 2 }}
   {{- include "parti.podMonitorRules" (dict "root" . "namespace" "") | nindent 2 }}
+  {{- end }}
   # Zones, weights by node label, and whether a node is gone for good.
   - apiGroups: [""]
     resources: [nodes]
@@ -32,7 +34,8 @@ subjects:
   - kind: ServiceAccount
     name: {{ include "parti.serviceAccountName" . | quote }}
     namespace: {{ .Release.Namespace | quote }}
-{{- else }}
+{{- end }}
+{{- if not .Values.watch.all }}
 {{- range include "parti.namespaces" . | fromJsonArray }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -11,6 +11,9 @@ time, resyncs run more often and never declare a watch dead.
 One of several watched namespaces may be deleted, along with the operator's Role in it. kopf retries
 for ten minutes, then the process restarts and its first listing skips the forbidden namespace. When
 the namespace is readable again, the process restarts once more to watch it.
+
+Nodes need a ClusterRole, which may be missing. The operator then works without them, and likewise
+restarts to watch them once they are readable.
 """
 
 from __future__ import annotations
@@ -30,6 +33,10 @@ SILENT_MAX = 2
 RETURN_MS = 90_000  # recovery period after an outage; longer than kopf's inactivity timeout
 RETURN_EVERY_MS = 8_000  # resync interval during recovery; spares an overloaded API server
 _FORBIDDEN = 403
+_NO_NODES = (
+    "the operator may not list nodes, and works as without watch.nodes: bind a ClusterRole with"
+    " get, list and watch on nodes, and get on persistentvolumes, to its service account"
+)
 
 _log = logging.getLogger(__name__)
 
@@ -40,6 +47,10 @@ class SilentWatchError(Exception):
 
 class NamespaceReturnedError(Exception):
     """A skipped namespace is readable again; the process must restart to watch it."""
+
+
+class NodesAllowedError(Exception):
+    """Nodes were forbidden at the start and are readable now; a restart begins their watch."""
 
 
 class Resync:
@@ -58,6 +69,7 @@ class Resync:
         self.last_s: float | None = None  # time of the last resync, on the loop's clock
         self.known_optional: frozenset[str] = frozenset()
         self.namespaces = namespaces  # the namespaces to list, without those skipped as forbidden
+        self.nodes_refusal = ""  # a warning while the listing of nodes is forbidden
         self._kube = kube
         self._cache = cache
         self._kinds = tuple(kinds)
@@ -88,11 +100,14 @@ class Resync:
                 return
 
     async def run(self, every_ms: int) -> None:
-        """Resync periodically, forever. Raises SilentWatchError, NamespaceReturnedError."""
+        """Resync periodically, forever. Raises one of this module's errors to ask for a restart."""
+        lacks_node_watch = bool(self.nodes_refusal)
         while True:
             await self._pause(every_ms)
             try:
                 await self.once()
+                if lacks_node_watch and not self.nodes_refusal:
+                    raise NodesAllowedError("nodes can be read now")
                 for name in self._left_out:
                     if await self._refusal(name) is None:
                         raise NamespaceReturnedError(f"namespace {name} can be read again")
@@ -148,8 +163,16 @@ class Resync:
         if before - self.known_optional:  # the refusal may be brief, so ask again soon
             self._recovering_until_s = self._now_s() + RETURN_MS / 1000
         for kind in self._kinds:
-            await self._compare(kind, optional=False)
+            is_listed = await self._compare(kind, optional=kind == NODE)
+            if kind == NODE:
+                self._note_nodes(is_listed=is_listed)
         self.last_s = self._now_s()
+
+    def _note_nodes(self, *, is_listed: bool) -> None:
+        if not (is_listed or self.nodes_refusal):
+            event(_log, _NO_NODES, level=logging.WARNING)
+            self._recovering_until_s = self._now_s() + RETURN_MS / 1000  # it may be granted soon
+        self.nodes_refusal = "" if is_listed else _NO_NODES
 
     async def _compare(self, kind: Kind, *, optional: bool) -> bool:
         """Resync one kind; return False if it is optional and cannot be listed."""

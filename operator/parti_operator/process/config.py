@@ -41,6 +41,7 @@ class OperatorConfig:
     """The settings of one operator process."""
 
     namespaces: tuple[str, ...]  # the namespaces to watch; empty: all
+    reads_nodes: bool  # and persistent volumes
     namespace: str  # the operator's own namespace, which holds the Lease
     pod_name: str  # identifies this replica in the Lease
     lease_name: str
@@ -75,6 +76,7 @@ class _Setting:
 _SETTINGS: Final = (
     _Setting("namespaces", "", "comma-separated namespaces to manage; empty: its own"),
     _Setting("all_namespaces", "false", "manage every namespace instead"),
+    _Setting("read_nodes", "false", "read nodes and volumes, as with all-namespaces"),
     _Setting("namespace", "default", "the operator's namespace, which holds its lease"),
     _Setting("pod_name", "parti-operator", "name of this replica in the lease"),
     _Setting("lease_name", "parti-operator", "name of the lease for leader election"),
@@ -136,6 +138,7 @@ def _config(given: Mapping[str, str]) -> OperatorConfig:
     host, port = _address(given["http_address"])
     return OperatorConfig(
         namespaces=_namespaces(given),
+        reads_nodes=_flag(given, "read_nodes") or _flag(given, "all_namespaces"),
         namespace=_name(given, "namespace"),
         pod_name=given["pod_name"],
         lease_name=_name(given, "lease_name"),

@@ -98,7 +98,7 @@ class Operator:
         self._started_s = asyncio.get_running_loop().time()
         self._stop = asyncio.Event()
         self._leads = False
-        self._kinds = (*_CLUSTER_KINDS, *(() if config.namespaces else (NODE,)))
+        self._kinds = (*_CLUSTER_KINDS, *((NODE,) if config.reads_nodes else ()))
         self._cache = Cache(self._changed)
         self._resync = Resync(
             dependencies.kube,
@@ -175,7 +175,8 @@ class Operator:
     async def _work(self) -> None:
         await self._resync.first()
         known = (kind for kind in OPTIONAL_KINDS if kind.name in self._resync.known_optional)
-        watched = [*self._kinds, *known]
+        allowed = (k for k in self._kinds if k != NODE or not self._resync.nodes_refusal)
+        watched = [*allowed, *known]
         self._watches = Watches(
             self._cache,
             kinds=watched,
@@ -221,6 +222,7 @@ class Operator:
             optional_kinds=lambda: self._resync.known_optional,
         )
         observer.encryption = self._encryption(dependencies)
+        observer.nodes_refusal = lambda: self._resync.nodes_refusal
         actor = Actor(
             dependencies.kube,
             dependencies.sidecars,

@@ -98,6 +98,7 @@ class Observer:
         self._other_services = OtherServices(kube)
         self._optional_kinds = optional_kinds
         self.encryption: Encryption | None = None  # None: no TLS
+        self.nodes_refusal: Callable[[], str] = str  # a warning while nodes are forbidden, or ""
 
     def cached(self, key: ClusterKey) -> Object | None:
         """Return the cached PartiCluster, or None if there is none."""
@@ -124,7 +125,7 @@ class Observer:
             observation.observed,
             refused_pods=refused,
             other_services=services,
-            failed_reads=tuple(filter(None, (no_events, no_services))),
+            failed_reads=tuple(filter(None, (no_events, no_services, self.nodes_refusal()))),
         )
         return replace(observation, observed=observed)
 
@@ -306,7 +307,7 @@ class Observer:
         return Observation(resource, observed, _addresses(pods))
 
     def _nodes(self) -> dict[str, NodeSeen] | None:
-        if not self._reads_nodes:
+        if not self._reads_nodes or self.nodes_refusal():
             return None
         nodes = map(facts.node_seen, self._cache.nodes())
         return {node.name: node for node in nodes}

@@ -11,11 +11,9 @@ from tests.kube.scenarios.installation import Installation
 from tests.kube.scratch import contents, scratch_namespace
 from tests.released.programs import released_tree
 
-VALUES = ("--set=watch.all=true", "--set=injection.enabled=true")
-
 
 @contextmanager
-def released_fleet(release, cluster, api, images, table, tmp_path_factory):
+def released_fleet(release, cluster, api, images, table, tmp_path_factory, *, watches_all=True):
     """Yield a release's operator and two empty namespaces; any previous installation is removed."""
     testbed = cluster.nodes()  # skips unless on a testbed: never empty a user's cluster
     operator = Installation(cluster.kubectl, api, images)
@@ -30,7 +28,10 @@ def released_fleet(release, cluster, api, images, table, tmp_path_factory):
             notes = tmp_path_factory.mktemp(name)
             worlds.append(Harness(cluster, kubectl, api, images, table, notes))
         found = Fleet(cluster.kubeconfig, operator, former, *worlds)
-        found.helm("install", "parti", source / "charts" / "parti", "--create-namespace", *VALUES)
+        listed = ",".join(each.kubectl.namespace for each in worlds)
+        watch = "all=true" if watches_all else f"namespaces={{{listed}}}"
+        values = (f"--set=watch.{watch}", "--set=injection.enabled=true")
+        found.helm("install", "parti", source / "charts" / "parti", "--create-namespace", *values)
         try:
             yield found, *worlds
         finally:

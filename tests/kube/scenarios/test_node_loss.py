@@ -1,4 +1,4 @@
-"""No single node stops a cluster, with the README's chart values and no zone labels (G9)."""
+"""No single node stops a cluster, without `watch.nodes` and zone labels (G9)."""
 
 from __future__ import annotations
 

@@ -10,9 +10,9 @@ import pytest
 
 from parti_operator import main as entry_point
 from parti_operator.kube import client
-from parti_operator.kube.api import SECRET, SERVICE, KubeError
+from parti_operator.kube.api import NODE, SECRET, SERVICE, KubeError
 from parti_operator.kube.cache import ClusterKey
-from parti_operator.kube.resync import RETURN_EVERY_MS
+from parti_operator.kube.resync import RETURN_EVERY_MS, NodesAllowedError
 from parti_operator.kube.watches import WatchError
 from parti_operator.metrics import Metrics
 from parti_operator.names import CLUSTER_LABEL, RENEW_CA_ANNOTATION
@@ -51,6 +51,50 @@ def test_a_namespace_that_cannot_be_read_is_not_watched(monkeypatch: pytest.Monk
     monkeypatch.setattr(lifecycle, "Watches", watch)
     run_virtual(main())
     assert watched == [("shop",)]
+
+
+@pytest.mark.parametrize("is_allowed", [True, False])
+def test_nodes_are_watched_only_if_they_may_be_listed(monkeypatch, is_allowed):
+    kube, watches = MemoryKube(), mock.Mock(side_effect=WatchError)
+    kube.rules += [] if is_allowed else [refuse_nodes]
+
+    async def main() -> None:
+        dependencies = Dependencies(kube, NOTHING, Metrics(), NOTHING, NOTHING, NOTHING)
+        operator = Operator(load_config(["--read-nodes=true"], {}), dependencies)
+        with pytest.raises(WatchError):
+            await operator._work()
+        observer = operator._reconciler(dependencies)._observer
+        assert (observer._nodes() is not None) == is_allowed
+        assert ("watch.nodes" in observer.nodes_refusal()) != is_allowed
+
+    monkeypatch.setattr(lifecycle, "Watches", watches)
+    run_virtual(main())
+    assert (NODE in watches.call_args.kwargs["kinds"]) == is_allowed
+
+
+@pytest.mark.parametrize("is_watched", [True, False])
+def test_the_operator_restarts_only_to_begin_the_watch_of_nodes(is_watched):
+    kube = MemoryKube()
+    kube.rules += [] if is_watched else [refuse_nodes]
+
+    async def main() -> None:
+        dependencies = Dependencies(kube, NOTHING, Metrics(), NOTHING, NOTHING, NOTHING)
+        resync = Operator(load_config(["--read-nodes=true"], {}), dependencies)._resync
+        await resync.first()
+        running = asyncio.create_task(resync.run(600_000))
+        for rules in ([refuse_nodes], []):
+            assert not running.done()
+            kube.rules[:] = rules
+            await asyncio.sleep(601)
+            assert bool(resync.nodes_refusal) == bool(rules)
+        assert running.cancel() if is_watched else type(running.exception()) is NodesAllowedError
+
+    run_virtual(main())
+
+
+def refuse_nodes(call: Call) -> None:
+    if call.kind == NODE:
+        raise KubeError(403, "Forbidden", "cannot list")
 
 
 def test_resyncs_are_frequent_after_an_outage() -> None:
