@@ -22,6 +22,7 @@ from tests.mutants.reads import READS
 from tests.mutants.releases import RELEASES
 from tests.mutants.slow_writes import SLOW_WRITES
 from tests.mutants.splits import SPLITS
+from tests.mutants.spreading import SPREADING
 from tests.mutants.stores import STORES
 
 MUTANTS: Final = (
@@ -44,5 +45,6 @@ MUTANTS: Final = (
     *OPERATING,
     *SLOW_WRITES,
     *RELEASES,
+    *SPREADING,
 )
 FAST: Final = tuple(mutant for mutant in MUTANTS if mutant.fast)

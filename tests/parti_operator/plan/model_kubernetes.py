@@ -65,6 +65,7 @@ class Pod:
     config_hash: str = ""  # hash of the settings that it expects there
     broken: bool = False  # its application never attaches a worker
     mute: bool = False  # its application works, but its readiness probe fails
+    sick: bool = False  # its probe fails, because its node is failing
     fragile: bool = False  # its application crashes as soon as it has served a partition
     raising: bool = False  # its handlers fail for every key
     # Its sidecar's counts, as of the last tick in which it owned a partition.
@@ -82,6 +83,8 @@ class Pod:
     age: int = 0
     down: int = 0  # ticks until the kubelet has restarted the containers
     ending: int | None = None  # remaining ticks of the grace period, if terminating
+    ends_ms: int = 0  # the end of that period
+    is_overruled: bool = False  # it was ready when its node fell silent
 
     @property
     def name(self) -> str:
@@ -239,6 +242,8 @@ class Kubernetes:
             application_runs=runs,
             launched=as_text(pod.launched_ms) if runs and has_started else "",
             last_exit="app: it exited with code 1 (Error)" if pod.crashes else "",
+            node_is_silent=pod.is_overruled,
+            ends_by=as_text(pod.ends_ms) if pod.ends_ms else "",
         )
 
     def _claim_seen(self, claim: Claim) -> ClaimSeen:
@@ -303,7 +308,7 @@ class Kubernetes:
         return on_line and pod.age > 0 and not pod.down
 
     def is_ready(self, pod: Pod) -> bool:
-        fails = pod.mute or not self._has_worker(pod)
+        fails = pod.mute or pod.sick or not self._has_worker(pod)
         if fails or pod.age < 2 or not self.is_running(pod) or self.cluster is None:
             return False
         member = self.cluster.members.get(pod.disk.member_id)
@@ -365,6 +370,10 @@ class Kubernetes:
         for pod in self.pods.values():
             if self.cut_ticks.get(pod.node, 0) > EVICTION_TICKS and pod.ending is None:
                 pod.ending = GRACE_TICKS
+            if pod.ending is not None and not pod.ends_ms:
+                pod.ends_ms = self.now_ms + GRACE_TICKS * TICK_MS
+            is_silent = bool(self.cut_ticks.get(pod.node))
+            pod.is_overruled = is_silent and (pod.is_overruled or pod.was_ready)
 
     def _control_claims(self) -> None:
         for claim in list(self.claims.values()):

@@ -15,6 +15,8 @@ from tests.parti_operator.plan.model_operator import run
 
 GAUGE = "parti_operator_cluster_majority_on_one_node"
 HOUR_MS = 3_600_000
+DRAINS_MS = (10_000, 90_000, HOUR_MS, 9 * HOUR_MS, 100 * HOUR_MS)
+RETRY_MS_MAX = 30 * 24 * HOUR_MS  # as the manual promises
 _PASSES_MAX = 200
 _METRICS = Metrics()
 
@@ -58,6 +60,30 @@ def rest(harness, quiet_ms=HOUR_MS):
         harness.now_ms += idle * (CALM_MS if is_due else quiet_ms)
         idle *= not is_due
     raise AssertionError(f"the operator does not come to rest, and has evicted {evicted}")
+
+
+def keep_drained(harness, drain_ms):
+    """Run the operator for that long, in steps that grow like its intervals."""
+    for share in (0.01, 0.09, 0.3, 0.6):
+        harness.now_ms += int(share * drain_ms)
+        rest(harness, 0)
+
+
+def is_free_to_spread(harness):
+    """Return whether there are three nodes, of which the operator knows, and pods can move.
+
+    With several zones, the scheduler may put a pod back if the free node's zone has more pods.
+    """
+    scheduler, seen = harness.scheduler, harness.status.get("spread", {}).get("seenNodes", ())
+    knows_nodes = scheduler.reads_nodes or len(seen) >= 3
+    can_move = not (scheduler.has_local_disks or scheduler.puts_back)
+    return len(harness.nodes) >= 3 and knows_nodes and can_move
+
+
+def wait_for_retry(harness):
+    """Give an operator that cannot see a node's return the time for its next attempt."""
+    if majority_node(harness) and not harness.scheduler.reads_nodes:
+        harness.now_ms += RETRY_MS_MAX
 
 
 def check_at_rest(harness):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from parti_operator import names
-from parti_operator.actions import DeletePod, EvictPod
+from parti_operator.actions import DeleteClaim, DeletePod, EvictPod
 from parti_operator.observed import ChildKey, Intent
 from parti_operator.plan.rollout.waits import Pods, Wait
 from tests.parti_operator.kstatus import verdict
@@ -87,6 +87,22 @@ def able_to_serve(harness):
     return frozenset(each.member_id for each in working if each.intent in allowed)
 
 
+def check_freeze(harness, seen, made):
+    """Check that the row `FROZEN` keeps the revision from all pods; return whether it had to."""
+    newest, served = seen.stateful_set.update_revision, seen.stateful_set.current_revision
+    has_served = any(
+        pod.revision == served and harness.is_running(pod) for pod in harness.pods.values()
+    )
+    if FREEZE not in seen.annotations or newest in ("", served) or not has_served:
+        return False
+    ended = [each.pod for each in made.actions if isinstance(each, DeletePod | EvictPod)]
+    is_repair = any(isinstance(each, DeleteClaim) for each in made.actions)
+    assert is_repair or not ended, f"{ended} is replaced despite the freeze"
+    strategy = harness.children[ChildKey("StatefulSet", "orders")]["spec"]["updateStrategy"]
+    assert strategy["type"] != "OnDelete", "created pods get the frozen revision"
+    return True
+
+
 def check_hold(harness, seen, made):
     """Check that no pod is replaced while only new pods raise errors; return whether that is so."""
     newest = seen.stateful_set.update_revision
@@ -95,7 +111,8 @@ def check_hold(harness, seen, made):
     pods = [pod for pod in harness.pods.values() if pod.name in seen.sidecars]
     staying = [pod for pod in pods if pod.ordinal < min(harness.spec.replicas, harness.replicas)]
     serving = [pod for pod in staying if harness.is_ready(pod) and pod.ending is None]
-    if any(pod.raising and pod.revision != newest for pod in pods):
+    old = (pod for pod in pods if pod.revision != newest)
+    if any(pod.raising or pod.failing_keys > 1 for pod in old):
         return False
     if all(pod.raising for pod in serving) or not any(
         p.raising and p.failing_keys for p in serving

@@ -5,7 +5,8 @@ every pass by what happens to the model's pods, not by what the operator reports
 guards the quorum, and `release_checks` what clients and pipelines see. Releases also change ports,
 the gateway and the service account, or are refused. Some clusters lack room for their last pods.
 Some releases start slowly, and some only raise errors, which `holdOnErrors` must keep to one pod.
-Then the faults stop, and the cluster must reach its spec.
+Then the faults stop, and the cluster must reach its spec. Some clusters then see the maintenance or
+the slow death of a node. The operator may read nodes in three of five seeds.
 
 `PARTI_ROLL_SEEDS=0-9999` runs a range of seeds, and `PARTI_ROLL_SEEDS=7` replays one.
 """
@@ -25,16 +26,16 @@ from parti_operator.children import client_service
 from parti_operator.names import SPEC_HASH_ANNOTATION
 from parti_operator.observed import ChildKey, Intent, NodeState
 from parti_operator.plan import plan
+from parti_operator.plan.rollout import waits
 from parti_operator.plan.status.refused_action import with_refused_action
 from tests.parti_operator.kstatus import verdict
-from tests.parti_operator.plan import release_checks
+from tests.parti_operator.plan import node_checks, release_checks
 from tests.parti_operator.plan.model_cluster import RefusedError
 from tests.parti_operator.plan.model_harness import Harness
 from tests.parti_operator.plan.model_kubernetes import GRACE_TICKS, SLOW_START_MS, Pod
 from tests.parti_operator.plan.model_limits import INVALID_PORT, InvalidError, Limited
 from tests.parti_operator.plan.model_operator import Pass, run, settle
 from tests.parti_operator.plan.model_scheduler import Scheduler
-from tests.parti_operator.plan.node_checks import check_at_rest
 
 FIRST, _, LAST = os.environ.get("PARTI_ROLL_SEEDS", "0-119").partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
@@ -101,6 +102,8 @@ class Guarantee:
         self.short_passes = 0  # in a row, with fewer replicas than requested
         self.lacked_room = False
         self.uneven = Counter()  # the ticks in a row with too much load, by the members that serve
+        self.held = ""  # the revision whose errors a pass could see
+        self.held_uids: set[str] = set()  # of its pods; empty while one may get it again
 
     def _updated(self) -> list[Pod]:
         return [pod for pod in self.harness.pods.values() if pod.revision == self.harness.revision]
@@ -125,7 +128,8 @@ class Guarantee:
         placed = sum(bool(pod.node) for pod in harness.pods.values())
         self.lacked_room |= placed < harness.replicas
         self._check_shares()
-        is_recovered = all(pod.fragile for pod in updated) and (
+        self._check_held()
+        is_recovered = not any(pod.broken or pod.mute for pod in updated) and (
             harness.now_ms - self.failed_ms >= RECOVERY_MS
         )
         # Without a quorum no pod is ready, so a revision that has not been judged may be the cure.
@@ -163,6 +167,27 @@ class Guarantee:
             self._note_failure()
             self._check_stop()
             self._check_drains()
+            self._note_held()
+
+    def _held_pods(self) -> list[Pod]:
+        """Return the pods of the held revision; [] if none of them stays, or the hold is over."""
+        harness, updated = self.harness, self._updated()
+        if self.held != harness.revision or len(updated) == len(harness.pods) == harness.replicas:
+            self.held = ""
+        wanted = min(harness.replicas, harness.spec.replicas)
+        return updated if self.held and any(pod.ordinal < wanted for pod in updated) else []
+
+    def _note_held(self) -> None:
+        is_protected = self._has_fallback() and self.harness.current_revision == self.served
+        self.held_uids = {pod.uid for pod in self._held_pods() if is_protected}
+
+    def _check_held(self) -> None:
+        """Check that no further pod gets a held revision, by whichever way."""
+        if not (pods := self._held_pods()):
+            self.held_uids = set()
+        further = [pod.name for pod in pods if self.held_uids and pod.uid not in self.held_uids]
+        assert not further, f"{further} got the held revision"
+        self.seen["held ticks in an outage"] += bool(self.held_uids) and self.harness.has_outage
 
     def _check_shares(self) -> None:
         """Check that no pod stays above 110 % of an even share, plus one partition."""
@@ -234,6 +259,8 @@ class Trial:
         self.harness.scheduler = Scheduler.drawn(seed)
         if replicas == 3 and seed % 2:  # two voters share a node, as after a node's drain
             self.harness.pods[1].node = self.harness.claims[1].node = self.harness.pods[0].node
+        if replicas <= 3 and seed % 3:  # so that a drain leaves two voters on one node
+            del self.harness.nodes["node-3"]
         if is_large:
             self.harness.edit(rollingUpdate={"maxUnavailable": self.random.choice([2, "100%"])})
         self.harness.advances_on_delete = not of_0_4 and self.random.random() < 0.5
@@ -256,12 +283,18 @@ class Trial:
         events = [self.release, self.revert, self.scale, self.cut_node, self.lose_operator]
         events += 2 * [self.crash_application, self.lose_dependency, self.delete_pod, self.wait]
         events += [self.crash_sidecar, self.heal, self.release_refused]
+        events += [self.drain_node, self.fail_node_slowly, self.freeze]
+        events += [self.begin_or_end_outage] * (5 if "raising" in self.bad_images else 1)
         for _ in range(self.random.randint(2, 6)):
             event = self.random.choice(events)
             self.harness.log.append(f"-- {event.__name__}")
             event()
             self.operate(self.random.randint(0, 4))
         self.converge()
+        if self.harness.replicas == 3 and self.random.random() < 0.6:
+            self.maintain_node()
+        elif self.harness.replicas in (4, 5) and self.random.random() < 0.25:
+            self.release_beside_dead_node()
 
     # --- time and the operator
 
@@ -277,11 +310,14 @@ class Trial:
             made = plan(seen, harness.now_ms)
             is_whole = bool(seen.view and seen.stateful_set.update_revision)
             status = made.status
-            self.guarantee.seen["held passes"] += release_checks.check_hold(harness, seen, made)
+            if release_checks.check_hold(harness, seen, made):
+                self.guarantee.held = seen.stateful_set.update_revision
+                self.guarantee.seen["held passes"] += 1
             release_checks.check_events(harness, made.events)
             try:
                 for action in made.actions:
                     harness.carry_out(action)
+                self.guarantee.seen["frozen"] += release_checks.check_freeze(harness, seen, made)
             except RefusedError as refusal:
                 harness.log.append(f"  refused: {refusal}")
             except InvalidError as error:
@@ -359,6 +395,23 @@ class Trial:
     def scale(self) -> None:
         self.harness.edit(replicas=self.random.randint(2, self.replicas_max))
 
+    def freeze(self) -> None:
+        self.harness.annotate(release_checks.FREEZE, "true")
+
+    def drain_node(self) -> None:
+        """Cordon a node and evict its pods. It returns at once after the wait, or with `heal`."""
+        harness = self.harness
+        harness.scheduler.cordoned = self._some_pod().node
+        for pod in list(harness.pods.values()):
+            if pod.node == harness.scheduler.cordoned and pod.ending is None:
+                pod.ending = GRACE_TICKS
+                self.operate(3)
+        harness.now_ms += self.random.choice(node_checks.DRAINS_MS)
+        self.tick()
+        self.operate(2)
+        if self.random.random() < 0.5:
+            harness.scheduler.cordoned = ""
+
     def delete_pod(self) -> None:
         self._some_pod().ending = self.random.choice([1, GRACE_TICKS])
 
@@ -380,14 +433,29 @@ class Trial:
             if pod.revision != self.harness.revision:
                 pod.crashed = 20
 
+    def begin_or_end_outage(self) -> None:
+        """Make the calls of all pods fail, or work again."""
+        self.harness.has_outage = not self.harness.has_outage
+        self.operate(6)
+
+    def fail_node_slowly(self, node: str = "") -> None:
+        """Let the probes of a node's pods fail before its kubelet falls silent."""
+        if node := node or self._some_pod().node:
+            for pod in self.harness.pods.values():
+                pod.sick |= pod.node == node
+            self.operate(self.random.randint(1, 3))
+            self.harness.nodes[node] = NodeState.UNREACHABLE
+
     def cut_node(self) -> None:
         if node := self._some_pod().node:
             self.harness.nodes[node] = NodeState.UNREACHABLE
 
     def heal(self) -> None:
         self.harness.nodes = dict.fromkeys(self.harness.nodes, NodeState.READY)
+        self.harness.scheduler.cordoned, self.harness.has_outage = "", False
+        self.harness.annotate(release_checks.FREEZE, None)
         for pod in self.harness.pods.values():
-            pod.down, pod.crashed = 0, min(pod.crashed, int(pod.fragile))
+            pod.down, pod.crashed, pod.sick = 0, min(pod.crashed, int(pod.fragile)), False
         self.tick()
 
     def _until(self, is_reached, complaint) -> None:
@@ -410,7 +478,7 @@ class Trial:
         self._until(
             lambda is_idle: is_idle and verdict(harness.resource) == "Current", "it does not settle"
         )
-        self.guarantee.seen["evictions of voters"] += len(check_at_rest(harness))
+        self.guarantee.seen["evictions of voters"] += self.check_spread()
         service = harness.children[ChildKey("Service", "orders")]
         assert service["spec"] == client_service(harness.spec)["spec"]
         assert {pod.revision for pod in harness.pods.values()} == {harness.revision}
@@ -418,10 +486,50 @@ class Trial:
         assert {member.intent for member in harness.cluster.members.values()} == {Intent.NONE}
         assert all(harness.cluster.owners)
 
+    def check_spread(self) -> int:
+        """Check that the voters move apart if they can; return the number of evictions."""
+        harness = self.harness
+        node_checks.wait_for_retry(harness)
+        evicted = node_checks.check_at_rest(harness)
+        if harness.scheduler.zones <= 1 and node_checks.is_free_to_spread(harness):
+            assert not node_checks.majority_node(harness), f"a node is free: {harness.status}"
+        return len(evicted)
+
+    def maintain_node(self) -> None:
+        harness, pod = self.harness, self._some_pod()
+        harness.log.append(f"-- maintenance of {pod.node}")
+        if harness.scheduler.has_local_disks:
+            return
+        harness.scheduler.cordoned, pod.ending = pod.node, GRACE_TICKS
+        settle(harness)
+        node_checks.keep_drained(harness, self.random.choice(node_checks.DRAINS_MS))
+        harness.scheduler.cordoned = ""
+        self.guarantee.seen["evictions after a drain"] += self.check_spread()
+
+    def release_beside_dead_node(self) -> None:
+        """Expect a release to reach the live pods, if a node with one pod has died slowly."""
+        harness = self.harness
+        counts = Counter(pod.node for pod in harness.pods.values())
+        if not (alone := [node for node in counts if counts[node] == 1]):
+            return
+        harness.log.append(f"-- {alone[0]} dies")
+        self.fail_node_slowly(alone[0])
+        self.release("app")
+        for _ in range(2):
+            self.operate(6)
+            harness.now_ms += 130_000
+        live = harness.replicas - 1
+        self._until(
+            lambda _: sum(p.revision == harness.revision for p in harness.pods.values()) >= live,
+            "a dead node blocks the release",
+        )
+        self.guarantee.seen["releases beside a dead node"] += 1
+
 
 @pytest.mark.slow
 @pytest.mark.timeout(600 + 3 * len(SEEDS))
-def test_a_failing_revision_gets_no_further_pod_and_the_others_share_the_load() -> None:
+def test_a_failing_revision_gets_no_further_pod_and_the_others_share_the_load(monkeypatch):
+    monkeypatch.setattr(waits, "WAITS", (*waits.WAITS, release_checks.FROZEN))
     seen: Counter[str] = Counter()
     for seed in SEEDS:
         trial = Trial(seed)
@@ -434,6 +542,12 @@ def test_a_failing_revision_gets_no_further_pod_and_the_others_share_the_load() 
     if len(SEEDS) >= 100:
         assert seen["ticks with a failing revision"] > 2 * len(SEEDS)
         assert seen["passes of a stopped roll"] > len(SEEDS) / 2
-        assert seen["evictions of voters"] > 0
+        for rare in (
+            "evictions of voters",
+            "evictions after a drain",
+            "releases beside a dead node",
+        ):
+            assert seen[rare] > 0, rare
+        assert min(seen["frozen"], seen["held ticks in an outage"]) > len(SEEDS) / 12
         assert seen["held passes"] > len(SEEDS) / 6
         assert seen["good releases without room"] > len(SEEDS) / 30

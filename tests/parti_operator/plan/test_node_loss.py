@@ -1,7 +1,8 @@
 """After any history, no node has a majority of the votes, or else an alert fires (G9).
 
 Each seed draws nodes, zones, volumes and the operator's permissions, and then releases, scaling,
-evictions and replaced nodes. `PARTI_NODE_SEEDS=0-1999` runs a range, and `PARTI_NODE_SEEDS=7` one.
+evictions, drains and replaced nodes. `PARTI_NODE_SEEDS=0-1999` runs a range, and
+`PARTI_NODE_SEEDS=7` one.
 """
 
 from __future__ import annotations
@@ -17,7 +18,15 @@ from tests.parti_operator.plan.model_harness import Harness
 from tests.parti_operator.plan.model_kubernetes import GRACE_TICKS
 from tests.parti_operator.plan.model_operator import Pass, run, settle
 from tests.parti_operator.plan.model_scheduler import Scheduler
-from tests.parti_operator.plan.node_checks import check_at_rest, is_whole, majority_node
+from tests.parti_operator.plan.node_checks import (
+    DRAINS_MS,
+    check_at_rest,
+    is_free_to_spread,
+    is_whole,
+    keep_drained,
+    majority_node,
+    wait_for_retry,
+)
 
 FIRST, _, LAST = os.environ.get("PARTI_NODE_SEEDS", "0-39").partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
@@ -33,6 +42,7 @@ class History:
         self.harness = Harness(nodes=self.nodes_made, replicas=self.size(), voters=self.voters)
         self.scheduler = self.harness.scheduler = Scheduler.drawn(seed)
         self.seen = Counter()
+        self.has_tried = False  # the operator has evicted a voter since a node got the majority
 
     def size(self):
         return self.voters + self.random.choice([0, 0, 0, 1, 2])
@@ -40,7 +50,7 @@ class History:
     def run(self):
         settle(self.harness)
         assert len(self.harness.nodes) < 3 or not majority_node(self.harness), "it starts crowded"
-        events = [self.release, self.scale, self.evict, self.replace_node, self.replace_node]
+        events = [self.release, self.scale, self.evict, self.drain_node, *2 * [self.replace_node]]
         for _ in range(self.random.randint(1, 4)):
             event = self.random.choice(events)
             self.harness.log.append(f"-- {event.__name__}")
@@ -58,30 +68,32 @@ class History:
         for _ in range(20):
             settle(self.harness)
             if is_whole(self.harness):
+                self.has_tried &= bool(majority_node(self.harness))
                 return
         pytest.fail(f"it does not settle: {self.harness.status}")
 
     def check(self):
         harness, scheduler = self.harness, self.scheduler
+        wait_for_retry(harness)
         evicted = check_at_rest(harness)
         is_crowded = bool(majority_node(harness))
+        self.has_tried = is_crowded and (self.has_tried or bool(evicted))
         self.seen["futile evictions" if is_crowded else "repairs"] += bool(evicted)
         if scheduler.reads_nodes and scheduler.has_local_disks:
             assert not evicted, "their volumes are known to be local"
-        elif scheduler.reads_nodes and not scheduler.puts_back and not self.seen["interruptions"]:
-            # The scheduler may put the pod back if the free node's zone has more pods (seed 1952).
-            was_put_back = scheduler.zones > 1 and self.seen["futile evictions"]
-            assert len(harness.nodes) < 3 or not is_crowded or was_put_back, "a node is free"
+        elif is_crowded and is_free_to_spread(harness):
+            was_put_back = scheduler.zones > 1 and self.has_tried
+            assert was_put_back, "a node is free"
         self.seen["alerts"] += is_crowded
 
     def operate_badly(self):
         """Run some passes with a stale cache and crashes, at a time when an eviction is due."""
-        self.seen["interruptions"] += 1
         self.harness.now_ms += 60_000
         for _ in range(self.random.randint(1, 8)):
             crash_after = self.random.choice([None, None, None, 0, 1])
             run(self.harness, Pass(objects_age=self.random.randint(0, 1), crash_after=crash_after))
             self.harness.tick()
+        self.has_tried |= "pod" in self.harness.status.get("spread", {}).get("eviction", ())
 
     def release(self):
         self.harness.set_image(f"app:{self.harness.new_uid()}")
@@ -97,8 +109,13 @@ class History:
         self.random.choice(list(self.harness.pods.values())).ending = GRACE_TICKS
         self.settle()
 
-    def replace_node(self):
-        """Drain a node, discarding its local disks, and only then add its successor."""
+    def drain_node(self):
+        self.empty_node()
+        keep_drained(self.harness, self.random.choice(DRAINS_MS))
+        self.scheduler.cordoned = ""
+
+    def empty_node(self):
+        """Cordon a node, evict its pods, discard its local disks, and return it."""
         harness = self.harness
         self.settle()
         node = self.scheduler.cordoned = self.random.choice(list(harness.nodes))
@@ -106,8 +123,12 @@ class History:
             pod.ending = GRACE_TICKS
             harness.claims[pod.ordinal].deleting = self.scheduler.has_local_disks
             self.settle()
-        del harness.nodes[node]
-        harness.nodes[f"node-{self.nodes_made}"] = NodeState.READY
+        return node
+
+    def replace_node(self):
+        """Drain a node, and only then add its successor."""
+        del self.harness.nodes[self.empty_node()]
+        self.harness.nodes[f"node-{self.nodes_made}"] = NodeState.READY
         self.nodes_made += 1
 
 
