@@ -18,7 +18,7 @@ from tests.manual.pages import fenced
 from tools.render_manifests import ROOT
 
 PAGE = (ROOT / "docs" / "run/kubernetes.md").read_text(encoding="utf-8")
-OVERLAY, NAMESPACED = (
+OVERLAY, NAMESPACED, BINDING = (
     yaml.safe_load(code) for kind, code in fenced(section(PAGE, "Kustomize")) if kind == "yaml"
 )
 CLUSTER = """
@@ -98,6 +98,7 @@ def build(folder: Path, overlay: dict) -> dict:
         cannot(reason)
     shutil.copytree(ROOT / "manifests", folder / "parti" / "manifests")
     texts = {"kustomization.yaml": yaml.safe_dump(overlay), "orders.yaml": CLUSTER, "config": ""}
+    texts["binding.yaml"] = yaml.safe_dump(BINDING)
     for name, text in (texts | {"database.env": "url=postgresql://db\n"}).items():
         (folder / name).write_text(text, encoding="utf-8")
     output = kubectl_without_a_cluster(folder / "config")("kustomize", str(folder))
@@ -139,7 +140,9 @@ def test_a_namespaced_operator_reads_at_most_nodes_and_volumes_elsewhere(tmp_pat
     [container] = containers(built, "Deployment", "parti-operator")
     config = load_config([], {row["name"]: row.get("value", "") for row in container["env"]})
     assert (config.namespaces, config.reads_nodes) == (("shop",), reads_nodes)
-    assert ("ClusterRole", PAGE.partition("--clusterrole ")[2].split()[0]) in built
+    granted = rights_of(built["ClusterRole", BINDING["roleRef"]["name"]]["rules"])
+    assert ("", "pods/eviction", "create") in granted
+    assert all(("ServiceAccount", subject["name"]) in built for subject in BINDING["subjects"])
 
 
 def test_images_reaches_a_pinned_sidecar_and_no_unrelated_variable(built: dict) -> None:
