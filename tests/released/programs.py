@@ -130,6 +130,13 @@ def released_tree(commit: str = BASELINE) -> Iterator[Path]:
         yield Path(folder)
 
 
+def released_text(commit: str, path: str) -> str:
+    """Return one file of a released commit. Skips the test if the history lacks it."""
+    if reason := missing_history(commit):
+        cannot(reason, demanded_by=REQUIRED)
+    return _git("show", f"{commit}:{path}").decode()
+
+
 def _programs(home: Path) -> Programs:
     python = str(home / "bin" / "python")
     own = (python, "-I", "-m")

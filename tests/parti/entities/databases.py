@@ -1,6 +1,9 @@
-"""Marks that run a test of entities on each database."""
+"""Marks that run a test of entities on each database, and the routines of an earlier release."""
 
 import pytest
+
+from tests.parti.entities.tapped import execute
+from tests.released.programs import RELEASE_0_8, released_text
 
 DATABASES = ["sqlite", pytest.param("postgres", marks=pytest.mark.process)]
 
@@ -12,3 +15,9 @@ on_postgres = pytest.mark.parametrize(
 
 def with_servers(test):
     return pytest.mark.process(pytest.mark.external(test))
+
+
+async def install_routines_of_0_8(url, *, replaceable=True):
+    """Install them. Another comment hides their age, as if the worker's role could not act."""
+    sql = released_text(RELEASE_0_8, "sdk/python/parti/entities/stores/postgres_routines.sql")
+    await execute(url, sql if replaceable else sql.replace("'routines of parti 0.5'", "'kept'"))

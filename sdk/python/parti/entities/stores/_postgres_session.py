@@ -41,7 +41,8 @@ SELECT current_setting('transaction_read_only')::bool, pg_backend_pid(),
 _SCHEMAS: Final = """
 SELECT quote_ident(name), to_regproc(quote_ident(name) || '.parti_commit') IS NOT NULL,
     to_regproc(quote_ident(name) || '.parti_pending') IS NOT NULL,
-    obj_description(to_regproc(quote_ident(name) || '.parti_run_commit'), 'pg_proc') IS NOT NULL
+    (obj_description(to_regproc(quote_ident(name) || '.parti_run_commit'), 'pg_proc')
+        <> 'routines of parti 0.5') IS TRUE
 FROM unnest(current_schemas(false)) AS name
 """
 # Whether the tables have their primary keys. A restore creates those after it has loaded the rows,
@@ -62,11 +63,23 @@ SELECT bool_and(most < 0 OR 4 * used <= 3 * most) FROM (
     UNION ALL SELECT rolconnlimit, (SELECT count(*) FROM pg_stat_activity WHERE usename = rolname)
     FROM pg_roles WHERE rolname = session_user) AS limits (most, used)
 """
+# A process that waits for its client is left out: it would stay until TCP gives up, for hours.
+_STILL_RUNNING: Final = """
+SELECT pid FROM pg_stat_activity WHERE pid = ANY ($1::int[]) AND pid <> pg_backend_pid()
+    AND state = 'active' AND wait_event_type IS DISTINCT FROM 'Client'
+"""
+# Older routines still work, so their replacement waits neither long for a lock nor for a standby.
+_WITHOUT_WAITING: Final = "SET LOCAL lock_timeout = '5s'; SET LOCAL synchronous_commit = local;"
+
+
+class StillRunningError(ConnectionError):
+    """A statement was not sent, because earlier attempts of it still run in the server."""
 
 
 def is_harmless(error: Exception) -> bool:
     """Return whether a session can be used after this error of one of its statements."""
-    return isinstance(error, StoreRefusedError) or getattr(error, "sqlstate", "") == _TIMED_OUT
+    is_refused = isinstance(error, StoreRefusedError | StillRunningError)
+    return is_refused or getattr(error, "sqlstate", "") == _TIMED_OUT
 
 
 def raise_if_aborted(error: Exception) -> None:
@@ -80,6 +93,7 @@ class Session:
 
     def __init__(self, connection: Any) -> None:
         self.connection = connection
+        self.process_id: int = connection.get_server_pid()  # a pooler invents one
         self.warnings: list[str] = []  # about the server, found by `open`
         self.schema = ""  # the schema's name, quoted for SQL
         self._pooled = True
@@ -111,7 +125,7 @@ class Session:
             raise LookupError(f"no schema of the search path {path} is usable: run CREATE SCHEMA")
         self.schema, *self._found = await self._choose(schemas, cluster_id)
         await connection.execute("ROLLBACK")
-        self._pooled = pid != connection.get_server_pid()  # poolers invent a process id
+        self._pooled = pid != self.process_id
         if lazy:
             self.warnings.append(
                 "PostgreSQL has synchronous_commit=off, so a crash of the database loses turns "
@@ -163,6 +177,13 @@ class Session:
             return self._pooled or bool(await self.connection.fetchval(_HAS_ROOM))
         except asyncpg.InsufficientPrivilegeError:
             return False
+
+    async def still_running(self, process_ids: set[int]) -> set[int]:
+        """Return those of the server's processes that are in a statement; none if it is secret."""
+        try:
+            return {pid for (pid,) in await self.connection.fetch(_STILL_RUNNING, [*process_ids])}
+        except asyncpg.InsufficientPrivilegeError:
+            return set()
 
     async def guarded(self, work: Awaitable[Any]) -> Any:
         """Await work on this session; on failure or cancellation, close the connection.
@@ -219,17 +240,32 @@ class Session:
         sql = _read(_ROUTINES)
         try:
             # Skip the file's start, which would give an id to a database that has none.
-            await self._run_script(SET_UP_LOCK + sql[sql.index("CREATE OR REPLACE") :])
+            routines = sql[sql.index("CREATE OR REPLACE") :]
+            await self._run_script(_WITHOUT_WAITING + SET_UP_LOCK + routines)
         except asyncpg.PostgresError as error:
             await self.connection.execute("ROLLBACK")
             self.warnings.append(
-                f"schema {self.schema} has older routines, whose commits get slower with each "
-                f"partition ({error}): run {_ROUTINES} of {__package__} as the schema's owner"
+                f"schema {self.schema} has older routines, which may be slower, and can save a "
+                f"tell that a restore has undone ({error}): run {_ROUTINES} of {__package__} as "
+                "the schema's owner"
             )
 
     async def _run_script(self, sql: str) -> None:
         begin = f"BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL search_path = {self.schema};"
         await self.connection.execute(f"{begin}\n{sql}\nCOMMIT")
+
+
+async def connect_to_any(target: Target) -> Session:
+    """Connect to the first host that accepts a connection, also if it is a standby."""
+    if len(target.urls) == 1:
+        return await Session.connect(target.urls[0], target)
+    failures = []
+    for number, url in enumerate(target.urls, 1):
+        try:
+            return await Session.connect(url, target)
+        except Exception as error:  # noqa: BLE001 - such as from a server that starts or is full
+            failures.append(f"host {number}: {type(error).__name__}: {error}")
+    raise ConnectionError(f"no host of the URL accepts a connection ({'; '.join(failures)})")
 
 
 def _read(name: str) -> str:

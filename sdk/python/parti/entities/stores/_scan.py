@@ -124,19 +124,11 @@ async def open_scan(url: str, *, snapshot: bool = False) -> Scan:
         return _Sqlite(rest.removeprefix("/"), snapshot=snapshot)
     if database != "postgresql":
         raise ValueError("the store's URL must begin with postgresql:// or sqlite:///")
-    from parti.entities.stores._postgres_session import Session  # noqa: PLC0415 - an extra
+    from parti.entities.stores._postgres_session import connect_to_any  # noqa: PLC0415 - an extra
     from parti.entities.stores._postgres_url import parse_url  # noqa: PLC0415
 
     target = parse_url(f"postgresql://{rest}", {})
-    *others, last = target.urls
-    for one in others:
-        try:
-            session = await Session.connect(one, target)
-            break
-        except OSError:
-            continue  # any host will do, also a standby
-    else:
-        session = await Session.connect(last, target)
+    session = await connect_to_any(target)
     return _Postgres(session.connection, target.search_path, snapshot=snapshot)
 
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, NamedTuple
 
 from parti.entities.stores._interface import (
@@ -20,6 +21,7 @@ from parti.entities.stores._interface import (
     filter_of,
     verbatim,
 )
+from parti.entities.stores._postgres_abandoned import Abandoned
 from parti.entities.stores._postgres_pool import Pool
 from parti.entities.stores._postgres_session import Session, raise_if_aborted
 from parti.entities.stores._postgres_url import parse_url
@@ -83,6 +85,7 @@ class PostgresStore:
         self._urls = list(self._target.urls)  # a host that fails moves to the end
         self._cluster_id: str | None = None
         self._pool = Pool(self._open_session)
+        self._abandoned = Abandoned()
         self._warned: set[str] = set()
 
     async def identity(self, cluster_id: str) -> str:
@@ -115,7 +118,7 @@ class PostgresStore:
         due_columns = _columns(due, 9) if due else [None] * 9
         arrays = (*read_columns, *_columns(fences, 5), *_columns(states, 5), *due_columns)
         try:
-            ((tokens,),) = await self._pool.run(lambda x: x.fetch(_COMMIT, arrays), is_commit=True)
+            ((tokens,),) = await self._fetch(_COMMIT, *arrays)
         except Exception as error:
             raise_if_aborted(error)
             raise
@@ -177,7 +180,11 @@ class PostgresStore:
         await self._pool.close()
 
     async def _fetch(self, statement: str, *values: object) -> Any:
-        return await self._pool.run(lambda session: session.fetch(statement, values))
+        def run(session: Session) -> Awaitable[Any]:
+            fetch = functools.partial(session.fetch, statement, values)
+            return self._abandoned.limited(session, statement, fetch)
+
+        return await self._pool.run(run, is_commit=statement is _COMMIT)
 
     async def _open_session(self) -> Session:
         """Return a session at the first host that is the primary."""
@@ -198,12 +205,8 @@ class PostgresStore:
     async def _open_at(self, url: str) -> Session:
         try:
             session = await Session.connect(url, self._target)
-            await session.guarded(session.open(self._target.search_path, self._cluster_id))
-            if len(self._urls) > 1:
-                await session.guarded(self._refuse_former_primary(session, url))
-            if self._taken_in or self._identity[1] not in ("", self._url):
-                await session.guarded(self._check_identity(session))
-            await session.guarded(session.set_up())
+            prepare = functools.partial(self._prepare, session, url)
+            await session.guarded(self._abandoned.limited(session, url, prepare))
         except BaseException:
             self._urls.sort(key=lambda one: one == url)
             raise
@@ -212,6 +215,14 @@ class PostgresStore:
                 self._warned.add(text)
                 logger.warning(text)
         return session
+
+    async def _prepare(self, session: Session, url: str) -> None:
+        await session.open(self._target.search_path, self._cluster_id)
+        if len(self._urls) > 1:
+            await self._refuse_former_primary(session, url)
+        if self._taken_in or self._identity[1] not in ("", self._url):
+            await self._check_identity(session)
+        await session.set_up()
 
     async def _refuse_former_primary(self, session: Session, url: str) -> None:
         """Refuse a primary if another host has a higher timeline, which each promotion raises."""

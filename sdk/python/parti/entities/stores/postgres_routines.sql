@@ -115,6 +115,8 @@ BEGIN
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
     PERFORM set_config('search_path', home, true);
     PERFORM parti_begin();
+    -- A wait for an absent standby would delay the worker's reads, and a lost deletion is repeated.
+    PERFORM set_config('synchronous_commit', 'local', true);
     DELETE FROM parti_receipt WHERE ctid = ANY (ARRAY(
         SELECT ctid FROM parti_receipt WHERE until_ms < before_ms
         LIMIT 50000 FOR UPDATE SKIP LOCKED));
@@ -178,5 +180,5 @@ BEGIN
         d_token, d_kind, d_key, d_name, d_at, d_call, d_bucket, d_high, d_low);
 END $$;
 
--- A worker replaces routines that have no such comment, which are those of 0.3 and 0.4.
-COMMENT ON PROCEDURE parti_run_commit IS 'routines of parti 0.5';
+-- A worker replaces routines that have an earlier comment, or none, as those of 0.3 and 0.4.
+COMMENT ON PROCEDURE parti_run_commit IS 'routines of parti 0.9';
