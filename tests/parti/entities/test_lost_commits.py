@@ -9,9 +9,16 @@ from contextlib import closing
 import pytest
 
 import parti
+from parti.entities.stores import Fence, Write
 from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
-from tests.parti.entities.databases import with_servers
+from tests.parti.entities.databases import (
+    install_routines_of_0_8,
+    on_both,
+    on_postgres,
+    with_servers,
+)
+from tests.parti.entities.tapped import execute
 from tests.support.postgres import running_postgres, running_replicated, url_of
 from tests.support.waiting import until
 
@@ -28,6 +35,24 @@ class Counter(parti.Entity):
     @parti.shared
     async def read(self) -> int:
         return self.count
+
+
+class Account(parti.Entity):
+    cents: int = 0
+
+    async def pay(self, receiver: str) -> None:
+        self.cents -= 100
+        self.tell(Account.credit, receiver)
+
+    async def leave(self) -> None:
+        self.erase_entity()
+
+    async def credit(self) -> None:
+        self.cents += await CREDITS.get()
+
+    @parti.shared
+    async def read(self) -> int:
+        return self.cents
 
 
 def copy(source, target):
@@ -132,3 +157,96 @@ async def test_an_asynchronous_failover_is_reported_and_the_former_primary_refus
             await box.restart()
             assert await counter.add() == 2
     assert "host 1 of the database's URL is a former primary" in caplog.text
+
+
+class Credits:
+    """Holds each run of `Account.credit` until the test gives it an amount or an error."""
+
+    def __init__(self):
+        self.runs, self._outcomes = 0, asyncio.Queue()
+
+    def end_with(self, outcome):
+        self._outcomes.put_nowait(outcome)
+
+    async def get(self):
+        self.runs += 1
+        if isinstance(outcome := await self._outcomes.get(), Exception):
+            raise outcome
+        return outcome
+
+
+CREDITS = Credits()
+PAYER, RECEIVER = ({parti.partition_of(x, 2): x for x in "abcdefgh"}[n] for n in (0, 1))
+
+
+@pytest.fixture
+async def bank(store):
+    """Yield a sandbox in which the tell of a payment is running."""
+    CREDITS.__init__()
+    async with Sandbox(Account, store=store, partitions=2) as box:
+        await box.entity(Account, PAYER).pay(RECEIVER)
+        await until(lambda: CREDITS.runs)
+        yield box
+
+
+async def tells_in(store):
+    return await store.pending("Account", after=("", ""), limit=9)
+
+
+@on_both
+@pytest.mark.parametrize("outcome", [100, KeyError("a bug, after which the tell is saved again")])
+async def test_a_running_tell_that_the_database_has_lost_is_not_saved(bank, url, store, outcome):
+    await execute(url, "DELETE FROM parti_due")
+    CREDITS.end_with(outcome)
+    await until(lambda: bank.worker.entity_counts.fenced)
+    assert await bank.entity(Account, RECEIVER).read() == 0
+    assert await tells_in(store) == []
+    CREDITS.end_with(100)
+    await bank.entity(Account, PAYER).pay(RECEIVER)
+    await bank.advance()
+    assert await bank.entity(Account, RECEIVER).read() == 100
+
+
+@on_both
+@pytest.mark.parametrize("event", ["erased sender", "lost answer"])
+async def test_a_tell_that_the_database_has_kept_is_saved_once(bank, store, event):
+    if event == "erased sender":
+        await bank.entity(Account, PAYER).leave()
+    else:
+        store.hold_answer("commit", lose=True).open.set()
+    CREDITS.end_with(100)
+    await bank.advance()
+    assert await bank.entity(Account, RECEIVER).read() == 100
+    assert (CREDITS.runs, bank.worker.entity_counts.fenced) == (1, 0)
+
+
+@on_both
+async def test_counting_the_attempt_of_a_lost_tell_does_not_store_it_again(url, store):
+    CREDITS.__init__()
+    async with Sandbox(Account, store=store, partitions=1, drain_timeout=0) as box:
+        await box.entity(Account, PAYER).pay(RECEIVER)
+        await until(lambda: CREDITS.runs)
+        await box.worker.stop()
+        gate = store.hold_answer("due")
+        await box.restart(after=1)
+        await gate.reached.wait()
+        await execute(url, "DELETE FROM parti_due")
+        gate.open.set()
+        await until(lambda: box.worker.entity_counts.fenced)
+        assert (await tells_in(store), CREDITS.runs) == ([], 1)
+
+
+@on_postgres
+async def test_the_routines_of_0_8_ignore_the_check_of_a_tell(bank, url, store):
+    await install_routines_of_0_8(url, replaceable=False)
+    CREDITS.end_with(100)
+    await bank.advance()
+    assert await bank.entity(Account, RECEIVER).read() == 100
+    assert await tells_in(store) == []
+
+
+async def test_a_tell_that_a_wrapping_store_has_renamed_is_not_checked():
+    store, fence = MemoryStore(), Fence(1, 0, 1, 10)
+    await store.take("c", [fence])
+    write = Write(fence, due={("K", "encrypted", "~1"): None}, tells=[("K", "plain", "~1")])
+    assert await store.commit([write]) == {fence.token}

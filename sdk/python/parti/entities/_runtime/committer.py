@@ -108,7 +108,8 @@ class Committer:
                 self._saved(holding, group)
             else:
                 self._common.counts.fenced += 1
-                self._lost(group, otherwise, "the database has a later owner or a newer state")
+                why = "the database has a later owner or a newer state, or has lost a tell"
+                self._lost(group, otherwise, why)
 
     async def _write(self, groups: dict[Holding, list[Effect]]) -> tuple[frozenset[int], Outcome]:
         """Commit with retries; return the saved writes' tokens and the outcome of all others."""
@@ -181,6 +182,10 @@ def _merged(holding: Holding, effects: list[Effect]) -> Write:
         write.due.update(effect.due)
         for row in effect.attempts:
             write.due[row[:3]] = row
+        if effect.due or effect.attempts:
+            # Another partition may have sent a tell, so this one's fence does not reveal its loss.
+            stored = filter(None, (effect.source, *effect.attempts))
+            write.tells += [row[:3] for row in stored if row.name.startswith("~")]
         if effect.revision is not None:
             write.revisions.setdefault(effect.cell.id, effect.revision)
     if receipts := [receipt for effect in effects for receipt in effect.receipts]:

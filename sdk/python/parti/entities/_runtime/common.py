@@ -31,7 +31,7 @@ class EntityCounts:
     busy: int = 0  # calls that reached a limit and were answered "busy"
     due_failures: int = 0  # reminders and tells that raised or repeatedly did not finish
     store_failures: int = 0
-    fenced: int = 0  # writes that the database rejected for a stale fence or revision
+    fenced: int = 0  # writes that the database rejected for a stale fence, revision or tell
     awake: int = 0  # entities that are in memory now
     receipt_bytes: int = 0  # size of the remembered answers that are in memory now
     reused_ids: int = 0  # calls that reused an id with different arguments

@@ -109,6 +109,14 @@ class Write:
     # The revision of each state on which this write is based. The store rejects the write if a
     # stored revision differs.
     revisions: dict[EntityId, bytes] = field(default_factory=dict)
+    # The stored tells that this write has run or changes. The store should reject the write if one
+    # is missing, because a restore has then undone the turn that sent it.
+    tells: list[DueId] = field(default_factory=list)
+
+
+def tells_to_check(write: Write) -> list[DueId]:
+    """Return the tells that must exist. A store that wraps another one may have renamed them."""
+    return [name for name in write.tells if name in write.due]
 
 
 class Window(NamedTuple):

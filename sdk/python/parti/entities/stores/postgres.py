@@ -19,6 +19,7 @@ from parti.entities.stores._interface import (
     Window,
     Write,
     filter_of,
+    tells_to_check,
     verbatim,
 )
 from parti.entities.stores._postgres_abandoned import Abandoned
@@ -35,6 +36,8 @@ _ADD_IDENTITY: Final = """INSERT INTO {}.parti_database SELECT 1, $2::text || ge
 WHERE $1::text NOTNULL ON CONFLICT DO NOTHING"""
 _TAKE: Final = "CALL {}.parti_run_take($1, $2, $3, $4, $5, $6, NULL, NULL, NULL)"
 _COMMIT: Final = f"CALL {{}}.parti_run_commit({', '.join(f'${n}' for n in range(1, 25))}, NULL)"
+# The rest of a due row that has a time and no call. The routines of 0.8 and earlier ignore it.
+_MUST_EXIST: Final = (0, None, None, None, None)
 _SIZES: Final = "SELECT r_kind, r_key, octet_length(r_data) FROM {}.parti_load($1, $2, $3)"
 # `parti_identity` rejects a standby, whose older fences would look like a loss.
 _FENCES: Final = """SELECT modulus, partition, epoch, token FROM {0}.parti_fence
@@ -113,6 +116,8 @@ class PostgresStore:
             fences.append((modulus, partition, token, write.receipts_until_ms, write.receipts))
             states += [(token, *name, *(row or (None,) * 2)) for name, row in write.states.items()]
             due += [(token, *(row or name + (None,) * 5)) for name, row in write.due.items()]
+            if write.tells:
+                due += [(token, *name, *_MUST_EXIST) for name in tells_to_check(write)]
         # The routine takes NULL for no reads or due rows. asyncpg is slow to encode an empty array.
         read_columns = _columns(reads, 4) if reads else [None] * 4
         due_columns = _columns(due, 9) if due else [None] * 9

@@ -145,7 +145,8 @@ END $$;
 
 -- Call parti_commit without the writes that read a revision other than the stored one. The r_
 -- arrays list the revisions that were read. A repeated commit may have changed them itself, so
--- they are compared only while the write's token is still the stored one.
+-- they are compared only while the write's token is still the stored one. Likewise, leave out the
+-- writes whose tell is missing: a due row with a time and no call changes nothing, but must exist.
 CREATE OR REPLACE PROCEDURE parti_run_commit(
     home text, r_token bigint[], r_kind text[], r_key text[], r_revision bytea[],
     moduli int[], partitions int[], tokens bigint[], untils bigint[], receipts bytea[],
@@ -166,6 +167,18 @@ BEGIN
         FOR stale IN SELECT t FROM unnest(r_token, r_kind, r_key, r_revision) AS u (t, k, y, r)
             WHERE r <> coalesce((SELECT sha256(convert_to(version || ':', 'UTF8') || data)
                 FROM parti_entity WHERE kind = k AND key = y), '')
+            AND t = (SELECT token FROM parti_fence
+                WHERE modulus = moduli[array_position(tokens, t)]
+                AND partition = partitions[array_position(tokens, t)])
+        LOOP
+            tokens := array_replace(tokens, stale, NULL);
+        END LOOP;
+    END IF;
+    IF cardinality(d_token) > 0 THEN
+        FOR stale IN SELECT t FROM unnest(d_token, d_kind, d_key, d_name, d_at, d_call)
+            AS u (t, k, y, n, a, c)
+            WHERE a NOTNULL AND c ISNULL
+            AND (SELECT 1 FROM parti_due WHERE kind = k AND key = y AND name = n) ISNULL
             AND t = (SELECT token FROM parti_fence
                 WHERE modulus = moduli[array_position(tokens, t)]
                 AND partition = partitions[array_position(tokens, t)])

@@ -31,6 +31,7 @@ from parti.entities.stores._interface import (
     Write,
     filter_of,
     revision_to_check,
+    tells_to_check,
     verbatim,
 )
 from parti.entities.stores._sqlite_tables import copy_changes, has_changes
@@ -82,6 +83,10 @@ SELECT kind, key, version, data FROM ({})
 CROSS JOIN parti_entity ON kind = column1 AND key = column2
 """
 _SIZES: Final = _LOAD.replace("version, data", "length(data)")
+_MISSING_DUE: Final = """
+SELECT column1 FROM ({}) WHERE NOT EXISTS (
+    SELECT 1 FROM parti_due WHERE kind = column2 AND key = column3 AND name = column4)
+"""
 _DELETE_DUE: Final = """
 DELETE FROM parti_due WHERE rowid IN (SELECT parti_due.rowid FROM ({})
     CROSS JOIN parti_due ON kind = column1 AND key = column2 AND name = column3)
@@ -264,9 +269,10 @@ def _load(database: sqlite3.Connection, ids: Sequence[EntityId]) -> dict[EntityI
 
 
 def _stale_tokens(database: sqlite3.Connection, writes: Sequence[Write]) -> set[int]:
-    """Return the tokens of the writes that read a revision other than the stored one."""
+    """Return the tokens of the writes that read another revision, or whose tell is missing."""
     current = _load(database, [name for one in writes for name in one.revisions])
-    return {
+    tells = [(one.fence.token, *name) for one in writes for name in tells_to_check(one)]
+    return {token for (token,) in _with_values(database, _MISSING_DUE, tells)} | {
         one.fence.token
         for one in writes
         for name, revision in one.revisions.items()

@@ -62,7 +62,7 @@ class DueTurns:
         """Run one reminder or tell while the entity's lock is held; return what to save."""
         plan: Plan = PLANS.unpack(row.call)
         title = f"{row.kind}.{plan.name}"
-        effect = Effect(cell, size_bytes=len(row.call) + limits.ROW_BYTES)
+        effect = Effect(cell, source=row, size_bytes=len(row.call) + limits.ROW_BYTES)
         try:
             missed, following = plan.tick(self.common.now_ms())
             if following and row.at_ms < plan.at_ms:  # a repair runs it early, as an extra tick

@@ -197,7 +197,7 @@ class Repairs:
             raise RefusedError(text, NOT_FOUND)
         plan = PLANS.unpack(row.call)
         if request.target.method.name == "run-reminder":
-            call = pack(replace(plan, attempts=0))
+            effect.source, call = row, pack(replace(plan, attempts=0))
             effect.due[row[:3]] = row._replace(
                 at_ms=min(row.at_ms, self.common.now_ms()), call=call
             )
