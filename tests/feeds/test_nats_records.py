@@ -11,7 +11,7 @@ import pytest
 import parti
 from parti.feeds import Feed, Gap, Record, SourceError
 from parti.nats import _stream
-from parti.nats._positions import Positions
+from parti.nats._positions import Positions, time_text
 from tests.feeds.commands import parti_command
 from tests.feeds.memory import Seen, dead_letter_of_first_record, stored
 from tests.process.harness import eventually
@@ -99,7 +99,7 @@ async def test_a_position_survives_an_earlier_record_with_a_later_time(nats, mon
 
 def info(created, first, now, **more):
     """Return a reply to STREAM.INFO; the times are seconds since 1970."""
-    created, first, now = (f"1970-01-01T00:00:{one:02}Z" for one in (created, first, now))
+    created, first, now = (time_text(one * 10**9) for one in (created, first, now))
     state = {"messages": 9, "first_seq": 1, "last_seq": 9, "first_ts": first}
     return {"created": created, "ts": now, "state": state, "config": {}, **more}
 
@@ -117,6 +117,16 @@ def test_a_stream_that_was_seen_after_its_new_creation_time_is_the_same():
     positions = Positions("S")
     positions.observe(info(created=1, first=12, now=15))
     assert positions.sequence_of("5@1000", info(created=10, first=12, now=20)) == 5
+
+
+@pytest.mark.parametrize(
+    ("first", "seen", "is_same"), [(399, 8, True), (400, 1_600, False), (1_200, 1_601, True)]
+)
+def test_the_times_of_a_cluster_count_if_they_are_ten_minutes_apart(first, seen, is_same):
+    positions, cluster = Positions("S"), {"name": "three", "leader": "n1"}
+    positions.observe(info(created=1, first=first, now=seen, cluster=cluster))
+    later = info(created=1_000, first=first, now=2_000, cluster=cluster)
+    assert positions.is_in_doubt("5@1000", later) != is_same
 
 
 @pytest.mark.parametrize(

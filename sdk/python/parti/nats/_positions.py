@@ -21,6 +21,7 @@ from parti.feeds._proofs import PositionLostError
 logger = logging.getLogger("parti.feeds")
 
 CREATION_TIMES_MAX: Final = 16  # most creation times remembered for one stream that was recreated
+CLOCK_SKEW_MS_MAX: Final = 600_000  # assumed between the servers of a NATS cluster
 _POSITION: Final = re.compile(r"([0-9]+)(?:@([0-9]+))?(?:~([0-9]+))?")
 _NS: Final = 1_000_000_000
 
@@ -32,6 +33,7 @@ class Positions:
         self._stream = stream
         self._last_seen_ms: dict[str, int] = {}  # by creation time: when the server last sent it
         self._warned_of = ""
+        self._proven: set[tuple[str, str]] = set()  # pairs of creation times of the same stream
 
     def observe(self, info: Mapping[str, Any]) -> str:
         """Return the creation time in a reply to STREAM.INFO, and remember when it was sent."""
@@ -55,6 +57,15 @@ class Positions:
             raise self.lost(position)
         return int(found[1])
 
+    def is_in_doubt(self, position: str, info: Mapping[str, Any]) -> bool:
+        """Return whether a valid position has a creation time that may be another stream's."""
+        found = _POSITION.fullmatch(position)
+        return found is not None and not self._same_stream(found[2], info)
+
+    def prove(self, position: str, info: Mapping[str, Any]) -> None:
+        """Record that a position which was in doubt is from the stream that `info` describes."""
+        self._proven.add((re.split("[@~]", position)[1], self.observe(info)))
+
     def lost(self, position: str) -> PositionLostError:
         return PositionLostError(
             f"stream {self._stream} was recreated or truncated, so it does not contain "
@@ -64,22 +75,26 @@ class Positions:
     def _same_stream(self, created: str | None, info: Mapping[str, Any]) -> bool:
         """Return whether `info` describes the stream that had the creation time `created`.
 
-        Some standalone servers, such as 2.12.4, replace the creation time with the time of a
-        restart. The stream is the same if it provably existed before its new creation time. In a
-        cluster the times come from different clocks, and a mirror copies them: neither is proof.
+        Some servers change the creation time at a restart: standalone ones such as 2.12.4 to the
+        time of the restart, and clusters to the time at which the stream was last declared. The
+        stream is the same if it provably existed before its new creation time. In a cluster the
+        times come from different clocks, so they must be far apart.
         """
         now_created = self.observe(info)
         if created is None or created == now_created:
             return True
         cluster, state = info.get("cluster") or {}, info["state"]
-        if cluster.get("name") not in (None, cluster.get("leader")) or info["config"].get("mirror"):
-            return False
-        seen_later = self._last_seen_ms.get(created, 0) > int(now_created)
-        has_older = state["messages"] > 0 and _milliseconds(state["first_ts"]) < int(now_created)
-        if (seen_later or has_older) and self._warned_of != now_created:
+        skew_ms = 0 if cluster.get("name") in (None, cluster.get("leader")) else CLOCK_SKEW_MS_MAX
+        seen_later = self._last_seen_ms.get(created, 0) > int(now_created) + skew_ms
+        older_ms = int(now_created) - skew_ms
+        has_older = state["messages"] > 0 and _milliseconds(state["first_ts"]) < older_ms
+        # A mirror copies the times of its records.
+        existed = (seen_later or has_older) and not info["config"].get("mirror")
+        is_same = bool(existed) or (created, now_created) in self._proven
+        if is_same and self._warned_of != now_created:
             self._warned_of = now_created
             logger.warning("feed %s: the server has changed its creation time", self._stream)
-        return bool(seen_later or has_older)
+        return is_same
 
 
 def deleted_between(deleted: Sequence[int], after: int, until: int) -> Sequence[int]:

@@ -118,7 +118,7 @@ class NatsStream(ProvingSource):
         self, partition: int, after: str
     ) -> AsyncGenerator[Record | Progress | Gap, None]:
         info = await self._server.info()
-        created, start = self._positions.observe(info), self._positions.sequence_of(after, info)
+        created, start = self._positions.observe(info), await self._sequence_of(after, info)
         await self._check_proof(partition, after, start, info["state"])
         template, may_be_trimmed, state = self._layout.template, bool(after), info["state"]
         deleted: Sequence[int] = ()
@@ -164,7 +164,7 @@ class NatsStream(ProvingSource):
 
     async def with_proof(self, partition: int, position: str) -> str:
         info = await self._server.info()
-        sequence = self._positions.sequence_of(position, info)
+        sequence = await self._sequence_of(position, info)
         await self._check_proof(partition, position, sequence, info["state"])
         return f"{sequence}@{self._positions.observe(info)}~{last_stored_ns(info['state'])}"
 
@@ -172,7 +172,7 @@ class NatsStream(ProvingSource):
         for pulls in self._readers.get(partition, ()):
             if pulls.caught_up and after.startswith(f"{pulls.sequence}@"):
                 return 0
-        start = self._positions.sequence_of(after, await self._server.info()) + 1
+        start = await self._sequence_of(after, await self._server.info()) + 1
         async with self._consumers.created(self._layout.template.filter(partition), start) as info:
             return int(info["num_pending"])
 
@@ -232,6 +232,38 @@ class NatsStream(ProvingSource):
                     yield pulls
             finally:
                 readers.discard(pulls)
+
+    async def _sequence_of(self, position: str, info: Mapping[str, Any]) -> int:
+        """Return a position's sequence, also if the server has changed the creation time."""
+        if self._positions.is_in_doubt(position, info) and await self._has_proof(position, info):
+            self._positions.prove(position, info)
+        return self._positions.sequence_of(position, info)
+
+    async def _has_proof(self, position: str, info: Mapping[str, Any]) -> bool:
+        """Return whether the stream has stored a record in the very nanosecond of a proof.
+
+        Unlike a comparison of times, this does not depend on the servers' clocks.
+        """
+        state, stored_ns = info["state"], stored_ns_of(position)
+        if not stored_ns or last_stored_ns(state) <= stored_ns:
+            return bool(stored_ns) and last_stored_ns(state) == stored_ns
+        if not state["messages"] or nanoseconds(state["first_ts"]) > stored_ns:
+            return False
+        # The record is at the position or after it, and may have any subject.
+        start = max(int(position.partition("@")[0]), 1)
+        if start > state["last_seq"]:
+            return False
+        if await self._first_stored_ns(start) == stored_ns:
+            return True
+        async with self._consumers.created("", time_text(stored_ns)) as consumer:
+            start = consumer["delivered"]["stream_seq"] + 1
+        return await self._first_stored_ns(start) == stored_ns
+
+    async def _first_stored_ns(self, start: int) -> int:
+        if (found := await self._consumers.first_record("", start)) is None:
+            # The consumer may be on a replica that is behind, which proves nothing.
+            raise ConnectionError(f"NATS has delivered no record of {self.name} from {start} on")
+        return found[1]
 
     async def _check_proof(
         self, partition: int, position: str, sequence: int, state: Mapping[str, Any]
