@@ -147,12 +147,13 @@ _MESSAGES: Final = (
     ),
     Panel(
         "Workers",
-        "Application processes that attached, that disconnected without draining, or are missing.",
+        "Application processes that attached, disconnected undrained, or are missing or unhealthy.",
         "short",
         (
             (f"sum(increase(parti_workers_attached_total{_OF}[$__rate_interval]))", "attached"),
             (f"sum(increase(parti_workers_lost_total{_OF}[$__rate_interval]))", "lost"),
             (f"parti_worker_missing{_OF} > 0", "missing at {{pod}}"),
+            (f"parti_worker_unhealthy{_OF}", "unhealthy at {{pod}}: {{check}}"),
         ),
     ),
 )

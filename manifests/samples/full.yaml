@@ -36,6 +36,7 @@ spec:
     handover: 15s
     patience: 20s
     workerGrace: 10s
+    unhealthyFailover: 4s
     failure: 10m
   sidecar:
     image: ghcr.io/parti-dev/parti-sidecar:0.9.0.dev0

@@ -224,7 +224,7 @@ def _refusal(method: str, error: grpc.aio.AioRpcError) -> SidecarError:
 
 def sidecar_seen(status: admin_pb2.Status) -> SidecarSeen:
     """Convert a sidecar's Status reply to a `SidecarSeen`."""
-    recent, feeds = status.recent_calls, status.feeds_connected
+    recent, feeds, health = status.recent_calls, status.feeds_connected, status.worker_health
     return SidecarSeen(
         member_id=status.member_id,
         state=_state(status.state),
@@ -238,6 +238,8 @@ def sidecar_seen(status: admin_pb2.Status) -> SidecarSeen:
         version=status.version,
         tls=_sidecar_tls(status.tls) if status.HasField("tls") else None,
         database_problem=status.database_problem,
+        failed_check=f"{health.check}: {health.problem}" if health.check else "",
+        unhealthy=health.unhealthy,
         partitions_starting=status.partitions_starting,
         partitions_failed=len(status.troubles),
         failure=next((each.error for each in status.troubles), ""),

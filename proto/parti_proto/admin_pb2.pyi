@@ -56,7 +56,7 @@ class GetStatusRequest(_message.Message):
     def __init__(self, explain_partition: _Optional[int] = ..., health: _Optional[bool] = ...) -> None: ...
 
 class Status(_message.Message):
-    __slots__ = ("cluster_id", "member_id", "name", "version", "state", "raft_role", "term", "leader", "commit_index", "applied_index", "session", "lease_remaining_ms", "worker_attached", "partitions", "partitions_owned", "partitions_free", "partitions_revoking", "parked_messages", "in_flight_messages", "policy", "mode", "lease_ttl_ms", "drained", "apply_lag", "protocol_version", "config_index", "incarnation", "tls", "level", "newest_level", "partitions_unsplit", "former_partitions", "worker_ignores_splits", "move_waits_for", "worker_item_sets", "troubles", "database_problem", "partitions_starting", "health", "recent_calls", "feeds_connected", "entity_versions")
+    __slots__ = ("cluster_id", "member_id", "name", "version", "state", "raft_role", "term", "leader", "commit_index", "applied_index", "session", "lease_remaining_ms", "worker_attached", "partitions", "partitions_owned", "partitions_free", "partitions_revoking", "parked_messages", "in_flight_messages", "policy", "mode", "lease_ttl_ms", "drained", "apply_lag", "protocol_version", "config_index", "incarnation", "tls", "level", "newest_level", "partitions_unsplit", "former_partitions", "worker_ignores_splits", "move_waits_for", "worker_item_sets", "troubles", "database_problem", "partitions_starting", "health", "recent_calls", "feeds_connected", "entity_versions", "worker_health")
     class FeedsConnectedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -113,6 +113,7 @@ class Status(_message.Message):
     RECENT_CALLS_FIELD_NUMBER: _ClassVar[int]
     FEEDS_CONNECTED_FIELD_NUMBER: _ClassVar[int]
     ENTITY_VERSIONS_FIELD_NUMBER: _ClassVar[int]
+    WORKER_HEALTH_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     member_id: int
     name: str
@@ -155,7 +156,26 @@ class Status(_message.Message):
     recent_calls: RecentCalls
     feeds_connected: _containers.ScalarMap[str, bool]
     entity_versions: _containers.ScalarMap[str, int]
-    def __init__(self, cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., name: _Optional[str] = ..., version: _Optional[str] = ..., state: _Optional[str] = ..., raft_role: _Optional[str] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., session: _Optional[int] = ..., lease_remaining_ms: _Optional[int] = ..., worker_attached: _Optional[bool] = ..., partitions: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., partitions_free: _Optional[int] = ..., partitions_revoking: _Optional[int] = ..., parked_messages: _Optional[int] = ..., in_flight_messages: _Optional[int] = ..., policy: _Optional[_Union[Policy, _Mapping]] = ..., mode: _Optional[str] = ..., lease_ttl_ms: _Optional[int] = ..., drained: _Optional[bool] = ..., apply_lag: _Optional[int] = ..., protocol_version: _Optional[int] = ..., config_index: _Optional[int] = ..., incarnation: _Optional[int] = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., level: _Optional[int] = ..., newest_level: _Optional[int] = ..., partitions_unsplit: _Optional[int] = ..., former_partitions: _Optional[_Iterable[int]] = ..., worker_ignores_splits: _Optional[bool] = ..., move_waits_for: _Optional[str] = ..., worker_item_sets: _Optional[_Union[_app_pb2.ItemSets, _Mapping]] = ..., troubles: _Optional[_Iterable[_Union[Trouble, _Mapping]]] = ..., database_problem: _Optional[str] = ..., partitions_starting: _Optional[int] = ..., health: _Optional[_Union[Health, _Mapping]] = ..., recent_calls: _Optional[_Union[RecentCalls, _Mapping]] = ..., feeds_connected: _Optional[_Mapping[str, bool]] = ..., entity_versions: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    worker_health: WorkerHealth
+    def __init__(self, cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., name: _Optional[str] = ..., version: _Optional[str] = ..., state: _Optional[str] = ..., raft_role: _Optional[str] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., session: _Optional[int] = ..., lease_remaining_ms: _Optional[int] = ..., worker_attached: _Optional[bool] = ..., partitions: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., partitions_free: _Optional[int] = ..., partitions_revoking: _Optional[int] = ..., parked_messages: _Optional[int] = ..., in_flight_messages: _Optional[int] = ..., policy: _Optional[_Union[Policy, _Mapping]] = ..., mode: _Optional[str] = ..., lease_ttl_ms: _Optional[int] = ..., drained: _Optional[bool] = ..., apply_lag: _Optional[int] = ..., protocol_version: _Optional[int] = ..., config_index: _Optional[int] = ..., incarnation: _Optional[int] = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., level: _Optional[int] = ..., newest_level: _Optional[int] = ..., partitions_unsplit: _Optional[int] = ..., former_partitions: _Optional[_Iterable[int]] = ..., worker_ignores_splits: _Optional[bool] = ..., move_waits_for: _Optional[str] = ..., worker_item_sets: _Optional[_Union[_app_pb2.ItemSets, _Mapping]] = ..., troubles: _Optional[_Iterable[_Union[Trouble, _Mapping]]] = ..., database_problem: _Optional[str] = ..., partitions_starting: _Optional[int] = ..., health: _Optional[_Union[Health, _Mapping]] = ..., recent_calls: _Optional[_Union[RecentCalls, _Mapping]] = ..., feeds_connected: _Optional[_Mapping[str, bool]] = ..., entity_versions: _Optional[_Mapping[str, int]] = ..., worker_health: _Optional[_Union[WorkerHealth, _Mapping]] = ...) -> None: ...
+
+class WorkerHealth(_message.Message):
+    __slots__ = ("check", "problem", "unhealthy", "given_up", "returns_in_ms", "passing_ms", "quick_ms")
+    CHECK_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    UNHEALTHY_FIELD_NUMBER: _ClassVar[int]
+    GIVEN_UP_FIELD_NUMBER: _ClassVar[int]
+    RETURNS_IN_MS_FIELD_NUMBER: _ClassVar[int]
+    PASSING_MS_FIELD_NUMBER: _ClassVar[int]
+    QUICK_MS_FIELD_NUMBER: _ClassVar[int]
+    check: str
+    problem: str
+    unhealthy: bool
+    given_up: bool
+    returns_in_ms: int
+    passing_ms: int
+    quick_ms: int
+    def __init__(self, check: _Optional[str] = ..., problem: _Optional[str] = ..., unhealthy: _Optional[bool] = ..., given_up: _Optional[bool] = ..., returns_in_ms: _Optional[int] = ..., passing_ms: _Optional[int] = ..., quick_ms: _Optional[int] = ...) -> None: ...
 
 class RecentCalls(_message.Message):
     __slots__ = ("calls", "failed_calls", "failing_keys", "inconclusive_calls")

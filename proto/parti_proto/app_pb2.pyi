@@ -237,7 +237,7 @@ class StreamAddressReply(_message.Message):
     def __init__(self, port: _Optional[int] = ..., socket_name: _Optional[str] = ..., abstract_name: _Optional[str] = ...) -> None: ...
 
 class Welcome(_message.Message):
-    __slots__ = ("protocol_version", "cluster_id", "member_id", "member_name", "partitions", "payload_bytes_max", "in_flight_max", "key_bytes_max", "headers_bytes_max", "drain_ms", "streams_max", "boottime_ms", "memory_bytes_max", "packed", "worker_silence_ms")
+    __slots__ = ("protocol_version", "cluster_id", "member_id", "member_name", "partitions", "payload_bytes_max", "in_flight_max", "key_bytes_max", "headers_bytes_max", "drain_ms", "streams_max", "boottime_ms", "memory_bytes_max", "packed", "worker_silence_ms", "health_every_ms")
     PROTOCOL_VERSION_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -253,6 +253,7 @@ class Welcome(_message.Message):
     MEMORY_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
     PACKED_FIELD_NUMBER: _ClassVar[int]
     WORKER_SILENCE_MS_FIELD_NUMBER: _ClassVar[int]
+    HEALTH_EVERY_MS_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
     cluster_id: str
     member_id: int
@@ -268,10 +269,11 @@ class Welcome(_message.Message):
     memory_bytes_max: int
     packed: bool
     worker_silence_ms: int
-    def __init__(self, protocol_version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., member_name: _Optional[str] = ..., partitions: _Optional[int] = ..., payload_bytes_max: _Optional[int] = ..., in_flight_max: _Optional[int] = ..., key_bytes_max: _Optional[int] = ..., headers_bytes_max: _Optional[int] = ..., drain_ms: _Optional[int] = ..., streams_max: _Optional[int] = ..., boottime_ms: _Optional[int] = ..., memory_bytes_max: _Optional[int] = ..., packed: _Optional[bool] = ..., worker_silence_ms: _Optional[int] = ...) -> None: ...
+    health_every_ms: int
+    def __init__(self, protocol_version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., member_name: _Optional[str] = ..., partitions: _Optional[int] = ..., payload_bytes_max: _Optional[int] = ..., in_flight_max: _Optional[int] = ..., key_bytes_max: _Optional[int] = ..., headers_bytes_max: _Optional[int] = ..., drain_ms: _Optional[int] = ..., streams_max: _Optional[int] = ..., boottime_ms: _Optional[int] = ..., memory_bytes_max: _Optional[int] = ..., packed: _Optional[bool] = ..., worker_silence_ms: _Optional[int] = ..., health_every_ms: _Optional[int] = ...) -> None: ...
 
 class WorkerFrame(_message.Message):
-    __slots__ = ("hello", "started", "results", "released", "closing", "closing_within_ms", "busy", "load", "memory", "prepared", "entity_counts", "feed_counts", "awaiting_keys")
+    __slots__ = ("hello", "started", "results", "released", "closing", "closing_within_ms", "busy", "load", "memory", "prepared", "entity_counts", "feed_counts", "awaiting_keys", "health")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     STARTED_FIELD_NUMBER: _ClassVar[int]
     RESULTS_FIELD_NUMBER: _ClassVar[int]
@@ -285,6 +287,7 @@ class WorkerFrame(_message.Message):
     ENTITY_COUNTS_FIELD_NUMBER: _ClassVar[int]
     FEED_COUNTS_FIELD_NUMBER: _ClassVar[int]
     AWAITING_KEYS_FIELD_NUMBER: _ClassVar[int]
+    HEALTH_FIELD_NUMBER: _ClassVar[int]
     hello: Hello
     started: _containers.RepeatedCompositeFieldContainer[Started]
     results: Results
@@ -298,7 +301,18 @@ class WorkerFrame(_message.Message):
     entity_counts: EntityCounts
     feed_counts: FeedCounts
     awaiting_keys: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., started: _Optional[_Iterable[_Union[Started, _Mapping]]] = ..., results: _Optional[_Union[Results, _Mapping]] = ..., released: _Optional[_Iterable[_Union[Released, _Mapping]]] = ..., closing: _Optional[bool] = ..., closing_within_ms: _Optional[int] = ..., busy: _Optional[_Union[Busy, _Mapping]] = ..., load: _Optional[_Union[Load, _Mapping]] = ..., memory: _Optional[_Union[MemoryPiece, _Mapping]] = ..., prepared: _Optional[_Iterable[int]] = ..., entity_counts: _Optional[_Union[EntityCounts, _Mapping]] = ..., feed_counts: _Optional[_Union[FeedCounts, _Mapping]] = ..., awaiting_keys: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    health: HealthReport
+    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., started: _Optional[_Iterable[_Union[Started, _Mapping]]] = ..., results: _Optional[_Union[Results, _Mapping]] = ..., released: _Optional[_Iterable[_Union[Released, _Mapping]]] = ..., closing: _Optional[bool] = ..., closing_within_ms: _Optional[int] = ..., busy: _Optional[_Union[Busy, _Mapping]] = ..., load: _Optional[_Union[Load, _Mapping]] = ..., memory: _Optional[_Union[MemoryPiece, _Mapping]] = ..., prepared: _Optional[_Iterable[int]] = ..., entity_counts: _Optional[_Union[EntityCounts, _Mapping]] = ..., feed_counts: _Optional[_Union[FeedCounts, _Mapping]] = ..., awaiting_keys: _Optional[_Iterable[bytes]] = ..., health: _Optional[_Union[HealthReport, _Mapping]] = ...) -> None: ...
+
+class HealthReport(_message.Message):
+    __slots__ = ("problem", "check", "took_ms")
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    CHECK_FIELD_NUMBER: _ClassVar[int]
+    TOOK_MS_FIELD_NUMBER: _ClassVar[int]
+    problem: str
+    check: str
+    took_ms: int
+    def __init__(self, problem: _Optional[str] = ..., check: _Optional[str] = ..., took_ms: _Optional[int] = ...) -> None: ...
 
 class FeedCounts(_message.Message):
     __slots__ = ("calls", "failed_calls", "failing_key_hashes", "connected")
@@ -403,7 +417,7 @@ class Load(_message.Message):
     def __init__(self, partition: _Optional[_Iterable[int]] = ..., seconds: _Optional[_Iterable[float]] = ..., charges: _Optional[_Iterable[float]] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("protocol_version", "name", "credits", "partition_credits", "follows_splits", "item_sets", "key_order", "shared_methods", "memory_format", "prepares", "entity_versions")
+    __slots__ = ("protocol_version", "name", "credits", "partition_credits", "follows_splits", "item_sets", "key_order", "shared_methods", "memory_format", "prepares", "entity_versions", "checks_health")
     class EntityVersionsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -422,6 +436,7 @@ class Hello(_message.Message):
     MEMORY_FORMAT_FIELD_NUMBER: _ClassVar[int]
     PREPARES_FIELD_NUMBER: _ClassVar[int]
     ENTITY_VERSIONS_FIELD_NUMBER: _ClassVar[int]
+    CHECKS_HEALTH_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
     name: str
     credits: int
@@ -433,7 +448,8 @@ class Hello(_message.Message):
     memory_format: str
     prepares: bool
     entity_versions: _containers.ScalarMap[str, int]
-    def __init__(self, protocol_version: _Optional[int] = ..., name: _Optional[str] = ..., credits: _Optional[int] = ..., partition_credits: _Optional[int] = ..., follows_splits: _Optional[bool] = ..., item_sets: _Optional[_Union[ItemSets, _Mapping]] = ..., key_order: _Optional[bool] = ..., shared_methods: _Optional[_Iterable[str]] = ..., memory_format: _Optional[str] = ..., prepares: _Optional[bool] = ..., entity_versions: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    checks_health: bool
+    def __init__(self, protocol_version: _Optional[int] = ..., name: _Optional[str] = ..., credits: _Optional[int] = ..., partition_credits: _Optional[int] = ..., follows_splits: _Optional[bool] = ..., item_sets: _Optional[_Union[ItemSets, _Mapping]] = ..., key_order: _Optional[bool] = ..., shared_methods: _Optional[_Iterable[str]] = ..., memory_format: _Optional[str] = ..., prepares: _Optional[bool] = ..., entity_versions: _Optional[_Mapping[str, int]] = ..., checks_health: _Optional[bool] = ...) -> None: ...
 
 class Started(_message.Message):
     __slots__ = ("partition", "epoch")

@@ -94,6 +94,7 @@ class RouterLimits(msgspec.Struct, frozen=True):
     worker_grace_ms: int = 5_000
     # A worker may be silent for this long, which exceeds the pauses of a garbage collector.
     worker_silence_ms: int = 5_000
+    unhealthy_failover_ms: int = 0  # see `owner/health_failover.py`; 0: never
     handover_ms: int = 10_000  # the epoch is cancelled if the worker takes longer to release it
     memory_bytes_max: int = 64 << 20  # memory of moving partitions, incoming and outgoing together
     drain_ms: int = 20_000  # a member that shuts down exits after this time at the latest

@@ -413,6 +413,9 @@ REFUSED_BY_RULES = (
         "timeouts.workerGrace must lie between 1ms and 1h",
         by_rule=True,
     ),
+    Creation(
+        "hasty failover", {"timeouts.unhealthyFailover": "2s"}, "between 3s and 1h", by_rule=True
+    ),
     Creation("hasty failure", {"timeouts.failure": "9s"}, "between 10s and 24h", by_rule=True),
     Creation(
         "a variable of the operator",

@@ -40,6 +40,10 @@ def requests(*, abandoned):
 
 # For each alert: series that must fire it and series that must not, with one value per minute.
 CASES = {
+    "PartiWorkerUnhealthy": (
+        {'parti_worker_unhealthy{check="database"}': "_x9 1x5"},
+        {'parti_worker_unhealthy{check="database"}': "_x14 1"},
+    ),
     "PartiDatabaseFailing": (
         {"parti_entity_database_failing{}": "0x9 1x5"},
         {"parti_entity_database_failing{}": "0x14 1"},

@@ -96,6 +96,7 @@ RUN: dict[str, dict[str, str]] = {
     "docs/build/workers.md": {"python": _HERE, "console": _HERE},
     "docs/run/tls.md": {"bash": "parti_cli/test_tls.py"},
     "docs/run/senders.md": {"yaml": "parti_operator/injection/test_review.py"},
+    "docs/run/unhealthy-pods.md": {"python": "parti/_serving/test_health_checks.py"},
     "docs/run/split.md": {"python": "parti/test_split.py"},
     "docs/build/streaming.md": dict.fromkeys(
         ("python", "console"), "process/features/test_streaming.py"

@@ -175,7 +175,7 @@ def durations() -> list[tuple[str, Mapping[str, Any]]]:
 
 
 def test_the_schema_has_duration_fields() -> None:
-    assert len(durations()) == 17
+    assert len(durations()) == 18
 
 
 @pytest.mark.parametrize(

@@ -220,6 +220,13 @@ parti-clusters:
     annotations:
       summary: "The application of {{ $labels.namespace }}/{{ $labels.pod }} has gone and is not back"
       description: The pod serves nothing. Its partitions have moved if another pod has a worker.
+  - alert: PartiWorkerUnhealthy
+    expr: parti_worker_unhealthy > 0
+    for: 1m
+    labels: {severity: warning}
+    annotations:
+      summary: "The application of {{ $labels.namespace }}/{{ $labels.pod }} is unhealthy: {{ $labels.check }}"
+      description: Its health check fails. The pod has given up its partitions if most other pods are healthy.
   - alert: PartiWorkersCrash
     expr: increase(parti_workers_lost_total[30m]) > 2
     labels: {severity: warning}

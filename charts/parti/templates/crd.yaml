@@ -1125,6 +1125,16 @@ spec:
                       x-kubernetes-validations:
                         - rule: duration(self) >= duration('1ms') && duration(self) <= duration('1h')
                           message: timeouts.workerGrace must lie between 1ms and 1h
+                    unhealthyFailover:
+                      type: string
+                      maxLength: 16
+                      pattern: ^([0-9]+(ms|s|m|h))+$
+                      description: >-
+                        A pod whose health checks have failed for this long gives up its partitions, if
+                        most other pods are healthy. Not set or 0s: workers make no checks.
+                      x-kubernetes-validations:
+                        - rule: duration(self) == duration('0s') || (duration(self) >= duration('3s') && duration(self) <= duration('1h'))
+                          message: timeouts.unhealthyFailover must be 0s, or lie between 3s and 1h
                     failure:
                       type: string
                       maxLength: 16

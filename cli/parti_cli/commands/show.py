@@ -211,6 +211,8 @@ def _readiness(item: admin_pb2.Member) -> str:
         return "yes"
     if not item.session:
         return "no session"
+    if any(each.kind == ProblemKind.UNHEALTHY for each in item.health.problems):
+        return "unhealthy"
     # Only the leader receives worker reports, so other members cannot tell why a member is unready.
     return "no worker" if item.last_heard_ms >= 0 else "unknown"
 

@@ -19,6 +19,7 @@ class ProblemKind(StrEnum):
     NO_LEADER = "no leader"
     NO_LEASE = "no lease"
     NO_WORKER = "no worker"
+    UNHEALTHY = "unhealthy"
     DATABASE = "database fails"
     LINK = "link fails"
     FEED = "feed stalled"

@@ -24,7 +24,7 @@ from parti_operator.spec.settings import derived_settings
 from parti_operator.spec.sidecar_resources import filled
 from parti_operator.spec.template_rules import clashes_with_sidecar, port_clashes
 
-_OF_WORKERS: Final = "PARTI_WORKER_"
+_OF_WORKERS: Final = ("PARTI_WORKER_", "PARTI_UNHEALTHY_")
 _OF_MEMBERS_ONLY: Final = ("lifecycle", "readinessProbe")
 # The cluster autoscaler does not remove a node with an emptyDir unless this annotation lists it.
 _EVICTABLE: Final = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes"

@@ -1,4 +1,4 @@
-"""Translate `spec.http`, `spec.tracing` and long timeouts into variables of the sidecar. Pure.
+"""Translate `spec.http`, `spec.tracing` and some timeouts into variables of the sidecar. Pure.
 
 They are not ConfigMap keys, because an older sidecar exits on an unknown key. An omitted field
 produces no variable, so the sidecar's default applies and existing pods stay unchanged.
@@ -18,6 +18,7 @@ from parti_operator.spec.values import ClusterSpec, Http, HttpOrder
 _PORT_MAX: Final = 65_535
 _CONCURRENCY_MAX: Final = 4_096
 _TIMEOUT_MS_MAX: Final = 3_600_000
+_FAILOVER_MS_MIN: Final = 3_000
 _HTTP_TEXTS: Final = {
     "healthPath": "PARTI_WORKER_HEALTH_PATH",
     "partitionsPath": "PARTI_WORKER_PARTITIONS_PATH",
@@ -41,11 +42,13 @@ def read_server(spec: Section, field: str) -> Http:
 
 
 def read_settings(spec: Section) -> Iterator[tuple[str, str]]:
-    """Yield the name and value of each sidecar variable that `http` and `tracing` imply."""
+    """Yield the name and value of each sidecar variable that the spec's fields imply."""
     if spec.has("http") and not spec.has("entities"):  # otherwise the entity host is the worker
         yield from _of_http(spec.section("http"))
     if spec.has("tracing"):
         yield from _of_tracing(spec.section("tracing"))
+    if (timeouts := spec.section("timeouts")).has("unhealthyFailover"):
+        yield "PARTI_UNHEALTHY_FAILOVER_MS", str(_unhealthy_failover_ms(timeouts))
 
 
 def derived_settings(cluster: ClusterSpec) -> dict[str, str]:
@@ -65,6 +68,13 @@ def derived_settings(cluster: ClusterSpec) -> dict[str, str]:
     if has_http_worker and derived.worker_timeout_ms > defaults.worker_timeout_ms:
         raised["PARTI_WORKER_TIMEOUT_MS"] = derived.worker_timeout_ms
     return {name: str(value) for name, value in raised.items() if name not in given}
+
+
+def _unhealthy_failover_ms(timeouts: Section) -> int:
+    failover_ms = timeouts.duration_ms("unhealthyFailover", 0, _TIMEOUT_MS_MAX)
+    if 0 < failover_ms < _FAILOVER_MS_MIN:
+        raise timeouts.refusal("unhealthyFailover", "must be 0s, or lie between 3s and 1h")
+    return failover_ms
 
 
 def _of_tracing(tracing: Section) -> Iterator[tuple[str, str]]:

@@ -57,6 +57,7 @@ func (a *attachment) serve(stop context.Context) error {
 		a.out.write(a.ctx, a.stream)
 	}()
 	go a.reportLoad()
+	go a.reportHealth()
 	defer context.AfterFunc(stop, func() { a.handOver(written) })()
 	for frame := first; err == nil; {
 		if err = a.apply(frame); err == nil {

@@ -55,6 +55,7 @@ const (
 	expiryStep              = 5 * time.Millisecond   // messages that are due within this time are refused together
 	chainLinksMax           = 64
 	loadInterval            = time.Second
+	healthCheckTimeout      = 10 * time.Second
 	chargeMax               = 1e15
 	restartPause            = 100 * time.Millisecond // of background work that failed
 	restartPauseMax         = 30 * time.Second

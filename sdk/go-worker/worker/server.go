@@ -25,6 +25,7 @@ type server struct {
 	// under it as a whole, so no message starts between a new lease and a cancellation beside it.
 	mu         sync.Mutex
 	unreleased map[int][]*epoch // by partition
+	health     *healthRun       // the latest
 }
 
 func newServer(settings Worker, conn *grpc.ClientConn) *server {

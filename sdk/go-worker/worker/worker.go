@@ -60,6 +60,11 @@ type Worker struct {
 	// Memory passes only between workers that name the same format.
 	MemoryFormat string
 
+	// HealthCheck returns an error if this process cannot work, such as without its database. With
+	// the sidecar's setting unhealthy_failover_ms it is called once a second, and a pod in which it
+	// keeps failing or hangs gives up its partitions. The context ends after 10 seconds.
+	HealthCheck func(ctx context.Context) error
+
 	Concurrency Concurrency
 
 	// Credits limits the unanswered messages of all partitions: 1,024 by default, at most 65,536.
@@ -171,5 +176,6 @@ func (w *Worker) hello() *pb.Hello {
 		MemoryFormat:     w.MemoryFormat,
 		Prepares:         w.Prepare != nil,
 		KeyOrder:         w.Concurrency == ByKey,
+		ChecksHealth:     w.HealthCheck != nil,
 	}
 }

@@ -115,3 +115,4 @@ NESTED_THREADS_MAX: Final = 256  # further threads for messages that waiting han
 REFUSAL_NOTICE_MS: Final = 30  # a message that still waits is refused this long before its deadline
 ERROR_TEXT_CHARS_MAX: Final = 1_000
 FAILURE_LOG_EVERY_MS: Final = 1_000  # shortest interval between logged handler tracebacks
+HEALTH_CHECK_MS_MAX: Final = 10_000  # a check that hangs is then cancelled and started again

@@ -28,6 +28,7 @@ from parti._serving.assignment_state import SERVING, Concurrency
 from parti._serving.assignments import Ownership
 from parti._serving.attachment import Attachment
 from parti._serving.handler import Callback, Handler, OnRevoked, async_callback
+from parti._serving.health_checks import HealthCheck
 from parti._serving.lineage import (
     Lineage,
     LineageCallback,
@@ -106,6 +107,7 @@ class Worker:
         name: str | None = None,
         drain_timeout: float | timedelta = DRAIN_TIMEOUT,
         blocked_after: float | timedelta | None = 1.0,
+        health_check: HealthCheck | None = None,
     ) -> None:
         """Create a worker.
 
@@ -132,6 +134,9 @@ class Worker:
                 is 30, or the sidecar's `drain_ms` if that is longer.
             blocked_after: seconds after which a call that blocks the event loop is logged with
                 its stack; None turns this off.
+            health_check: raises or returns False if this process cannot work. With the sidecar's
+                `unhealthy_failover_ms` it is called once a second, and a pod in which it keeps
+                failing or hangs gives up its partitions.
         """
         check_function(handler, "handler")
         if concurrency not in ("partition", "key", "free"):
@@ -151,10 +156,9 @@ class Worker:
             on_assigned, on_revoked, prepare, checked_format(memory_format), self._callback_threads
         )
         if sources:
-            feeds = Feeds(sources, concurrency, self.partition_credits)
-            self._ownership.partition_tasks.append(feeds)
-            self._ownership.check_key = feeds.check_key
-            self._ownership.report_feeds = feeds.report
+            _add_feeds(self._ownership, Feeds(sources, concurrency, self.partition_credits))
+        if health_check is not None:
+            self._ownership.health.add_function(health_check)
         self._follows_splits = on_assigned is None or takes_lineage(on_assigned)
         self._attachment: Attachment | None = None
         self._changed = asyncio.Event()  # set when the worker attaches or stops
@@ -300,6 +304,7 @@ class Worker:
         await self._ownership.wait_released(limits.CLOSE_MS_MAX / 1000)
         self._running = None
         self._threads.close()
+        self._ownership.health.close()
         self._callback_threads.shutdown(wait=False, cancel_futures=True)
         if not running.cancelled():
             running.result()
@@ -391,6 +396,7 @@ class Worker:
         hello.prepares = self._ownership.prepare is not None
         hello.key_order = self.concurrency == "key"
         hello.follows_splits = self._follows_splits
+        hello.checks_health = bool(self._ownership.health.by_name)
         tasks = self._ownership.partition_tasks
         sets = [task.job.set_name for task in tasks if isinstance(task, Each)]
         hello.item_sets.CopyFrom(app_pb2.ItemSets(names=sets))
@@ -426,6 +432,12 @@ def _ownership_with(
         prepare=async_prepare(prepare, threads),
         memory_format=memory_format,
     )
+
+
+def _add_feeds(ownership: Ownership, feeds: Feeds) -> None:
+    ownership.partition_tasks.append(feeds)
+    ownership.check_key, ownership.report_feeds = feeds.check_key, feeds.report
+    ownership.health.by_name.update(feeds.health_checks())
 
 
 def _checked_drain_timeout(given: float | timedelta) -> float | None:

@@ -34,6 +34,7 @@ from parti_shard.messages.shedding import ShedMessage
 from parti_shard.origin.origin import Origin
 from parti_shard.owner.assignment_failures import AssignmentFailure
 from parti_shard.owner.gate import Gate
+from parti_shard.owner.health_failover import HealthFailover
 from parti_shard.owner.intake import Intake
 from parti_shard.owner.outgoing_memory import Transfer
 from parti_shard.owner.owner import Owner
@@ -55,6 +56,7 @@ class Router:
         self._owner = Owner(self._core, self._gate, self._intake)
         self._origin = Origin(self._core)
         self.warm = self._owner.warm
+        self.health = HealthFailover(limits.unhealthy_failover_ms)
         self.incidents = self._core.incidents
         self.recent_calls = self._core.recent_calls
         self._streams = OwnerStreams(self._core, self._intake)
@@ -297,6 +299,17 @@ class Router:
         self._owner.advance_moves(now_ms)
         self._run_local(now_ms)
 
+    def follow_health(self, now_ms: int) -> bool:
+        """Give up or accept partitions as `health` has decided; return whether that is a change."""
+        given_up = self.health.given_up_for is not None
+        if given_up == self._owner.has_given_up:
+            return False
+        self._owner.has_given_up, self._quiet_until_ms = given_up, 0
+        if given_up:
+            self._owner.revoke_all(now_ms)
+            self._run_local(now_ms)
+        return True
+
     def polled(self, quiet_until_ms: int) -> None:
         """Record the worker's readiness and the next renewal's earliest time, for `is_quiet`."""
         self._quiet_until_ms, self._was_ready = quiet_until_ms, self._owner.worker_ready
@@ -317,7 +330,7 @@ class Router:
 
     @property
     def worker_ready(self) -> bool:
-        return self._owner.worker_ready
+        return self._owner.worker_ready and not self._owner.has_given_up
 
     @property
     def worker_attached(self) -> bool:

@@ -19,6 +19,7 @@ from parti_shard.messages.fair_queue import FairQueue
 from parti_shard.owner.attached_worker import Worker
 from parti_shard.owner.delivery import Delivery
 from parti_shard.owner.gate import Gate
+from parti_shard.owner.health_failover import HANDOVER_MS
 from parti_shard.owner.held_partition import WITH_WORKER, HeldPartition, Stage
 from parti_shard.owner.intake import Intake
 from parti_shard.owner.overdue import Overdue
@@ -45,6 +46,7 @@ class Owner:
         self.current: Worker | None = None
         # Until this time, a worker that disconnected may attach again.
         self.grace_until_ms: int | None = None
+        self.has_given_up = False  # the worker is unhealthy, and is to hold no partition
         self.assignment_failures = self._gate.assignment_failures
         # Partitions that the worker failed to start and that wait for a retry.
         self._backing_off: dict[PartitionId, HeldPartition] = {}
@@ -130,6 +132,14 @@ class Owner:
         worker.revoke[holding.partition] = holding.epoch
         worker.revoking[holding.partition] = holding
         self._core.note(holding.partition, now_ms, f"handover begins, epoch {holding.epoch}")
+
+    def revoke_all(self, now_ms: int) -> None:
+        """Revoke all epochs with a short handover, without waiting for the leader."""
+        for holding in list(self.current.held.values()) if self.current is not None else []:
+            self._revoke(holding, now_ms)
+            holding.revoke_by_ms = min(holding.revoke_by_ms, now_ms + HANDOVER_MS)
+            self._intake.recheck(holding, now_ms)
+        self._wake_worker()
 
     def _cancel(self, holding: HeldPartition, now_ms: int, why: str) -> None:
         """End the epoch and order the worker to stop. Its outstanding answers are still
@@ -391,6 +401,8 @@ class Owner:
             self.grace_until_ms = None
             self._release_all(now_ms, Stage.LOST, Stage.GRANTED)
         self.assignment_failures.forget(now_ms)
+        if self.has_given_up:  # a grant may have been on its way
+            self.revoke_all(now_ms)
         worker = self.current
         if worker is not None:
             self._end_handovers(worker, now_ms)

@@ -23,6 +23,7 @@ from parti_sidecar.admin_api.requests import policy_message
 from parti_sidecar.app_api.table_messages import member_name, partition_state, whole_table
 from parti_sidecar.running.member_states import is_ready, raft_role
 from parti_sidecar.running.sidecar import RunningSidecar
+from parti_sidecar.running.worker_health import worker_health
 from parti_sidecar.tls.listeners import TlsListeners
 
 NOT_HEARD = -1
@@ -45,6 +46,8 @@ def status_of(sidecar: RunningSidecar, version: str) -> admin_pb2.Status:
         _fill_traffic(status, member, sidecar.now_ms())
         _fill_recent_calls(status, member)
         fill_assign_failures(status, member)
+        if (health := worker_health(member, sidecar.now_ms())) is not None:
+            status.worker_health.CopyFrom(health)
     # Report the stored term and commit index, by which the survivor of a forced quorum is chosen.
     elif status.state == "copy":
         status.term, status.commit_index = own.stored_progress

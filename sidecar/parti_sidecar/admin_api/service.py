@@ -56,6 +56,7 @@ from parti_sidecar.admin_api.requests import (
     policy_from,
 )
 from parti_sidecar.admin_api.splits import check_level, check_number, check_workers
+from parti_sidecar.admin_api.unhealthy_members import explain_unhealthy
 from parti_sidecar.app_api.table_messages import checked_partition, member_name, table_of
 from parti_sidecar.app_api.unary_sends import SendRequest, UnarySends
 from parti_sidecar.kv_api.calls import KvCalls
@@ -158,7 +159,11 @@ class AdminService:
             reported = await errors_at(self._sidecar, member.coordinator.not_taken_by(partition))
             errors = {each: by[partition] for each, by in reported.items() if partition in by}
             text = explain(member.table, member.coordinator, partition, errors)
-            text = " ".join([text, *await explain_move(self._sidecar, member, partition)])
+            move, unhealthy = await asyncio.gather(
+                explain_move(self._sidecar, member, partition),
+                explain_unhealthy(self._sidecar, member, partition),
+            )
+            text = " ".join([text, *move, *unhealthy])
             return partition_view(member.table, partition, text)
         try:
             reply = admin_pb2.ExplainPartitionReply

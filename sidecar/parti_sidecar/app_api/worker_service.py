@@ -12,6 +12,7 @@ import grpc.aio
 from parti_proto import app_pb2
 from parti_shard.errors import MalformedFrameError, PartiError, Reason, refuse
 from parti_shard.limits import PROTOCOL_VERSION, RouterLimits
+from parti_shard.owner.health_failover import CHECK_EVERY_MS
 from parti_shard.owner.memory import FORMAT_CHARACTERS_MAX, is_format
 from parti_sidecar.app_api.grpc_wire import GrpcWire
 from parti_sidecar.app_api.router_service import make_welcome
@@ -66,6 +67,7 @@ class WorkerService:
         welcome = make_welcome(self._sidecar, self._limits)
         welcome.memory_bytes_max = self._limits.memory_bytes_max
         welcome.worker_silence_ms = self._limits.worker_silence_ms
+        welcome.health_every_ms = CHECK_EVERY_MS if self._limits.unhealthy_failover_ms else 0
         worker = AttachedWorker(self._sidecar, router, self._meter, self._entities, wire, welcome)
         worker.begin(hello)
         # Clear any database problem, because it was reported before this worker attached.

@@ -17,6 +17,7 @@ from parti_sidecar.app_api.table_messages import add_lineage, table_of
 from parti_sidecar.rpc.frame_codec import pack_deliver, sidecar_frame, unpack_worker, worker_input
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.running.sidecar import RunningSidecar
+from parti_sidecar.running.worker_health import failure_in
 
 _log = logging.getLogger(__name__)
 
@@ -77,6 +78,7 @@ class AttachedWorker:
             shared_methods=frozenset(hello.shared_methods),
         )
         self._router.warm.describe_worker(hello.memory_format, prepares=hello.prepares)
+        self._router.health.worker_attached(self._worker, now_ms, has_checks=hello.checks_health)
         if hello.HasField("item_sets") and hello.item_sets.ByteSize() <= ITEM_SETS_BYTES_MAX:
             self._router.worker_item_sets = frozenset(hello.item_sets.names)
         self._entities.versions = dict(hello.entity_versions)
@@ -98,6 +100,9 @@ class AttachedWorker:
             self._entities.counts_reported(frame.entity_counts)
         if frame.HasField("feed_counts") and not self._dismissed:
             self._feeds_reported(frame.feed_counts)
+        if frame.HasField("health"):
+            failure, now_ms = failure_in(frame.health), self._sidecar.now_ms()
+            self._router.health.reported(self._worker, failure, frame.health.took_ms, now_ms)
 
     def _feeds_reported(self, counts: app_pb2.FeedCounts) -> None:
         router, connected = self._router, dict(counts.connected)
@@ -162,6 +167,7 @@ class AttachedWorker:
         self._sidecar.remove_writer(self._destination)
         if self._serves_entities:
             self._entities.counts_reported(app_pb2.EntityCounts())  # sets the gauges to 0
+        self._router.health.worker_left(self._worker)
         self._router.detach_worker(self._worker, self._sidecar.now_ms())
         event(_log, "worker left", worker=self._name, reason=self._left_because)
         self._sidecar.settle()

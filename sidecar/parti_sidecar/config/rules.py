@@ -15,6 +15,7 @@ from pathlib import Path
 import msgspec
 
 from parti_common.net.addresses import split_address
+from parti_shard.owner.health_failover import FAILOVER_MS_MIN
 from parti_shard.senders import SENDER_NAME_BYTES_MAX
 from parti_sidecar.config import gateway_rules
 from parti_sidecar.config.settings import Mode, Role, SidecarConfig
@@ -97,6 +98,15 @@ def _is_wildcard(host: str) -> bool:
         return ipaddress.ip_address(host).is_unspecified
     except ValueError:  # the host is a name, not an IP address
         return False
+
+
+def _failover_outlasts_checks(config: SidecarConfig) -> str | None:
+    if not 0 < config.unhealthy_failover_ms < FAILOVER_MS_MIN:
+        return None
+    return (
+        f"unhealthy_failover_ms ({config.unhealthy_failover_ms}) must be 0 or at least "
+        f"{FAILOVER_MS_MIN}, so that all members notice a common outage first"
+    )
 
 
 def _app_is_local(config: SidecarConfig) -> str | None:
@@ -200,6 +210,7 @@ RULES: tuple[Rule, ...] = (
     Rule(frozenset({"worker_url", "role"}), _router_has_no_worker),
     Rule(frozenset({"worker_prepares", "worker_partitions_path"}), _prepare_has_path),
     Rule(frozenset({"voters_max"}), _voters_are_odd),
+    Rule(frozenset({"unhealthy_failover_ms"}), _failover_outlasts_checks),
     *(
         Rule(frozenset({"gateway_routes", *names}), check)
         for check, names in gateway_rules.CHECKS.items()

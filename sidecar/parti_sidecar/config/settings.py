@@ -469,6 +469,12 @@ class SidecarConfig(GatewaySettings):
         "is blocked",
         default=_ROUTER.worker_silence_ms,
     )
+    unhealthy_failover_ms: int = _ms(
+        _ROUTER.unhealthy_failover_ms,
+        "give up all partitions when the worker's health checks have failed for this long, if most "
+        "other members are healthy; at least 3000, or 0 for no checks",
+        minimum=0,
+    )
     worker_url: str = _setting(
         WorkerUrl(),
         "the application is an HTTP server and gets each message as a POST here: "
@@ -611,6 +617,7 @@ class SidecarConfig(GatewaySettings):
             memory_bytes_max=self.memory_bytes_max,
             drain_ms=self.drain_ms,
             worker_silence_ms=self.worker_silence_ms,
+            unhealthy_failover_ms=self.unhealthy_failover_ms,
         )
 
     @property

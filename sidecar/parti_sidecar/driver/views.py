@@ -99,6 +99,8 @@ def reading(
         failing_links=failing_links,
         shed=_shed(member),
         worker_missing=has_lost_worker(member),
+        unhealthy_check=member.router.health.unhealthy_check(now_ms),
+        unhealthy_failovers=member.router.health.failovers,
         disk_stalled_ms=member.disk.stalled_ms,
         items=items,
         items_unserved=_unserved_items(member, items),

@@ -400,6 +400,18 @@ GATE = (
         "1 while no application process is attached, if one was attached before.",
         of_member(lambda member: int(member.worker_missing)),
     ),
+    gauge(
+        "parti_worker_unhealthy",
+        "1 while a health check has failed for `unhealthy_failover_ms`, and until the member takes "
+        "partitions again; else absent.",
+        of_member_by(lambda member: [((x,), 1) for x in (member.unhealthy_check,) if x]),
+        "check",
+    ),
+    counter(
+        "parti_unhealthy_failovers_total",
+        "Times that this member gave up its partitions because its worker was unhealthy.",
+        of_member(lambda member: member.unhealthy_failovers),
+    ),
     counter(
         "parti_handovers_cut_off_total",
         "Partitions taken from a worker that did not release them in time.",

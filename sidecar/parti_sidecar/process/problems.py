@@ -18,6 +18,7 @@ from parti_sidecar.metrics.entities import EntityMeter
 from parti_sidecar.metrics.feeds import feeds_of
 from parti_sidecar.running.member_states import has_lost_worker
 from parti_sidecar.running.sidecar import RunningSidecar
+from parti_sidecar.running.worker_health import unhealthy_text, worker_health
 
 PROBLEMS_MAX: Final = 16  # per member, so that the reports of a large cluster fit into one reply
 TEXT_CHARS_MAX: Final = 400
@@ -66,6 +67,8 @@ class OwnProblems:
     def _problems_of_work(self, member: Member) -> Iterator[_Found]:
         if has_lost_worker(member):
             yield ProblemKind.NO_WORKER, "no worker: the application has gone and is not back"
+        if (health := worker_health(member, self._sidecar.now_ms())) and health.unhealthy:
+            yield ProblemKind.UNHEALTHY, f"it {unhealthy_text(health)}"
         if problem := self._entities.database_problem:
             yield ProblemKind.DATABASE, f"the database of entities fails: {problem}"
         for peer, failure in sorted(self._failing_links().items()):

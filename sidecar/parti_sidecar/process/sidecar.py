@@ -36,6 +36,7 @@ from parti_sidecar.metrics.scrapes import Scrapes
 from parti_sidecar.peer_api.locator import PeerLocator
 from parti_sidecar.process.address_file import BoundAddresses
 from parti_sidecar.process.grpc_servers import ApiAddresses, ApiServers, ApiSettings
+from parti_sidecar.process.health_failover import fail_over_when_unhealthy
 from parti_sidecar.process.open_files import (
     connections_for,
     http_connections_for,
@@ -193,6 +194,8 @@ class Sidecar:
         await self._driver.membership.start(advertised)
         keeping = keep_addresses_known(self._driver, self._driver.locator, self._config, advertised)
         self._supervisor.spawn(keeping, "keeping addresses known")
+        if self._config.unhealthy_failover_ms and self._config.role is Role.WORKER:
+            self._supervisor.spawn(fail_over_when_unhealthy(self._driver), "health failover")
         if self._config.join:
             asking = end_if_copied(self._driver, self._config.join, advertised)
             self._supervisor.spawn(asking, "looking for a copy")

@@ -11,6 +11,7 @@ from tests.parti_operator.plan.roll_observations import OLD, drained, phase, rol
 from tests.parti_operator.plan.worker_observations import NO_DATABASE, sidecars
 
 REFUSES = {"partitions_failed": 4, "failure": "KeyError: model"}
+UNHEALTHY = {"failed_check": "health check: no route", "unhealthy": True}
 
 
 def conditions(**changes):
@@ -18,7 +19,10 @@ def conditions(**changes):
     return {row["type"]: row for row in rows}
 
 
-@pytest.mark.parametrize(("problem", "cause"), [(NO_DATABASE, "password"), (REFUSES, "KeyError")])
+@pytest.mark.parametrize(
+    ("problem", "cause"),
+    [(NO_DATABASE, "password"), (REFUSES, "KeyError"), (UNHEALTHY, "no route")],
+)
 def test_an_updated_pod_with_a_problem_stops_the_roll_and_lifts_the_drain(problem, cause) -> None:
     members = [member(0), drained(1), member(2)]
     made = roll([0, 1], members, at=1, sidecars=sidecars(pod2=problem))
@@ -39,7 +43,7 @@ def test_a_partition_that_fails_on_every_worker_does_not_stop_the_roll() -> None
     assert isinstance(made.replace, EvictPod)
 
 
-@pytest.mark.parametrize("problem", [NO_DATABASE, REFUSES])
+@pytest.mark.parametrize("problem", [NO_DATABASE, REFUSES, UNHEALTHY])
 def test_outdated_pods_with_a_problem_do_not_block_the_revision_that_fixes_it(problem) -> None:
     made = roll([0, 1], sidecars=sidecars(pod0=problem, pod1=problem))
     assert phase(made) == ("Draining", "orders-1")
@@ -63,3 +67,17 @@ def test_a_refusal_is_reported_after_the_partitions_have_moved_away() -> None:
     degraded = conditions(members=members, sidecars=sidecars(pod2=REFUSES))["Degraded"]
     assert degraded["reason"] == "PartitionsRefused"
     assert "orders-2: its worker refuses partitions: KeyError" in degraded["message"]
+
+
+def test_a_check_that_has_not_passed_yet_delays_the_roll_without_stopping_it() -> None:
+    unchecked = sidecars(pod2={"failed_check": "first check: no result yet"})
+    made = roll([0, 1], [member(0), member(1), drained(2)], at=2, sidecars=unchecked)
+    assert (phase(made), made.replace, made.stalled) == (("Restarting", "orders-2"), None, "")
+    assert "first check" in made.status["reason"]
+
+
+def test_an_unhealthy_pod_degrades_the_cluster_after_it_has_given_up_its_partitions() -> None:
+    members = [member(0), member(1), member(2, partitions_owned=0, ready=False)]
+    degraded = conditions(members=members, sidecars=sidecars(pod2=UNHEALTHY))["Degraded"]
+    assert degraded["reason"] == "WorkerUnhealthy"
+    assert all(word in degraded["message"] for word in ("orders-2", "no route"))

@@ -10,7 +10,7 @@ from __future__ import annotations
 from parti_operator.observed import Intent, MemberSeen, PodSeen
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_problems import is_awaited, lasting_problem
-from parti_operator.plan.model.worker_problems import worker_problem
+from parti_operator.plan.model.worker_problems import unpassed_check, worker_problem
 
 
 def is_outdated(state: ClusterState, pod: PodSeen) -> bool:
@@ -37,7 +37,7 @@ def health_problem(state: ClusterState, ordinal: int) -> str:
         return "its member does not answer"
     if not member.caught_up:
         return "its member is catching up"
-    if problem := worker_problem(state, ordinal):
+    if problem := worker_problem(state, ordinal) or unpassed_check(state, ordinal):
         return problem
     if not pod.ready:
         return "its pod is not ready"

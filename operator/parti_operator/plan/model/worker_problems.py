@@ -15,7 +15,24 @@ from parti_operator.plan.model.pod_problems import LISTED_MAX
 
 def worker_problem(state: ClusterState, ordinal: int) -> str:
     """Return why the pod's worker cannot serve, as a message, or "" if nothing is known."""
-    return database_problem(state, ordinal) or refusal(state, ordinal)
+    lasting = database_problem(state, ordinal) or unhealthy_worker(state, ordinal)
+    return lasting or refusal(state, ordinal)
+
+
+def unhealthy_worker(state: ClusterState, ordinal: int) -> str:
+    """Return a message if the pod's checks keep failing, or it has given up its partitions."""
+    sidecar = _sidecar(state, ordinal)
+    if sidecar is None or not sidecar.unhealthy:
+        return ""
+    return f"its worker is unhealthy: {sidecar.failed_check}"
+
+
+def unpassed_check(state: ClusterState, ordinal: int) -> str:
+    """Return a message if the pod's latest check has not passed, even if only once."""
+    sidecar = _sidecar(state, ordinal)
+    if sidecar is None or not sidecar.failed_check:
+        return ""
+    return f"its worker has yet to pass a check: {sidecar.failed_check}"
 
 
 def database_problem(state: ClusterState, ordinal: int) -> str:

@@ -16,7 +16,12 @@ from parti_operator.plan.membership.quorum import LOST_AFTER_MS
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_problems import LISTED_MAX, failing_pods, listed
 from parti_operator.plan.model.timestamps import as_text
-from parti_operator.plan.model.worker_problems import database_problem, described, refusal
+from parti_operator.plan.model.worker_problems import (
+    database_problem,
+    described,
+    refusal,
+    unhealthy_worker,
+)
 from parti_operator.plan.rollout.error_hold import recorded_hold
 from parti_operator.plan.rollout.fallback import is_restoring
 from parti_operator.plan.rollout.release import is_template_pending
@@ -249,6 +254,7 @@ def _degradations(state: ClusterState, found: Findings) -> list[tuple[str, str]]
         (_VOLUME_MISSING, missing_volumes(state)),
         (quorum.reason, quorum.message if quorum.status == _FALSE else ""),
         ("DatabaseUnavailable", described(state, database_problem)),
+        ("WorkerUnhealthy", described(state, unhealthy_worker)),
         (_PARTITIONS_REFUSED, state.refusal_of_workers or described(state, refusal)),
         ("PartitionsDiffer", found.splitting.differs),
         *(("MemberLost", text) for text in found.replacing.lost),

@@ -26,6 +26,7 @@ from parti import _limits as limits
 from parti._errors import Reason, UnknownOutcome
 from parti._serving.assignment_state import SERVING, Assignment, Concurrency, State
 from parti._serving.handler import AsyncOnRevoked
+from parti._serving.health_checks import HealthChecks
 from parti._serving.intake import Intake, KeyCheck
 from parti._serving.lanes import Runners, text_of
 from parti._serving.lineage import AsyncOnAssigned, Lineage, lineage_of
@@ -75,6 +76,7 @@ class Ownership:
         self.sidecar_silence_s = 0.0  # its `worker_silence_ms`, likewise
         self.charges = Charges()
         self.queued = QueuedTime()
+        self.health = HealthChecks()
 
     def predecessor_of(self, lineage: Lineage) -> Assignment | None:
         """Return the newest unreleased epoch that held these keys; it awaits any older ones."""

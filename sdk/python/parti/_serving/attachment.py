@@ -61,6 +61,8 @@ class Attachment:
         self._done = False  # the worker has sent DONE
         self._late: asyncio.TimerHandle | None = None
         self._clock = SidecarClock()
+        self._checks_wanted = asyncio.Event()
+        self._checks_every_s = 0.0
 
     async def serve(self, sidecar: Sidecar, on_welcome: Callable[[], None]) -> None:
         """Serve until all partitions are handed over; raise if the stream ends earlier."""
@@ -79,6 +81,8 @@ class Attachment:
         }
         if self._ownership.report_feeds is not None:
             tasks.add(asyncio.ensure_future(self._ownership.report_feeds(self.outbox)))
+        if self._ownership.health.by_name:
+            tasks.add(asyncio.ensure_future(self._report_health()))
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -114,6 +118,9 @@ class Attachment:
         self._ownership.partition_count = frame.welcome.partitions
         self._ownership.sidecar_drain_s = frame.welcome.drain_ms / 1000
         self._ownership.sidecar_silence_s = frame.welcome.worker_silence_ms / 1000
+        if frame.welcome.health_every_ms:
+            self._checks_every_s = frame.welcome.health_every_ms / 1000
+            self._checks_wanted.set()
         self.welcomed = True
         self._stream = stream
         now_ms = boottime_ms()
@@ -160,6 +167,10 @@ class Attachment:
     def _wake(self) -> None:
         if self._stream is not None:
             self._stream.wake_soon()
+
+    async def _report_health(self) -> None:
+        await self._checks_wanted.wait()
+        await self._ownership.health.keep_reporting(self.outbox, self._checks_every_s)
 
     def _conclude(self, task: asyncio.Future[None]) -> None:
         try:

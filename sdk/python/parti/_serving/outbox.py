@@ -114,6 +114,11 @@ class Outbox:
         self._full.append(app_pb2.WorkerFrame(feed_counts=counts))
         self._wake()
 
+    def report_health(self, report: app_pb2.HealthReport) -> None:
+        """Queue the result of the worker's health checks."""
+        self._full.append(app_pb2.WorkerFrame(health=report))
+        self._wake()
+
     def report_load(self, load: app_pb2.Load) -> None:
         """Queue a report of handler time and charges."""
         self._full.append(app_pb2.WorkerFrame(load=load))

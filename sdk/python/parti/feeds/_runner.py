@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import logging
 from collections.abc import AsyncIterator, Callable, Iterable
 
@@ -16,6 +17,7 @@ from parti._arguments import listed
 from parti._client import Client
 from parti._errors import NotExecuted
 from parti._serving.assignment_state import Concurrency
+from parti._serving.health_checks import AsyncCheck
 from parti._serving.outbox import Outbox
 from parti._serving.owned_partition import OwnedPartition
 from parti._transport.calls import Backoff
@@ -157,6 +159,21 @@ class Feeds:
     async def report(self, outbox: Outbox) -> None:
         """Report on the feeds to the sidecar, until cancelled."""
         await keep_reporting(self._records, self._connected, outbox)
+
+    def health_checks(self) -> dict[str, AsyncCheck]:
+        """Return a check of the broker for each source that has one, by the check's name."""
+        by_source = {id(feed.source): feed for feed in reversed(self._feeds)}
+        return {
+            f"feed {feed.name}": functools.partial(self._check_broker, feed)
+            for feed in by_source.values()
+            if type(feed.source).check_broker is not Source.check_broker
+        }
+
+    async def _check_broker(self, feed: Feed) -> None:
+        connection = next(each for shared, each in self._open if shared.feed is feed)
+        if not connection.opening.done():
+            raise ConnectionError(connection.failure)
+        await tasks.in_own_task(feed.source.check_broker())
 
     def _connected(self) -> dict[str, bool]:
         """Return whether each feed reaches its broker, without those for which that is unknown."""

@@ -146,6 +146,12 @@ class Source(abc.ABC):
         """Return the number of records after a position, or None if it is unknown."""
         return None
 
+    async def check_broker(self) -> None:  # noqa: B027 - optional
+        """Make one cheap request to the broker, and raise if it fails.
+
+        With `unhealthy_failover_ms`, it is called once a second, also without any partition.
+        """
+
     async def stray_records(self) -> Mapping[str, int] | None:
         """Return the number of records in each place that no partition reads; None if unknown."""
         return None

@@ -159,6 +159,10 @@ class KafkaTopic(ProvingSource):
         first, end = await self._extent(TopicPartition(self.name, partition))
         return max(0, end - max(first, Cursor.parsed(after or "-1").offset + 1))
 
+    async def check_broker(self) -> None:
+        async with self._recovering() as clients:
+            await clients.metadata.end_offsets([TopicPartition(self.name, 0)])
+
     async def stray_records(self) -> Mapping[str, int]:
         """Count the offsets of the partitions that were added to the topic since `open`."""
         metadata = self._clients.metadata

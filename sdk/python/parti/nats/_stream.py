@@ -176,6 +176,9 @@ class NatsStream(ProvingSource):
         async with self._consumers.created(self._layout.template.filter(partition), start) as info:
             return int(info["num_pending"])
 
+    async def check_broker(self) -> None:
+        await self._server.info()
+
     async def stray_records(self) -> Mapping[str, int] | None:
         return await strays_of(self._server, self._layout, (await self._server.info())["state"])
 

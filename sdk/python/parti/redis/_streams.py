@@ -128,6 +128,9 @@ class RedisStreams(ProvingSource):
     async def lag(self, partition: int, after: str) -> int | None:
         return Cursor(self._stream(partition), after).lag(await self._extent(partition))
 
+    async def check_broker(self) -> None:
+        await self._opened.call(lambda redis: redis.xlen(self._stream(0)))
+
     async def stray_records(self) -> Mapping[str, int] | None:
         return await self._opened.call(self._count_strays)
 

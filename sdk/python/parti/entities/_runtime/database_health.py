@@ -9,9 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import re
 from collections.abc import Callable
-from typing import Final
 
 import grpc.aio
 
@@ -22,10 +20,8 @@ from parti._transport.connection import Sidecar
 from parti.entities import _limits as limits
 from parti.entities._runtime.common import Common, DatabaseUnavailableError
 from parti_common.formats.entity_calls import DATABASE_PROBLEM_CHARS_MAX
+from parti_common.text.passwords import without_passwords
 from parti_proto import app_pb2, app_pb2_grpc
-
-# A driver's error may quote a connection string.
-_SECRETS: Final = re.compile(r"(?<=://)\S+(?=@)|(?<=password=)(?:'[^']*'|[^\s&]+)", re.IGNORECASE)
 
 
 class DatabaseHealth:
@@ -69,7 +65,7 @@ class DatabaseHealth:
             else:
                 problem = self._failing_commit()  # such as on a full disk, where reads still work
                 break
-        return " ".join(_SECRETS.sub("***", problem).split())[:DATABASE_PROBLEM_CHARS_MAX]
+        return " ".join(without_passwords(problem).split())[:DATABASE_PROBLEM_CHARS_MAX]
 
 
 async def _cluster_id(address: str) -> str:

@@ -14,6 +14,7 @@ from parti._arguments import bounded, seconds
 from parti._client import Client
 from parti._errors import NotExecuted
 from parti._limits import CLOSE_MS_MAX
+from parti._serving.health_checks import HealthCheck
 from parti._serving.lineage import Lineage
 from parti._transport.connection import Sidecar
 from parti._transport.reconnect import StreamBackoff
@@ -64,6 +65,7 @@ class EntityWorker(Worker):
         name: str | None = None,
         drain_timeout: float | timedelta = DRAIN_TIMEOUT,
         blocked_after: float | timedelta | None = 1.0,
+        health_check: HealthCheck | None = None,
     ) -> None:
         """Prepare a worker.
 
@@ -83,6 +85,7 @@ class EntityWorker(Worker):
             name: see `Worker`.
             drain_timeout: see `Worker`.
             blocked_after: see `Worker`.
+            health_check: see `Worker`. The database is checked without it.
         """
         common = self._common = Common(_store(store), clock, self._crashed)
         awake_max = bounded(awake_max, "awake_max", 0, 1 << 40)
@@ -107,8 +110,11 @@ class EntityWorker(Worker):
             name=name,
             drain_timeout=drain_timeout,
             blocked_after=blocked_after,
+            health_check=health_check,
         )
         self._ownership.describe = describe_call
+        if common.optional.has("identity"):
+            self._ownership.health.by_name["database"] = self._check_database
 
     @property
     def entity_counts(self) -> EntityCounts:
@@ -212,6 +218,10 @@ class EntityWorker(Worker):
                 wait.cancel()
         if not self._stopping.is_set():
             await super()._attach(sidecar, backoff)
+
+    async def _check_database(self) -> None:
+        """Make one query. A failing commit does not count, because its cause may be one key."""
+        await self._common.optional.identity(self.cluster_id)
 
     async def _reattach_after_adoption(self) -> None:
         """Attach again when the database has been transferred to this cluster.

@@ -1,0 +1,149 @@
+"""Runs a worker's health checks, and reports their result to the sidecar.
+
+They run only if the sidecar asks for them, which it does with `unhealthy_failover_ms`. A check that
+hangs has failed, so reports never wait for it. It is not started again until it has ended.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import logging
+import threading
+from collections.abc import Awaitable, Callable
+from concurrent.futures import Future
+
+from parti import _limits as limits
+from parti._arguments import check_function
+from parti._runtime.threads import start_thread
+from parti._serving.handler import is_async
+from parti._serving.outbox import Outbox
+from parti_common.text.passwords import without_passwords
+from parti_proto import app_pb2
+
+logger = logging.getLogger("parti.worker")
+
+HealthCheck = Callable[[], object]
+AsyncCheck = Callable[[], Awaitable[object]]
+
+
+class HealthChecks:
+    """The checks of one worker. Each fails by raising or by returning False."""
+
+    def __init__(self) -> None:
+        self.by_name: dict[str, AsyncCheck] = {}
+        self._thread: _CheckThread | None = None
+        # The latest run of each check, with the time of its start. Its result is its problem.
+        self._runs: dict[str, tuple[asyncio.Task[str], float]] = {}
+        self._logged = ""  # the name of the failing check
+
+    def add_function(self, function: HealthCheck) -> None:
+        """Add the application's own check. A plain function runs in a thread."""
+        check_function(function, "health_check")
+        if is_async(function):
+            self.by_name["health check"] = lambda: _awaited(function())
+        else:
+            self._thread = self.by_name["health check"] = _CheckThread(function)
+
+    def close(self) -> None:
+        if self._thread is not None:
+            self._thread.close()
+
+    async def keep_reporting(self, outbox: Outbox, every_s: float) -> None:
+        """Run the checks and queue one report in each interval, until cancelled."""
+        now_s = asyncio.get_running_loop().time
+        try:
+            while True:
+                next_s = now_s() + every_s
+                for name, check in self.by_name.items():
+                    if name not in self._runs or self._runs[name][0].done():
+                        task = asyncio.create_task(_problem_of(check), name="parti-health-check")
+                        self._runs[name] = task, now_s()
+                await asyncio.wait([task for task, _ in self._runs.values()], timeout=every_s)
+                report = self._report(now_s())
+                outbox.report_health(report)
+                self._log(report)
+                await asyncio.sleep(next_s - now_s())
+        finally:
+            for task, _ in self._runs.values():
+                task.cancel()  # and not awaited, because a check may ignore this
+
+    def _report(self, now_s: float) -> app_pb2.HealthReport:
+        report = app_pb2.HealthReport()
+        for name, (task, began_s) in self._runs.items():
+            took_s = now_s - began_s
+            report.took_ms = max(report.took_ms, min(round(took_s * 1000), limits.TIMEOUT_MS_MAX))
+            if not task.done():
+                problem = _no_answer(took_s)
+            else:
+                problem = "the check was cancelled" if task.cancelled() else task.result()
+            if problem and not report.problem:
+                report.check, report.problem = name, problem
+        return report
+
+    def _log(self, report: app_pb2.HealthReport) -> None:
+        if report.check == self._logged:
+            return
+        self._logged = report.check
+        if report.check:
+            logger.warning("this worker fails a check: %s: %r", report.check, report.problem)
+        else:
+            logger.info("this worker passes its health checks again")
+
+
+async def _problem_of(check: AsyncCheck) -> str:
+    """Run a check, and return why it has failed, or "" if it has passed."""
+    limit = asyncio.timeout(limits.HEALTH_CHECK_MS_MAX / 1000)
+    try:
+        async with limit:
+            return "it returned False" if await check() is False else ""
+    except Exception as error:  # noqa: BLE001 - any error is the check's result
+        if limit.expired():
+            return _no_answer(limits.HEALTH_CHECK_MS_MAX / 1000)
+        text = f"{type(error).__name__}: {error}".removesuffix(": ")
+        text = without_passwords(text[: 2 * limits.ERROR_TEXT_CHARS_MAX])
+        return text[: limits.ERROR_TEXT_CHARS_MAX].encode(errors="replace").decode()
+
+
+def _no_answer(took_s: float) -> str:
+    return f"no answer for {took_s:.0f} s"
+
+
+async def _awaited(result: object) -> object:
+    return await result if inspect.isawaitable(result) else result
+
+
+class _CheckThread:
+    """Calls a plain function, always in the same thread, so that it can keep a connection.
+
+    It is a daemon thread, because a pool's thread that hangs would keep the process from exiting.
+    """
+
+    def __init__(self, function: HealthCheck) -> None:
+        self._function = function
+        self._call: Future[object] | None = None
+        self._wanted = threading.Semaphore(0)
+        self._closed = False
+
+    async def __call__(self) -> object:
+        if self._call is None:
+            start_thread(self._run, "parti-health-check")
+        if self._call is None or self._call.done():
+            self._call = Future()
+            self._call.set_running_or_notify_cancel()  # a cancelled wait leaves it running
+            self._wanted.release()
+        return await _awaited(await asyncio.wrap_future(self._call))
+
+    def close(self) -> None:
+        self._closed = True
+        self._wanted.release()
+
+    def _run(self) -> None:
+        while self._wanted.acquire() and not self._closed:
+            assert self._call is not None
+            try:
+                self._call.set_result(self._function())
+            except BaseException as error:  # noqa: BLE001 - raised in the event loop
+                # An asyncio future rejects StopIteration, and SystemExit would end the loop.
+                fits = isinstance(error, Exception) and not isinstance(error, StopIteration)
+                self._call.set_exception(error if fits else RuntimeError(repr(error)))

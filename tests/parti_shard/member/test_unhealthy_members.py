@@ -1,0 +1,130 @@
+"""Whole members in virtual time, under generated histories of failing health checks.
+
+Replay one seed with `PARTI_HEALTH_SEEDS=7`.
+"""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from parti_proto import admin_pb2
+from parti_shard.owner.health_failover import UNOWNED_MS, Failure, members_to_ask
+from parti_sidecar.running.worker_health import peer_health, worker_health
+from tests.parti_shard.member_harness import PARTITIONS, TTL_MS, A, B, C, D, E, Harness
+from tests.support.seeds import seeds_from
+
+pytestmark = pytest.mark.slow
+
+STEP_MS = 250
+FAILOVER_MS = 4_000
+DOWN = Failure("database", "refused")
+
+
+class Cluster(Harness):
+    """Plays the workers' checks and the driver. A member in `failing` fails its checks."""
+
+    def __init__(self, *members):
+        self.failing, self.took_ms = set(), dict.fromkeys(members, 1)
+        self.unserved_ms = self.longest_unserved_ms = 0
+        super().__init__(*members)
+        self.play(10)
+        assert self.settled()
+
+    def attach(self, member):
+        super().attach(member)
+        health = self.up(member).router.health
+        health.failover_ms = FAILOVER_MS
+        health.worker_attached(self.nodes[member].worker, self.clock(member), has_checks=True)
+
+    def play(self, seconds):
+        for _ in range(round(seconds * 1000 / STEP_MS)):
+            self.run(STEP_MS)
+            self.unserved_ms = 0 if self.all_served() else self.unserved_ms + STEP_MS
+            self.longest_unserved_ms = max(self.longest_unserved_ms, self.unserved_ms)
+            for node in self.nodes.values():
+                if node.worker is not None:
+                    self._drive(node, self.clock(node.me))
+
+    def _drive(self, node, now_ms):
+        health, table = node.up.router.health, node.up.table
+        if (self.now_ms // STEP_MS + node.me) % 4 == 0:
+            failure = DOWN if node.me in self.failing else None
+            health.reported(node.worker, failure, self.took_ms[node.me], now_ms)
+        health.tick(now_ms, unowned=table.count_free() > 0)
+        if health.should_ask(now_ms):
+            health.answered([self._answer(each) for each in members_to_ask(table, node.me)], now_ms)
+        if node.up.router.follow_health(now_ms):
+            self.poll(node)
+
+    def _answer(self, member):
+        health = worker_health(self.up(member), self.clock(member))
+        return peer_health(admin_pb2.Status(worker_health=health))
+
+    def epochs(self):
+        return list(self.up(self.leader).table.epoch)
+
+    def given_up(self):
+        return {m for m in self.nodes if self.up(m).router.health.given_up_for is not None}
+
+
+@pytest.mark.parametrize("sick", [A, C], ids=["leader", "follower"])
+def test_the_partitions_of_one_failing_member_move_and_come_back(sick):
+    cluster = Cluster(A, B, C)
+    cluster.failing = {sick}
+    cluster.play(5.5)
+    assert cluster.all_served()
+    assert sick not in cluster.served_by()
+    cluster.failing = set()
+    cluster.play(9)
+    assert sick not in cluster.served_by()
+    cluster.play(4)
+    assert cluster.served_by().count(sick) == PARTITIONS // 3
+
+
+def test_a_failing_member_serves_again_when_the_others_have_lost_their_workers():
+    cluster = Cluster(A, B, C)
+    cluster.failing = {C}
+    cluster.play(6)
+    cluster.detach(A)
+    cluster.detach(B)
+    cluster.play(5 + (UNOWNED_MS + TTL_MS) / 1000)  # the workers' grace comes first
+    assert cluster.served_by() == [C] * PARTITIONS
+    before = cluster.epochs()
+    cluster.play(15)
+    assert cluster.epochs() == before
+
+
+@pytest.mark.parametrize("seed", seeds_from("PARTI_HEALTH_SEEDS", 2))
+def test_an_outage_for_all_moves_nothing_although_members_enter_and_leave_it_apart(seed):
+    rng = random.Random(seed)
+    cluster = Cluster(*(A, B, C, D, E)[: rng.choice((2, 3, 5))])
+    before, members = cluster.epochs(), list(cluster.nodes)
+    for _ in range(2):
+        for member in rng.sample(members, len(members)):
+            cluster.failing.add(member)
+            cluster.play(rng.uniform(0, 2 / len(members)))
+        cluster.play(rng.choice((1, 5, 20)))
+        for member in rng.sample(members, len(members)):
+            cluster.failing.remove(member)
+            cluster.play(rng.uniform(0, 30 / len(members)))
+        cluster.play(1)
+    assert cluster.epochs() == before
+
+
+@pytest.mark.parametrize("seed", seeds_from("PARTI_HEALTH_SEEDS", 1))
+def test_any_history_keeps_every_partition_owned_and_makes_few_moves(seed):
+    rng = random.Random(seed)
+    cluster = Cluster(*(A, B, C, D, E)[: rng.choice((2, 3, 3, 5))])
+    before, members, began_ms = sum(cluster.epochs()), list(cluster.nodes), cluster.now_ms
+    while cluster.now_ms - began_ms < 100_000:
+        cluster.failing = set(rng.sample(members, rng.choice((0, 1, 1, 1, 2, len(members)))))
+        cluster.took_ms = {member: rng.choice((1, 1, 1, 1, 1, 1, 1, 900)) for member in members}
+        for _ in range(rng.choice((1, 6, 6, 12, 20))):
+            cluster.play(1)
+            assert len(cluster.given_up()) <= len(members) // 2
+    assert cluster.longest_unserved_ms <= STEP_MS
+    failovers = [cluster.up(member).router.health.failovers for member in members]
+    assert max(failovers) <= 4, "waits of 10, 20 and 40 s leave no time for a fifth"
+    assert sum(cluster.epochs()) - before <= 2 * PARTITIONS * sum(failovers)
