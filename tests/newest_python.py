@@ -36,7 +36,7 @@ def main(paths: Sequence[str]) -> int:
     pytest = [f"{ENVIRONMENT}/bin/python", "-m", "pytest", "-n", "2", "--dist", "worksteal"]
     if code := _run([*make, "setup"]):
         return code
-    code = _run([*pytest, "-m", "not external and not slow", *TESTS, *paths])
+    code = _run([*pytest, "-m", "not external", *TESTS, *paths])
     return _run([*make, "smoke", "SELECTED=and not slow"]) or code
 
 

@@ -35,6 +35,7 @@ def test_invalid_resources_violate_the_schema(case: crd_cases.Creation) -> None:
     assert len(_complaints(crd_cases.resource(case.changes, case.name))) == 1
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("case", crd_cases.REFUSED_BY_RULES, ids=_titles)
 def test_resources_that_only_cel_rules_refuse_fit_the_schema(case: crd_cases.Creation) -> None:
     assert _complaints(crd_cases.resource(case.changes, case.name)) == []

@@ -148,6 +148,7 @@ def _assert_statuses_are_known(statuses: list[Object]) -> None:
         assert [error.message for error in checker.iter_errors(status)] == []
 
 
+@pytest.mark.slow
 def test_a_missing_right_is_noticed() -> None:
     missing = ("apps", "statefulsets", "create")
     played: list[Rig] = []

@@ -40,6 +40,7 @@ def test_a_stale_manifest_is_reported_and_rewritten(
     render_manifests.main()
 
 
+@pytest.mark.slow
 def test_the_manifest_lists_all_objects_in_an_applicable_order() -> None:
     text = (render_manifests.ROOT / "manifests" / "install.yaml").read_text(encoding="utf-8")
     documents = list(yaml.safe_load_all(text))

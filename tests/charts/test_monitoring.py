@@ -76,6 +76,7 @@ def _expressions() -> Iterator[tuple[str, str]]:
                 yield panel["title"], target["expr"]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("title", "expression"), list(_expressions()))
 def test_expressions_name_metrics_that_exist(title: str, expression: str) -> None:
     named = _METRIC.findall(expression)
@@ -86,6 +87,7 @@ def test_expressions_name_metrics_that_exist(title: str, expression: str) -> Non
     ] == []
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("title", "expression"), list(_expressions()))
 def test_expressions_are_built_of_functions_that_exist(title: str, expression: str) -> None:
     assert set(_CALLED.findall(expression)) - _FUNCTIONS == set(), title
@@ -93,6 +95,7 @@ def test_expressions_are_built_of_functions_that_exist(title: str, expression: s
         assert expression.count(opening) == expression.count(closing), title
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("title", "expression"), list(_expressions()))
 def test_only_counters_are_turned_into_rates(title: str, expression: str) -> None:
     for name in re.findall(r"(?:rate|increase)\((\w+)", expression):

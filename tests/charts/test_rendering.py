@@ -30,6 +30,7 @@ matrix = pytest.mark.parametrize(
 )
 
 
+@pytest.mark.slow_cases
 @matrix
 def test_what_is_rendered_is_valid_for_kubernetes(values: Mapping[str, Any]) -> None:
     rendered = chart.rendered(values)
@@ -39,6 +40,7 @@ def test_what_is_rendered_is_valid_for_kubernetes(values: Mapping[str, Any]) -> 
             validate(document)
 
 
+@pytest.mark.slow_cases
 @matrix
 def test_the_chart_has_nothing_that_helm_would_warn_of(values: Mapping[str, Any]) -> None:
     report = helm_python.lint(CHART, dict(values), strict=True, kube_version=f"v{KUBERNETES}.0")
@@ -126,6 +128,7 @@ def _environment(rendered: list[Object]) -> dict[str, str]:
     }
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("values", "namespaces"),
     [

@@ -150,6 +150,7 @@ def test_the_admin_of_a_namespace_holds_all_that_the_roles_in_it_grant(name: str
     assert operator_rights({**chart.MATRIX[name], **AS_AN_ADMIN}) - held == set()
 
 
+@pytest.mark.slow
 def test_permissions_for_podmonitors_are_granted_only_where_allowed() -> None:
     def verbs(values: dict[str, object]) -> set[str]:
         return {verb for _, resource, verb in operator_rights(values) if resource == "podmonitors"}

@@ -74,6 +74,7 @@ def test_the_cluster_of_the_cart_becomes_valid_objects() -> None:
     assert 8000 in [port["port"] for port in service["spec"]["ports"]]
 
 
+@pytest.mark.slow
 async def test_a_twin_averages_and_falls_silent_also_after_a_restart() -> None:
     async with Sandbox(Device, Site) as box:
         oven, fan = box.entity(Device, "lab/oven"), box.entity(Device, "lab/fan")

@@ -14,6 +14,7 @@ from examples.demo.recorder import HandlerCall, Recorder, faults, read_calls
 from parti import Location, Phase
 
 
+@pytest.mark.slow
 def test_the_file_is_what_the_generator_writes() -> None:
     lines = read_lines(EVENTS_FILE)
     assert lines == [write(event) for event in generate()]

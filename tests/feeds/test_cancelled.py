@@ -15,6 +15,7 @@ from parti.testing import FakeSidecar
 from tests.feeds.memory import Memory, Seen, stored
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("place", ["open", "read", "lag", "positions", "dead_letters", "handler"])
 async def test_a_feed_continues_after_user_code_cancels_its_own_task(
     sidecar: FakeSidecar, place: str
@@ -91,6 +92,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.slow
 async def test_event_loop_shutdown_is_not_counted_as_a_handler_failure(
     sidecar: FakeSidecar,
 ) -> None:

@@ -12,6 +12,7 @@ from tests.feeds.commands import parti_command
 from tests.feeds.memory import Memory, Seen, stored
 
 
+@pytest.mark.slow
 async def test_a_user_finds_a_failing_record_skips_it_and_replays(sidecar: FakeSidecar) -> None:
     source, seen, at = Memory(), Seen(), f"--addr {sidecar.address}"
     source.add("a", 1, 2, 3)

@@ -72,6 +72,7 @@ async def test_a_record_that_kills_its_workers_becomes_a_dead_letter(sidecar: Fa
     ]
 
 
+@pytest.mark.slow
 async def test_without_dead_letters_the_record_waits_and_counts_as_stalled(
     sidecar: FakeSidecar,
 ) -> None:
@@ -89,6 +90,7 @@ async def test_without_dead_letters_the_record_waits_and_counts_as_stalled(
     assert seen.begun == ["direct"]
 
 
+@pytest.mark.slow
 async def test_suspects_of_two_partitions_run_one_after_the_other(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -53,6 +53,7 @@ async def test_a_start_at_new_holds_before_the_first_effect(
     assert database.effects == [("a", 2)]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("stores", "effects"), [(True, [1, 3, 4]), (False, [1, 2, 4])])
 async def test_a_skip_lasts_only_if_the_handler_stores_positions(
     sidecar: FakeSidecar, database: Database, effects: list[int], *, stores: bool

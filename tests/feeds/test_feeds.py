@@ -79,6 +79,7 @@ async def test_the_position_waits_for_the_first_unfinished_record(sidecar: FakeS
     assert seen.by_key() == {"a": [1, 2, 3], "b": [4, 5]}
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("concurrency", ["partition", "key"])
 async def test_messages_and_records_of_a_key_never_overlap(
     sidecar: FakeSidecar, concurrency: Any
@@ -169,6 +170,7 @@ async def test_a_commit_with_an_unknown_outcome_repeats_nothing(
     assert seen.by_key() == {"a": list(range(10))}
 
 
+@pytest.mark.slow
 async def test_the_commits_of_a_handover_share_transactions() -> None:
     source, seen = Memory(128), Seen()
     async with FakeSidecar(partitions=128) as sidecar, parti.Client(sidecar.address) as client:

@@ -21,6 +21,7 @@ from tests.feeds.memory import Memory, Seen, checkpoints, stored
 SLOT = Slot("log", 1, 0)
 
 
+@pytest.mark.slow
 async def test_a_fenced_out_feed_counts_as_stalled_until_its_position_is_confirmed(
     sidecar: FakeSidecar,
 ) -> None:

@@ -47,6 +47,7 @@ async def test_a_message_is_refused_where_the_records_of_its_key_do_not_run() ->
     assert seen.texts == ["no key", "another thing"]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("concurrency", ["partition", "key"])
 async def test_source_send_reaches_the_partition_of_the_records_across_splits(
     concurrency: Any, fenced: Seen

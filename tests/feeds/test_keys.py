@@ -24,6 +24,7 @@ def test_keys_and_tokens_correspond_one_to_one(key: bytes, token: str) -> None:
     assert token_of(key_of(token)) == token
 
 
+@pytest.mark.slow
 @SEEDED
 @given(st.binary(min_size=1))
 def test_murmur2_is_that_of_kafkas_clients(key: bytes) -> None:

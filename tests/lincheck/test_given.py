@@ -24,6 +24,7 @@ def test_every_history_given_is_judged() -> None:
     assert len(names) >= 75
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("path", _FILES, ids=[str(path.relative_to(_GIVEN)) for path in _FILES])
 def test_verdict(path: Path) -> None:
     result = judge_file(path)

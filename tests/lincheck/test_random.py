@@ -20,6 +20,7 @@ def _replay(name: str, seed: int, history: History) -> str:
     return f"replay with {name}(Random({seed})):\n" + "\n".join(map(str, history.operations))
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("block", range(5))
 def test_agrees_with_brute_force(block: int) -> None:
     verdicts: Counter[bool] = Counter()
@@ -46,6 +47,7 @@ def _few_values(number: int) -> Step | None:
     return steps[number % 3]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("effect", [_unique_writes, _appends, _few_values])
 @pytest.mark.parametrize("seed", range(10))
 def test_what_an_atomic_store_shows_is_linearizable(seed: int, effect: object) -> None:

@@ -54,6 +54,7 @@ async def test_an_order_repeats_only_its_failed_step_under_one_key(monkeypatch) 
     assert charge.kwargs != first.kwargs
 
 
+@pytest.mark.slow
 async def test_the_room_returns_its_latest_posts_and_pages(monkeypatch) -> None:
     chat = from_guide(monkeypatch, "chat")
     async with Sandbox(chat.Room) as sandbox:

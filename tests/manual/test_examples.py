@@ -47,6 +47,7 @@ def test_the_commands_of_the_store(tmp_path: Path) -> None:
             assert not difference(pasted, printed)
 
 
+@pytest.mark.slow
 def test_wrong_settings_are_named_as_shown(tmp_path: Path) -> None:
     [pasted] = commands(written(DOCS / "reference/settings.md"))
     assert not difference(pasted, type_in(tmp_path, pasted.command, exit_code=2))

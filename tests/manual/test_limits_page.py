@@ -176,6 +176,7 @@ COPIES = [
 ]
 
 
+@pytest.mark.slow
 def test_typescript_and_go_have_the_limits_of_python() -> None:
     assert [(folder, name, constant(folder, name)) for folder, name, _ in COPIES] == COPIES
 

@@ -112,6 +112,7 @@ async def test_a_session_expires_after_thirty_days_without_a_visit(monkeypatch):
     assert await store.keys("Session") == []
 
 
+@pytest.mark.slow
 async def test_an_event_is_published_again_under_the_same_id(monkeypatch):
     broker = SimpleNamespace(publish=AsyncMock(side_effect=[ConnectionError, None]))
     monkeypatch.setitem(sys.modules, "services", SimpleNamespace(broker=broker))

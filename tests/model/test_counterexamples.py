@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from asyncio import ensure_future, gather
 
+import pytest
+
 import parti
 from parti.entities.stores import StoreRefusedError
 from parti.entities.stores.sqlite import MemoryStore
@@ -32,6 +34,7 @@ async def test_a_saved_turn_does_not_fail_when_the_repeat_of_its_commit_is_refus
         assert await log.read() == ["x"]
 
 
+@pytest.mark.slow
 async def test_a_repeat_does_not_get_the_answer_of_a_turn_that_was_not_saved():
     store, gate = Tapped(MemoryStore()), Gate()
 
@@ -53,6 +56,7 @@ async def test_a_repeat_does_not_get_the_answer_of_a_turn_that_was_not_saved():
         assert await box.entity(Log, "a").read() == ["x"]
 
 
+@pytest.mark.slow
 async def test_a_take_that_arrives_late_loses_and_repeats_no_turn():
     store, late = Tapped(MemoryStore()), list[Real]()
 

@@ -30,6 +30,7 @@ def test_every_bug_has_one_row() -> None:
     assert [int(row[0]) for row in _rows()] == list(BUGS)
 
 
+@pytest.mark.slow
 def test_every_bug_has_a_test_that_exists() -> None:
     tests = {number: _CODE.findall(row[1]) for number, row in rows().items()}
     assert [number for number, named in tests.items() if not named] == []

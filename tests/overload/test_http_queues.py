@@ -158,6 +158,7 @@ def test_overload_leaves_the_server_useful_and_refuses_the_surplus(queue, keys, 
     assert all(call.timely for call in after if call.sent_s > until_s + TIMEOUT_S)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("queue", QUEUES)
 def test_a_server_that_keeps_up_loses_no_call_and_keys_stay_in_order(queue):
     def rarely_long(rng):
@@ -173,6 +174,7 @@ def test_a_server_that_keeps_up_loses_no_call_and_keys_stay_in_order(queue):
     assert all(times == sorted(times) for times in sent_s.values())
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("keys", "count", "work_s"), [(16, 500, 3_600), (1, 4_500, 1)], ids=["stuck", "hot"]
 )

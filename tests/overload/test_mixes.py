@@ -52,6 +52,7 @@ def test_replies_of_1_mib_leave_room_beside_32_stuck_partitions():
     mix.run()
 
 
+@pytest.mark.slow
 def test_a_slow_reader_does_not_make_other_clients_send_one_message_at_a_time():
     mix = Mix(1, "partition")
     mixes.slow_reader(mix)
@@ -115,6 +116,7 @@ def test_a_backlog_that_waits_only_in_sidecars_is_shed_there(credits_, partition
     mix.run()
 
 
+@pytest.mark.slow
 def test_at_four_fifths_of_the_capacity_rare_long_calls_fail_no_call():
     mix = Mix(1, "partition")
     calls = mix.add(KEYS[mix.partition()][:1], mix.steadily(40, 20), 2, 0.01)

@@ -137,6 +137,7 @@ CALLS: list[tuple[str, Call, list[Any]]] = [
 ]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("call", "values"), [each[1:] for each in CALLS], ids=[c[0] for c in CALLS]
 )

@@ -183,6 +183,7 @@ async def test_refusals_are_raised_at_once_without_retry(sidecar: FakeSidecar) -
     assert sidecar.received_count == 1
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("late_answers_count")
 async def test_refusals_until_the_deadline_name_the_last_one(sidecar: FakeSidecar) -> None:
     sidecar.refuse(Reason.NO_WORKER, times=10_000, retry_after_ms=5)

@@ -324,6 +324,7 @@ worker.run_forever()
 """
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("loop", ["uvloop", "asyncio"])
 async def test_a_signal_to_a_forked_child_stops_the_child_and_not_the_worker(loop: str) -> None:
     async with FakeSidecar(partitions=1) as sidecar:
@@ -351,6 +352,7 @@ background._thread.join()
 """
 
 
+@pytest.mark.slow
 async def test_a_destructor_may_close_a_client_in_the_clients_own_thread(address: str) -> None:
     assert "its own background thread" in await run(COLLECTED, address)
 
@@ -371,6 +373,7 @@ threading.Thread(target=work).start()
 """
 
 
+@pytest.mark.slow
 async def test_a_thread_that_outlives_the_main_one_can_dial_a_name(address: str) -> None:
     assert await run(AFTER_MAIN, address.replace("127.0.0.1", "localhost")) == "b'b'\n"
 

@@ -156,6 +156,7 @@ async def test_closing_a_generator_in_a_task_group_ends_only_its_stream(
         assert setup.worker.counts.attaches == 1
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("form", ["generator", "returned"])
 async def test_a_plain_generator_keeps_the_thread_of_its_handler(form: str) -> None:
     local, threads = threading.local(), {}

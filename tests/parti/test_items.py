@@ -293,6 +293,7 @@ async def test_a_swallowed_cancellation_is_repeated(
         await sidecar.revoke(sidecar.partition_of("a"))
 
 
+@pytest.mark.slow
 async def test_changes_that_the_watch_missed_are_found(
     app: App, sidecar: FakeSidecar, eventually: Eventually, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -305,6 +306,7 @@ async def test_changes_that_the_watch_missed_are_found(
     await eventually(lambda: app.running.keys() == names)
 
 
+@pytest.mark.slow
 async def test_a_sidecar_that_returns_with_older_revisions_is_followed(
     app: App, sidecar: FakeSidecar, eventually: Eventually
 ) -> None:

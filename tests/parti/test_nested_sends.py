@@ -49,6 +49,7 @@ class Forwarder:
             await asyncio.to_thread(self.client.close)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("concurrency", ["key", "free"])
 @pytest.mark.parametrize(("count", "depth"), [(THREADS, 1), (5 * THREADS, 1), (2 * THREADS, 3)])
 async def test_all_are_answered_and_no_more_outer_handlers_run(

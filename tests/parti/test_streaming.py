@@ -169,6 +169,7 @@ async def test_a_stream_outlasts_the_shutdown_notice_of_its_sidecar(
         await leaving
 
 
+@pytest.mark.slow_cases
 @pytest.mark.usefixtures("either_app_server")
 async def test_a_stock_grpc_client_reads_and_cancels_streams(setup: Setup) -> None:
     def request(payload: bytes) -> app_pb2.SendRequest:

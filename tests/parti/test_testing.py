@@ -101,6 +101,7 @@ async def test_held_messages_are_parked_and_then_delivered() -> None:
         await asyncio.gather(*sends)
 
 
+@pytest.mark.slow
 async def test_moving_under_load_loses_nothing_and_epochs_rise() -> None:
     async with (
         FakeSidecar(partitions=2) as sidecar,
@@ -205,6 +206,7 @@ async def test_unary_send_of_other_languages_works_too() -> None:
                 await send(app_pb2.SendRequest(partition=999), timeout=5)
 
 
+@pytest.mark.slow
 async def test_full_parking_refuses() -> None:
     async with FakeSidecar(partitions=1, in_flight_max=10_000) as sidecar:
         sidecar.hold()

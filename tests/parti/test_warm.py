@@ -70,6 +70,7 @@ async def test_the_next_epoch_receives_what_on_revoked_returned(
         assert app.memory[3] == memory
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("first", "second", "memory"),
     [("v1", "v1", LARGE), ("v1", "v2", None), (None, "v1", None), ("v1", None, None)],

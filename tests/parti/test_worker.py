@@ -286,6 +286,7 @@ async def test_more_messages_than_credits_are_refused(
         await asyncio.gather(*sends[:2])
 
 
+@pytest.mark.slow
 async def test_handlers_that_never_suspend_still_yield_to_the_loop(sidecar: FakeSidecar) -> None:
     iterations = 0
 
@@ -334,6 +335,7 @@ def test_one_partition_gets_no_more_credits_than_there_are(credits_: int, of_one
     assert Worker(echo, credits=credits_).partition_credits == of_one
 
 
+@pytest.mark.slow
 async def test_large_replies_are_split_into_frames(sidecar: FakeSidecar) -> None:
     async with Worker(echo, sidecar.address), Client(sidecar.address) as client:
         payload = bytes(300_000)

@@ -62,6 +62,7 @@ def test_standard_output_gets_only_the_file(run: Run) -> None:
     assert run("backup", "save", "-").stdout_bytes == FILE
 
 
+@pytest.mark.slow
 def test_the_kubectl_plugin_saves_to_the_current_directory_or_standard_output(
     cluster: SavingCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -209,6 +210,7 @@ def test_a_gzipped_backup_is_read_from_a_file_a_directory_and_standard_input(
         assert json.loads(shown.stdout)["cluster_id"] == "old"
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("redirected", [False, True], ids=["pipe", "file"])
 def test_dev_stdout_gets_only_the_file(
     cluster: SavingCluster, tmp_path: Path, *, redirected: bool

@@ -45,6 +45,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     DevCluster(tmp_path / ".parti/dev").close()
 
 
+@pytest.mark.slow
 def test_logs_stay_readable_after_down(project: Path) -> None:
     assert dev("up", "-n", "1").exit_code == 0
     (project / ".parti/dev/members/m1/sidecar.log").write_text("one\ntwo\n")
@@ -55,6 +56,7 @@ def test_logs_stay_readable_after_down(project: Path) -> None:
     assert "`parti dev down --wipe` deletes what the last one left" in again.stderr
 
 
+@pytest.mark.slow
 def test_down_wipe_deletes_the_files_of_a_stopped_cluster(project: Path) -> None:
     assert dev("up", "-n", "1").exit_code == 0
     assert dev("down").exit_code == 0
@@ -133,6 +135,7 @@ def test_the_cluster_is_found_from_every_folder_below(
     assert not (project / ".parti/dev/members").exists()
 
 
+@pytest.mark.slow
 def test_the_cluster_of_another_user_is_not_found(
     project: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -146,6 +149,7 @@ def test_the_cluster_of_another_user_is_not_found(
         assert f"no local cluster in {below}" in dev("status").stderr
 
 
+@pytest.mark.slow
 def test_git_does_not_see_the_cluster(project: Path) -> None:
     subprocess.run(["git", "init", "-q"], cwd=project, check=True)
     (project / "app.py").touch()
@@ -219,6 +223,7 @@ def test_reload_replaces_workers_and_leaves_sidecars_alone(project: Path) -> Non
     assert cluster.members()[0].worker != before[0].worker
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("project")
 def test_reload_needs_workers() -> None:
     assert "--reload needs a --worker" in dev("up", "--reload").stderr
@@ -249,6 +254,7 @@ def test_logs_of_several_members_are_merged_by_time(project: Path) -> None:
     assert "Members: m1, m2." in dev("logs", "m3").stderr
 
 
+@pytest.mark.slow
 def test_a_folder_of_the_project_named_members_is_kept(project: Path) -> None:
     own = project / "members/models.py"
     own.parent.mkdir()
@@ -320,6 +326,7 @@ def test_a_script_with_crlf_line_ends_is_diagnosed(project: Path) -> None:
     assert "env:" in dev_run("./app"), "it is tried, so the exit code is that of env"
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("project")
 def test_a_worker_command_with_shell_syntax_gets_a_hint() -> None:
     assert "sh -c" in dev("up", "-n", "1", "--worker", "DEBUG=1 python app.py").stderr
@@ -342,6 +349,7 @@ def test_reload_skips_an_unreadable_folder(tmp_path: Path, monkeypatch: pytest.M
     assert list(scan(tmp_path, [])) == [str(tmp_path / "app.py")]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("project")
 def test_worker_output_reaches_its_log_unbuffered(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)

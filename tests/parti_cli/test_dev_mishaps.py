@@ -82,6 +82,7 @@ def orphan(cluster: DevCluster, first: str = "pass") -> Process:
     return child
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("line", ["down", "kill m1", "stop m1", "reload", "restart"])
 def test_a_child_that_outlives_its_worker_is_stopped(cluster: DevCluster, line: str) -> None:
     child = orphan(cluster)
@@ -89,6 +90,7 @@ def test_a_child_that_outlives_its_worker_is_stopped(cluster: DevCluster, line: 
     assert wait_ended(child, _DEADLINE_S)
 
 
+@pytest.mark.slow
 def test_a_child_that_ignores_sigterm_is_killed_before_the_next_worker(
     cluster: DevCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -98,6 +100,7 @@ def test_a_child_that_ignores_sigterm_is_killed_before_the_next_worker(
     assert wait_ended(child, _DEADLINE_S)
 
 
+@pytest.mark.slow
 def test_a_daemon_that_a_worker_started_is_left_alone(cluster: DevCluster) -> None:
     daemon = orphan(cluster, "os.setsid()")
     assert dev("down").exit_code == 0
@@ -105,6 +108,7 @@ def test_a_daemon_that_a_worker_started_is_left_alone(cluster: DevCluster) -> No
     assert send_signal(daemon, signal.SIGKILL)
 
 
+@pytest.mark.slow
 def test_an_unrelated_process_with_the_pid_of_a_worker_is_left_alone(cluster: DevCluster) -> None:
     cluster.up(1, worker=("true",))
     assert wait_ended(processes(cluster)[1], _DEADLINE_S)
@@ -207,6 +211,7 @@ def test_moving_only_the_cluster_directory_relocates_certificates_but_not_worker
     assert new.load() == replace(state, arguments=["--tls-dir", str(new.certificates)])
 
 
+@pytest.mark.slow
 def test_a_missing_folder_is_not_blamed_on_the_program(cluster: DevCluster) -> None:
     cluster.up(1, worker=_SLEEP)
     gone = Path("gone").resolve()
@@ -251,6 +256,7 @@ def test_sidecars_start_without_the_folder_of_up(cluster: DevCluster) -> None:
     assert dev("add").exit_code == 0
 
 
+@pytest.mark.slow
 def test_a_deleted_current_folder_is_named(
     cluster: DevCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -35,12 +35,14 @@ def closed_port() -> str:
         return f"127.0.0.1:{listener.getsockname()[1]}"
 
 
+@pytest.mark.slow
 def test_ok_is_0(cluster: FakeCluster) -> None:
     with served(cluster) as address:
         ended = parti("members", "--addr", address)
     assert (ended.returncode, ended.stderr) == (0, "")
 
 
+@pytest.mark.slow
 def test_a_refusal_is_1_and_gives_reason_and_advice(cluster: FakeCluster) -> None:
     detail = errors_pb2.ErrorDetail(reason=errors_pb2.REASON_NO_LEADER, message="no leader")
     cluster.refusal = (grpc.StatusCode.UNAVAILABLE, detail)
@@ -102,6 +104,7 @@ def test_text_that_is_not_utf_8_is_2(run: Run, arguments: tuple[str, ...]) -> No
     assert "'a\\udcff' is not UTF-8" in ended.stderr
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("command", [("stats",), ("watch",), ("send", "--key", "k", "x")])
 def test_an_unreachable_sidecar_is_3(command: tuple[str, ...], closed_port: str) -> None:
     ended = parti(*command, "--addr", closed_port, "--timeout", "5")
@@ -193,6 +196,7 @@ def test_help_imports_neither_grpc_nor_rich() -> None:
     assert ended.stdout.endswith("set()\n")
 
 
+@pytest.mark.slow
 def test_every_command_has_help(run: Run) -> None:
     listing = parti("--help").stdout.partition("Commands to start with:")[2]
     names = [

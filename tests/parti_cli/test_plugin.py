@@ -49,6 +49,7 @@ def test_status_shows_conditions_and_members(run: Run) -> None:
     assert "warning: voters 5 of 2 replicas" in result.stdout
 
 
+@pytest.mark.slow
 def test_a_command_of_parti_runs_through_a_forwarded_port(run: Run, kubectl: Kubectl) -> None:
     result = run("members", "orders", "-n", "shop", "-o", "json")
     assert result.exit_code == 0, result.output
@@ -56,6 +57,7 @@ def test_a_command_of_parti_runs_through_a_forwarded_port(run: Run, kubectl: Kub
     assert all("--namespace=shop" in call for call in kubectl.calls)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("options", ["-ojson -n shop", "-n=shop -o json", "-nshop -o=json"])
 def test_short_options_are_read_as_kubectl_reads_them(
     run: Run, kubectl: Kubectl, options: str
@@ -66,6 +68,7 @@ def test_short_options_are_read_as_kubectl_reads_them(
     assert all("--namespace=shop" in call for call in kubectl.calls)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "words", ["FLAGS members orders", "members FLAGS orders", "-n other status orders FLAGS"]
 )
@@ -81,6 +84,7 @@ def test_global_flags_reach_kubectl_from_any_position(
         assert "--namespace=other" not in call
 
 
+@pytest.mark.slow
 def test_a_sign_in_prompt_is_shown_while_kubectl_waits(
     run: Run, kubectl: Kubectl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -108,6 +112,7 @@ def test_an_option_is_not_taken_for_the_name(run: Run, kubectl: Kubectl) -> None
     assert not (kubectl.folder / "calls").exists()
 
 
+@pytest.mark.slow
 def test_arguments_after_the_name_go_to_the_command(run: Run) -> None:
     result = run("explain", "orders", "7")
     assert result.exit_code == 0, result.output
@@ -152,12 +157,14 @@ def test_the_help_of_a_command_needs_no_cluster(run: Run, kubectl: Kubectl) -> N
     assert not (kubectl.folder / "calls").exists()
 
 
+@pytest.mark.slow
 def test_a_ready_pod_is_asked_first(run: Run, kubectl: Kubectl) -> None:
     assert run("members", "orders").exit_code == 0
     forwards = [call for call in kubectl.calls if "port-forward" in call]
     assert ["pod/orders-1" in call for call in forwards] == [True]
 
 
+@pytest.mark.slow
 def test_the_next_pod_is_asked_when_one_cannot_be_reached(run: Run, kubectl: Kubectl) -> None:
     (kubectl.folder / "unreachable").write_text("orders-1")
     assert run("members", "orders").exit_code == 0
@@ -165,6 +172,7 @@ def test_the_next_pod_is_asked_when_one_cannot_be_reached(run: Run, kubectl: Kub
     assert len(forwards) == 2
 
 
+@pytest.mark.slow
 def test_no_reachable_pod_is_exit_code_3_with_the_error_of_kubectl(
     run: Run, kubectl: Kubectl
 ) -> None:
@@ -199,6 +207,7 @@ def test_a_missing_kubectl_is_reported(
     assert "kubectl is not on the PATH" in result.stderr
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("separator", [["--"], ["-n", "shop", "--"], ["--", "--"]])
 def test_a_negative_number_after_two_dashes_stays_a_value(
     run: Run, monkeypatch: pytest.MonkeyPatch, separator: list[str]
@@ -214,6 +223,7 @@ def test_the_help_of_entities_lists_adopt(run: Run) -> None:
     assert "adopt" not in run("entities", "orders", "set", "--help").stdout
 
 
+@pytest.mark.slow
 def test_wrong_arguments_of_the_command_are_exit_code_2(run: Run) -> None:
     result = run("explain", "orders", "seven")
     assert result.exit_code == 2
@@ -317,6 +327,7 @@ CERTIFICATES: dict[str, tuple[str, dict[str, Any] | None, str]] = {
 }
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("case", CERTIFICATES)
 def test_the_certificate_fits_the_pod_that_is_asked(
     case: str, run: Run, kubectl: Kubectl, monkeypatch: pytest.MonkeyPatch

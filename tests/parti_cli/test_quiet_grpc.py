@@ -16,6 +16,7 @@ print(os.environ.get("GRPC_VERBOSITY"))
 """
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("asked", [None, "INFO"])
 def test_the_lines_of_the_core_are_shown_only_on_request(asked: str | None) -> None:
     variables = {**os.environ, "GRPC_TRACE": "api", "GRPC_VERBOSITY": asked}

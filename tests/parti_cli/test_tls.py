@@ -63,6 +63,7 @@ def test_each_tls_mismatch_has_its_own_error(cluster: FakeCluster, tmp_path: Pat
     assert ended.stderr.startswith(f"parti: {tmp_path}/tls.crt: No such file or directory\n")
 
 
+@pytest.mark.slow
 def test_kubectl_parti_uses_the_admin_certificate(
     run: Run, kubectl: Kubectl, tmp_path: Path
 ) -> None:

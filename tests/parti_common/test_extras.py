@@ -76,12 +76,14 @@ def test_a_package_that_only_http_workers_need_is_named(tmp_path: Path) -> None:
     assert (ended, "'parti[sidecar]'` brings httptools" in lines[-1]) == (2, True), lines
 
 
+@pytest.mark.slow
 def test_a_missing_lazily_imported_package_is_reported_at_start(tmp_path: Path) -> None:
     missing = "import sys; sys.modules['prometheus_client'] = None"
     ended, (line,) = run(missing, "parti_sidecar.main", "--data-dir", "d", directory=tmp_path)
     assert (ended, "brings prometheus-client" in line) == (2, True), line
 
 
+@pytest.mark.slow
 def test_an_old_sqlite_is_refused_in_one_sentence(tmp_path: Path) -> None:
     old = (
         "import sqlite3; sqlite3.sqlite_version, sqlite3.sqlite_version_info = '3.34.1', (3, 34, 1)"
@@ -92,6 +94,7 @@ def test_an_old_sqlite_is_refused_in_one_sentence(tmp_path: Path) -> None:
     assert not (tmp_path / "d").exists()
 
 
+@pytest.mark.slow
 def test_slow_checksums_are_refused_in_one_sentence(tmp_path: Path) -> None:
     slow = "import sys; sys.modules['google_crc32c.cext'] = None"
     ended, (line,) = run(slow, "parti_sidecar.main", "--data-dir", "d", directory=tmp_path)

@@ -51,6 +51,7 @@ def serve(calls, slots=1, window=256, *, shed=True):
     return counts
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("slots", "window"), [(1, 256), (1, 32), (4, 1024)])
 @pytest.mark.parametrize("timeouts_ms", [[1000], [700, 2000]], ids=str)
 @pytest.mark.parametrize("times", ["constant", "uniform", "exponential"])
@@ -67,6 +68,7 @@ def test_without_the_rule_an_overloaded_queue_answers_almost_nothing():
     assert serve(arrivals(5, "constant", [1000]), shed=False)["useful"] < 0.1
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("slots", [1, 8])
 @pytest.mark.parametrize("timeouts_ms", [[2000], [6000], [500, 5000]], ids=str)
 @pytest.mark.parametrize("times", TIMES)
@@ -77,6 +79,7 @@ def test_a_queue_that_keeps_up_fails_hardly_more_calls(times, timeouts_ms, slots
     assert serve(calls, slots)["answered"] >= (0.995 if times == "rarely long" else 1) * plain
 
 
+@pytest.mark.slow
 def test_a_burst_that_fits_is_served_whole_although_it_begins_with_long_calls():
     calls = [(n / 100, 30_000 + n / 100, 4000 if n < 5 else 0.1) for n in range(60_000)]
     assert serve(calls)["answered"] == len(calls)

@@ -256,6 +256,7 @@ async def test_calls_share_a_connection_up_to_the_servers_limit(calls):
     assert not first.closed
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("how", ["refusal", "goaway"])
 @pytest.mark.parametrize("size_bytes", [30_000, 100_000, 600_000, limits.COPY_BYTES_MAX])
 async def test_an_unprocessed_call_is_repeated_while_the_origin_has_its_copy(

@@ -163,6 +163,7 @@ def addresses(rig):
     return f"127.0.0.1:{rig.owner.server.sockets[0].getsockname()[1]}", rig.origin.address
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("name", "reader"), CASES)
 async def test_a_call_ends_as_it_does_directly(calls, name, reader):
     end, runs = (ORDERLY | ABRUPT | BEFORE_A_HEAD)[name], []
@@ -198,6 +199,7 @@ async def test_a_call_ends_as_it_does_directly(calls, name, reader):
     await calls.settled()
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("size_bytes", [100, 100_000, 4_000_000])
 @pytest.mark.parametrize("moment", ["at its head", "at its end"])
 async def test_a_call_above_the_last_stream_of_a_goaway_runs_once(calls, size_bytes, moment):

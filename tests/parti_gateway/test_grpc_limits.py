@@ -131,6 +131,7 @@ async def test_calls_count_as_clients_and_idle_connections_make_room():
         await rig.round_trip()
 
 
+@pytest.mark.slow
 async def test_a_flood_of_resets_closes_only_its_connection(calls):
     call, served = await calls.begun()
     flooder = await calls.connect()

@@ -13,6 +13,7 @@ from tests.parti_gateway.rig import running_rig
 pytestmark = pytest.mark.usefixtures("connections_end")
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("later", [0, 100, 3 * HELD_BYTES])
 @pytest.mark.parametrize("first", [1, SMALL_BYTES, SMALL_BYTES + 1, HELD_BYTES - 1])
 async def test_a_body_arrives_unchanged_after_several_refusals(either_rig, first, later):

@@ -20,6 +20,7 @@ pytestmark = pytest.mark.usefixtures("connections_end")
 STREAM_BYTES_MAX = limits.WINDOW_BYTES + (512 << 10) + limits.WINDOW_UPDATE_BYTES
 
 
+@pytest.mark.slow_cases
 async def test_a_slow_reader_holds_up_no_other_stream_and_loses_nothing(either_rig):
     client, stalled = await stalled_download(either_rig)
     await round_trips(either_rig)
@@ -38,6 +39,7 @@ async def test_a_reader_whose_buffer_has_drained_between_two_ticks_is_not_stalle
     assert "stalled" not in rig.origin.cuts()
 
 
+@pytest.mark.slow_cases
 @pytest.mark.skipif(sys.platform != "linux", reason="it depends on the sizes of kernel buffers")
 @pytest.mark.parametrize("reader", ["client", "server"])
 async def test_a_slow_but_steady_reader_is_not_stalled(rig, reader):
@@ -65,6 +67,7 @@ async def test_the_kernel_probes_an_idle_client(rig):
         assert held.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == 60
 
 
+@pytest.mark.slow_cases
 async def test_a_slow_server_holds_up_no_other_stream_and_loses_nothing(either_rig):
     rig = either_rig
     await rig.origin.send("/docs/a", "PUT", body=bytes(LARGE))
@@ -190,6 +193,7 @@ async def test_requests_beyond_the_waiting_limit_are_refused_at_once(rig):
     await rig.until_waiting(others)
 
 
+@pytest.mark.slow_cases
 async def test_many_large_streams_share_a_congested_link(either_rig):
     rig, body = either_rig, bytes(range(256)) * 4096
 

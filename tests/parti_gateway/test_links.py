@@ -163,6 +163,7 @@ async def test_a_link_needs_tls_and_the_role_member(tmp_path, mode):
         assert rig.owner.accepted.empty()
 
 
+@pytest.mark.slow
 async def test_a_renewed_certificate_closes_no_websocket_but_a_removed_ca_does(tmp_path):
     ca, old_ca = authority(), authority("old")
     both = ca.certificate + old_ca.certificate

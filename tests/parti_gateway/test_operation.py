@@ -90,6 +90,7 @@ def test_a_path_cannot_forge_a_field_or_a_line_and_is_shortened(as_json):
     assert len(line) < 4_096
 
 
+@pytest.mark.slow
 async def test_a_blocked_log_drops_and_counts_lines_and_delays_no_request(rig, monkeypatch):
     monkeypatch.setattr(log_output, "UNWRITTEN_BYTES_MAX", 8 << 10)
     reading, writing = os.pipe()

@@ -53,6 +53,7 @@ async def test_an_idle_websocket_and_an_idle_response_have_no_timeout(rig):
     assert (await client.read(1), (await socket.read_frame())[1]) == (b"b", b"late")
 
 
+@pytest.mark.slow
 async def test_a_client_that_reads_nothing_is_reset(rig):
     client, _ = await stalled_download(rig)
     await until_cut(rig, rig.origin, lambda: round_trips(rig))

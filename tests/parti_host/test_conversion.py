@@ -48,6 +48,7 @@ async def updated(url, store):
         yield box
 
 
+@pytest.mark.slow
 @on_both
 async def test_each_entity_is_converted_once_and_keeps_its_log(updated, url, store):
     await updated.entity(fleet.Vehicle, "0").drive(0)
@@ -61,6 +62,7 @@ async def test_each_entity_is_converted_once_and_keeps_its_log(updated, url, sto
     assert (await run(updated, "log", "Vehicle", "2", "trips")).stdout == "0 2\n1 1\n"
 
 
+@pytest.mark.slow
 @on_sqlite
 async def test_entities_that_fail_are_named_and_do_not_stop_the_others(updated, url):
     state = pack({"odometer": -1}).hex()
@@ -79,6 +81,7 @@ async def test_entities_that_fail_are_named_and_do_not_stop_the_others(updated, 
     assert [version for _, version, _ in await select(url, ODOMETERS)] == [1, 3, 1, 2, 2]
 
 
+@pytest.mark.slow_cases
 @on_sqlite
 @pytest.mark.parametrize("failures", [2, 99])
 async def test_a_failure_is_retried_and_a_stopped_run_continues(updated, monkeypatch, failures):
@@ -103,6 +106,7 @@ async def test_a_failure_is_retried_and_a_stopped_run_continues(updated, monkeyp
     assert await convert(updated, "Vehicle") == [0, 5, 0]
 
 
+@pytest.mark.slow
 @on_sqlite
 async def test_workers_of_two_versions_stop_the_command(updated, monkeypatch):
     ask = conversion.ask
@@ -120,6 +124,7 @@ async def test_workers_of_two_versions_stop_the_command(updated, monkeypatch):
     assert "only Vehicle" in (await run(updated, "convert", "vehicle")).stderr
 
 
+@pytest.mark.slow
 @on_sqlite
 async def test_the_rate_is_limited(updated, monkeypatch):
     pauses = []
@@ -158,6 +163,7 @@ class Second(parti.Entity, name="Note"):
         return raw | {"text": raw["text"].upper()}
 
 
+@pytest.mark.slow
 @on_sqlite
 async def test_unknown_fields_former_lists_and_entities_without_state_survive(url):
     async with Sandbox(First, store=url) as box:
@@ -217,6 +223,7 @@ async def test_a_terminated_run_says_how_to_continue(box):
     assert process.returncode == 128 + signal.SIGTERM
 
 
+@pytest.mark.slow
 async def test_the_host_converts_only_if_the_application_offers_it(box, app):
     async def upgrade(line):
         lines = line["state"]["lines"]

@@ -77,6 +77,7 @@ async def test_a_lost_turn_is_not_sent_again_without_a_lease(box, app, is_cut_of
     assert len(app.seen) == 2
 
 
+@pytest.mark.slow
 async def test_long_turns_that_a_crash_interrupts_do_not_wait_for_each_other(box, app, monkeypatch):
     monkeypatch.setattr(limits, "ALONE_S", 0.01)
     turns = gather(*(box.entity(Log, key).add_slowly("g") for key in KEYS))
@@ -87,6 +88,7 @@ async def test_long_turns_that_a_crash_interrupts_do_not_wait_for_each_other(box
     assert await turns == [1] * len(KEYS)
 
 
+@pytest.mark.slow
 async def test_many_short_turns_that_a_crash_interrupts_soon_run_together(box, app, monkeypatch):
     """Each turn ends before the next one would have to start beside it."""
     monkeypatch.setattr(limits, "ALONE_S", 0.1)
@@ -166,6 +168,7 @@ async def test_partitions_leave_an_absent_application_and_return(box, app, monke
     assert await turn == 1
 
 
+@pytest.mark.slow
 async def test_a_host_that_was_ready_attaches_again_during_a_database_outage(box, app, store):
     store.away = True
     app.version = 2
@@ -185,6 +188,7 @@ async def freeze(box, monkeypatch) -> None:
     await until(lambda: len(probes) > 2 * limits.PROBE_FAILURES_MAX or box.host.counts.attaches > 1)
 
 
+@pytest.mark.slow
 async def test_a_silent_application_is_given_up_after_the_sidecars_silence(box, monkeypatch):
     monkeypatch.setattr(limits, "PROBE_EVERY_S", 0.01)
     box.worker._ownership.sidecar_silence_s = 3_600
@@ -194,6 +198,7 @@ async def test_a_silent_application_is_given_up_after_the_sidecars_silence(box, 
     await until(lambda: box.host.counts.attaches > 1)
 
 
+@pytest.mark.slow
 async def test_a_turn_that_blocks_the_application_runs_once(box, app, monkeypatch):
     monkeypatch.setattr(limits, "PROBE_EVERY_S", 0.01)
     turn = ensure_future(box.entity(Log, "a").add_slowly("g"))
@@ -203,6 +208,7 @@ async def test_a_turn_that_blocks_the_application_runs_once(box, app, monkeypatc
     assert (await turn, len(app.seen)) == (1, 1)
 
 
+@pytest.mark.slow
 async def test_a_silent_application_is_given_up_when_its_turn_has_timed_out(app, monkeypatch):
     monkeypatch.setattr(limits, "PROBE_EVERY_S", 0.01)
     async with Hosted(app, turn_timeout=0.5) as box:
@@ -213,6 +219,7 @@ async def test_a_silent_application_is_given_up_when_its_turn_has_timed_out(app,
         await gather(turn, return_exceptions=True)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("method", ["add", "read"])
 async def test_deaths_count_with_the_call_across_slow_restarts(
     box, app, monkeypatch, caplog, method

@@ -73,6 +73,7 @@ async def test_a_time_of_death_that_is_no_number_is_refused(app):
     assert await ending(app, "yesterday") == 400
 
 
+@pytest.mark.slow
 async def test_a_subscription_ends_a_hosted_application_only_twice(box, app, monkeypatch):
     restart_slowly(box, app, monkeypatch, "follow")
     with pytest.raises(parti.PartiError, match="broke 2 times"):

@@ -21,6 +21,7 @@ from tests.parti_host.application import call
 from tests.parti_host.inspection_helpers import either_language, rows, run
 
 
+@pytest.mark.slow
 @on_both
 async def test_keys_and_reminders_are_listed_page_by_page(box, monkeypatch):
     monkeypatch.setattr(inspection, "PAGE_ROWS", 2)
@@ -38,6 +39,7 @@ async def test_keys_and_reminders_are_listed_page_by_page(box, monkeypatch):
     assert "more than 3" in limited.stderr
 
 
+@pytest.mark.slow_cases
 @either_language
 async def test_a_call_changes_what_is_shown(box, kinds):
     await box.restart(*kinds)
@@ -51,6 +53,7 @@ async def test_a_call_changes_what_is_shown(box, kinds):
     assert box.worker.entity_counts.awake == 0
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("arguments", "code", "cause"),
     [

@@ -65,6 +65,7 @@ async def test_a_deletion_empties_the_log_before_the_turns_appends(box, app, sto
     assert await store.keys("Log") == await store.keys("~entry") == []
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("fields", "cause"),
     [
@@ -171,6 +172,7 @@ async def test_an_append_alone_runs_a_watch_again(box, app):
         assert await anext(changes) == ["a"]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("saved_by", ["host", "python"])
 async def test_a_saved_list_becomes_the_log_once(app, store, saved_by):
     old = Application()
@@ -195,6 +197,7 @@ async def test_a_saved_list_becomes_the_log_once(app, store, saved_by):
     await old.stop()
 
 
+@pytest.mark.slow
 async def test_python_and_the_application_continue_each_others_log(box, app):
     await call(app.url, "Log.add", "k", {"from": "host"})
     await box.restart(Log)

@@ -84,6 +84,7 @@ async def save(store, kind: str, version: int, data: bytes) -> None:
     await store.real._column(query, (kind, version, data))
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("by", ["turn", "command"])
 @pytest.mark.parametrize("has_state", [True, False])
 async def test_the_host_erases_an_entity_with_its_reminders(box, app, by, has_state):
@@ -100,6 +101,7 @@ async def test_the_host_erases_an_entity_with_its_reminders(box, app, by, has_st
     assert "later" in await box.entity(Log, "b").read()
 
 
+@pytest.mark.slow_cases
 @on_both
 @either_language
 async def test_a_repair_reaches_memory_and_the_database_once(box, kinds, caplog):
@@ -152,6 +154,7 @@ async def test_a_repair_waits_for_the_running_turn_and_sees_its_change(box, kind
     assert "no longer at revision" in (await repair).stderr
 
 
+@pytest.mark.slow_cases
 @either_language
 async def test_reminders_and_tells_are_cancelled_or_run_by_name(box, kinds):
     await box.restart(*kinds)
@@ -166,6 +169,7 @@ async def test_reminders_and_tells_are_cancelled_or_run_by_name(box, kinds):
     assert await box.entity(Log, "a").read() == ["n2", "n"]
 
 
+@pytest.mark.slow
 async def test_a_failing_reminder_shows_its_error_and_runs_after_a_repair(python):
     await python.entity(Account, "a").start(daily=False)
     await python.advance(1_000)
@@ -188,6 +192,7 @@ async def test_running_a_repeating_reminder_early_keeps_its_schedule(python):
     assert len({*RUNS}) == 2
 
 
+@pytest.mark.slow
 async def test_a_list_that_is_not_yet_converted_is_named_and_does_not_hinder_set(python):
     class Listed(parti.Entity, name="Room"):
         title: str = ""
@@ -213,6 +218,7 @@ async def test_a_list_that_is_not_yet_converted_is_named_and_does_not_hinder_set
     assert await python.entity(Room, "a").read() == ["lobby", "hello"]
 
 
+@pytest.mark.slow
 async def test_set_keeps_secrets_replaces_the_object_and_wakes_subscriptions(python):
     account = python.entity(Account, "a")
     await account.fill()
@@ -227,6 +233,7 @@ async def test_set_keeps_secrets_replaces_the_object_and_wakes_subscriptions(pyt
         await python.restart()
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("field", "value", "cause"),
     [
@@ -245,6 +252,7 @@ async def test_a_value_that_does_not_fit_is_refused(python, field, value, cause)
     assert await shown(python, "Account") == before
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("version", [1, 2])
 async def test_unreadable_state_is_repaired_field_by_field(python, store, version):
     class Current(Account, name="Account"):
@@ -270,6 +278,7 @@ async def test_a_repair_cannot_make_an_older_state_unreadable(python, store):
     assert (await shown(python, "Account"))["state"] == {"credit": 1}
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("version", "data"), [(9, b"{}"), (1, b"junk"), ((1 << 30) + 1, b"junk")])
 async def test_newer_or_damaged_state_can_be_deleted_but_not_set(python, store, version, data):
     await save(store, "Account", version, data)
@@ -278,6 +287,7 @@ async def test_newer_or_damaged_state_can_be_deleted_but_not_set(python, store, 
     assert await python.entity(Account, "a").summary() == "0 0 None None b''"
 
 
+@pytest.mark.slow
 async def test_a_log_is_listed_in_pages_survives_set_and_goes_with_delete(
     python, store, monkeypatch
 ):

@@ -35,6 +35,7 @@ async def route(request: pytest.FixtureRequest, box: Hosted, app: Application) -
     return app.url
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("app", [1, 64], indirect=True)
 async def test_a_turn_streams_to_callers_in_every_form(route: str, box: Hosted) -> None:
     words = ("a\nb", "@", "c")
@@ -58,6 +59,7 @@ async def test_failures_are_statuses_before_the_first_chunk_and_events_after_it(
     assert await rest(events(route, "add")) == [1, END]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("again", "expected"),
     [

@@ -77,6 +77,7 @@ async def test_a_roll_and_a_rollback_mix_methods_fields_and_versions(box, app, s
     assert await lines_of(box, ["idle"]) == [["reminded"]]
 
 
+@pytest.mark.slow
 async def test_a_kind_changes_its_language_with_reminders_and_receipts_pending(box, app, store):
     log, named = box.entity(Log, "a"), box.entity(Log, "a", call_id="1")
     assert await named.add("é") == 1
@@ -98,6 +99,7 @@ async def test_a_kind_changes_its_language_with_reminders_and_receipts_pending(b
     assert await box.entity(Rich, "a").values() == values
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("field", ["at", "anything"])
 async def test_a_python_value_that_json_would_change_is_refused_by_name(box, field):
     await box.restart(Rich)

@@ -90,6 +90,7 @@ def send_some(rng, client, unsent):
                 del unsent[stream_id]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("seed", range(10))
 def test_an_h2_client_gets_interleaved_messages_back_under_any_window(seed):
     """The h2 library raises if the server violates flow control or a stream's state."""
@@ -123,6 +124,7 @@ def test_an_h2_client_gets_interleaved_messages_back_under_any_window(seed):
     assert not echo.connection.streams
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("seed", range(3))
 def test_damaged_conversations_raise_nothing(seed):
     rng, seeds = random.Random(seed), fuzz.seeds() + fuzz.responses()

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import random
 
+import pytest
+
 from parti_http2 import frames
 from parti_http2.messages import prefixed
 from tests.parti_http2.echo import OPENING, Echo, data, request, split_frames
@@ -18,6 +20,7 @@ def pieces(rng, whole):
         whole = whole[size:]
 
 
+@pytest.mark.slow
 def test_messages_that_are_cut_anywhere_are_echoed_unchanged():
     for seed in range(400):
         rng, echo = random.Random(seed), Echo()

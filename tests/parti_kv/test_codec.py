@@ -90,6 +90,7 @@ COMMAND: st.SearchStrategy[Command] = st.one_of(
 )
 
 
+@pytest.mark.slow
 @given(COMMAND)
 def test_commands_round_trip(command: Command) -> None:
     data = encode_command(command, 1)
@@ -97,6 +98,7 @@ def test_commands_round_trip(command: Command) -> None:
     assert decode_command(data, 2) == command
 
 
+@pytest.mark.slow
 @given(COMMAND, st.data())
 def test_damaged_commands_are_refused_or_are_other_commands(
     command: Command, draw: st.DataObject
@@ -124,6 +126,7 @@ def test_any_bytes_are_refused_or_a_command(data: bytes) -> None:
             continue
 
 
+@pytest.mark.slow
 @given(TXN)
 def test_transactions_round_trip(txn: Txn) -> None:
     data = encode_txn(txn)
@@ -248,6 +251,7 @@ def test_a_snapshot_without_one_of_its_parts_is_refused() -> None:
             KvStore().restore(b"".join(whole[:missing] + whole[missing + 1 :]))
 
 
+@pytest.mark.slow
 def test_chunks_are_neither_large_nor_many() -> None:
     """A chunk is encoded in one step, so its size bounds how long the loop is blocked."""
     store = KvStore()

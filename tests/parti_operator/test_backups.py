@@ -103,6 +103,7 @@ def test_the_job_pulls_like_the_members_and_gets_no_proxy_of_their_mesh(mesh, va
     assert pod["spec"]["imagePullSecrets"] == pulling["imagePullSecrets"]
 
 
+@pytest.mark.slow
 def test_the_status_and_the_metrics_follow_the_runs():
     rig = Rig()
     saved_s = datetime.fromisoformat(MONDAY_DONE).timestamp()
@@ -144,6 +145,7 @@ def test_a_role_without_cron_jobs_blocks_only_the_backups():
     play(rig, script)
 
 
+@pytest.mark.slow
 def test_a_cron_job_of_another_owner_is_reported_and_left_alone():
     rig = Rig()
 

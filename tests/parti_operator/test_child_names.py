@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from parti_operator.kube.api import EVENT, SERVICE
 from tests.parti_operator.rig import Rig
 
 
+@pytest.mark.slow
 def test_renaming_the_service_resolves_a_name_conflict() -> None:
     rig = Rig()
     service = {

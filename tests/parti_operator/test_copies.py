@@ -130,6 +130,7 @@ def test_a_copy_names_the_step_that_continues_it_once_the_original_is_gone(new_r
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_restore_in_place_is_adopted_and_continues() -> None:
     rig = guarded(TlsRig())
 
@@ -162,6 +163,7 @@ def test_a_restore_without_volumes_becomes_a_new_cluster_beside_the_original() -
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_an_orphan_that_the_spec_does_not_need_is_left_alone() -> None:
     rig = Rig()
 
@@ -236,6 +238,7 @@ def test_a_cluster_whose_workers_refuse_all_partitions_is_degraded(refused, degr
     assert ("fenced out" in rows["Degraded"]["message"]) is degraded
 
 
+@pytest.mark.slow
 def test_labels_and_annotations_reach_existing_claims_and_replace_no_pod() -> None:
     rig = guarded(Rig())
 

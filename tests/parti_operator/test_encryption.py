@@ -44,6 +44,7 @@ from tests.parti_operator.rig import OperatorRun
 from tests.parti_operator.tls_harness import CA, RELEASED_IMAGE, TlsRig
 
 
+@pytest.mark.slow
 def test_a_new_cluster_is_encrypted_from_the_start() -> None:
     rig = TlsRig()
 
@@ -138,6 +139,7 @@ def test_certificates_are_renewed_with_no_pod_replaced() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_cluster_with_a_name_conflict_still_renews_its_certificate() -> None:
     rig = TlsRig()
 
@@ -154,6 +156,7 @@ def test_a_cluster_with_a_name_conflict_still_renews_its_certificate() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_cluster_that_was_off_for_longer_than_its_certificate_lives_comes_back() -> None:
     rig = TlsRig()
 
@@ -240,6 +243,7 @@ def test_replicas_that_start_together_make_one_ca() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("damage", ["deleted", "emptied", "another key"])
 def test_an_unusable_secret_is_reissued(damage: str) -> None:
     """Members keep using the files that they have loaded."""
@@ -326,6 +330,7 @@ def test_a_mode_written_before_members_had_certificates_does_not_count() -> None
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_foreign_secret_keeps_its_name() -> None:
     """`NAME-tls` is a common name for the certificate of an Ingress."""
     rig = TlsRig()
@@ -416,6 +421,7 @@ def test_a_pinned_image_needs_tls_enabled_explicitly() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_pod_that_is_down_leaves_the_cluster_encrypted() -> None:
     rig = TlsRig()
 

@@ -43,6 +43,7 @@ def fail_readiness(rig: TlsRig) -> None:
     asyncio.get_running_loop().call_later(5, delattr, rig.harness, "_serves")
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("damage", [delete, orphan, orphan_and_delete_mode, unmount])
 def test_members_keep_requiring_tls(damage: Callable[[TlsRig], None]) -> None:
     rig = TlsRig()

@@ -68,6 +68,7 @@ def test_a_running_cluster_switches_away_from_a_users_secret(tls: Any, modes: li
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_secret_that_was_deleted_too_early_is_reported() -> None:
     """A kubelet does not update the mode in a volume whose Secret is missing."""
     rig = TlsRig()
@@ -84,6 +85,7 @@ def test_a_secret_that_was_deleted_too_early_is_reported() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_members_keep_their_secret_when_the_former_name_becomes_free() -> None:
     rig = TlsRig()
 
@@ -121,6 +123,7 @@ def test_a_lost_secret_does_not_bring_a_retired_ca_back() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_cached_ca_stays_in_use_when_rereading_it_fails() -> None:
     rig = TlsRig()
 

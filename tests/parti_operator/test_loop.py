@@ -65,6 +65,7 @@ def test_a_cluster_is_created_bootstrapped_once_and_ready() -> None:
     _play(rig, script)
 
 
+@pytest.mark.slow
 def test_scaling_up_and_down_drains_and_loses_nothing() -> None:
     rig = Rig()
 
@@ -86,6 +87,7 @@ def test_scaling_up_and_down_drains_and_loses_nothing() -> None:
     _play(rig, script)
 
 
+@pytest.mark.slow
 def test_a_new_template_rolls_every_pod_and_loses_nothing() -> None:
     rig = Rig()
 
@@ -139,6 +141,7 @@ def test_deleting_the_cluster_leaves_only_what_is_kept() -> None:
     _play(rig, script)
 
 
+@pytest.mark.slow
 def test_a_cluster_recreated_on_retained_disks_continues() -> None:
     rig = Rig()
 
@@ -157,6 +160,7 @@ def test_a_cluster_recreated_on_retained_disks_continues() -> None:
 # --- drift, conflicts, bad specs
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("kind", "name"),
     [
@@ -179,6 +183,7 @@ def test_a_deleted_child_is_back_within_five_seconds(kind: Kind, name: str) -> N
     _play(rig, script)
 
 
+@pytest.mark.slow
 def test_an_edited_child_is_repaired_within_five_seconds() -> None:
     rig = Rig()
 
@@ -201,6 +206,7 @@ def test_an_edited_child_is_repaired_within_five_seconds() -> None:
     _play(rig, script)
 
 
+@pytest.mark.slow
 def test_fields_added_to_a_child_are_removed_within_five_seconds_and_once() -> None:
     rig = Rig()
     place = (STATEFUL_SET, "shop", "orders")
@@ -348,6 +354,7 @@ def test_an_invalid_spec_is_reported_and_a_corrected_one_applied() -> None:
 # --- errors of the API
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("status", "moment"),
     [(0, "after"), (409, "before"), (410, "before"), (429, "before"), (500, "after")],
@@ -392,6 +399,7 @@ def test_a_long_api_outage_is_retried_with_backoff() -> None:
     _play(rig, script)
 
 
+@pytest.mark.slow
 def test_a_stale_cache_never_causes_a_wrong_action() -> None:
     """Watches deliver no events while the cluster is scaled down and up again."""
     rig = Rig()

@@ -74,6 +74,7 @@ def test_optimised_python_is_refused() -> None:
     assert "-O" in ended.stderr
 
 
+@pytest.mark.slow
 def test_help_works_without_kubernetes() -> None:
     ended = subprocess.run(
         [sys.executable, "-m", "parti_operator", "--help"],

@@ -10,6 +10,7 @@ from parti_operator.kube.api import CLAIM, PARTI_CLUSTER, STATEFUL_SET
 from tests.parti_operator.rig import Rig
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("paused", [True, False])
 def test_a_cluster_scaled_to_nothing_by_hand_comes_back_with_its_disks(*, paused: bool) -> None:
     """This happens while the operator is paused or down, for maintenance or to save money."""

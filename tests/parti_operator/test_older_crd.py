@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from parti_operator.plan.planner import IDLE_MS
 from parti_operator.plan.settings.spreading import CALM_MS
 from parti_operator.reconcile.reconciler import FAST_POLL_WINDOW_MS
@@ -17,6 +19,7 @@ def crowded_rig():
     return rig
 
 
+@pytest.mark.slow
 def test_fields_that_the_crd_drops_cause_no_polling():
     rig, dropped = crowded_rig(), set()
     merge = rig.kube.merge
@@ -43,6 +46,7 @@ def test_fields_that_the_crd_drops_cause_no_polling():
     assert dropped == {"spread", "rolloutsDisabled"}
 
 
+@pytest.mark.slow
 def test_a_voter_is_still_evicted_on_time_with_the_current_crd():
     rig = crowded_rig()
 

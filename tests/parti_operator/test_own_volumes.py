@@ -16,6 +16,7 @@ def claim(name: str) -> dict[str, Any]:
     return {"metadata": {"name": name}, "spec": {"resources": {"requests": {"storage": "2Gi"}}}}
 
 
+@pytest.mark.slow
 def test_a_scale_down_keeps_application_claims_and_deletes_data_claims() -> None:
     rig = Rig()
 

@@ -46,6 +46,7 @@ def test_a_pause_names_certificates_that_are_missing() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_pause_is_named_as_what_holds_an_upgrade_back() -> None:
     rig = Rig()
 

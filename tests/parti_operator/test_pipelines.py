@@ -75,6 +75,7 @@ def test_a_refused_template_fails_at_once_leaves_scaling_intact_and_is_tried_aga
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_no_event_reports_an_action_that_was_refused():
     rig = Rig()
 
@@ -93,6 +94,7 @@ def test_no_event_reports_an_action_that_was_refused():
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_an_undo_of_the_stateful_set_gets_a_warning_and_reports_no_roll():
     rig = Rig()
 
@@ -108,6 +110,7 @@ def test_an_undo_of_the_stateful_set_gets_a_warning_and_reports_no_roll():
     rig.play(script)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("selector", "target", "warns"),
     [

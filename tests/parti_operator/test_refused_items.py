@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from parti_operator.actions import DeclareItems
 from parti_operator.admin_client import SidecarError
 from tests.parti_operator.rig import Rig
 
 
+@pytest.mark.slow
 def test_a_refusal_is_shown_and_the_items_are_declared_when_it_ends() -> None:
     rig = Rig()
 

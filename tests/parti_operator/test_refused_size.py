@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from parti_operator.kube.api import CLAIM, KubeError
 from tests.parti_operator.rig import Rig
 
 
+@pytest.mark.slow
 def test_the_status_keeps_the_size_of_the_claims_and_a_revert_ends_the_refusal() -> None:
     rig = Rig()
 

@@ -59,6 +59,7 @@ class RestoreRig(Rig):
         return text in str(self.status().get("conditions"))
 
 
+@pytest.mark.slow
 def test_one_pod_restores_and_later_changes_of_the_field_replace_no_pod():
     rig = RestoreRig()
 
@@ -77,6 +78,7 @@ def test_one_pod_restores_and_later_changes_of_the_field_replace_no_pod():
     play(rig, script)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("restore", "read"),
     [(FROM_URL, "s3://bucket/orders"), ({"upload": True}, "/backups/uploaded.backup")],
@@ -94,6 +96,7 @@ def test_a_url_or_an_upload_is_restored_and_leaves_nothing_in_the_pods(restore, 
     play(rig, script)
 
 
+@pytest.mark.slow
 def test_the_restored_pod_is_replaced_without_a_rollout_slot():
     rig = RestoreRig()
     rig.rolls_max = 0
@@ -105,6 +108,7 @@ def test_the_restored_pod_is_replaced_without_a_rollout_slot():
     play(rig, script)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("fixed", "read"), [({"path": "a.backup"}, "/backups/a.backup"), (None, "")]
 )
@@ -121,6 +125,7 @@ def test_a_refused_backup_is_reported_and_the_spec_can_be_corrected(fixed, read)
     play(rig, script)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("version", "restore"), [("0.2.0", RESTORE), ("0.3.0", FROM_URL)])
 def test_a_sidecar_that_cannot_read_the_backup_is_not_bootstrapped(version, restore):
     rig = RestoreRig()
@@ -134,6 +139,7 @@ def test_a_sidecar_that_cannot_read_the_backup_is_not_bootstrapped(version, rest
     play(rig, script)
 
 
+@pytest.mark.slow
 def test_blank_pods_that_were_created_without_the_backup_are_not_bootstrapped():
     rig = RestoreRig()
 
@@ -152,6 +158,7 @@ def test_blank_pods_that_were_created_without_the_backup_are_not_bootstrapped():
     play(rig, script)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("replicas", [1, 3])
 def test_kept_volumes_continue_their_cluster_with_a_warning(replicas):
     rig = RestoreRig()

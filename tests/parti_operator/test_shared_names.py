@@ -39,6 +39,7 @@ async def begun_before_0_7(rig):
     await rig.operator()
 
 
+@pytest.mark.slow
 def test_a_cluster_keeps_the_name_of_its_secret_even_if_that_is_deleted():
     rig = TlsRig()
 
@@ -78,6 +79,7 @@ def test_pods_leave_an_overwritten_secret_without_a_step_to_plaintext(is_recreat
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_another_tools_certificate_in_the_admin_secret_stays_and_is_reported():
     rig = TlsRig()
 

@@ -111,6 +111,7 @@ def test_certificates_are_renewed_while_a_ca_rotation_is_held(spec: dict[str, An
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_pause_names_certificates_whose_ca_is_lost() -> None:
     rig = TlsRig()
 

@@ -57,6 +57,7 @@ def test_a_message_round_trips(message: Message) -> None:
     assert decode_message(encode_message(message)) == message
 
 
+@pytest.mark.slow
 @given(conf_states)
 def test_a_membership_round_trips(conf: ConfState) -> None:
     assert decode_conf_state(encode_conf_state(conf)) == conf

@@ -34,6 +34,7 @@ CHANGES = st.one_of(
 )
 
 
+@pytest.mark.slow
 @given(CHANGES)
 def test_changes_survive_their_byte_form(change: ConfChange) -> None:
     assert decode_conf_change(*encode_conf_change(change)) == change
@@ -106,6 +107,7 @@ def test_a_configuration_is_restored_as_it_was(state: ConfState) -> None:
     assert list(restored.progress) == sorted(restored.progress)
 
 
+@pytest.mark.slow
 @given(
     st.lists(
         st.builds(SingleChange, st.sampled_from(ChangeType), st.integers(1, 6).map(MemberId)),

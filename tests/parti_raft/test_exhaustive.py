@@ -21,6 +21,7 @@ def test_no_interleaving_of_a_small_group_violates_anything(bounds: Bounds) -> N
     assert {"FOLLOWER", "CANDIDATE", "LEADER"} <= found.roles.keys()
 
 
+@pytest.mark.slow
 def test_a_search_is_the_same_each_time() -> None:
     bounds = Bounds(elections=1, proposals=0)
     first, second = (Search(bounds).run() for _ in range(2))
@@ -32,6 +33,7 @@ def _always(*_args: object) -> bool:
     return True
 
 
+@pytest.mark.slow
 def test_votes_for_an_old_log_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(RaftLog, "is_up_to_date", _always)
     with pytest.raises(ViolationError, match=r"leader of term|disks hold"):

@@ -49,6 +49,7 @@ def test_encoded_sizes(each: Entry, size: int) -> None:
     assert encoded_size(each) == size
 
 
+@pytest.mark.slow
 @given(st.lists(st.binary(max_size=40), max_size=8), st.integers(0, 200))
 def test_as_many_entries_as_fit_but_at_least_one(payloads: list[bytes], limit: int) -> None:
     entries = [entry(1, at, data) for at, data in enumerate(payloads, 1)]

@@ -36,6 +36,7 @@ def test_a_majority_holds_the_committed_index_and_none_a_larger_one(
     assert 2 * holding[1] <= len(voters)
 
 
+@pytest.mark.slow
 @given(IDS, IDS, ACKS)
 def test_a_joint_quorum_commits_what_both_halves_commit(
     one: set[MemberId], other: set[MemberId], acked: dict[MemberId, int]
@@ -45,6 +46,7 @@ def test_a_joint_quorum_commits_what_both_halves_commit(
     assert committed_index(other, one, acked.get) == min(halves)
 
 
+@pytest.mark.slow
 @given(IDS, VOTES)
 def test_an_election_is_decided_exactly_when_no_answer_can_change_it(
     voters: set[MemberId], votes: dict[MemberId, bool]

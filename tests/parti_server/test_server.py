@@ -427,6 +427,7 @@ async def until(condition: Callable[[], bool]) -> None:
             await asyncio.sleep(0)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("leaves", [True, False])
 async def test_a_stream_ends_when_its_caller_leaves_or_stops_reading(*, leaves: bool) -> None:
     ended = asyncio.Event()

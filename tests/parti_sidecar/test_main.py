@@ -62,6 +62,7 @@ def make_member(data_dir: Path, cluster_id: str) -> None:
     storage.close()
 
 
+@pytest.mark.slow
 def test_every_contradiction_has_its_line(tmp_path: Path) -> None:
     lines = refused(
         EXIT_CANNOT_START,
@@ -76,10 +77,12 @@ def test_every_contradiction_has_its_line(tmp_path: Path) -> None:
     assert not (tmp_path / "d").exists()
 
 
+@pytest.mark.slow
 def test_an_unknown_flag_is_one_line() -> None:
     assert refused(EXIT_CANNOT_START, "--fast") == ["unrecognized arguments: --fast"]
 
 
+@pytest.mark.slow
 def test_the_effective_settings_are_printed(tmp_path: Path) -> None:
     done = run_sidecar("--data-dir", str(tmp_path), "--zone", "z1", "--print-config")
     assert (done.returncode, done.stderr) == (0, "")
@@ -87,6 +90,7 @@ def test_the_effective_settings_are_printed(tmp_path: Path) -> None:
     assert (printed["zone"], printed["data_dir"]) == ("z1", str(tmp_path))
 
 
+@pytest.mark.slow
 def test_settings_are_printed_without_a_data_directory_too() -> None:
     done = run_sidecar("--zone", "z1", "--print-config")
     assert (done.returncode, done.stderr) == (0, "")
@@ -96,6 +100,7 @@ def test_settings_are_printed_without_a_data_directory_too() -> None:
     assert (printed["zone"], "data_dir" in printed) == ("z1", False)
 
 
+@pytest.mark.slow
 def test_invalid_settings_are_not_printed() -> None:
     (line,) = refused(EXIT_CANNOT_START, "--voters-max", "2", "--print-config")
     assert line == "voters_max (2) must be odd"
@@ -118,6 +123,7 @@ def test_optimised_python_is_refused(tmp_path: Path, options: tuple[str, ...]) -
     assert re.fullmatch("parti-sidecar: Python's -O removes the checks .*\n", done.stderr)
 
 
+@pytest.mark.slow
 def test_a_directory_in_use_is_refused(tmp_path: Path) -> None:
     lock = DataDirLock(tmp_path)
     try:
@@ -128,6 +134,7 @@ def test_a_directory_in_use_is_refused(tmp_path: Path) -> None:
         lock.close()
 
 
+@pytest.mark.slow
 def test_a_directory_of_another_cluster_is_refused(tmp_path: Path) -> None:
     make_member(tmp_path, "blue")
     (line,) = refused(EXIT_CANNOT_START, "--data-dir", str(tmp_path), "--cluster-id", "green")
@@ -135,6 +142,7 @@ def test_a_directory_of_another_cluster_is_refused(tmp_path: Path) -> None:
     assert "refusing cluster 'green'" in line
 
 
+@pytest.mark.slow
 def test_a_directory_of_something_else_is_not_called_damaged(tmp_path: Path) -> None:
     (tmp_path / "app.py").touch()
     assert refused(EXIT_CANNOT_START, "--data-dir", str(tmp_path)) == [
@@ -150,6 +158,7 @@ def test_damaged_state_is_refused_with_its_own_code(tmp_path: Path) -> None:
     assert "durable state is damaged" in line
 
 
+@pytest.mark.slow
 def test_a_directory_that_cannot_be_made_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "file"
     path.write_text("")
@@ -210,6 +219,7 @@ def test_settings_may_come_from_variables(
     assert yaml.safe_load(capsys.readouterr().out)["zone"] == "z"
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "imported", ["parti_sidecar.main, parti_sidecar.process.open_data_dir", "parti_operator.main"]
 )

@@ -31,6 +31,7 @@ def url(request, archive, tmp_path):
         yield f"{server.url}&search_path=shop"
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("archive", sorted(STORED.glob("entities-*")), ids=lambda path: path.name)
 async def test_states_receipts_reminders_and_tells_of_a_release_are_kept(url):
     async with Sandbox(Order, Ledger, store=url, now=NOW + timedelta(seconds=10)) as box:
@@ -44,6 +45,7 @@ async def test_states_receipts_reminders_and_tells_of_a_release_are_kept(url):
         assert await box.entity(Ledger, "all").read() == [LINE] * len(KEYS)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("archive", sorted(STORED.glob("journal-*")), ids=lambda path: path.name)
 async def test_exact_and_json_state_of_a_release_are_kept(url, app):  # noqa: F811
     async with Sandbox(Journal, store=url, now=NOW) as box:
@@ -57,6 +59,7 @@ async def test_exact_and_json_state_of_a_release_are_kept(url, app):  # noqa: F8
         assert await box.entity(Log, "json").add("again") == 3
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("archive", sorted(STORED.glob("logs-*")), ids=lambda path: path.name)
 async def test_logs_of_a_release_are_kept_and_can_grow(url):
     async with Sandbox(Chat, store=url, now=NOW) as box:

@@ -24,6 +24,7 @@ def _shell(script: str) -> str:
     return f"sh -c '{script}'"
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("background", "foreground", "expected"), [(0, 0, 0), (3, 0, 3), (0, 4, 4), (3, 4, 4)]
 )
@@ -76,6 +77,7 @@ def test_the_background_is_shown_and_regains_its_priority_after_the_foreground(t
     assert not AUTOGROUP.exists() or group.endswith(f" nice {os.nice(0)}")
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_a_signal_stops_both_commands(number: signal.Signals, tmp_path: Path) -> None:
     """A terminal sends SIGINT to the whole group. Other signals reach only the program itself."""

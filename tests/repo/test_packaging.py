@@ -146,6 +146,7 @@ def test_make_images_refuses_a_registry_with_a_scheme_before_it_builds(calls: Pa
     assert ("without a scheme" in printed, calls.exists()) == (True, False)
 
 
+@pytest.mark.slow
 def test_the_release_page_publishes_what_was_built(
     built: Path, calls: Path, tmp_path: Path
 ) -> None:

@@ -63,6 +63,7 @@ def test_rule_holds_everywhere(rule: Rule, suffixes: tuple[str, ...]) -> None:
     assert _broken(rule, _texts(*suffixes)) == []
 
 
+@pytest.mark.slow
 def test_every_module_has_a_docstring() -> None:
     code = {name: text for name, text in _texts(".py").items() if not name.startswith("tests/")}
     assert _broken(rules.missing_docstring, code) == []

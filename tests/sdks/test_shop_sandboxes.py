@@ -18,6 +18,7 @@ SHOP = ROOT / "examples" / "shop"
 SCENARIOS = json.loads((SHOP / "scenarios.json").read_text(encoding="utf-8"))
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("name", SCENARIOS)
 async def test_python(name):
     shop = runpy.run_path(str(SHOP / "python" / "shop.py"))

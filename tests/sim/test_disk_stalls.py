@@ -74,6 +74,7 @@ def test_the_check_detects_a_stalled_member_that_keeps_renewing(monkeypatch):
         SingleFault(sim).run("stalled disk", processes[1]).check()
 
 
+@pytest.mark.slow
 def test_a_member_names_its_stalled_disk_and_returns_with_it():
     with cluster() as (sim, (leader, stalled, _)):
         write_through(leader)
@@ -104,6 +105,7 @@ def test_a_stalled_leader_stays_if_the_others_could_not_elect_a_successor(stalli
         assert all(map(has_lease, others))
 
 
+@pytest.mark.slow
 def test_a_stalled_leader_hands_over_to_slow_disks():
     """Their syncs take longer than Raft waits for a transfer."""
     with cluster() as (sim, (leader, *others)):

@@ -91,6 +91,7 @@ def test_a_learner_that_is_promoted_as_it_stops_hands_the_vote_on():
         assert not leader.member.replica.conf_state.voters_outgoing
 
 
+@pytest.mark.slow
 def test_a_stop_waits_for_the_vote_only_for_a_bounded_time(monkeypatch):
     """A leader of an older release does not move the vote."""
     monkeypatch.setattr(voter_rules, "_stopping_voter", lambda _: None)
@@ -99,6 +100,7 @@ def test_a_stop_waits_for_the_vote_only_for_a_bounded_time(monkeypatch):
         stop(sim, voters(sim)[1], within_us=(VOTE_WAIT_MS + 400) * MS)
 
 
+@pytest.mark.slow
 def test_the_spread_over_zones_is_restored_when_the_voter_returns():
     with simulated(usual_plan(1, 5, 3)) as sim:
         run_for(sim, 2 * S)
@@ -109,6 +111,7 @@ def test_the_spread_over_zones_is_restored_when_the_voter_returns():
         wait(sim, lambda: {p.machine.zone for p in voters(sim)} == set("abc"), 5 * S)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("members", "votes"), [(2, 1), (5, 3), (5, 5)])
 def test_a_cluster_whose_members_all_stop_at_once_starts_again(members, votes):
     with simulated(usual_plan(1, members, votes)) as sim:
@@ -144,6 +147,7 @@ def test_a_lost_leader_is_replaced_within_eight_terms_on_slow_disks(sync_ms, slo
     assert replace_leader(1, sync_ms, slow, returns=returns) <= 8
 
 
+@pytest.mark.slow
 def test_the_judge_of_availability_detects_endless_elections(monkeypatch):
     monkeypatch.setattr(ElectionBackoff, "tick", lambda *_, **__: 0)
     with pytest.raises(AssertionError, match="was not served"):

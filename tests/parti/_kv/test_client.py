@@ -56,6 +56,7 @@ async def test_an_invalid_revision_fails_only_its_own_write(
     assert await client.kv.put("k", "v") == 1
 
 
+@pytest.mark.slow
 async def test_transactions(client: parti.Client) -> None:
     await client.kv.put("a", "1")
     result = await client.kv.txn(
@@ -164,6 +165,7 @@ async def test_concurrent_operations_share_a_frame(harness: Sidecar, client: par
     assert harness.meter.frames["KV.Stream", "in"] - frames < 5
 
 
+@pytest.mark.slow
 async def test_writes_outlive_the_connection_and_count_once(
     harness: Sidecar, client: parti.Client
 ) -> None:
@@ -322,6 +324,7 @@ async def test_a_released_lock_is_not_held(client: parti.Client) -> None:
         lock.check()
 
 
+@pytest.mark.slow
 async def test_a_lock_that_cannot_be_kept_alive_is_lost_before_the_cluster_ends_it(
     harness: Sidecar, client: parti.Client
 ) -> None:

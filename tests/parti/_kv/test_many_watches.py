@@ -107,6 +107,7 @@ async def test_a_watch_of_the_table_beyond_the_limit_raises(real, monkeypatch) -
             await anext(client.watch_table())
 
 
+@pytest.mark.slow
 async def test_a_watch_that_has_had_a_reply_waits_longer_at_the_limit(
     real, monkeypatch, caplog
 ) -> None:
@@ -125,6 +126,7 @@ async def test_a_watch_that_has_had_a_reply_waits_longer_at_the_limit(
             await waiting
 
 
+@pytest.mark.slow
 async def test_watches_that_fail_after_each_first_reply_back_off_and_share_a_warning(
     monkeypatch, caplog
 ) -> None:

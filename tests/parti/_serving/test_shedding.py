@@ -97,6 +97,7 @@ async def test_an_overloaded_queue_answers_in_time(sidecar, clock, monkeypatch, 
         await assert_sheds(sidecar, worker, call)
 
 
+@pytest.mark.slow
 async def test_an_overloaded_entity_answers_in_time_and_loses_no_tell(clock):
     class Slow(parti.Entity):
         owed: int = 0
@@ -229,6 +230,7 @@ async def test_only_a_worker_that_orders_by_key_lets_keys_pass_each_other(sideca
         assert sidecar._worker.hello.key_order == (concurrency == "key")
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("saving_s", [0, 100, 10_000])
 async def test_an_overloaded_entity_leaves_its_calls_time_for_the_commit(clock, saving_s):
     lock, left_s = TurnLock(), []

@@ -103,6 +103,7 @@ except RuntimeError as error:
 """
 
 
+@pytest.mark.slow
 def test_a_call_in_a_forked_process_raises() -> None:
     """The loop's thread exists only in the parent, so the call would hang."""
     assert (

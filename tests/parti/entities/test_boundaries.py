@@ -178,6 +178,7 @@ BOUNDARIES = {
 }
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("case", BOUNDARIES)
 async def test_the_limit_passes_and_one_more_is_refused_by_name(box: Sandbox, case: str) -> None:
     await BOUNDARIES[case].check(box)
@@ -200,6 +201,7 @@ async def test_a_state_with_its_exact_forms_has_a_limit(monkeypatch) -> None:
         assert await box.entity(Loose, "a").keep(0) == 10
 
 
+@pytest.mark.slow
 async def test_entities_beyond_the_limit_run_their_tells_later(box: Sandbox) -> None:
     most = limits.DUE_ENTITIES_PER_PARTITION_MAX
     await box.entity(Sized, "a").wake(most + 1)

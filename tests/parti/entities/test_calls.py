@@ -62,6 +62,7 @@ class Clumsy(parti.Entity):
         await self.entity(Clumsy, self.key).circle()
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("mistake", MISTAKES)
 async def test_a_misuse_fails_the_turn_with_its_cause_and_changes_nothing(mistake: str) -> None:
     async with Sandbox(Clumsy, turn_timeout=0.01) as box:
@@ -138,6 +139,7 @@ async def test_a_worker_logs_that_the_database_belongs_to_another_cluster(
     assert "adopt STORE fake" in caplog.text
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("limit", ["CALLS_PER_ENTITY_MAX", "RECEIPTS_BYTES_MAX"])
 async def test_the_caller_retries_while_a_limit_is_exceeded(box: Sandbox, limit: str) -> None:
     await box.entity(Log, "a").add()
@@ -157,6 +159,7 @@ async def test_json_in_any_encoding_shares_ids_with_the_sdk(box: Sandbox) -> Non
     assert json.loads(reply.payload)["error"] == ["FullError", ["room for 2"]]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("payload", "cause"),
     [

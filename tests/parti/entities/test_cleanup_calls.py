@@ -56,6 +56,7 @@ async def box(monkeypatch):
         yield sandbox
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("target", [OWN, BESIDE])
 @pytest.mark.parametrize("size", [0, 100_000], ids=["at an await", "at a yield"])
 async def test_the_call_runs_at_the_next_owner_and_the_reader_continues(box, target, size, caplog):

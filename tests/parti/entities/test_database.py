@@ -21,6 +21,7 @@ from tests.support.waiting import until
 DATABASES = ["sqlite", pytest.param("postgres", marks=pytest.mark.process)]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("url", DATABASES, indirect=True)
 @pytest.mark.parametrize("stale_lines", [0, 1])
 async def test_a_turn_on_a_stale_read_runs_again_on_the_stored_state(box, store, stale_lines):
@@ -38,6 +39,7 @@ async def test_a_turn_on_a_stale_read_runs_again_on_the_stored_state(box, store,
     assert box.worker.entity_counts.fenced == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("url", DATABASES, indirect=True)
 async def test_a_second_database_is_rejected_until_the_record_is_deleted(box, caplog):
     await box.entity(Log, "a").add()

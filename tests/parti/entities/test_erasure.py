@@ -80,6 +80,7 @@ def in_dump(url, request):
     return [x for x in (KEY, ADDRESS) if x in dump or x.encode().hex() in dump.lower()]
 
 
+@pytest.mark.slow_cases
 @on_both
 @pytest.mark.parametrize("by", ["turn", "reminder", "command"])
 async def test_after_the_documented_time_a_dump_has_neither_key_nor_value(box, url, request, by):
@@ -124,6 +125,7 @@ async def test_changes_after_an_erasure_are_saved_and_a_failed_search_is_repeate
     assert (await person.read(), await waiting(store)) == ("new", ["0"])
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("why", ["implement `pending`", "more than 2", "the turn fails"])
 async def test_an_impossible_erasure_changes_nothing(box, store, monkeypatch, why):
     person = box.entity(Person, KEY)

@@ -124,6 +124,7 @@ INDISTINCT = {
 }
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("name", INDISTINCT)
 async def test_a_member_that_a_table_cannot_describe_keeps_its_class(name):
     old, new, value = INDISTINCT[name]
@@ -171,6 +172,7 @@ def test_the_only_annotated_class_can_move_although_a_subclass_has_its_name():
     assert not isinstance(value, subclass)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("copies", [False, True])
 async def test_unknown_fields_follow_an_object_into_a_log_or_the_loss_is_counted(copies):
     def desk(cls):
@@ -266,6 +268,7 @@ def test_upgrade_gets_a_class_that_is_gone_as_a_dict_and_has_to_convert_it():
         upgraded(In | Out, data, lambda raw: raw)
 
 
+@pytest.mark.slow
 async def test_a_load_needs_no_write_and_a_list_keeps_its_classes_as_a_log(store):
     class Old(parti.Entity, name="Book"):
         events: list[In | Out] = []
@@ -291,6 +294,7 @@ async def test_a_load_needs_no_write_and_a_list_keeps_its_classes_as_a_log(store
         assert await box.entity(New, "k").read() == [Out(1, "rent")]
 
 
+@pytest.mark.slow
 async def test_an_argument_with_equal_texts_inherits_nothing_and_the_loss_is_counted():
     def desk(cls):
         class Desk(parti.Entity):

@@ -123,6 +123,7 @@ async def test_a_slow_reader_holds_one_chunk_and_skips_to_the_latest(box, reader
     assert len(await anext(slow)) == 30
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("word", "kind"),
     [("refuse", parti.EntityError), ("fail", parti.HandlerFailed), ("end", StopAsyncIteration)],

@@ -113,6 +113,7 @@ async def lines(following: AsyncIterator[tuple[list[str], bytes]]) -> list[str]:
     return (await anext(following))[0]
 
 
+@pytest.mark.slow
 async def test_chunks_come_before_the_commit_and_a_repeat_replays_them(box: Sandbox) -> None:
     chat = box.entity(Chat, "k", call_id="1")
     chunks = chat.speak("a", "@g", "b")

@@ -13,6 +13,7 @@ def names_of(show):
     return sorted(show._by_name)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("frozen", [False, True])
 @pytest.mark.parametrize(("saved", "declined"), [("A", "AB"), ("A", ""), ("", "B")])
 async def test_the_answer_has_only_saved_seats(frozen, saved, declined):

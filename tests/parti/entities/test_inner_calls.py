@@ -110,6 +110,7 @@ async def test_a_repeat_in_any_order_books_each_amount_once_or_fails(box: Sandbo
         assert booked[before:] == amounts[:count]
 
 
+@pytest.mark.slow
 async def test_a_call_begins_however_many_before_it_have_left_while_they_waited():
     sequence = Sequence("Account.add of 'b'")
     first, *cancelled, last = (Place(sequence) for _ in range(2_000))
@@ -136,6 +137,7 @@ async def test_the_calls_of_a_method_without_a_chosen_id_are_compared_too(box: S
     assert box.worker.entity_counts.receipt_bytes - before > 2 * plain
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("succeed", [False, True])
 @pytest.mark.parametrize("streams", [False, True])
 async def test_a_shared_method_returns_from_an_index_only_what_is_saved(box, succeed, streams):

@@ -133,6 +133,7 @@ async def box():
         GATES["g"].open.set()
 
 
+@pytest.mark.slow
 async def test_a_change_through_a_private_index_is_saved(box):
     book = box.entity(Book, "a")
     for name in "12":
@@ -183,6 +184,7 @@ async def test_writes_of_a_shared_method_are_reported(box, caplog):
     assert "self._cached" in caplog.text
 
 
+@pytest.mark.slow
 async def test_init_sets_the_fields_of_a_new_entity_only(box, caplog):
     seeded = box.entity(Seeded, "a")
     assert await seeded.read() == (["first"], 10)
@@ -195,6 +197,7 @@ async def test_init_sets_the_fields_of_a_new_entity_only(box, caplog):
         await seeded.add()
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("start", ["turn", "shared"])
 @pytest.mark.parametrize("end", ["move", "sleep"])
 async def test_tasks_and_their_children_are_cancelled_wherever_they_are_kept(box, start, end):
@@ -229,6 +232,7 @@ async def test_a_turn_cannot_wait_for_an_entity_through_gather(box, monkeypatch)
         await box.entity(Busy, "a").gather_calls()
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("job", "logged"),
     [

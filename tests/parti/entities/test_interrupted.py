@@ -44,6 +44,7 @@ async def interrupt_turn(box):
     await box.sidecar.wait_started(60)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("how", ["tell", "reminder"])
 async def test_work_that_keeps_killing_its_worker_backs_off_and_is_not_lost(how, caplog):
     GATES.clear()

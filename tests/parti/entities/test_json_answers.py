@@ -33,6 +33,7 @@ class Meter(parti.Entity):
         raise OffScaleError(Reading(LEVELS[level]))
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("method", ["read", "fail"])
 @pytest.mark.parametrize("level", ["nan", "surrogate"])
 async def test_a_json_caller_gets_no_changed_value(method, level):

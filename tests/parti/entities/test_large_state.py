@@ -95,6 +95,7 @@ CHANGES = {
 }
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("change", CHANGES)
 async def test_a_change_is_what_the_next_call_and_the_next_owner_see(change):
     async with Sandbox(Book) as box:
@@ -108,6 +109,7 @@ async def test_a_change_is_what_the_next_call_and_the_next_owner_see(change):
         assert await book.described() == expected
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("change", ["nothing", "append", "trim", "reverse", "edit", "put", "count"])
 async def test_unchanged_items_are_not_decoded_again(change):
     async with Sandbox(Book) as box:
@@ -237,6 +239,7 @@ STOCK_CHANGES = {
 }
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("change", STOCK_CHANGES)
 async def test_ordinary_state_has_a_change_only_if_its_turn_succeeded(change):
     async with Sandbox(Stock) as box:

@@ -54,6 +54,7 @@ async def test_a_read_that_is_too_large_is_refused_before_most_of_it_is_loaded(s
         assert len(store.calls["load"]) <= (2 if has_sizes else 40)
 
 
+@pytest.mark.slow
 async def test_readers_share_a_query_which_a_reader_that_leaves_does_not_end(store):
     async with Sandbox(Album, store=store) as box:
         albums = [box.entity(Album, key) for key in "ab"]

@@ -108,6 +108,7 @@ async def save_json(store: Tapped, text: str) -> None:
     await store.real._column(query, (text.encode(),))
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("former", [Listed, Queued])
 async def test_a_list_converts_once_with_exact_values(box: Sandbox, store: Tapped, former) -> None:
     await box.restart(former)
@@ -118,6 +119,7 @@ async def test_a_list_converts_once_with_exact_values(box: Sandbox, store: Tappe
     assert await entry_rows(store) == 2
 
 
+@pytest.mark.slow
 async def test_a_list_converts_from_json(box: Sandbox, store: Tapped) -> None:
     await save_json(store, '{"events":[{"at":"2026-01-01T00:00:00Z","note":"/w=="}],"name":"js"}')
     await box.restart(Logged)
@@ -126,6 +128,7 @@ async def test_a_list_converts_from_json(box: Sandbox, store: Tapped) -> None:
     assert await box.entity(Logged, "a").read() == ("js", repr([first, EVENTS[0]]))
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("saved", [False, True])
 async def test_a_list_converts_once_if_the_worker_dies_during_that_commit(
     box: Sandbox, store: Tapped, saved
@@ -141,6 +144,7 @@ async def test_a_list_converts_once_if_the_worker_dies_during_that_commit(
     assert await entry_rows(store) == 2
 
 
+@pytest.mark.slow
 async def test_an_entity_stays_in_memory_until_its_conversion_is_saved(store: Tapped) -> None:
     class Broken(Logged, name="Device"):
         async def fail(self) -> None:
@@ -158,6 +162,7 @@ async def test_an_entity_stays_in_memory_until_its_conversion_is_saved(store: Ta
         assert (awake, await entry_rows(store)) == (1, 1)
 
 
+@pytest.mark.slow
 async def test_an_entity_without_entries_can_still_be_rolled_back(box: Sandbox) -> None:
     await box.entity(Listed, "a").add([])
     await box.restart(Logged)
@@ -179,6 +184,7 @@ async def test_a_value_that_cannot_be_converted_stays_and_is_named(
     assert await entry_rows(store) == 0
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("former", [Listed, Logged])
 async def test_older_entries_are_upgraded_when_they_are_read(box: Sandbox, former) -> None:
     await box.restart(former)
@@ -202,6 +208,7 @@ async def test_an_entry_that_does_not_fit_asks_for_upgrade_entry(
         await box.entity(Retyped, "a").read()
 
 
+@pytest.mark.slow
 async def test_a_wrong_result_of_upgrade_entry_does_not_ask_for_a_higher_version(
     box: Sandbox,
 ) -> None:
@@ -225,6 +232,7 @@ class Remark:
     remark: bytes = b""
 
 
+@pytest.mark.slow
 async def test_a_renamed_attribute_of_the_entries_is_logged(
     box: Sandbox, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -244,6 +252,7 @@ async def test_a_renamed_attribute_of_the_entries_is_logged(
     assert "`upgrade_entry`" in caplog.text
 
 
+@pytest.mark.slow
 async def test_upgrade_cannot_fill_a_log_and_the_list_stays_saved(
     box: Sandbox, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -269,6 +278,7 @@ async def test_upgrade_cannot_fill_a_log_and_the_list_stays_saved(
     assert await box.entity(Logged, "a").read() == ("pump", repr(EVENTS))
 
 
+@pytest.mark.slow
 async def test_code_that_lacks_a_log_refuses_the_entity(box: Sandbox) -> None:
     await box.restart(Logged)
     await box.entity(Logged, "a").add(EVENTS)
@@ -276,6 +286,7 @@ async def test_code_that_lacks_a_log_refuses_the_entity(box: Sandbox) -> None:
     assert "has the log events" in await why_busy(box)
 
 
+@pytest.mark.slow
 async def test_older_code_refuses_an_entity_that_has_only_newer_entries(box: Sandbox) -> None:
     class Newer(Logged, name="Device"):
         version = 2
@@ -296,6 +307,7 @@ async def why_busy(box: Sandbox) -> str:
     return json.loads(reply.payload)["busy"]
 
 
+@pytest.mark.slow
 async def test_a_removed_log_survives_a_raised_version_until_the_entity_is_deleted(
     box: Sandbox, store: Tapped, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -77,6 +77,7 @@ async def box(store: Tapped) -> AsyncIterator[Sandbox]:
         yield sandbox
 
 
+@pytest.mark.slow
 @both_databases
 async def test_entries_keep_their_positions_across_drops_and_restarts(box: Sandbox) -> None:
     ledger = box.entity(Ledger, "a")
@@ -97,6 +98,7 @@ async def test_entries_keep_their_positions_across_drops_and_restarts(box: Sandb
         await ledger.page(10, -1)
 
 
+@pytest.mark.slow
 async def test_a_turn_reads_and_writes_only_the_entries_that_it_names(
     box: Sandbox, store: Tapped
 ) -> None:
@@ -108,6 +110,7 @@ async def test_a_turn_reads_and_writes_only_the_entries_that_it_names(
     assert [len(write.states) for (writes,) in store.calls["commit"] for write in writes] == [3]
 
 
+@pytest.mark.slow
 async def test_failed_cancelled_and_timed_out_turns_leave_no_entry(store: Tapped) -> None:
     GATES.clear()
     async with Sandbox(Ledger, store=store) as box:
@@ -129,6 +132,7 @@ async def test_failed_cancelled_and_timed_out_turns_leave_no_entry(store: Tapped
     assert await entry_rows(store) == 1
 
 
+@pytest.mark.slow
 @both_databases
 async def test_a_commit_whose_reply_is_lost_appends_once(box: Sandbox, store: Tapped) -> None:
     gate = store.hold_answer("commit", lose=True)
@@ -140,6 +144,7 @@ async def test_a_commit_whose_reply_is_lost_appends_once(box: Sandbox, store: Ta
     assert await entry_rows(store) == 2
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("outage", [False, True])
 async def test_concurrent_turns_read_the_unsaved_entries_of_their_predecessors(
     box: Sandbox, store: Tapped, outage
@@ -186,6 +191,7 @@ async def test_a_shared_call_sees_the_log_of_its_state_during_any_change(box: Sa
     assert await ledger.audit() == (9, 0, [9])
 
 
+@pytest.mark.slow
 async def test_a_shared_call_that_waits_for_a_commit_sees_one_state(
     box: Sandbox, store: Tapped
 ) -> None:
@@ -216,6 +222,7 @@ async def test_a_reader_that_outlasts_a_drop_gets_an_error_and_no_gap(box: Sandb
         await reading
 
 
+@pytest.mark.slow
 @both_databases
 async def test_deleting_and_appending_starts_a_new_log_and_old_rows_disappear(
     box: Sandbox, store: Tapped
@@ -238,6 +245,7 @@ async def test_deleting_and_appending_starts_a_new_log_and_old_rows_disappear(
     assert await store.kinds() == await store.pending("Ledger", after=("", ""), limit=9) == []
 
 
+@pytest.mark.slow
 async def test_an_entity_with_only_entries_keeps_them_and_its_defaults(box: Sandbox) -> None:
     ledger = box.entity(Ledger, "a")
     await ledger.add(5)
@@ -262,6 +270,7 @@ async def test_a_sliding_window_keeps_few_reminders_and_no_old_rows(
     assert await ledger.audit() == (sum(range(205, 210)), 205, [*range(205, 210)])
 
 
+@pytest.mark.slow
 async def test_an_append_alone_wakes_subscriptions(box: Sandbox) -> None:
     ledger = box.entity(Ledger, "a")
     await ledger.note()
@@ -271,10 +280,12 @@ async def test_an_append_alone_wakes_subscriptions(box: Sandbox) -> None:
         assert await asyncio.wait_for(anext(ends), 30) == 2
 
 
+@pytest.mark.slow
 async def test_entries_are_copied_when_they_are_appended_and_read(box: Sandbox) -> None:
     assert await box.entity(Texts, "a").copies() == [[1]]
 
 
+@pytest.mark.slow
 async def test_a_refused_append_or_read_names_the_log_and_loses_nothing(box: Sandbox) -> None:
     texts = box.entity(Texts, "a")
     assert "an entry of Texts.lines has more than 1048576" in await texts.write(1 << 20, 1)
@@ -286,6 +297,7 @@ async def test_a_refused_append_or_read_names_the_log_and_loses_nothing(box: San
     assert await texts.count(12) == (22, 12)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("how", "error"),
     [("assign", "lines is a log"), ("type", r"Texts\.lists"), ("drop", r"Texts\.lines ends at 0")],

@@ -60,6 +60,7 @@ def copy(source, target):
         one.backup(other)
 
 
+@pytest.mark.slow_cases
 @on_sqlite
 @pytest.mark.parametrize("noticed_by", ["check", "commit"])
 @pytest.mark.parametrize(("moved", "lost"), [(False, 3), (True, 1)])
@@ -82,6 +83,7 @@ async def test_a_restore_is_reported_and_undoes_states_and_answers(
     assert f"lost at least {lost} confirmed commits" in caplog.text
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("event", ["commit during check", "adoption", "late take", "other cluster"])
 async def test_other_changes_of_a_fence_are_no_loss(store, caplog, event):
     store.hold_answer("take", lose=True).open.set()

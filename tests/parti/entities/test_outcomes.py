@@ -13,6 +13,7 @@ from parti.testing import FakeSidecar
 from tests.parti.entities.kinds import GATES, Log
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("loss", ["drop_clients", "drop_worker"])
 async def test_a_call_whose_answer_is_lost_is_repeated(box: Sandbox, loss: str) -> None:
     call = ensure_future(box.entity(Log, "a").add_slowly("g"))

@@ -48,6 +48,7 @@ async def test_missed_ticks_run_once_and_the_schedule_stays() -> None:
         assert await ticker.read() == ["missed 999", "missed 0"]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("failure", "failures", "runs"), [("bug", 2, 1), ("cancelled", 2, 1), ("declared", 1, 0)]
 )
@@ -65,6 +66,7 @@ async def test_only_an_undeclared_error_is_retried(failure: str, failures: int, 
         assert len(await ticker.read()) == runs + 1
 
 
+@pytest.mark.slow
 async def test_a_tell_waits_for_code_that_knows_its_kind() -> None:
     async with Sandbox(Diary) as box:
         await box.entity(Diary, "a").pass_on("b")
@@ -83,6 +85,7 @@ async def test_an_inherited_method_is_sent_to_the_class_that_was_named(box: Sand
     ]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("hints", "rescan_s"), [(100, 3600), (0, 0.01)])
 async def test_a_hint_or_the_next_rescan_finds_a_tell(
     monkeypatch: pytest.MonkeyPatch, hints: int, rescan_s: float
@@ -95,6 +98,7 @@ async def test_a_hint_or_the_next_rescan_finds_a_tell(
         await until(lambda: box.worker.entity_counts.turns == 16)
 
 
+@pytest.mark.slow
 async def test_a_bug_in_a_store_stops_the_worker(box: Sandbox, store: Tapped) -> None:
     async def nonsense(_: object) -> list[Page]:
         return []

@@ -102,6 +102,7 @@ async def test_a_reader_resumes_after_a_run_that_finished_without_readers(box: S
     assert RUNS == {"begun": 1}
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("second", "expected"),
     [

@@ -48,6 +48,7 @@ async def routed(box: Sandbox, method: str, who: str) -> dict:
     return json.loads(reply.payload)
 
 
+@pytest.mark.slow
 async def test_the_route_refuses_a_shared_calls_id_with_other_arguments_also_after_a_move(
     box: Sandbox,
 ) -> None:
@@ -73,6 +74,7 @@ async def test_a_method_that_only_reads_may_reuse_an_id_and_writes_nothing(box: 
     assert box.worker.entity_counts.receipt_bytes == 0
 
 
+@pytest.mark.slow
 async def test_a_subscription_that_starts_again_gets_no_remembered_answers(box: Sandbox) -> None:
     async with aclosing(box.entity(Lot, "vase").follow()) as counts:
         assert await anext(counts) == 1

@@ -84,6 +84,7 @@ async def test_it_includes_its_last_millisecond_and_no_later_one(box):
     assert [at_s for at_s, *_ in await script.read()] == [0, 86_400, 86_400.001]
 
 
+@pytest.mark.slow
 async def test_only_work_that_still_fails_at_the_end_raises(box):
     await box.entity(Script, "a").run("", [("tell", "b", [], 10)])
     await box.entity(Script, "a").decline(later=True)

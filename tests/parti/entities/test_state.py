@@ -89,6 +89,7 @@ async def test_typed_values_survive_a_restart() -> None:
         assert await box.entity(Shop, "b").place() == []
 
 
+@pytest.mark.slow
 async def test_older_code_keeps_a_field_that_it_does_not_know(box: Sandbox) -> None:
     for count in (1, 2):
         await box.restart(Wider)
@@ -97,6 +98,7 @@ async def test_older_code_keeps_a_field_that_it_does_not_know(box: Sandbox) -> N
         assert await box.entity(Log, "a").add() == count
 
 
+@pytest.mark.slow
 async def test_delete_state_drops_unknown_fields_even_if_the_turn_writes_again(
     box: Sandbox,
 ) -> None:
@@ -109,6 +111,7 @@ async def test_delete_state_drops_unknown_fields_even_if_the_turn_writes_again(
     assert await box.entity(Wider, "a").star() == 1
 
 
+@pytest.mark.slow
 async def test_older_code_waits_for_newer_code_to_serve_upgraded_state(box: Sandbox) -> None:
     await box.entity(Log, "a").add("abc")
     await box.restart(Newer)

@@ -50,6 +50,7 @@ async def open_transaction(url, statement):
         await link.close()
 
 
+@pytest.mark.slow
 @on_both
 async def test_a_query_sees_each_answered_turn(box, url):
     overdue = "SELECT key, version, owed FROM accounts WHERE due < current_timestamp ORDER BY key"
@@ -98,6 +99,7 @@ async def test_a_fill_waits_for_rows_that_are_being_written(url, store, postgres
     assert await select(url, f"SELECT key FROM {table.draft} ORDER BY key") == [("b",), ("c",)]
 
 
+@pytest.mark.slow_cases
 @on_both
 @pytest.mark.parametrize("then", ["again", "drop"])
 async def test_an_interrupted_fill_shows_no_table_and_is_cleaned_up(box, url, monkeypatch, then):
@@ -120,6 +122,7 @@ async def test_an_interrupted_fill_shows_no_table_and_is_cleaned_up(box, url, mo
     assert await triggers(url) == []
 
 
+@pytest.mark.slow
 @on_both
 async def test_a_plain_drop_fails_no_turn_and_a_foreign_table_is_left_alone(box, url):
     await accounts(url)
@@ -134,6 +137,7 @@ async def test_a_plain_drop_fails_no_turn_and_a_foreign_table_is_left_alone(box,
     assert box.worker.entity_counts.store_failures == 0
 
 
+@pytest.mark.slow
 @on_both
 async def test_a_dropped_column_fails_only_its_kind_until_the_table_is_replaced(box, url):
     await accounts(url)

@@ -39,6 +39,7 @@ async def test_each_partition_scans_from_its_own_lower_bound(
     assert await lines_of(box, ["a"]) == [["old"]]
 
 
+@pytest.mark.slow
 async def test_a_new_cluster_of_any_size_adopts_everything(store: Tapped) -> None:
     async with Sandbox(Log, store=store, partitions=4) as old:
         await old.move(KEYS[0])

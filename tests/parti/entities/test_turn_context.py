@@ -93,6 +93,7 @@ async def test_calls_without_an_id_get_different_turn_ids(box: Sandbox) -> None:
     assert len({*ids()}) == 2
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("how", ["tell", "every", "at"])
 async def test_a_retried_reminder_or_tell_keeps_its_id_and_the_next_gets_another(
     box: Sandbox, how: str
@@ -108,6 +109,7 @@ async def test_a_retried_reminder_or_tell_keeps_its_id_and_the_next_gets_another
     assert first == retry != following
 
 
+@pytest.mark.slow
 async def test_every_kind_of_method_sees_the_headers_of_its_call(box: Sandbox) -> None:
     headers = {"tenant": "käse"}
     payer = box.entity(Payer, "a", headers=headers)

@@ -232,6 +232,7 @@ def test_a_constructed_object_has_no_unknown_data_and_the_loss_is_logged(order, 
     assert "Box dropped a Line" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "url", ["sqlite", pytest.param("postgres", marks=pytest.mark.external)], indirect=True
 )

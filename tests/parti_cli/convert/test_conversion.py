@@ -287,6 +287,7 @@ CALLERS = {
 GROUP = {"securityContext": {"fsGroup": 1}}
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("objects", "cause", "remedy"),
     [
@@ -558,6 +559,7 @@ SELECTORS = [
 ]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("kind", "spec"), SELECTORS)
 @pytest.mark.parametrize(
     ("key", "value", "is_lost"),

@@ -67,6 +67,7 @@ def test_close_kills_all_processes_and_deletes_the_state(cluster: DevCluster) ->
     assert cluster.files.log("m1", "sidecar").exists()
 
 
+@pytest.mark.slow
 def test_a_second_cluster_in_the_same_directory_is_refused(cluster: DevCluster) -> None:
     cluster.up(1)
     with pytest.raises(DevClusterError, match="already"):
@@ -120,6 +121,7 @@ def test_sigterm_makes_up_roll_back(monkeypatch: pytest.MonkeyPatch, tmp_path: P
     assert undone == [result.exit_code] == [128 + signal.SIGTERM]
 
 
+@pytest.mark.slow
 def test_the_last_member_cannot_be_removed(cluster: DevCluster) -> None:
     cluster.up(1)
     with pytest.raises(DevClusterError, match="last running member"):
@@ -173,6 +175,7 @@ def test_a_member_whose_start_was_interrupted_is_found(
     assert cluster.status("m2").state == "ready"
 
 
+@pytest.mark.slow
 def test_pause_and_resume_one_part(cluster: DevCluster) -> None:
     cluster.up(1, worker=_SLEEPER)
     member = cluster.member("m1")
@@ -188,6 +191,7 @@ def test_pause_and_resume_one_part(cluster: DevCluster) -> None:
     assert cluster.running() == []
 
 
+@pytest.mark.slow
 def test_a_stopped_process_cannot_be_paused_or_resumed(cluster: DevCluster) -> None:
     cluster.up(1)
     with pytest.raises(DevClusterError, match="the worker of m1 is not running"):
@@ -198,6 +202,7 @@ def test_a_stopped_process_cannot_be_paused_or_resumed(cluster: DevCluster) -> N
             change("m1")
 
 
+@pytest.mark.slow
 def test_a_frozen_member_can_be_stopped_gracefully(cluster: DevCluster) -> None:
     cluster.up(1)
     cluster.pause("m1")
@@ -205,6 +210,7 @@ def test_a_frozen_member_can_be_stopped_gracefully(cluster: DevCluster) -> None:
     assert cluster.running() == []
 
 
+@pytest.mark.slow
 def test_a_sidecar_that_exits_during_startup_shows_its_log(
     cluster: DevCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -222,6 +228,7 @@ def test_wait_ready_notices_a_dead_member(cluster: DevCluster) -> None:
         cluster.wait_ready(timeout_s=30)
 
 
+@pytest.mark.slow
 def test_wait_ready_times_out(cluster: DevCluster) -> None:
     cluster.up(1)
     cluster.pause("m1")
@@ -229,12 +236,14 @@ def test_wait_ready_times_out(cluster: DevCluster) -> None:
         cluster.wait_ready(timeout_s=0)
 
 
+@pytest.mark.slow
 def test_the_error_for_an_unknown_member_lists_the_members(cluster: DevCluster) -> None:
     cluster.up(1)
     with pytest.raises(DevClusterError, match="Members: m1"):
         cluster.kill("m7")
 
 
+@pytest.mark.slow
 def test_workers_get_their_sidecar_address_and_sidecars_inherit_no_settings(
     cluster: DevCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -249,6 +258,7 @@ def test_workers_get_their_sidecar_address_and_sidecars_inherit_no_settings(
     assert "PARTI_LEASE_TTL_MS" not in import_path_environment()
 
 
+@pytest.mark.slow
 def test_no_process_is_leaked_when_the_owner_is_killed(tmp_path: Path) -> None:
     directory = tmp_path / "dev"
     owner = f"""
@@ -333,6 +343,7 @@ def test_up_names_an_unusable_argument(
     assert not DevCluster(tmp_path).files.exists()
 
 
+@pytest.mark.slow
 def test_up_leaves_a_cluster_alone_that_was_started_at_the_same_moment(
     cluster: DevCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -347,6 +358,7 @@ def test_up_leaves_a_cluster_alone_that_was_started_at_the_same_moment(
     assert cluster.running() == ["m1"]
 
 
+@pytest.mark.slow
 def test_workers_ended_omits_a_running_worker(cluster: DevCluster) -> None:
     cluster.up(1, worker=_SLEEPER)
     assert cluster.workers_ended(timeout_s=0.1) == []

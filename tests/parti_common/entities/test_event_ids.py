@@ -16,6 +16,7 @@ def events_of(chunks: list[bytes], after: str = "") -> list[Event[bytes]]:
     return [event for chunk in chunks for event in ids.add(chunk, chunk)] + ids.rest()
 
 
+@pytest.mark.slow
 @given(RUNS, RUNS)
 def test_a_reader_continues_an_equal_run_and_starts_any_other_over(
     seen: list[bytes], run: list[bytes]

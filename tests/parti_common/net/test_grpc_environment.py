@@ -35,6 +35,7 @@ def test_experiments_follow_the_version(
         assert grpc_environment()["GRPC_EXPERIMENTS"] == experiments
 
 
+@pytest.mark.slow
 def test_the_installed_grpc_knows_each_experiment() -> None:
     asked = grpc_environment()["GRPC_EXPERIMENTS"]
     assert asked, "try which experiments this version has, and name it beside them"

@@ -28,6 +28,7 @@ def call_objects():
     return sum(grpc.aio.UnaryUnaryCall in type(each).__mro__ for each in gc.get_objects())
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("ending", "code"),
     [

@@ -24,6 +24,7 @@ def _pieces(data: bytes, cuts: list[int]) -> list[bytes]:
     return [data[a:b] for a, b in pairwise(edges)]
 
 
+@pytest.mark.slow
 @given(FRAMES, st.lists(st.integers(min_value=0), max_size=20))
 def test_frames_come_out_as_they_went_in_however_they_are_cut(
     frames: list[tuple[FrameKind, bytes]], cuts: list[int]

@@ -42,6 +42,7 @@ def test_any_number_of_items_may_share_their_data():
     assert len(list(read_yaml_records(text))) == 401
 
 
+@pytest.mark.slow
 def test_a_large_document_may_repeat_a_multiple_of_its_size(tmp_path):
     start = f"[&certificates {'x' * 200_000}"
     assert len(converted(start + ", *certificates" * 32 + "]", tmp_path / "a.yaml")) == 33

@@ -5,10 +5,13 @@ from __future__ import annotations
 import random
 from itertools import accumulate, pairwise
 
+import pytest
+
 from parti_gateway.http.websocket import CLOSE_1012, ServerFrames
 from tests.parti_gateway.wire import CLOSE, frame
 
 
+@pytest.mark.slow
 def test_close_follows_the_frame_that_is_in_progress():
     for seed in range(2_000):
         draw = random.Random(seed)

@@ -79,6 +79,7 @@ def test_webhook_changes_are_tolerated_only_while_the_spec_hash_matches() -> Non
     assert must_be_written(stateful_set(samples.full(), 4), admitted())
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("edit", [change, remove])
 @pytest.mark.parametrize("wanted", OBJECTS, ids=IDS)
 def test_every_edit_is_detected(wanted: dict[str, Any], edit: Callable[[Any, Any], None]) -> None:

@@ -124,6 +124,7 @@ def _pod(**metadata: Any) -> dict[str, Any]:
     }
 
 
+@pytest.mark.slow
 async def test_server_side_apply_by_name_with_or_without_force(tmp_path: Path) -> None:
     async with _connected(tmp_path) as (server, kube):
         await kube.apply(_pod())
@@ -179,6 +180,7 @@ async def test_deleting_a_missing_or_replaced_object_succeeds(tmp_path: Path, st
     assert server.counted["delete", "pods", status] == 1
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("status", "missing", "conflict", "brief"),
     [

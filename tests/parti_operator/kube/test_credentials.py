@@ -133,6 +133,7 @@ async def test_a_server_in_no_proxy_is_reached_directly(
     assert headers == ["Bearer secret"]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("kind", ["token", "tokenFile", "exec"])
 async def test_requests_and_watches_carry_the_same_token(
     kind: str, tmp_path: Path, server: tuple[str, list[str]]

@@ -208,6 +208,7 @@ def test_a_candidates_clock_may_jump_without_harm_to_the_holder(jump_ms: int) ->
     run_virtual(main())
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("seed", range(20))
 def test_two_candidates_never_act_at_the_same_time(seed: int) -> None:
     """Inject network partitions, errors, lost responses, restarts and clock drift."""

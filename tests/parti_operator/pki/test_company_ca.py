@@ -7,6 +7,7 @@ import codecs
 from datetime import UTC, datetime
 
 import jsonschema
+import pytest
 
 from parti_operator.kube.api import SECRET
 from parti_operator.pki.authority import digest_of
@@ -58,6 +59,7 @@ def test_the_examples_cluster_fits_the_crd() -> None:
     assert list(crd.unknown_fields({"spec": SPEC}, crd.schema())) == []
 
 
+@pytest.mark.slow
 def test_a_cluster_with_an_intermediate_ca_bootstraps_and_renews() -> None:
     rig = TlsRig()
 
@@ -92,6 +94,7 @@ def test_a_new_cluster_reports_an_absent_secret_and_then_its_fault() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_the_operator_keeps_its_certificate_while_the_secret_is_faulty() -> None:
     rig = TlsRig()
 
@@ -108,6 +111,7 @@ def test_the_operator_keeps_its_certificate_while_the_secret_is_faulty() -> None
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_a_running_cluster_does_not_switch_to_an_expired_secret_and_reports_why() -> None:
     rig = TlsRig()
 

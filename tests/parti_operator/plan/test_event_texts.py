@@ -161,6 +161,7 @@ def reasons(seen: Observed) -> list[EventReason]:
     return [event.reason for event in made(seen).events]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("reason", SITUATIONS)
 def test_the_situation_emits_its_reason(reason: EventReason) -> None:
     assert reason in reasons(SITUATIONS[reason])

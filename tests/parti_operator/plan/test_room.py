@@ -71,6 +71,7 @@ def test_a_member_that_has_lost_its_node_does_not_block_a_release():
     assert serving(harness) == dict.fromkeys(range(3), "app:2")
 
 
+@pytest.mark.slow
 def test_a_scale_down_that_removes_a_lost_member_does_not_count_as_failed():
     harness = Limited(replicas=4)
     settle(harness)

@@ -51,6 +51,7 @@ def intents(harness):
     return {each.name: each.intent for each in members if each.intent is not Intent.NONE}
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("reads_nodes", [True, False])
 @pytest.mark.parametrize(
     ("nodes", "evicted"), [((0, 0, 1), ["orders-1"]), ((0, 0, 0), ["orders-1", "orders-2"])]

@@ -47,6 +47,7 @@ def stopped(harness):
     return harness
 
 
+@pytest.mark.slow
 def test_pods_that_are_created_without_the_operator_get_the_revision_that_served(stopped):
     stopped.pods[1].ending = 1
     for _ in range(6):
@@ -65,6 +66,7 @@ def test_a_recovered_pod_continues_the_roll_once_it_has_stayed_healthy(stopped):
     assert updated(stopped) == [0, 1, 2]
 
 
+@pytest.mark.slow
 def test_a_revision_whose_pod_is_gone_is_tried_on_one_pod_again_later(stopped):
     stopped.pods[2].ending = 1
     work(stopped)
@@ -73,6 +75,7 @@ def test_a_revision_whose_pod_is_gone_is_tried_on_one_pod_again_later(stopped):
     assert updated(stopped) == [2]
 
 
+@pytest.mark.slow
 def test_the_annotation_lets_a_user_give_the_revision_to_a_pod(stopped):
     stopped.annotate(names.SKIP_DRAIN_CHECK_ANNOTATION, "true")
     work(stopped, 4)
@@ -82,6 +85,7 @@ def test_the_annotation_lets_a_user_give_the_revision_to_a_pod(stopped):
     assert updated(stopped) == [1, 2]
 
 
+@pytest.mark.slow
 def test_a_second_bad_revision_takes_the_same_pod_although_the_others_fail(stopped):
     for ordinal in (0, 1):
         stopped.pods[ordinal].crashed = 100
@@ -90,6 +94,7 @@ def test_a_second_bad_revision_takes_the_same_pod_although_the_others_fail(stopp
     assert updated(stopped) == [2]
 
 
+@pytest.mark.slow
 def test_a_good_revision_repairs_a_cluster_whose_pods_are_all_broken(stopped):
     for each in stopped.pods.values():
         each.broken = True
@@ -98,6 +103,7 @@ def test_a_good_revision_repairs_a_cluster_whose_pods_are_all_broken(stopped):
     assert updated(stopped) == [0, 1, 2]
 
 
+@pytest.mark.slow
 def test_the_only_pod_keeps_its_fallback_and_that_revision_keeps_its_settings():
     harness = Harness(replicas=1)
     settle(harness)
@@ -112,6 +118,7 @@ def test_the_only_pod_keeps_its_fallback_and_that_revision_keeps_its_settings():
     assert harness.pods[1].config_map in {key.name for key in harness.children}
 
 
+@pytest.mark.slow
 def test_a_cluster_of_0_4_gets_a_fallback_before_its_next_template(harness):
     first = harness.current_revision
     harness.set_image("app:2")
@@ -124,6 +131,7 @@ def test_a_cluster_of_0_4_gets_a_fallback_before_its_next_template(harness):
     assert harness.status["roll"]["fallback"]["revision"] == served
 
 
+@pytest.mark.slow
 def test_pods_that_are_added_with_the_upgrade_from_0_4_never_get_the_first_revision(harness):
     first = harness.current_revision
     harness.set_image("app:2")
@@ -168,12 +176,14 @@ def refusing(request):
     return made
 
 
+@pytest.mark.slow_cases
 def test_a_corrected_template_reaches_a_pod_that_kubernetes_has_refused(refusing):
     refusing.set_image("app:2")
     settle(refusing)
     assert updated(refusing) == list(range(refusing.replicas))
 
 
+@pytest.mark.slow_cases
 def test_a_refused_pod_does_not_get_a_revision_that_has_stopped_the_roll(refusing):
     refusing.set_image("bad")
     work(refusing)

@@ -11,6 +11,7 @@ from parti_operator.plan.model.timestamps import as_text, elapsed_ms, read_ms
 from tests.parti_operator.plan.observations import NOW_MS, ago
 
 
+@pytest.mark.slow
 @given(st.integers(0, 4_000_000_000))
 def test_a_timestamp_round_trips(moment_s: int) -> None:
     assert read_ms(as_text(moment_s * 1_000), 0) == moment_s * 1_000

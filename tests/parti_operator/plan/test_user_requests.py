@@ -67,6 +67,7 @@ def test_a_lost_quorum_is_reported_and_never_forced_automatically(harness: Harne
     assert not done(harness, "ForceNewQuorum")
 
 
+@pytest.mark.slow
 def test_a_force_request_with_the_uid_forms_a_new_quorum_of_all_pods(harness: Harness) -> None:
     lose(harness, 1, 2)
     work(harness, 80)
@@ -195,6 +196,7 @@ def test_disks_of_two_clusters_refuse_the_bootstrap(harness: Harness) -> None:
     assert not again.children
 
 
+@pytest.mark.slow
 def test_a_cluster_that_lost_all_disks_is_not_bootstrapped_again(harness: Harness) -> None:
     lose(harness, 0, 1, 2)
     work(harness, 100)
@@ -249,6 +251,7 @@ def test_a_pause_lists_the_changes_that_it_holds_back(harness: Harness) -> None:
     assert "a new policy" in message
 
 
+@pytest.mark.slow
 def test_a_users_drain_survives_scaling_and_rolling(harness: Harness) -> None:
     assert harness.cluster is not None
     member = harness.pods[1].disk.member_id

@@ -39,6 +39,7 @@ def crowded(replicas, zones, level=5):
     return harness
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("zones", [None, "    ", "aaaa", "aabb", "aaab", "abcd"], ids=repr)
 @pytest.mark.parametrize("level", [4, 5])
 def test_a_vote_moves_to_a_learner_on_another_node(zones, level):

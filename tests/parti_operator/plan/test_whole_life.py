@@ -39,6 +39,7 @@ def test_an_idle_cluster_plans_nothing_and_its_status_stays(harness: Harness) ->
     assert made.requeue_after_ms == 60_000
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("replicas", [1, 2, 5])
 def test_scaling_ends_at_the_wanted_number(harness: Harness, replicas: int) -> None:
     harness.edit(replicas=replicas)
@@ -50,6 +51,7 @@ def test_scaling_ends_at_the_wanted_number(harness: Harness, replicas: int) -> N
     assert names_of(harness) == [f"orders-{ordinal}" for ordinal in range(3)]
 
 
+@pytest.mark.slow
 def test_scaling_does_not_wait_for_a_leader_in_the_highest_pod(harness: Harness) -> None:
     """Its pod must stop first. Until then no lower pod can, and each would use up its grace."""
     assert harness.cluster is not None
@@ -62,6 +64,7 @@ def test_scaling_does_not_wait_for_a_leader_in_the_highest_pod(harness: Harness)
     assert harness.now_ms - begun_ms < 15_000
 
 
+@pytest.mark.slow
 def test_a_roll_replaces_every_pod_once_with_its_disk(harness: Harness) -> None:
     uids = {pod.uid for pod in harness.pods.values()}
     disks = [harness.pods[ordinal].disk.member_id for ordinal in range(3)]

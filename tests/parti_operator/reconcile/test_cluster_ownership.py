@@ -34,6 +34,7 @@ def conflict_events(rig: Rig) -> list[str]:
     ]
 
 
+@pytest.mark.slow
 def test_the_second_operator_reports_the_conflict_and_stands_by() -> None:
     rig = Rig()
 
@@ -84,6 +85,7 @@ def test_only_one_of_two_operators_creates_a_new_cluster() -> None:
     rig.play(script)
 
 
+@pytest.mark.slow
 def test_an_operator_that_was_moved_takes_its_clusters_over() -> None:
     rig = Rig()
 

@@ -51,6 +51,7 @@ async def _settled(rig: Rig) -> OperatorRun:
     return run
 
 
+@pytest.mark.slow
 def test_cached_and_live_observations_agree() -> None:
     rig = Rig()
 
@@ -75,6 +76,7 @@ def test_cached_and_live_observations_agree() -> None:
     rig.play(main)
 
 
+@pytest.mark.slow
 def test_nodes_are_none_without_permission() -> None:
     rig = Rig()
 
@@ -86,6 +88,7 @@ def test_nodes_are_none_without_permission() -> None:
     rig.play(main)
 
 
+@pytest.mark.slow
 def test_only_a_live_read_finds_an_unlabelled_foreign_object() -> None:
     rig = Rig()
     foreign: Object = {
@@ -108,6 +111,7 @@ def test_only_a_live_read_finds_an_unlabelled_foreign_object() -> None:
     rig.play(main)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "metadata",
     [
@@ -130,6 +134,7 @@ def test_a_child_of_another_owner_or_author_is_foreign(metadata) -> None:
     rig.play(main)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("latency_ms", [1, ANSWERS_AGE_MS_MAX + 500])
 def test_sidecars_are_queried_again_after_slow_live_reads(latency_ms: int) -> None:
     rig = Rig(latency_ms=latency_ms)
@@ -148,6 +153,7 @@ def test_sidecars_are_queried_again_after_slow_live_reads(latency_ms: int) -> No
     rig.play(main)
 
 
+@pytest.mark.slow
 def test_pods_of_another_stateful_set_are_not_counted() -> None:
     rig = Rig()
 
@@ -178,6 +184,7 @@ def test_pods_of_another_stateful_set_are_not_counted() -> None:
     rig.play(main)
 
 
+@pytest.mark.slow
 def test_other_objects_with_the_clusters_label_are_no_children() -> None:
     rig = Rig()
 
@@ -201,6 +208,7 @@ def test_other_objects_with_the_clusters_label_are_no_children() -> None:
     rig.play(main)
 
 
+@pytest.mark.slow
 def test_a_replaced_pods_reply_is_not_reused() -> None:
     rig = Rig()
 
@@ -221,6 +229,7 @@ def test_a_replaced_pods_reply_is_not_reused() -> None:
     rig.play(main)
 
 
+@pytest.mark.slow
 def test_disks_of_a_deleted_stateful_set_do_not_determine_the_cluster_id() -> None:
     """With `whenDeleted: Delete`, the PartiCluster is recreated before they are collected."""
     rig = Rig()
@@ -247,6 +256,7 @@ def test_disks_of_a_deleted_stateful_set_do_not_determine_the_cluster_id() -> No
     rig.play(main)
 
 
+@pytest.mark.slow
 def test_a_deleted_cluster_has_no_observation() -> None:
     rig = Rig()
 
@@ -263,6 +273,7 @@ def test_a_deleted_cluster_has_no_observation() -> None:
     rig.play(main)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("verb", "plural"),
     [("get", PARTI_CLUSTER.plural), ("get", STATEFUL_SET.plural), ("list", POD.plural)],

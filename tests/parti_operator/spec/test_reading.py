@@ -43,6 +43,7 @@ def test_durations(text: str, expected_ms: int | None) -> None:
     assert duration_ms(text) == expected_ms
 
 
+@pytest.mark.slow
 @given(
     st.lists(
         st.tuples(st.integers(0, 999_999_999), st.sampled_from(["h", "m", "s", "ms"])), min_size=1

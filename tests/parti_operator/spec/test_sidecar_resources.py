@@ -53,6 +53,7 @@ def test_the_defaults_are_those_of_the_crd() -> None:
     assert {name: field["default"] for name, field in fields.items()} == DEFAULTS
 
 
+@pytest.mark.slow
 def test_pods_that_ask_for_more_cpu_keep_their_memory() -> None:
     rig = Rig()
 
@@ -68,6 +69,7 @@ def test_pods_that_ask_for_more_cpu_keep_their_memory() -> None:
     assert sidecar["resources"]["requests"] == {"cpu": "250m", "memory": "128Mi"}
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("case", ["a lower limit", "a larger request"])
 def test_defaults_never_conflict_with_the_resources_of_a_pinned_image(case: str) -> None:
     """Kubernetes refuses a request above its limit."""

@@ -60,6 +60,7 @@ def test_a_leader_counts_its_own_log_only_once_it_is_written() -> None:
     assert values(group.outcomes[A].applied) == {"x": 0}
 
 
+@pytest.mark.slow
 def test_a_vote_leaves_only_after_it_is_written() -> None:
     group = Group(A, B, C)
     group.cut = {C}

@@ -138,6 +138,7 @@ def test_request_numbers_differ_between_runs(harness: Harness) -> None:
     assert abs(harness.up(B).kv._requests - before) > 1 << 30
 
 
+@pytest.mark.slow
 def test_a_write_without_a_session_is_not_retried_after_an_unknown_outcome(
     harness: Harness,
 ) -> None:
@@ -254,6 +255,7 @@ def alive(harness: Harness, session: SessionId) -> bool:
     return session in harness.up(A).store.sessions.open
 
 
+@pytest.mark.slow
 def test_a_silent_session_expires_after_its_ttl_and_not_before(harness: Harness) -> None:
     session = open_session(harness, B)
     write(harness, B, "l", acquire(b"lock"), session=session)
@@ -282,6 +284,7 @@ def test_a_session_kept_alive_lives_on_and_writes_nothing(harness: Harness, at: 
     assert harness.up(A).replica.raw.last_index == last
 
 
+@pytest.mark.slow
 def test_a_new_leader_gives_every_session_its_whole_ttl(harness: Harness) -> None:
     session = open_session(harness, B)
     harness.run(TTL_MS - 500)
@@ -366,6 +369,7 @@ def test_a_lagging_leader_does_not_report_an_unknown_session_as_ended(
 # --- restarts and snapshots -----------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_the_store_survives_a_restart_of_all(harness: Harness) -> None:
     session = open_session(harness, B)
     write(harness, B, "w", put(b"k", b"v"), session=session)
@@ -391,6 +395,7 @@ def test_replayed_requests_of_an_earlier_run_complete_no_new_request(harness: Ha
     assert outcome(harness, B, "new") is None
 
 
+@pytest.mark.slow
 def test_a_member_that_lags_gets_the_store_in_a_snapshot() -> None:
     limits = ReplicaLimits(snapshot_every_entries=10, keep_entries=2, lagging_entries=2)
     harness = Harness(A, B, C, limits=limits)
@@ -406,6 +411,7 @@ def test_a_member_that_lags_gets_the_store_in_a_snapshot() -> None:
     assert session in harness.up(C).store.sessions.open
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("forgets", "reason"),
     [("close", Reason.SESSION_OVER), ("acknowledge", Reason.INVALID_ARGUMENT)],

@@ -278,6 +278,7 @@ def test_each_partition_has_one_owner_under_random_faults(seed: int) -> None:
     assert kinds.keys() >= {"Grant", "Revoke", "OpenSession", "ExpireSession"}, kinds
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("seed", range(4))
 def test_the_applied_index_alone_protects_from_a_leader_that_starts_early(seed: int) -> None:
     Harness(seed, Mutant(early=True)).run()

@@ -147,6 +147,7 @@ def test_a_command_forwarded_to_a_deposed_leader_is_answered(harness: Harness) -
     assert answers(harness.up(A), B, harness.clock(A)) == [Proposed(9, Reason.NO_LEADER)]
 
 
+@pytest.mark.slow
 def test_concurrent_renewals_share_a_read_round(harness: Harness) -> None:
     harness.run(3_000)
     keeper = harness.up(A).leadership.keeper
@@ -171,6 +172,7 @@ def test_no_renewal_is_answered_without_a_majority(harness: Harness) -> None:
     assert not any(isinstance(frame, RenewAck) for _, _, _, frame in harness.sent_frames[before:])
 
 
+@pytest.mark.slow
 def test_a_round_that_the_replica_gives_up_makes_room_for_another(harness: Harness) -> None:
     member = harness.up(A)
     keeper = member.leadership.keeper
@@ -223,6 +225,7 @@ def test_a_leader_that_just_stepped_down_starts_no_read_round(
     assert MessageType.READ_INDEX not in asked
 
 
+@pytest.mark.slow
 def test_a_round_that_is_under_way_when_leadership_ends_gives_no_lease(harness: Harness) -> None:
     member = harness.up(A)
     harness.run(3_000)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 
+import pytest
+
 from parti_shard.leader.proposals import GRANTS_AT_ONCE
 from parti_shard.state_machine.commands import ExpireSession, Grant
 from tests.parti_shard.leader.scenes import TIMES, Scene, settled
@@ -24,6 +26,7 @@ def test_orphans_are_granted_in_portions_of_one_plan() -> None:
     assert scene.coordinator.stats.plans == 1
 
 
+@pytest.mark.slow
 def test_a_member_that_gets_ready_meanwhile_has_its_share_without_a_move() -> None:
     scene = Scene(partitions=MANY)
     scene.renew(1)
@@ -33,6 +36,7 @@ def test_a_member_that_gets_ready_meanwhile_has_its_share_without_a_move() -> No
     assert Counter(scene.table.owner) == {1: MANY // 2, 2: MANY // 2}
 
 
+@pytest.mark.slow
 def test_grants_that_do_not_fit_into_the_expiry_entry_follow_at_once() -> None:
     scene = settled(MANY)
     scene.now_ms += 2 * TIMES.ttl_ms

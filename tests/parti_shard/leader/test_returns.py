@@ -117,6 +117,7 @@ def test_partitions_return_after_a_crash_and_a_change_of_leader(measure, seed):
     assert cluster.share_kept(before) >= (1 if measure == "count" else 0.9)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("measure", MEASURES)
 @pytest.mark.parametrize("cordons", [False, True])

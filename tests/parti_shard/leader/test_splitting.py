@@ -70,6 +70,7 @@ def test_a_large_factor_divides_fewer_parents_at_once() -> None:
     assert len(scene.poll()) == 1
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("parents", "factor"), [(32, 512), (4, GRANTS_AT_ONCE + 1)])
 def test_a_failover_divides_parents_in_portions(parents: int, factor: int) -> None:
     scene = settled(parents)
@@ -100,6 +101,7 @@ def test_divided_partitions_fail_over_together_while_other_parents_wait() -> Non
     assert sum(isinstance(each, Grant) for each in scene.poll()) == GRANTS_AT_ONCE // 2
 
 
+@pytest.mark.slow
 def test_parents_that_are_released_together_are_divided_in_portions() -> None:
     """A worker that is restarted releases all its partitions at once."""
     parents, factor = 32, 512

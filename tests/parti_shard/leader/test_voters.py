@@ -72,6 +72,7 @@ def test_a_member_that_dies_as_it_becomes_a_voter_does_not_stop_the_cluster(
     assert harness.live(A)
 
 
+@pytest.mark.slow
 def test_a_member_that_dies_as_another_one_goes_does_not_stop_the_cluster() -> None:
     """Two members remain. If both voted, the cluster would need both."""
     harness = grown(B, C)
@@ -96,6 +97,7 @@ def test_new_voters_count_when_the_change_is_over() -> None:
     assert harness.up(A).may_offer_leadership
 
 
+@pytest.mark.slow
 def test_the_number_of_voters_follows_the_policy() -> None:
     harness = grown(B, C, D, E)
     harness.run(5_000)
@@ -133,6 +135,7 @@ def test_a_member_that_never_answered_does_not_vote() -> None:
     harness.wait(lambda: voters(harness) == {A, B, C}, 3_000)
 
 
+@pytest.mark.slow
 def test_a_new_leader_does_not_take_dead_learners_for_live_ones() -> None:
     harness = grown(B, C, D, E)
     harness.wait(lambda: voters(harness) == {A, B, C}, 3_000)
@@ -159,6 +162,7 @@ def test_zones_and_capacities_that_an_operator_sets_count() -> None:
     harness.wait(lambda: harness.served_by().count(D) == PARTITIONS // 2, 30_000)
 
 
+@pytest.mark.slow
 def test_a_dead_voter_is_replaced_after_a_while_by_a_learner() -> None:
     harness = grown(B, C, D)
     harness.run(2_000)
@@ -172,6 +176,7 @@ def test_a_dead_voter_is_replaced_after_a_while_by_a_learner() -> None:
     assert conf(harness) == ConfState(voters=(A, B, D), learners=(C,))
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("intent", "successor"), [(Intent.DRAIN, E), (Intent.NONE, D)])
 def test_in_a_roll_a_vote_goes_to_the_learner_that_started_last(intent, successor):
     harness = grown(B, C, D, E)
@@ -231,6 +236,7 @@ def test_a_leader_whose_disk_hangs_hands_over() -> None:
     harness.wait(lambda: all(owner in (B, C) for owner in harness.served_by()), 30_000)
 
 
+@pytest.mark.slow
 def test_a_slow_disk_is_not_one_that_hangs() -> None:
     harness = grown(B, C)
     harness.wait(lambda: voters(harness) == {A, B, C}, 3_000)
@@ -241,6 +247,7 @@ def test_a_slow_disk_is_not_one_that_hangs() -> None:
     assert live(harness.up(A).leadership.voters, harness.clock(A)) == {A, B, C}
 
 
+@pytest.mark.slow
 def test_a_dead_member_is_taken_out_once_its_session_is_over() -> None:
     harness = grown(B, C, D)
     harness.crash(C)
@@ -278,6 +285,7 @@ def test_a_leader_being_removed_transfers_leadership_first() -> None:
     harness.wait(lambda: harness.all_served() and voters(harness) == {B, C, D}, 3_000)
 
 
+@pytest.mark.slow
 def test_leadership_goes_to_the_voter_that_is_asked_for_or_to_the_best() -> None:
     harness = Harness(A, B, C)
     harness.wait(harness.settled)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from parti_shard.ids import MemberId, PartitionId
 from parti_shard.state_machine.commands import Pin, Raise, SetPolicy
 from parti_shard.state_machine.policy import Policy
@@ -30,12 +32,14 @@ def move_to_c(harness: Harness, partition: PartitionId) -> tuple[int, int]:
     return harness.now_ms - begun_ms, table.applied_index - first_index
 
 
+@pytest.mark.slow
 def test_an_idle_partition_moves_as_fast_as_without_an_announcement() -> None:
     (old, partition), (new, _) = at_level(2), at_level(3)
     assert move_to_c(new, partition) == move_to_c(old, partition)
     assert [each.up(B).router.stats.moves_quiet for each in (old, new)] == [0, 1]
 
 
+@pytest.mark.slow
 def test_only_the_pause_of_a_quiet_move_counts_as_handover_time() -> None:
     harness, partition = at_level(3)
     table, meter = harness.up(A).table, TableMeter(C)
@@ -57,6 +61,7 @@ def test_only_the_pause_of_a_quiet_move_counts_as_handover_time() -> None:
     assert 0.9 <= move.seconds == meter.unowned_seconds(0) <= 1.0
 
 
+@pytest.mark.slow
 def test_a_member_that_shuts_down_does_not_use_up_a_long_patience() -> None:
     harness, partition = at_level(3)
     harness.propose(A, "patience", SetPolicy(Policy(move_patience_ms=3_600_000)))

@@ -31,6 +31,7 @@ def heartbeats_to(harness: Harness, member) -> int:
     return sum(m.type is MessageType.HEARTBEAT and m.to == member for m in harness.raft_seen)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("level", "per_second"), [(3, 10), (4, 2)])
 def test_a_learner_gets_fewer_heartbeats_only_at_level_4(level: int, per_second: int) -> None:
     harness = with_learner(level)
@@ -39,6 +40,7 @@ def test_a_learner_gets_fewer_heartbeats_only_at_level_4(level: int, per_second:
     assert heartbeats_to(harness, B) >= 30
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_quiet_learner_keeps_its_leader_even_if_a_message_was_lost(restarts) -> None:
     harness = with_learner(4)
@@ -55,6 +57,7 @@ def test_a_quiet_learner_keeps_its_leader_even_if_a_message_was_lost(restarts) -
     assert harness.live(D)
 
 
+@pytest.mark.slow
 def test_a_learner_that_does_not_answer_gets_every_heartbeat_and_forgets_its_leader() -> None:
     harness = with_learner(4)
     harness.cut.add(D)
@@ -65,6 +68,7 @@ def test_a_learner_that_does_not_answer_gets_every_heartbeat_and_forgets_its_lea
     assert harness.up(D).replica.leader == NO_MEMBER
 
 
+@pytest.mark.slow
 def test_a_learner_whose_entries_were_lost_unnoticed_gets_the_next_heartbeat(monkeypatch) -> None:
     harness = with_learner(4)
     leader, learner, arrive = harness.up(A), harness.up(D), harness._arrive
@@ -81,6 +85,7 @@ def test_a_learner_whose_entries_were_lost_unnoticed_gets_the_next_heartbeat(mon
         assert learner.table.applied_index == leader.table.applied_index
 
 
+@pytest.mark.slow
 def test_a_quiet_learner_replaces_a_voter_that_leaves() -> None:
     harness = with_learner(4)
     harness.run(3_000)
@@ -104,6 +109,7 @@ def test_members_keep_their_leases_while_their_renewals_share_read_rounds(monkey
     assert [harness.session(member) for member in (B, C, D)] == sessions[1:]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("at", "waits"), [(A, True), (B, False)])
 def test_a_commit_notice_may_wait_only_for_the_leaders_own_write(at, waits, monkeypatch) -> None:
     harness = Harness(A, B, C)

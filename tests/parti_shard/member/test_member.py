@@ -108,6 +108,7 @@ def test_renewals_keep_leases_live_and_write_nothing() -> None:
     assert list(map(harness.session, (A, B, C))) == sessions
 
 
+@pytest.mark.slow
 def test_without_a_majority_all_leases_end() -> None:
     harness = settled()
     harness.cut = {B, C}
@@ -123,6 +124,7 @@ def owned_by_table(harness: Harness, member: MemberId) -> int:
     return harness.up(member).table.owner.index(member)
 
 
+@pytest.mark.slow
 def test_a_lease_is_counted_from_before_it_was_asked_for() -> None:
     harness = settled()
     acks: list[Frame] = []
@@ -145,6 +147,7 @@ def newest_renewal(harness: Harness, member: MemberId) -> int:
     return max(sent, default=0)
 
 
+@pytest.mark.slow
 def test_a_dead_member_is_expired_after_its_lease_and_not_before() -> None:
     harness = settled()
     (partition, *_) = owned(harness, C)
@@ -160,6 +163,7 @@ def test_a_dead_member_is_expired_after_its_lease_and_not_before() -> None:
     assert harness.send(harness.served_by()[partition], partition) == "OK"
 
 
+@pytest.mark.slow
 def test_a_dead_leader_disturbs_only_what_it_owned() -> None:
     """Sessions and grants outlive a leader change; the remaining members keep their leases."""
     harness = settled()
@@ -177,6 +181,7 @@ def test_a_dead_leader_disturbs_only_what_it_owned() -> None:
     assert {member: harness.session(member) for member in (B, C)} == sessions
 
 
+@pytest.mark.slow
 def test_members_renew_at_a_new_leader_at_once() -> None:
     harness = settled()
     harness.run(RENEW_EVERY_MS)
@@ -187,6 +192,7 @@ def test_members_renew_at_a_new_leader_at_once() -> None:
     harness.wait(lambda: harness.up(B).session.holder.acknowledged_seq > acked, 2 * TICK_MS + 5)
 
 
+@pytest.mark.slow
 def test_a_leader_that_is_cut_off_admits_nothing_when_others_take_its_partitions() -> None:
     harness = settled()
     harness.cut = {A}
@@ -199,6 +205,7 @@ def test_a_leader_that_is_cut_off_admits_nothing_when_others_take_its_partitions
     harness.wait(harness.settled)
 
 
+@pytest.mark.slow
 def test_a_member_that_is_not_heard_loses_its_session_and_opens_another() -> None:
     harness = settled()
     session, partition = harness.session(B), owned(harness, B)[0]
@@ -211,6 +218,7 @@ def test_a_member_that_is_not_heard_loses_its_session_and_opens_another() -> Non
     harness.wait(harness.settled)
 
 
+@pytest.mark.slow
 def test_a_restart_ends_the_old_session_at_once() -> None:
     harness = settled()
     session, mine = harness.session(C), owned(harness, C)
@@ -223,6 +231,7 @@ def test_a_restart_ends_the_old_session_at_once() -> None:
     assert [harness.up(C).table.epoch[p] for p in mine] == [epoch + 1 for epoch in epochs]
 
 
+@pytest.mark.slow
 def test_epochs_keep_rising_after_a_full_restart() -> None:
     harness = settled()
     epochs = list(harness.up(A).table.epoch)
@@ -234,6 +243,7 @@ def test_epochs_keep_rising_after_a_full_restart() -> None:
     assert all(new > old for new, old in zip(harness.up(A).table.epoch, epochs, strict=True))
 
 
+@pytest.mark.slow
 def test_a_request_based_on_an_outdated_table_is_retried_soon() -> None:
     """Its request named the session before the last one."""
     harness = settled()
@@ -280,6 +290,7 @@ def heartbeat(sender: MemberId, to: MemberId) -> bytes:
     return encode_message(Message(MessageType.HEARTBEAT, to, sender, Term(1_000)))
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("raft", "session"),
     [
@@ -331,6 +342,7 @@ def test_a_read_of_another_member_is_not_forwarded_in_its_name() -> None:
 # --- proposals and reads
 
 
+@pytest.mark.slow
 def test_the_outcome_of_a_proposal_reaches_its_proposer() -> None:
     harness = settled()
     harness.propose(A, "done", SetIntent(B, Intent.CORDON))
@@ -342,6 +354,7 @@ def test_the_outcome_of_a_proposal_reaches_its_proposer() -> None:
     assert harness.outcomes(A)["large"] == (Reason.INVALID_ARGUMENT, Executed.NO)
 
 
+@pytest.mark.slow
 def test_a_proposal_that_another_leader_replaced_was_not_executed() -> None:
     harness = settled()
     harness.cut = {A}
@@ -369,6 +382,7 @@ def test_a_proposal_that_vanished_behind_a_snapshot_is_unknown() -> None:
     assert harness.up(A).table.digest() == harness.up(B).table.digest()
 
 
+@pytest.mark.slow
 def test_admission_is_refused_while_another_change_is_under_way() -> None:
     harness = settled()
     harness.cut = {B, C}
@@ -382,6 +396,7 @@ def test_admission_is_refused_while_another_change_is_under_way() -> None:
 # --- mode Available
 
 
+@pytest.mark.slow
 def test_available_mode_admits_for_exactly_its_overtime_and_counts_it() -> None:
     harness = settled(available_for_ms=5_000)
     mine = owned(harness, A)[0]

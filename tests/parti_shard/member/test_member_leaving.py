@@ -30,6 +30,7 @@ from tests.parti_shard.member.settled_members import owned, settled
 from tests.parti_shard.member_harness import PARTITIONS, TICK_MS, A, B, C, D, Harness
 
 
+@pytest.mark.slow
 def test_a_drained_member_hands_everything_over_without_a_gap_and_closes() -> None:
     harness = settled()
     mine, session = owned(harness, C), harness.session(C)
@@ -51,6 +52,7 @@ def test_a_drained_member_hands_everything_over_without_a_gap_and_closes() -> No
     assert harness.session(C) == NO_SESSION
 
 
+@pytest.mark.slow
 def test_a_grant_that_crosses_a_close_is_handed_over_first() -> None:
     """An origin that applied the grant may have sent a message, which must be answered."""
     harness = settled(A, B)
@@ -78,6 +80,7 @@ def test_a_drained_member_releases_even_without_a_successor() -> None:
     assert harness.up(A).draining
 
 
+@pytest.mark.slow
 def test_the_leader_closes_its_own_session_and_keeps_leading() -> None:
     harness = settled()
     harness.up(A).close_session(harness.clock(A))
@@ -106,6 +109,7 @@ def test_a_member_removed_while_cut_off_learns_of_it_when_it_reconnects(closing:
     assert B in harness.up(B).table.members  # it never received the entry
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("change", ["none", "transfer", "crash"])
 @pytest.mark.parametrize("gone", [C, D])
 def test_a_member_removed_while_cut_off_asks_others_than_its_former_leader(
@@ -128,6 +132,7 @@ def test_a_member_removed_while_cut_off_asks_others_than_its_former_leader(
     harness.wait(lambda: harness.nodes[gone].effects.removed, 10_000)
 
 
+@pytest.mark.slow
 def test_a_restarted_member_without_a_leader_asks_all_others() -> None:
     """A former learner may lead by now, and know only this member's old address."""
     harness = settled(A, B, C, policy=Policy(voters_max=3))
@@ -163,6 +168,7 @@ def test_only_an_up_to_date_leader_can_report_a_removal(ahead: int) -> None:
     assert harness.nodes[B].effects.removed == (not ahead)
 
 
+@pytest.mark.slow
 def test_a_run_that_begins_outside_of_its_table_knows_that_it_was_removed() -> None:
     harness = settled()
     table = harness.up(A).table.snapshot()

@@ -42,6 +42,7 @@ def spread(placed: list[int], members: Iterable[int]) -> int:
     return max(sizes) - min(sizes)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("members", [1, 2, 3])
 @pytest.mark.parametrize("partitions", [1, 2, 3, 4, 5, 6])
 def test_balanced_needs_the_fewest_moves_of_all_even_placements(

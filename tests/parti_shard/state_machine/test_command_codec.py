@@ -103,6 +103,7 @@ FRAME = st.one_of(
 ONE_GRANT = encode_batch(5, [Grant(3, 4, 5, 6, Cause.DRAIN)], 1)  # type: ignore[arg-type]
 
 
+@pytest.mark.slow
 @given(U64, st.lists(COMMAND, min_size=1, max_size=8))
 def test_a_batch_survives(at_unix_ms: int, commands: list[Command]) -> None:
     assert decode_batch(encode_batch(at_unix_ms, commands, NEWEST_LEVEL)) == (at_unix_ms, commands)
@@ -115,6 +116,7 @@ def test_every_command_is_in_the_round_trip() -> None:
     assert len(fields(Policy)) == 12
 
 
+@pytest.mark.slow
 @given(st.lists(COMMAND, min_size=1, max_size=4), st.data())
 def test_a_cut_batch_is_refused(commands: list[Command], data: st.DataObject) -> None:
     whole = encode_batch(1, commands, NEWEST_LEVEL)
@@ -123,6 +125,7 @@ def test_a_cut_batch_is_refused(commands: list[Command], data: st.DataObject) ->
         decode_batch(whole[:cut])
 
 
+@pytest.mark.slow
 @given(st.lists(COMMAND, min_size=1, max_size=3), st.binary(min_size=1, max_size=9))
 def test_bytes_left_over_are_refused(commands: list[Command], extra: bytes) -> None:
     with pytest.raises(MalformedFrameError):
@@ -174,6 +177,7 @@ def test_grants_and_revokes_are_small() -> None:
     assert len(two) - len(ONE_GRANT) == 30
 
 
+@pytest.mark.slow
 @given(st.integers(1, 2**64 - 1), TEXT, TEXT, TEXT)
 def test_a_member_record_survives(member: int, name: str, address: str, zone: str) -> None:
     record = NewMember(member, name, address, zone)  # type: ignore[arg-type]
@@ -187,11 +191,13 @@ def test_a_name_too_long_is_refused() -> None:
         encode_member(NewMember(1, "n" * 256, "a"), 1)  # type: ignore[arg-type]
 
 
+@pytest.mark.slow
 @given(FRAME)
 def test_a_frame_survives(frame: Renew) -> None:
     assert decode_frame(encode_frame(frame, NEWEST_LEVEL)) == frame
 
 
+@pytest.mark.slow
 @given(FRAME, st.data())
 def test_a_frame_cut_or_too_long_is_refused(frame: Renew, data: st.DataObject) -> None:
     whole = encode_frame(frame, NEWEST_LEVEL)

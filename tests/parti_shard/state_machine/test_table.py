@@ -163,6 +163,7 @@ def test_adding_a_known_member_again_keeps_its_session() -> None:
     assert table.members[1].session == 1  # type: ignore[index]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("seed", range(25))
 def test_any_order_with_repeats_keeps_the_invariants(seed: int) -> None:
     rng = random.Random(seed)

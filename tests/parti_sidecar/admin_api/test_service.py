@@ -75,6 +75,7 @@ async def test_bootstrap_happens_once_and_may_be_repeated() -> None:
     await node.stop()
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("name", "request_", "reason", "says"),
     [
@@ -267,6 +268,7 @@ CHANGES: list[tuple[str, Any]] = [
 ]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("name", "change"), CHANGES, ids=[name for name, _ in CHANGES])
 async def test_a_change_with_a_stale_config_index_is_refused(
     client: Client, leader: StubSidecar, name: str, change: Any

@@ -80,6 +80,7 @@ async def test_a_message_by_partition_and_by_key_is_answered(
     assert reply.partition == partition_of(b"some key", PARTITIONS)
 
 
+@pytest.mark.slow_cases
 async def test_many_single_messages_at_once_are_all_answered(
     client: Client, worker: EchoWorker
 ) -> None:
@@ -88,6 +89,7 @@ async def test_many_single_messages_at_once_are_all_answered(
     assert [reply.payload for reply in replies] == [each.payload for each in requests]
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("request_", "reason"),
     [
@@ -301,6 +303,7 @@ async def test_a_malformed_frame_ends_its_stream_only(
     assert cluster.nodes[0].meter.bugs == 0
 
 
+@pytest.mark.slow_cases
 async def test_an_oversized_message_does_not_fail_others_on_its_stream(
     client: Client, worker: EchoWorker
 ) -> None:
@@ -318,6 +321,7 @@ async def test_an_oversized_message_does_not_fail_others_on_its_stream(
     call.cancel()
 
 
+@pytest.mark.slow_cases
 async def test_a_frame_beyond_the_transport_limit_ends_its_stream_only(
     client: Client, worker: EchoWorker
 ) -> None:

@@ -138,6 +138,7 @@ MALFORMED = {
 }
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("says", "rpc"), MALFORMED.values(), ids=MALFORMED.keys())
 async def test_a_malformed_frame_ends_its_stream_and_serving_continues(
     node: Node, stream: RawStream, client: Client, worker: EchoWorker, says: bytes, rpc: str

@@ -102,6 +102,7 @@ async def test_a_worker_that_half_closes_before_hello_gets_an_error(client: Clie
     assert "ended before its first frame" in (await ends_with(call)).message
 
 
+@pytest.mark.slow_cases
 async def test_an_oversized_reply_fails_only_its_own_message(
     cluster: FakeCluster, client: Client
 ) -> None:

@@ -171,6 +171,7 @@ async def test_a_failing_disk_ends_the_process_with_the_reason(harness: DriverHa
     assert run.member.table.members[ME].intent is Intent.NONE
 
 
+@pytest.mark.slow
 async def test_a_removed_member_ends_and_the_others_forget_it(harness: DriverHarness) -> None:
     run = await harness.found(2)
     second = harness.runs[MemberId(2)]

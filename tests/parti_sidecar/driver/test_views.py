@@ -44,6 +44,7 @@ def test_a_member_of_no_cluster_shows_that_it_waits() -> None:
     assert (page.name, page.state, page.cluster_id, page.members) == ("me", "waiting", "", ())
 
 
+@pytest.mark.slow
 def test_readiness_names_everything_that_is_missing(harness: Harness) -> None:
     assert missing(harness, B) == ""
     harness.add(MemberId(9))
@@ -70,6 +71,7 @@ def test_raft_roles_are_named() -> None:
     harness.wait(lambda: raft_role(harness.up(B)) == "pre-candidate")
 
 
+@pytest.mark.slow
 def test_a_killed_member_is_not_ready_until_it_reports_again(harness: Harness) -> None:
     def ready() -> list[bool]:
         leader = harness.up(A)
@@ -128,6 +130,7 @@ def test_a_reading_counts_what_is_owned_and_what_is_free(harness: Harness) -> No
     assert follower.member_loads == ()
 
 
+@pytest.mark.slow
 def test_a_reading_shows_rejected_commands_and_an_expired_lease(harness: Harness) -> None:
     harness.propose(A, "x", SetIntent(MemberId(9), Intent.DRAIN))
     harness.run(50)

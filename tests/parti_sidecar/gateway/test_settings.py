@@ -127,6 +127,7 @@ def test_a_wait_that_a_graceful_move_can_outlast_gives_a_warning(caplog, wait, w
     assert ("gateway_wait_ms" in caplog.text) == warns
 
 
+@pytest.mark.slow
 def test_the_gateway_process_does_not_import_grpc():
     script = "import sys, parti_sidecar.gateway_main; sys.exit('grpc' in sys.modules)"
     subprocess.run([sys.executable, "-c", script], env=import_path_environment(), check=True)

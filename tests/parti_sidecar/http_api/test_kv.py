@@ -258,6 +258,7 @@ async def test_a_refused_change_of_items_changes_none(api, change, status):
     assert api.store.revision == revision
 
 
+@pytest.mark.slow
 async def test_watches_count_as_requests_and_leave_room_for_the_holder_of_a_lock(api):
     held = await api.ask("POST", "/v1/lock/acquire?name=a&ttl_ms=600000")
     async with AsyncExitStack() as watches:

@@ -239,6 +239,7 @@ async def test_a_stream_that_is_closed_at_once_does_not_stay_open() -> None:
         assert (rig.router.stats.streams_opened, rig.router.stats.streams_open) == (1, 0)
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.lists(st.text("a: é").map(str.encode), min_size=1, max_size=3), max_size=4),
     st.sampled_from([b"\n", b"\r\n", b"\r"]),

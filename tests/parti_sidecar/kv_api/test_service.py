@@ -172,6 +172,7 @@ async def test_ranges_come_in_pages(bench: Bench) -> None:
     assert not page.more
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("name", "request_"),
     [
@@ -198,6 +199,7 @@ async def test_malformed_requests_are_refused(bench: Bench, name: str, request_:
 LONG_KEY, LARGE_VALUE = b"k" * (limits.KEY_BYTES_MAX + 1), bytes(limits.VALUE_BYTES_MAX + 1)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("name", "request_"),
     [

@@ -72,6 +72,7 @@ async def begin_again(harness: DriverHarness, member: int = 1) -> Run:
 # --- the survivor
 
 
+@pytest.mark.slow
 async def test_the_survivor_continues_alone_with_everything_that_was_committed(
     harness: DriverHarness,
 ) -> None:
@@ -149,6 +150,7 @@ async def test_a_learner_may_be_the_survivor(harness: DriverHarness) -> None:
     await until(lambda: set(run.member.table.members) == {TWO})
 
 
+@pytest.mark.slow
 async def test_new_members_of_the_new_incarnation_vote_again(harness: DriverHarness) -> None:
     await three_voters(harness)
     await harness.stop_all()

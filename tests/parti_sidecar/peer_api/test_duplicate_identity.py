@@ -41,6 +41,7 @@ async def refused(detector: DuplicateDetector, run: int, member: MemberId = TWO)
     return False
 
 
+@pytest.mark.slow
 async def test_a_second_process_is_refused_while_the_first_one_lives(
     detector: DuplicateDetector,
 ) -> None:

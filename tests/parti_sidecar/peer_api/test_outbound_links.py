@@ -105,6 +105,7 @@ async def test_a_message_no_frame_can_carry_is_dropped(
     assert _links(one).stats.messages_dropped == 1
 
 
+@pytest.mark.slow_cases
 async def test_a_link_comes_back_after_its_peer_did(
     cluster: FakeCluster, one: StubSidecar, two: StubSidecar
 ) -> None:

@@ -54,6 +54,7 @@ def _handshake(*, version: int = 1, cluster_id: str = CLUSTER) -> peer_pb2.Hands
     )
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("handshake", "reason"),
     [

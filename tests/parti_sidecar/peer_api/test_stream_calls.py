@@ -100,6 +100,7 @@ async def start(monkeypatch):
         yield started
 
 
+@pytest.mark.slow
 async def test_a_stock_client_with_a_members_certificate_opens_the_raft_stream(start, tmp_path):
     ca, stats = authority(), ListenerStats()
     listeners = TlsListeners(Tls(folder(tmp_path / "m", ca)), tmp_path / "sockets", stats)
@@ -175,6 +176,7 @@ async def test_streams_have_their_own_limit_and_leave_room_for_calls(start):
     assert not any(call.done() for call in calls[:2])
 
 
+@pytest.mark.slow
 async def test_a_frozen_origin_is_given_up_after_seven_seconds(start):
     rig = await start()
     await rig.frozen_origin()
@@ -208,6 +210,7 @@ async def test_a_drain_waits_until_the_origin_has_answered_a_ping(start, monkeyp
     await asyncio.wait_for(reading, LIMIT_S)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("tls", [False, True], ids=["plain", "tls"])
 @pytest.mark.parametrize("server", list(GrpcServer), ids=str)
 def test_members_need_the_second_port_only_with_grpcios_server(tmp_path, tls, server):

@@ -210,6 +210,7 @@ run(live(SidecarConfig(data_dir=Path(sys.argv[1])), lambda supervisor: Process()
 """
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("second", [signal.SIGTERM, signal.SIGINT])
 def test_a_second_signal_leaves_at_once(tmp_path: Path, second: signal.Signals) -> None:
     environ = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}

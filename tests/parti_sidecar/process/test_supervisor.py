@@ -104,6 +104,7 @@ print(resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="other allocators have other rules")
 def test_the_copies_of_a_large_message_reuse_the_memory_of_the_last_one() -> None:
     page_faults = int(subprocess.check_output([sys.executable, "-c", COPIES], timeout=60))

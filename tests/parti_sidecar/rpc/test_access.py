@@ -130,6 +130,7 @@ async def test_each_change_has_one_line_that_names_its_caller(
     ]
 
 
+@pytest.mark.slow
 async def test_only_members_may_forward_calls_in_a_users_name(
     admin: AdminClient, caplog: pytest.LogCaptureFixture
 ) -> None:

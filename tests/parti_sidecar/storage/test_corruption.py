@@ -287,6 +287,7 @@ def test_one_unreadable_slot_of_the_witness_leaves_the_other(closed: Path, slot:
     assert indexes(reload(closed))[-1] == 3 * BATCHES
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "statement",
     [

@@ -117,6 +117,7 @@ def test_the_scenario_passes_every_kind_of_step(tmp_path: Path) -> None:
     }  # fmt: skip
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("died_at", ["database-created", "database-ready", "witness-created"])
 @pytest.mark.parametrize("dies_again_at", ["unfinished-emptied", "unfinished-removed"])
 def test_a_creation_that_crashed_twice_starts_over(

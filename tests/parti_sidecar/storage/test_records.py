@@ -42,6 +42,7 @@ log_states = st.builds(LogState, u64, hard_states, positions, positions, indexes
 conf_states = st.builds(ConfState, members, members, members, members, st.booleans())
 
 
+@pytest.mark.slow
 @given(st.builds(Identity, st.text(max_size=30), u64.map(MemberId), u32, st.booleans()))
 def test_identity_comes_back(identity: Identity) -> None:
     assert decode_identity(encode_identity(identity)) == identity
@@ -54,6 +55,7 @@ def test_an_identity_of_the_first_format_is_read() -> None:
     assert decode_identity(body) == Identity("cluster", MemberId(7))
 
 
+@pytest.mark.slow
 @given(log_states)
 def test_log_state_comes_back(state: LogState) -> None:
     assert decode_log_state(encode_log_state(state)) == state
@@ -75,6 +77,7 @@ def test_snapshot_record_comes_back(record: SnapshotRecord) -> None:
     assert decode_snapshot_record(encode_snapshot_record(record)) == record
 
 
+@pytest.mark.slow
 @given(st.builds(Claim, u64, u64.map(MemberId), u32, log_states))
 def test_claim_comes_back_in_its_fixed_size(claim: Claim) -> None:
     body = encode_claim(claim)

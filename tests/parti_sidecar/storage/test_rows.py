@@ -14,6 +14,7 @@ from tests.parti_sidecar.storage.helpers import entries, entry
 U64_MAX = (1 << 64) - 1
 
 
+@pytest.mark.slow
 @given(
     first=st.integers(1, 1 << 62),
     contents=st.lists(

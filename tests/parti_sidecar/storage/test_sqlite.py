@@ -191,6 +191,7 @@ def test_a_reader_that_lost_the_race_reads_the_newer_snapshot(tmp_path: Path) ->
         assert storage.read_snapshot() == snapshot(6)
 
 
+@pytest.mark.slow
 def test_compaction_deletes_a_bounded_number_of_rows_per_transaction(tmp_path: Path) -> None:
     rows = 2 * COMPACT_ROWS_MAX + 10
     with opened(tmp_path) as storage:
@@ -362,6 +363,7 @@ def test_an_io_error_inside_sqlite_is_fatal(tmp_path: Path) -> None:
     assert reload(tmp_path).entries == entries(1, 3)
 
 
+@pytest.mark.slow
 def test_checks_hold_without_assertions(tmp_path: Path) -> None:
     """`python -O` must not turn a safety check off."""
     program = f"""

@@ -223,6 +223,7 @@ BAD: dict[str, Callable[[Path], object]] = {
 }
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("case", BAD)
 async def test_unusable_new_files_are_ignored(serve: Open, tmp_path: Path, case: str) -> None:
     async with serve() as here:
@@ -311,6 +312,7 @@ async def test_a_silent_connection_is_evicted_for_a_member(
             assert here.stats.refused["crowded"]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("patient_dials")
 @on_uvloop
 async def test_uvloop_serves_tls_and_plaintext() -> None:
@@ -323,6 +325,7 @@ async def test_uvloop_serves_tls_and_plaintext() -> None:
             assert "MEMBER" in await here.ask(member, bytes(8 << 20))
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("stricter", ["mode", "trust"])
 async def test_connections_that_new_settings_reject_are_closed_after_the_grace_period(
     serve: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stricter: str

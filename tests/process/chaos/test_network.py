@@ -175,6 +175,7 @@ async def test_a_slow_link_delays_bytes_and_keeps_their_order() -> None:
         await connection.passes()
 
 
+@pytest.mark.slow
 async def test_the_bytes_held_behind_a_cut_are_bounded() -> None:
     async with peers() as two:
         connection = await two.dial()

@@ -79,6 +79,7 @@ class Driver(parti.Entity):
     async def report(self) -> None: ...
 
 
+@pytest.mark.slow
 @on_both
 async def test_a_removed_kind_can_be_listed_and_erased(url, monkeypatch):
     monkeypatch.setenv("PARTI_ENTITY_REPAIRS", "true")

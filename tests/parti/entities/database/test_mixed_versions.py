@@ -49,6 +49,7 @@ async def printed(*arguments):
     return result.output
 
 
+@pytest.mark.slow
 @on_both
 async def test_each_reader_names_the_way_to_one_version_until_it_is_taken(url):
     readers = [

@@ -36,6 +36,7 @@ def new(release, old):
     return release(NEW, FUNCTION, previous=OLD)
 
 
+@pytest.mark.slow
 async def test_results_chunks_and_remembered_answers_are_converted_once(old, new):
     async def answers(kind, call_id):
         account = box.entity(kind, "a", call_id=call_id)
@@ -49,6 +50,7 @@ async def test_results_chunks_and_remembered_answers_are_converted_once(old, new
                 assert await answers(new, call_id) == "[Trip(km=16), Trip(km=16), Trip(km=16)]"
 
 
+@pytest.mark.slow
 async def test_a_subscription_is_converted_until_the_update(old, new):
     async with Sandbox(old) as box:
         await box.entity(old, "a").drive()
@@ -59,6 +61,7 @@ async def test_a_subscription_is_converted_until_the_update(old, new):
         await trips.aclose()
 
 
+@pytest.mark.slow
 async def test_a_result_that_no_function_covers_waits_and_is_never_guessed(old, new):
     async with Sandbox(old) as box:
         await box.entity(old, "a").drive()

@@ -61,6 +61,7 @@ async def test_a_gained_default_is_no_change(findings):
     assert len(lines) == 4
 
 
+@pytest.mark.slow
 async def test_older_code_names_the_version_of_newer_data(findings, release, tmp_path):
     empty = "@parti.converts(Account)\ndef charge(old: v1.Charge, new: Charge): ..."
     new = release(AFTER, empty, previous=BEFORE)
@@ -72,6 +73,7 @@ async def test_older_code_names_the_version_of_newer_data(findings, release, tmp
     assert all("version 2" in line for line in lines), lines
 
 
+@pytest.mark.slow
 async def test_each_kind_of_conversion_shows_a_value_before_and_after(findings):
     functions = """
         Old = v1.Account

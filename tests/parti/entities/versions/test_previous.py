@@ -45,6 +45,7 @@ def pay(amount):
 """
 
 
+@pytest.mark.slow
 async def test_a_newer_call_waits_for_the_update_and_an_older_one_is_converted(release):
     old, new = release(OLD), release(NEW, FUNCTIONS, previous=OLD)
     async with Sandbox(old) as box:
@@ -59,6 +60,7 @@ async def test_a_newer_call_waits_for_the_update_and_an_older_one_is_converted(r
         assert await box.entity(old, "ann").patch({"price": 1}) == ["price"]
 
 
+@pytest.mark.slow
 async def test_a_subclass_that_serves_the_same_kind_keeps_its_conversions(release):
     async with Sandbox(old := release(OLD)) as box:
         await box.entity(old, "ann").pay(2)
@@ -95,6 +97,7 @@ def test_a_function_that_would_be_ignored_is_refused(release):
         parti.converts(new, "history")(repr)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")
 @pytest.mark.parametrize(
     ("right", "wrong", "error"),
@@ -124,6 +127,7 @@ async def test_a_wrong_conversion_fails_everywhere_and_loses_nothing(release, ri
             assert await box.entity(new, name).show(name) == "[Order(price='3', note='a')]"
 
 
+@pytest.mark.slow
 async def test_the_oldest_class_keeps_its_upgrade_and_no_version_is_skipped(release):
     upgrade = "    version = 2\n    upgrade = classmethod(lambda _, raw, __: {'total': raw['sum']})"
     async with Sandbox(first := release("class Account:\n    sum: int = 7")) as box:
@@ -162,6 +166,7 @@ def address(
 """
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("copy", ["shop_v1", "shop.v1", "shop_old"])
 async def test_a_copied_package_with_classes_of_one_name_is_converted(tmp_path, monkeypatch, copy):
     def deploy(number):

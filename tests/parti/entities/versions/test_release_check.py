@@ -168,6 +168,7 @@ FUNCTIONS = {
 }
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("lost", FUNCTIONS)
 def test_a_function_can_be_added_but_not_lost(release, file, lost):
     def deploy(*names):
@@ -181,6 +182,7 @@ def test_a_function_can_be_added_but_not_lost(release, file, lost):
         check_shapes(file, deploy(*FUNCTIONS.keys() - {lost}), record=True)
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "member",
     ["x: list[Trip] = []", "async def m(self, x: Trip): ...", "async def m(self) -> Trip: ..."],

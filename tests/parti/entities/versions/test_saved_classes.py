@@ -82,6 +82,7 @@ async def test_what_a_turn_changes_beside_an_expired_value_is_validated(release)
         assert await account.show("items") == "[Order(coupon=Coupon(until=2), count=2)]"
 
 
+@pytest.mark.slow
 async def test_members_that_only_a_validator_tells_apart_need_tags(release, tmp_path):
     source = with_coupons("Coupon | Voucher").replace("Nothing", "Voucher")
     source = source.replace("until: int", "until: int; <~kind: Literal[1] = 1>")
@@ -98,6 +99,7 @@ async def test_members_that_only_a_validator_tells_apart_need_tags(release, tmp_
         assert found == "[Coupon(until=2, kind=1), Voucher(until=2, kind=2)]"
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("value", ["Refund(cents=3, reason='late')", "Fee(cents=3)"])
 async def test_older_code_refuses_what_it_could_read_as_another_class(release, value):
     before, after = both("""
@@ -124,6 +126,7 @@ async def test_older_code_refuses_what_it_could_read_as_another_class(release, v
         assert await box.entity(new, "due").show("items") == f"[{value}]"
 
 
+@pytest.mark.slow
 async def test_a_field_of_the_same_name_does_not_reorder_the_members_of_a_union(release):
     before, after = both("""
         @dataclass
@@ -165,6 +168,7 @@ class Account:
 """
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("default", "edit"),
     [
@@ -186,6 +190,7 @@ async def test_upgrade_sees_a_renamed_attribute_and_keeps_the_class(release, def
             assert await account.show("items") == "[Refund(cents=300)]"
 
 
+@pytest.mark.slow
 async def test_an_inferred_copy_is_reported_and_a_new_version_prevents_it(release, caplog):
     before, after = both("""
         @dataclass

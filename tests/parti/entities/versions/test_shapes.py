@@ -45,6 +45,7 @@ def file(tmp_path):
     return tmp_path / "shapes.json"
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("body", "refusal"),
     [

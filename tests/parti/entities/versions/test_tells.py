@@ -82,6 +82,7 @@ async def test_tells_wait_through_moves_without_failing_or_hiding_others(old, ne
         assert await box.entity(new, "a").show("seen") == repr([*range(count)])
 
 
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("method", "argument"), [("stopped", {"mile": 0}), ("parked", 0)])
 async def test_a_tell_waits_for_an_added_field_or_method(old, new, method, argument):
     async with Sandbox(Sender, old) as box:
@@ -94,6 +95,7 @@ async def test_a_tell_waits_for_an_added_field_or_method(old, new, method, argum
         assert await box.entity(new, "a").show("seen") == "[0, 1]"
 
 
+@pytest.mark.slow
 async def test_tells_to_an_entity_that_a_higher_version_has_saved_keep_their_order(old, new):
     async with Sandbox(Sender, new) as box:
         await box.entity(new, "a").passed(0)
@@ -116,6 +118,7 @@ async def test_the_rows_behind_a_tell_that_is_erased_run_again(old, new):
         assert await box.entity(old, "a").show("seen") == "[1]"
 
 
+@pytest.mark.slow
 async def test_tells_above_the_limit_keep_their_order(old, new, monkeypatch):
     monkeypatch.setattr(limits, "DUE_WAITING_PER_PARTITION_MAX", 2)
     async with Sandbox(Sender, old, partitions=1) as box:
