@@ -23,7 +23,10 @@ _TYPES: Final = (
     *("check", "constraints", "errors", "evolution", "frozen", "library_values"),
     *("round_trip", "state", "traps", "types", "values"),
 )
-TESTS: Final = ("tests/surface", *(f"tests/parti/entities/test_{name}.py" for name in _TYPES))
+TESTS: Final = (
+    *("tests/surface", "tests/parti/entities/spellings"),
+    *(f"tests/parti/entities/test_{name}.py" for name in _TYPES),
+)
 
 
 def main(paths: Sequence[str]) -> int:

@@ -75,7 +75,10 @@ _MENTIONS: dict[str, tuple[str, Callable[[str], bool]]] = {
     "environment": (r"^\. (\S+)/bin/activate$", _in("Makefile", "VENV := {}\n")),
     "configured tool": (r"^pipx run (\S+)$", _in("pyproject.toml", "[tool.{}]")),
     "target": (r"^make ([a-z-]+)", _in("Makefile", "\n{}:")),
-    "extra": (r"^pip install \S+\[(\w+)\]", _PROJECT["optional-dependencies"].__contains__),
+    "extra": (
+        r"^(?:pip install|uv add) \S+\[(\w+)\]",
+        _PROJECT["optional-dependencies"].__contains__,
+    ),
     "release": (r"^helm (?:upgrade|rollback) (\S+)", _in("docs/run/kubernetes.md", "install {} ")),
     "stage": (r"--target (\S+)", _in("Dockerfile", " AS {}\n")),
     "build argument": (r"--build-arg (\w+)=", _in("Dockerfile", "\nARG {}=")),

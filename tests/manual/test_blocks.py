@@ -35,6 +35,7 @@ RUN: dict[str, dict[str, str]] = {
         ("js", "console"), "parti_host/test_pages.py"
     ),
     "docs/reference/settings.md": {"console": _HERE},
+    "docs/reference/entity-classes.md": {"python": "parti/entities/spellings/test_examples.py"},
     "docs/build/entities/index.md": dict.fromkeys(
         ("python", "console"), "manual/test_entity_pages.py"
     ),

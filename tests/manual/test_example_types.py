@@ -18,6 +18,7 @@ pytestmark = pytest.mark.timeout(600)
 # Fragments use names such as `database`, and two examples may define the same name.
 MYPY_IGNORES = ("name-defined", "import-not-found", "import-untyped", "no-redef", "top-level-await")
 PYRIGHT_IGNORES = ("reportUndefinedVariable", "reportMissingImports", "reportRedeclaration")
+ENTITY_PAGES = ("README.md", "docs/start/tutorial.md", "docs/build/entities/web.md")
 
 
 def programs() -> dict[str, str]:
@@ -55,3 +56,24 @@ def test_the_examples_pass(checker, tmp_path):
     command += [tmp_path / name for name in sources]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.slow
+def test_the_entity_examples_pass_pyright_as_the_files_that_a_reader_saves(tmp_path):
+    """No rule is switched off here. A copy of the web guide has a mistake that must be found."""
+    for number, page in enumerate((*ENTITY_PAGES, ENTITY_PAGES[-1])):
+        (folder := tmp_path / f"page{number}").mkdir()
+        for code in blocks(ROOT / page, "python"):
+            wrong = re.sub(r"AsyncGenerator\[(\w+), None]", r"AsyncIterator[\1]", code)
+            wrong = wrong.replace("import AsyncGenerator", "import AsyncIterator")
+            file = folder / re.match(r"# (\w+\.py)", code)[1]
+            file.write_text(wrong if number == len(ENTITY_PAGES) else code)
+    (tmp_path / "page0/visit.py").unlink()  # it has no entity, and uses only generated code
+    folders = [{"root": folder.name} for folder in tmp_path.iterdir()]
+    (tmp_path / "pyrightconfig.json").write_text(json.dumps({"executionEnvironments": folders}))
+    command = [program("pyright"), "--outputjson", "--pythonpath", sys.executable]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    found = json.loads(done.stdout)["generalDiagnostics"]
+    planted = [one for one in found if f"page{len(ENTITY_PAGES)}" in one["file"]]
+    assert [one for one in found if one not in planted] == []
+    assert any("aclose" in one["message"] for one in planted)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import inspect
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -100,6 +101,8 @@ class Answer(msgspec.Struct):
         args = arguments if kind.__name__ == name else (name, *arguments)
         BaseException.__init__(error, *args)  # a frozen dataclass refuses assignments
         vars(error).update(attributes)
+        for slot in attributes.keys() & _slots(kind):
+            object.__setattr__(error, slot, vars(error).pop(slot))
         return error
 
 
@@ -202,17 +205,30 @@ def error_answer(error: EntityError, version: int = 0, *, msgpack: bool) -> byte
         except VALUE_ERRORS as failure:
             raise TypeError(f"{title} cannot be sent: {failure}{unsendable_part(value)}") from None
 
-    if vars(error):
-        more["attributes"] = encoded(vars(error), f"an attribute of {name}")
+    attributes = {**vars(error)}
+    for slot in (slot for slot in _slots(type(error)) if hasattr(error, slot)):
+        try:
+            encoded(getattr(error, slot), f"the attribute {slot} of {name}")
+            attributes[slot] = getattr(error, slot)
+        except TypeError as failure:  # release 0.8 delivered such an error without its slots
+            warn_once(f"{failure}; the error arrives without it")
+    if attributes:
+        more["attributes"] = encoded(attributes, f"an attribute of {name}")
     arguments = encoded(error.args, f"an argument of {name}")
-    if msgpack and (exact := _exact_form(error)):
+    if msgpack and (exact := _exact_form(error, attributes)):
         more["exact"], more["v"] = exact, version
     return answer(msgpack=msgpack, error=(name, arguments), **more)
 
 
-def _exact_form(error: EntityError) -> bytes:
+def _slots(cls: type) -> list[str]:
+    """Return the names of the slots that an error's class and its bases declare."""
+    members = (x for base in cls.__mro__ if "__slots__" in vars(base) for x in vars(base).items())
+    return [name for name, member in members if inspect.ismemberdescriptor(member)]
+
+
+def _exact_form(error: EntityError, attributes: dict[str, Any]) -> bytes:
     try:
-        return _ERROR_VALUES.send([[*error.args], vars(error)], checked=False)[1]
+        return _ERROR_VALUES.send([[*error.args], attributes], checked=False)[1]
     except TypeError as failure:
         warn_once(f"the error {type(error).__name__} has only plain values, because {failure}")
         return b""

@@ -7,7 +7,7 @@ import dataclasses
 import functools
 import inspect
 from collections.abc import Callable, Iterable
-from typing import Any, ClassVar, Final, get_origin, get_type_hints
+from typing import Any, Final
 
 import msgspec
 
@@ -19,6 +19,7 @@ from parti.entities._model.methods import Declared, Method, is_generator
 from parti.entities._model.previous import Step
 from parti.entities._model.saved_fields import json_entry
 from parti.entities._model.state import StateCodec, Values
+from parti.entities._model.values.annotations import AS_0_8, Spelled, as_release_0_8, of_entity
 from parti.entities._model.values.codec import warn_once
 from parti.entities._model.values.hints import options
 from parti.entities._model.values.kept import Holder
@@ -47,22 +48,18 @@ class Kind:
         for name, member in inspect.getmembers_static(cls):
             if isinstance(member, Declared):
                 self._add_method(name, member.function)
-        hints = {
-            name: hint
-            for name, hint in get_type_hints(cls, include_extras=True).items()
-            if not name.startswith("_") and ClassVar not in (hint, get_origin(hint))
-        }
-        self.fields = {name: hint for name, hint in hints.items() if entry_hint(hint) is None}
+        hints = of_entity(cls)
+        self.fields = {name: x for name, x in hints.items() if entry_hint(x.plain) is None}
         self.logs = tuple(name for name in hints if name not in self.fields)
         self._names = list(self.fields)
         if taken := _RESERVED & {*hints, *self.methods}:
             raise TypeError(f"{self.name}.{min(taken)} needs another name: Entity uses this one")
         version_max = limits.VERSION_MAX - bool(self.logs)
         self.version = bounded(cls.version, f"version of {self.name}", 1, version_max)
-        self._hints = hints
+        self.hints = hints
         self._entries: dict[str, LogField] = {}
         for name in self.logs:
-            self._add_log(name, entry_hint(hints[name]))
+            self._add_log(name, Spelled(*(entry_hint(x) or Any for x in hints[name])))
         self.state = StateCodec(self.name, self.fields, {x: self._default(x) for x in self.fields})
         self.loader = Loader(self.state, "`upgrade`")
         for method in self.methods.values():
@@ -83,7 +80,7 @@ class Kind:
         was in release 0.2.
         """
         try:
-            self.methods[name] = Method(self.name, name, function)
+            self.methods[name] = Method(self.name, name, function, self.cls)
         except (NameError, TypeError) as error:
             if not is_generator(function):
                 raise
@@ -93,7 +90,7 @@ class Kind:
         if other is not None and not hasattr(self.cls, other.name):
             raise TypeError(f"on_cancel of {self.name}.{name} is {other.name}, which is no method")
 
-    def _add_log(self, name: str, hint: Any) -> None:
+    def _add_log(self, name: str, hint: Spelled) -> None:
         """Put a log's descriptor into the class. It may have the empty default of a former list."""
         default = getattr(self.cls, name, [])
         if isinstance(default, dataclasses.Field) and default.default_factory is list:
@@ -106,23 +103,29 @@ class Kind:
     def entries_of(self, name: str) -> LogField:
         """Return the reader of a log's entries. In a previous version, the log may be a list."""
         if name not in self._entries:
-            lists = [x for x in options(self.fields.get(name)) if x.cls is not type(None)]
-            if len(lists) != 1:
+            items = _item_hints(self.fields.get(name))
+            if len(items) != 1:
                 raise TypeError(f"version {self.version} of {self.name} has no log or list {name}")
-            self._entries[name] = LogField(self.cls, self.name, name, (*lists[0].args, Any)[0])
+            with as_release_0_8():
+                written = (*_item_hints(self.fields[name]), Any)[0]
+            self._entries[name] = LogField(self.cls, self.name, name, Spelled(items[0], written))
             self._entries[name].read_older = self.step.entry if self.step else None
         return self._entries[name]
 
     def described(self, more: Iterable[Any] = ()) -> Described:
         """Return the shape and the classes of this version, and of `more` annotations."""
         fields = {}
-        for name, hint in self._hints.items():
+        for name, hint in self.hints.items():
             default = getattr(self.cls, name)
             if isinstance(default, dataclasses.Field) or _is_pydantic_field(default):
                 default = default.default
             fields[name] = Declaration(hint, default)
-        methods = {f"{name}()": method.declarations for name, method in self.methods.items()}
+        methods = {f"{name}()": method.declarations for name, method in self.described_methods()}
         return Described({STATE: fields, **methods}, self.modules, more)
+
+    def described_methods(self) -> list[tuple[str, Method]]:
+        """Return the methods that a shape has. Release 0.8 dropped those that it could not read."""
+        return [(x, y) for x, y in self.methods.items() if y.is_in_0_8 or not AS_0_8.get()]
 
     def initial(self) -> bytes:
         """Return the encoded state of an entity that has not been saved."""
@@ -213,6 +216,10 @@ class Kind:
         if default is dataclasses.MISSING or isinstance(default, property | LogField):
             raise TypeError(f"{self.name}.{name} needs a default: a new entity starts with it")
         return functools.partial(copy.deepcopy, default)
+
+
+def _item_hints(hint: Any) -> list[Any]:
+    return [(*x.args, Any)[0] for x in options(hint) if x.cls is not type(None)]
 
 
 def _is_pydantic_field(default: Any) -> bool:

@@ -21,7 +21,6 @@ from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms, warn_
 from parti.entities._model.values.compare import same
 from parti.entities._model.values.conform import Conformer, check_secrets
 from parti.entities._model.values.decoding import Builder
-from parti.entities._model.values.hints import mentioned
 from parti.entities._model.values.plain import pack, unpack
 from parti.entities._model.values.unions import UnknownMemberError
 from parti.entities._model.versions import origins
@@ -89,7 +88,7 @@ class Loader:
                 return self._state.default_of[name]()
             value = self._codecs[name].restore(forms)
             if forms.exact:  # it may name a class that exists, but that the annotation lacks
-                value = Conformer(keep_classes=True).conform(value, self._codecs[name].hint)
+                value = self._codecs[name].conformed(value, Conformer(keep_classes=True))
             return value
 
     def _has_unknown(self, name: str, stored: Forms, known: Stored) -> bool:
@@ -153,7 +152,7 @@ class Loader:
         with self._reading(name):
             if not forms.exact:
                 return unpack(forms.plain)
-            scope = mentioned(self._codecs[name].hint) if name in self._codecs else ()
+            scope = self._codecs[name].scope if name in self._codecs else ()
             return exact.read_for_upgrade(unpack(forms.exact), scope, named)
 
     @contextlib.contextmanager
@@ -172,7 +171,7 @@ def _as_it_was(codec: Codec, saved: Forms) -> Any:
     """Return a value that `upgrade` left alone, or MISSING unless the class reads all of it."""
     conformer = Conformer(keep_classes=True)
     try:
-        value = conformer.conform(codec.restore(saved), codec.hint)
+        value = codec.conformed(codec.restore(saved), conformer)
         lost = codec.unread(saved.plain, pack(value))
     except (exact.UnknownClassError, UnknownMemberError):
         if codec.has_records:

@@ -11,6 +11,7 @@ from parti.entities._model.loading import Loader
 from parti.entities._model.logs import Entry, Logs
 from parti.entities._model.saved_fields import with_tables
 from parti.entities._model.state import StateCodec
+from parti.entities._model.values.annotations import Spelled
 
 T = TypeVar("T")
 
@@ -95,7 +96,7 @@ class Log(Generic[T]):
 class LogField:
     """The descriptor of a log in its class. It encodes and decodes the entries."""
 
-    def __init__(self, cls: Any, kind: str, name: str, hint: Any) -> None:
+    def __init__(self, cls: Any, kind: str, name: str, hint: Spelled) -> None:
         self.kind = kind
         self.name = name
         self.title = f"{kind}.{name}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from typing import Any, Final, TypeVar, get_args, get_type_hints, overload
+from typing import Any, Final, TypeVar, get_args, overload
 
 import msgspec
 from msgspec import Raw
@@ -13,8 +13,16 @@ from xxhash import xxh3_64_digest
 
 from parti.entities._model.answers import ANSWERS, answer, result_answer, result_start
 from parti.entities._model.json_forms import checked_json
+from parti.entities._model.values.annotations import (
+    UNTYPED,
+    Spelled,
+    of_function,
+    signature,
+    written,
+)
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms
 from parti.entities._model.values.compare import SCALARS
+from parti.entities._model.values.lenient import codec_for
 from parti.entities._model.values.plain import pack, to_packable
 from parti.entities._model.versions.described import Declaration
 from parti.entities._model.versions.results import can_hold_classes
@@ -114,11 +122,11 @@ def _check_on_cancel(on_cancel: Any, method: Any) -> None:
     if not inspect.iscoroutinefunction(on_cancel) or hasattr(on_cancel, _SHARED):
         text = "an `async def` method that neither yields nor is shared"
         raise TypeError(f"{what} must be {text}, not {on_cancel!r}")
-    given = inspect.signature(method).parameters.values()
+    given = signature(method).parameters.values()
     by_position = [x for x in given if x.kind <= x.POSITIONAL_OR_KEYWORD]
     by_name = {x.name: x for x in given if x.kind is x.KEYWORD_ONLY}
     try:
-        inspect.signature(on_cancel).bind("chunks", *by_position, **by_name)
+        signature(on_cancel).bind("chunks", *by_position, **by_name)
     except TypeError as error:
         text = "must take the list of chunks, followed by the same arguments"
         raise TypeError(f"{what} {text}: {error}") from None
@@ -148,7 +156,7 @@ class Declared:
 class Method:
     """The signature of an entity's method, with the codecs for its arguments and result."""
 
-    def __init__(self, kind: str, name: str, function: Any) -> None:
+    def __init__(self, kind: str, name: str, function: Any, cls: type) -> None:
         self.kind = kind
         self.name = name
         self.title = f"{kind}.{name}"
@@ -162,17 +170,18 @@ class Method:
         self.declarations: dict[str, Declaration] = {}
         self.shared: bool = getattr(function, _SHARED, False)
         self.fan_out: bool = getattr(function, _FAN_OUT, False)
-        hints = get_type_hints(function, include_extras=True)
+        hints = of_function(function, cls)
         self.streams = is_generator(function)
+        self.is_in_0_8 = not self.streams or written(function) is not None
         self.resumable = hasattr(function, _RESUMABLE)
         other = getattr(function, _RESUMABLE, None)
-        self.after_cancel = None if other is None else Method(kind, other.__name__, other)
-        hint, what = hints.get("return", Any), "the result"
+        self.after_cancel = None if other is None else Method(kind, other.__name__, other, cls)
+        hint, what = hints.get("return", UNTYPED), "the result"
         if self.streams:
-            hint, what = (*get_args(hint), Any)[0], "a chunk"
-        self.result = Codec(hint, f"{what} of {self.title}")
+            hint, what = Spelled(*((*get_args(x), Any)[0] for x in hint)), "a chunk"
+        self.result = codec_for(hint, f"{what} of {self.title}")
         self._answers_with_version = can_hold_classes(hint)
-        self._signature = inspect.signature(function)
+        self._signature = signature(function)
         self._by_position: list[Codec] = []
         self._by_name: dict[str, Codec] = {}
         self._more_by_position = self._more_by_name = Codec(Any, f"an argument of {self.title}")
@@ -180,7 +189,7 @@ class Method:
         self._fitting_counts: set[int] = set()
         for parameter in list(self._signature.parameters.values())[1:]:
             title = f"the argument {parameter.name} of {self.title}"
-            self._add(parameter, Codec(hints.get(parameter.name, Any), title))
+            self._add(parameter, codec_for(hints.get(parameter.name, UNTYPED), title))
         self._takes_records = any(codec.has_records for codec in self._by_position)
 
     def set_marks(self, arguments: int, result: int, unconverted_result: int) -> None:
@@ -314,7 +323,7 @@ class Method:
         stars = {"VAR_POSITIONAL": "*", "VAR_KEYWORD": "**"}.get(parameter.kind.name)
         position = str(len(self._by_position)) if parameter.kind < parameter.KEYWORD_ONLY else ""
         default = ... if stars else parameter.default
-        self.declarations[stars or parameter.name] = Declaration(codec.hint, default, position)
+        self.declarations[stars or parameter.name] = Declaration(codec.spelled, default, position)
         if parameter.kind is parameter.VAR_POSITIONAL:
             self._more_by_position = codec
         elif parameter.kind is parameter.VAR_KEYWORD:

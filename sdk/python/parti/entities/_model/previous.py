@@ -20,6 +20,7 @@ from parti.entities._model.logs import Entry
 from parti.entities._model.methods import Arguments, Method
 from parti.entities._model.state import StateCodec, Values
 from parti.entities._model.values import records
+from parti.entities._model.values.annotations import FAILURES, as_release_0_8
 from parti.entities._model.values.codec import Codec
 from parti.entities._model.values.conform import Conformer
 from parti.entities._model.values.hints import options
@@ -72,8 +73,16 @@ class Step:
         self._of_classes: list[Function] = []
         for name, function in functions:
             self._register(name, function)
-        self.conversion = self._conversion((), ())
-        self._check_complete()
+        # Callers and saved reminders of release 0.8 have the numbers that its conversion gave.
+        self._older = self._older_conversion()
+        self.incomplete: list[str] = []  # the missing functions, if release 0.8 did not miss them
+        try:
+            self.conversion = self._complete(self._conversion((), ()))
+            self.conversion.older = self._older
+        except TypeError as error:
+            if self._older is None:
+                raise
+            self.conversion, self.incomplete = self._older, [str(error)]
         self.check_lists(new.logs)
         self.earlier: list[str] = [old.modules.own, *(old.step.earlier if old.step else ())]
         self.results: Results = Results(
@@ -91,6 +100,9 @@ class Step:
             method.read_older = functools.partial(self._arguments, method)
             method.since, result = self._since(method.name), self.results.of(method.name)
             method.set_marks(self._plans_need(method), result.since, result.unconverted_since)
+            if method.since < new.version and self.conversion.affects(f"{method.name}()"):
+                text = f"needs a `parti.converts` function for its version {old.version}"
+                self.incomplete += [f"{method.title} {text}: a class of its arguments has changed"]
 
     def check_lists(self, logs: Collection[str]) -> None:
         """Raise TypeError if a list has become a log, and a function converts the entity's fields.
@@ -203,6 +215,17 @@ class Step:
             self._of_classes,
         )
 
+    def _older_conversion(self) -> Conversion | None:
+        """Return the conversion with which release 0.8 has started, if it could."""
+        with as_release_0_8(), contextlib.suppress(*FAILURES):
+            return self._complete(self._conversion((), ()))
+        return None
+
+    def _numbering(self, method: str) -> Conversion:
+        """Return the conversion that decides whether a method's arguments count as changed."""
+        is_known = self._older and f"{method}()" in self._older.old.shape
+        return self._older if self._older and is_known else self.conversion
+
     def _is_old_class(self, cls: type) -> bool:
         is_copied = self._new.modules.is_copy(cls.__module__, self.earlier)
         return is_copied or cls in self.converted_classes()
@@ -244,7 +267,7 @@ class Step:
                 raise TypeError(f"{function.__name__} converts {name!r}, {text}")
             if self._by_name.setdefault(name, function) is not function:
                 raise TypeError(f"two functions convert {new.name}.{name}")
-        elif (found := Function.of(function)).source is not old.cls:
+        elif options((found := Function.of(function)).source)[0].cls is not old.cls:
             self._of_classes.append(found)
         elif self._of_state or not found.fills:
             text = f"the only function for the fields of {new.name}, and take `old` and `new`"
@@ -252,9 +275,10 @@ class Step:
         else:
             self._of_state = found
 
-    def _check_complete(self) -> None:
+    def _complete(self, conversion: Conversion) -> Conversion:
+        """Return a conversion; raise TypeError if it lacks a function."""
         missing = []
-        for change in self.conversion.unconverted():
+        for change in conversion.unconverted():
             if change.owner != STATE:
                 is_covered = change.owner.removesuffix("()") in self._by_name
             elif change.member in self._new.logs:
@@ -265,11 +289,12 @@ class Step:
                 missing.append(change.describe(self._new.name))
         if missing:
             text = f"needs `parti.converts` functions for its version {self._old.version}"
-            old, new = self.conversion.old, self.conversion.new
+            old, new = conversion.old, conversion.new
             converted = {*map(own_name, self.converted_classes())}
             twins = (name for cls, name in old.names.items() if own_name(cls) in converted)
             cause = max((old.live_import(name, new) for name in twins), default="")
             raise TypeError(f"{self._new.name} {text}: {'; '.join(missing)}{cause}")
+        return conversion
 
     def had_method(self, name: str) -> bool:
         """Return whether any earlier version has a method of this name."""
@@ -280,7 +305,7 @@ class Step:
         """Return the last version that has changed a method's arguments, or 0."""
         if name not in self._old.methods:
             return self._new.version if self.had_method(name) else 0
-        is_changed = name in self._by_name or self.conversion.affects(f"{name}()")
+        is_changed = name in self._by_name or self._numbering(name).affects(f"{name}()")
         return self._new.version if is_changed else self._old.methods[name].since
 
     def _plans_need(self, method: Method) -> int:
@@ -328,7 +353,7 @@ def _checked(codec: Codec, value: Any, *, within_models: bool = False) -> Any:
     With `within_models`, the value is also encoded, because only that checks its models' fields.
     """
     try:
-        value = Conformer(keep_classes=True).conform(value, codec.hint)
+        value = codec.conformed(value, Conformer(keep_classes=True))
         if within_models and codec.has_records:
             codec.forms(value, accepted=None)
     except msgspec.ValidationError as error:

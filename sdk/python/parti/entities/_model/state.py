@@ -14,11 +14,13 @@ import msgspec
 
 from parti.entities._model import saved_fields
 from parti.entities._model.values import copies, records
-from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms, warn_once
+from parti.entities._model.values.annotations import Spelled
+from parti.entities._model.values.codec import VALUE_ERRORS, Forms, warn_once
 from parti.entities._model.values.compare import Comparison, same
 from parti.entities._model.values.conform import Conformer
 from parti.entities._model.values.decoding import Reader
 from parti.entities._model.values.kept import KEPT, Holder
+from parti.entities._model.values.lenient import codec_for
 from parti.entities._model.values.ordinary import check_of
 from parti.entities._model.values.plain import pack
 from parti.entities._model.wire import within_limit
@@ -36,18 +38,20 @@ class StateCodec:
     def __init__(
         self,
         name: str,
-        hints: dict[str, Any],
+        spelled: dict[str, Spelled],
         defaults: dict[str, Callable[[], Any]],
         subject: str = "the state",
     ) -> None:
         self.name = name
-        self.codecs = {field: Codec(hint, f"{name}.{field}") for field, hint in hints.items()}
+        self.codecs = {field: codec_for(hint, f"{name}.{field}") for field, hint in spelled.items()}
+        hints = {field: hint.plain for field, hint in spelled.items()}
         self.struct = Reader(msgspec.defstruct(name, list(hints.items())))
         self.default_of = defaults
         self._subject = subject
         self._tables = {x: one.unions.table for x, one in self.codecs.items() if one.unions.table}
-        self._has_indistinct = any(one.unions.indistinct for one in self.codecs.values())
-        self._is_ordinary = check_of(hints.values()) if self.struct.is_native else None
+        self._has_naming_forms = any(one.has_naming_forms for one in self.codecs.values())
+        may_be_ordinary = self.struct.is_native and all(x.is_ordinary for x in self.codecs.values())
+        self._is_ordinary = check_of(hints.values()) if may_be_ordinary else None
         self._copier = copies.OrdinaryCopier(name, {} if self._is_ordinary is None else hints)
         # Whether decoding can run application code, such as a validator or `__post_init__`.
         self._has_hooks = self._is_ordinary is None and any(map(copies.has_records, hints.values()))
@@ -87,7 +91,7 @@ class StateCodec:
             if comparison.same([*values.values()], [*decoded]):
                 if comparison.aliased:
                     self._warn_of_aliases()
-                elif not self._has_indistinct:
+                elif not self._has_naming_forms:
                     return within_limit(state, "state")
         except VALUE_ERRORS:
             pass  # encoding is repeated field by field below, so that the error names the field
@@ -158,11 +162,11 @@ class StateCodec:
         try:
             try:
                 pack(values[name])  # which rejects cycles before the value is traversed
-                values[name] = conformer.conform(values[name], codec.hint)
+                values[name] = codec.conformed(values[name], conformer)
                 forms = codec.forms(values[name], accepted)
             except (TypeError, ValueError):
                 conformer = Conformer(to_builtins=True)
-                values[name] = conformer.conform(values[name], codec.hint)
+                values[name] = codec.conformed(values[name], conformer)
                 forms = codec.forms(values[name], accepted)
         except msgspec.DecodeError as error:
             text = f"{self._subject} of {self.name} is not as annotated: {codec.title}: {error}"
@@ -209,7 +213,7 @@ class StateCodec:
                 old, plain = forms[name], pack(values[name])
                 if plain == old.plain:
                     decoded[name] = kept[name]
-                elif old.exact or codec.unions.indistinct:
+                elif old.exact or codec.has_naming_forms:
                     forms[name] = self._forms(name, values, Conformer(), old.plain)
                     decoded[name] = self._restored(name, forms[name])
                 else:

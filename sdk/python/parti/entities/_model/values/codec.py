@@ -8,12 +8,13 @@ import functools
 import logging
 from collections.abc import Callable, Mapping
 from enum import Enum, Flag
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, get_origin
 
 import msgspec
 from msgspec import Raw
 
 from parti.entities._model.values import exact, records, unknown
+from parti.entities._model.values.annotations import AS_0_8, Spelled, spelled
 from parti.entities._model.values.compare import SCALARS, Comparison, reachable, same
 from parti.entities._model.values.conform import Conformer, MaskedSecretError
 from parti.entities._model.values.decoding import SAVED, Builder, Reader, Trusting
@@ -55,10 +56,13 @@ class Codec(Reader):
     """Encodes and decodes one field, parameter or result. `title` names it in error messages."""
 
     def __init__(self, hint: Any, title: str) -> None:
-        super().__init__(hint)
+        self.spelled = hint if isinstance(hint, Spelled) else spelled(hint)
+        super().__init__(hint := self.spelled[AS_0_8.get()])
+        self.scope = exact.scope_of(self.spelled)
         self.title = title
         self.unions = Unions(hint)
-        self._is_ordinary = check_of([hint]) if self.is_native else None
+        self.has_naming_forms = bool(self.unions.indistinct)
+        self.is_ordinary = check_of([hint]) if self.is_native else None
         classes = {option.cls for _, choices in records.places(hint) for option in choices}
         self._has_hooks = any(map(records.has_hooks, classes))
         hidden = [pair for cls in classes for pair in _hidden_fields(cls)]
@@ -71,9 +75,13 @@ class Codec(Reader):
             or any(map(_refuses_own_json, filter(records.is_model, classes)))
         )
         self.has_records = any(records.fields(cls) is not None for cls in classes) or any(
-            hasattr(option.hint, "__required_keys__")
+            hasattr(get_origin(option.hint) or option.hint, "__required_keys__")
             for option in records.parts_outside_models(hint)
         )
+
+    def conformed(self, value: Any, conformer: Conformer) -> Any:
+        """Return a value as annotated; raise ValidationError if it cannot be converted."""
+        return conformer.conform(value, self.hint)
 
     def forms(self, value: Any, accepted: bytes | None = b"") -> Forms:
         """Return the verified encodings of a value that is as annotated.
@@ -126,7 +134,7 @@ class Codec(Reader):
         """Return a type-preserving encoding of a value, after checking that it decodes to the
         same.
         """
-        data = pack(exact.Writer().write(value, mentioned(self.hint)))
+        data = pack(exact.Writer().write(value, self.scope))
         comparison = Comparison()
         if not comparison.same([value], [self.read_exact(data)]) or comparison.aliased:
             text = (
@@ -137,7 +145,7 @@ class Codec(Reader):
 
     def read_exact(self, data: bytes) -> Any:
         """Decode a value from the type-preserving encoding that `exact_form` returned."""
-        return exact.read(unpack(data), mentioned(self.hint))
+        return exact.read(unpack(data), self.scope)
 
     def send(self, value: Any, *, checked: bool) -> tuple[bytes, bytes]:
         """Return the plain form of an argument or result, and its exact form if one is needed.
@@ -162,7 +170,7 @@ class Codec(Reader):
             raise TypeError(text) from None
         if type(value) is self.hint and self.hint in SCALARS:
             return data, b""
-        if self._is_ordinary is not None and self._is_ordinary((value,)):
+        if self.is_ordinary is not None and self.is_ordinary((value,)):
             return data, b""
         if not checked and type(value) in SCALARS:
             return data, b""

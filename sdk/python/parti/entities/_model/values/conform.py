@@ -43,11 +43,11 @@ class Conformer:
     def __init__(
         self, *, may_drop: bool = False, to_builtins: bool = False, keep_classes: bool = False
     ) -> None:
-        self._keep_classes = keep_classes
+        self.keep_classes = keep_classes
         self._to_builtins = to_builtins
         self.converted = ""  # describes a conversion whose result is not equal to the original
         self._may_drop = may_drop
-        self._seen: dict[int, object] = {}
+        self.seen: dict[int, object] = {}
 
     def conform(self, value: Any, hint: Any) -> Any:
         """Return the value as annotated; raise ValidationError if it cannot be converted."""
@@ -57,9 +57,9 @@ class Conformer:
         if option is None:
             return self._converted(value, hint)
         if is_mutable(value):
-            if id(value) in self._seen:
+            if id(value) in self.seen:
                 value = copy.deepcopy(value)
-            self._seen[id(value)] = value
+            self.seen[id(value)] = value
         if records.fields(type(value)) is not None:
             self._record(value, option)
         elif isinstance(value, dict):
@@ -80,7 +80,7 @@ class Conformer:
         if not may_drop and (lost := unknown.paths(plain, unpack(pack(result)))):
             raise ValidationError(f"`{type(result).__name__}` has no place for `{lost[0]}`")
         is_record = records.fields(type(value)) is not None
-        if self._keep_classes and is_record and records.fields(type(result)) is not None:
+        if self.keep_classes and is_record and records.fields(type(result)) is not None:
             raise ValidationError(f"it has a `{type(value).__name__}`, which the annotation lacks")
         if result != value:
             check_secrets(value, result)

@@ -14,18 +14,20 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from enum import Enum
-from typing import Any, Final, get_args
+from typing import Any, Final, NotRequired, get_args
 
 import msgspec
 from msgspec import Raw, ValidationError
 
 from parti.entities._model.values import records, unknown
+from parti.entities._model.values.annotations import AS_0_8
 from parti.entities._model.values.compare import CONTAINERS, SCALARS, same
 from parti.entities._model.values.hints import (
     Option,
     cached,
     entry_hints,
     item_hints,
+    keys_marked,
     mentioned,
     options,
     per_class,
@@ -143,10 +145,9 @@ class Builder:
 
     def _mapping(self, raw: dict[Any, Any], option: Option, place: str) -> Any:
         key_hint, hint, named = entry_hints(option)
-        if missing := set(getattr(option.hint, "__required_keys__", ())) - raw.keys():
-            if not _is_native(option.hint):
-                raise ValidationError(f"Object missing required field `{min(missing)}`")
-            _convert(raw, option.hint)  # only msgspec sees `NotRequired` in postponed annotations
+        missing = set(getattr(option.hint, "__required_keys__", ())) - raw.keys()
+        if missing and (missing := missing - keys_marked(option.hint, NotRequired)):
+            raise ValidationError(f"Object missing required field `{min(missing)}`")
         entries = {
             self._key(key, key_hint, place): self.build(value, named.get(key, hint), place)
             for key, value in raw.items()
@@ -291,11 +292,15 @@ def _unchanged_types(hint: Any) -> frozenset[type] | None:
 @cached
 def _is_native(hint: Any) -> bool:
     """Return whether msgspec can decode an annotation."""
-    if any(option.marked for option in records.parts_outside_models(hint)):
+    if any(option.marked or option.recurs for option in records.parts_outside_models(hint)):
         return False
     try:
         msgspec.msgpack.Decoder(hint, dec_hook=_custom)
     except (TypeError, NotImplementedError):  # the latter for a default of attrs that takes `self`
+        return False
+    except (AttributeError, NameError):  # it evaluates records' annotations itself
+        if AS_0_8.get():
+            raise
         return False
     return True
 

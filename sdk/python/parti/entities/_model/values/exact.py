@@ -36,9 +36,10 @@ from zoneinfo import ZoneInfo
 import msgspec
 
 from parti.entities._model.values import records
+from parti.entities._model.values.annotations import FAILURES, Spelled, as_release_0_8
 from parti.entities._model.values.compare import CONTAINERS, SCALARS, is_mutable, same, zone_name
 from parti.entities._model.values.decoding import SAVED
-from parti.entities._model.values.hints import mentioned
+from parti.entities._model.values.hints import cached, mentioned
 from parti.entities._model.values.plain import RecordKey, hashable, pack, unpack
 from parti.entities._model.values.scalars import as_builtin, base_of, is_value_type
 
@@ -147,7 +148,7 @@ class Writer:
         declared = records.fields(cls) or {}
         node: dict[str, Any] = {"t": "record", "c": _name(cls, scope), "v": {}}
         for name, field in declared.items():
-            node["v"][name] = self.write(getattr(record, name), mentioned(field.hint) or scope)
+            node["v"][name] = self.write(getattr(record, name), scope_of(field.spelled, scope))
         outer, self._undeclared = self._undeclared, True
         for name in (name for name in held if name not in declared):
             try:
@@ -164,6 +165,24 @@ class Writer:
                     if _annotation(described := _described(cls)) is cls:
                         node["g"] = described
         return node
+
+
+def scope_of(hint: Spelled, outer: Scope = ()) -> Scope:
+    """Return the scope of a field's values, within the scope of the enclosing field.
+
+    Where release 0.8 saw other classes, each is listed twice, so that none counts as the only one.
+    Its workers would otherwise take the value for the only class that they see.
+    """
+    own, older = _mentioned_by_both(hint)
+    return (own or outer) if own == older else (*(older or outer), *own) * 2
+
+
+@cached
+def _mentioned_by_both(hint: Spelled) -> tuple[Scope, Scope]:
+    own = mentioned(hint)
+    with as_release_0_8(), contextlib.suppress(*FAILURES):
+        return own, mentioned(hint)
+    return own, own
 
 
 @contextlib.contextmanager
@@ -300,7 +319,7 @@ def _read_fields(node: dict[str, Any], cls: type, scope: Scope) -> dict[str, Any
     # A model that allows extras has kept the fields that its writer did not declare among them.
     extras = (node.get("x", {}).get(records.EXTRA) or {"v": {}})["v"]
     for name, field in (records.fields(cls) or {}).items():
-        inner = mentioned(field.hint) or scope
+        inner = scope_of(field.spelled, scope)
         if field.key in node.get("p", ()) and field.key in content:
             values[name] = SAVED.field(cls, read(content[field.key], inner), field.hint)
         elif name in content:

@@ -1,4 +1,4 @@
-"""Inspection of type annotations."""
+"""Inspection of the plain annotations that `annotations.py` returns."""
 
 from __future__ import annotations
 
@@ -9,9 +9,11 @@ import typing
 from collections.abc import Callable, Iterable
 from datetime import date, datetime
 from itertools import chain, repeat
-from typing import Any, Final, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Final, NamedTuple, TypeVar, get_args, get_origin
 
 import msgspec
+
+from parti.entities._model.values.annotations import AS_0_8, is_recursion, of_class, target
 
 T = TypeVar("T")
 
@@ -38,6 +40,7 @@ class Option(NamedTuple):
     args: tuple[Any, ...]
     hint: Any
     marked: bool = False  # the annotation names one of pydantic's markers instead of this type
+    recurs: bool = False  # it comes from a `type` statement that contains itself
 
 
 ANYTHING: Final = Option(object, (), Any)
@@ -51,13 +54,14 @@ def per_class(function: Callable[[Any], T]) -> Callable[[Any], T]:
 def cached(function: Callable[[Any], T]) -> Callable[[Any], T]:
     """Cache a function of one annotation by its identity; hashing one is slow or impossible."""
     results: dict[int, tuple[T, Any]] = {}  # keeps each annotation, so that its id is not reused
+    is_older = AS_0_8.get
 
     def call(hint: Any) -> T:
-        found = results.get(id(hint))
+        found = results.get(key := id(hint) + is_older())  # an id is even
         if found is None:
             if len(results) >= _CACHED_MAX:
                 results.clear()
-            found = results[id(hint)] = function(hint), hint
+            found = results[key] = function(hint), hint
         return found[0]
 
     return call
@@ -65,7 +69,7 @@ def cached(function: Callable[[Any], T]) -> Callable[[Any], T]:
 
 @cached
 def options(hint: Any) -> tuple[Option, ...]:
-    """Return the classes that an annotation accepts, with aliases and wrappers resolved."""
+    """Return the classes that an annotation accepts, without its wrappers."""
     origin, args = get_origin(hint), get_args(hint)
     if origin in (typing.Union, types.UnionType):
         return tuple(chain.from_iterable(map(options, args)))
@@ -76,9 +80,9 @@ def options(hint: Any) -> tuple[Option, ...]:
     if origin is typing.Literal:
         return tuple(Option(cls, (), hint) for cls in dict.fromkeys(map(type, args)))
     cls = origin or (type(None) if hint is None else hint)
-    if not isinstance(cls, type):  # a NewType, an alias of the `type` statement, or a TypeVar
-        target = getattr(cls, "__supertype__", None) or getattr(cls, "__value__", None)
-        return options(target) if target else (ANYTHING,)
+    if not isinstance(cls, type):
+        found = options(meant) if (meant := target(hint)) else (ANYTHING,)
+        return tuple(x._replace(recurs=True) for x in found) if is_recursion(hint) else found
     if (meant := stands_for(cls)) is not None:
         return tuple(option._replace(marked=True) for option in options(meant))
     if cls in (Any, object) or getattr(cls, "_is_protocol", False):
@@ -96,13 +100,12 @@ def members(hint: Any) -> dict[str, Any]:
     """Return the annotations inside a class, with the arguments of a generic class filled in."""
     if get_origin(hint) is typing.Annotated:
         return members(get_args(hint)[0])
-    cls = get_origin(hint) or hint
-    try:
-        found = get_type_hints(cls, include_extras=True)
-    except (NameError, TypeError):
-        return {}
-    given = dict(zip(getattr(cls, "__parameters__", ()), get_args(hint), strict=False))
-    return {name: _filled_in(one, given) for name, one in found.items()} if given else found
+    return of_class(hint)
+
+
+def keys_marked(hint: Any, qualifier: Any) -> set[str]:
+    """Return the keys of a TypedDict that have a qualifier. It cannot see a deferred one itself."""
+    return {key for key, one in members(hint).items() if get_origin(one) is qualifier}
 
 
 def item_hints(option: Option) -> Iterable[Any]:
@@ -137,10 +140,3 @@ def mentioned(hint: Any) -> tuple[type, ...]:
                 if option.cls.__module__ not in {"builtins", "collections", "collections.abc"}:
                     found[option.cls] = None
     return tuple(found)
-
-
-def _filled_in(hint: Any, given: dict[Any, Any]) -> Any:
-    if isinstance(hint, TypeVar):
-        return given.get(hint, Any)
-    wanted = getattr(hint, "__parameters__", ()) if get_origin(hint) else ()
-    return hint[tuple(given.get(one, Any) for one in wanted)] if wanted else hint

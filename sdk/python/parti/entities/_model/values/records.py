@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from parti.entities._model.values.annotations import AS_0_8, UNTYPED, Spelled, of_record, spelled
 from parti.entities._model.values.hints import Option, cached, members, options, per_class
 
 MISSING: Final[Any] = object()
@@ -19,9 +20,14 @@ EXTRA: Final = "__pydantic_extra__"
 class Field(NamedTuple):
     """A declared field of a dataclass, attrs class, msgspec struct or pydantic model."""
 
-    hint: Any
+    spelled: Spelled
     key: str  # the field's name in encoded data
     required: bool  # it has no default
+
+    @property
+    def hint(self) -> Any:
+        """The field's annotation."""
+        return self.spelled[AS_0_8.get()]
 
 
 @per_class
@@ -35,7 +41,9 @@ def fields(cls: Any) -> dict[str, Field] | None:
     """Return the declared fields of a record class, or None for any other class."""
     if is_model(cls):
         return {
-            name: Field(x.annotation, x.serialization_alias or name, x.is_required())
+            name: Field(
+                spelled(x.annotation, cls, name), x.serialization_alias or name, x.is_required()
+            )
             for name, x in cls.model_fields.items()
         }
     if issubclass(cls, msgspec.Struct):
@@ -48,7 +56,8 @@ def fields(cls: Any) -> dict[str, Field] | None:
         found = [(x.name, x.name, _is_nothing(x.default)) for x in cls.__attrs_attrs__]
     else:
         return None
-    return {name: Field(members(cls).get(name, Any), key, needed) for name, key, needed in found}
+    hints = of_record(cls)
+    return {x: Field(hints.get(x, UNTYPED), key, needed) for x, key, needed in found}
 
 
 @cached

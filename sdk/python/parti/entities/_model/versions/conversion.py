@@ -43,12 +43,13 @@ class Conversion:
 
     def __init__(self, old: Described, new: Described, functions: Iterable[Function]) -> None:
         self.old, self.new = old, new
+        self.older: Conversion | None = None  # the same conversion as release 0.8 saw it
         self._old_classes, self._new_classes = _by_name(old), _by_name(new)
         self._functions: dict[type, Function] = {}
         self._becomes: dict[str, Type] = {}
         self._comparison = Comparison(old.shape, new.shape, self._becomes)
         self._twin: Callable[[Any], Any] = functools.cache(self._find_twin)
-        self._kept = functools.cache(self._find_kept)
+        self.kept = functools.cache(self._find_kept)
         for function in functions:
             for option in options(function.source):
                 self._register(option.cls, function)
@@ -140,7 +141,7 @@ class Conversion:
 
         `names` has the name of the class in the old shape and in the new one.
         """
-        kept = {name: self.convert(values[name]) for name in self._kept(*names) if name in values}
+        kept = {name: self.convert(values[name]) for name in self.kept(*names) if name in values}
         return Draft(title, kept, lambda name: records.MISSING if name in values else default(name))
 
     def fill(self, function: Function, old: Any, new: Draft) -> None:
@@ -230,7 +231,11 @@ class Conversion:
     def _find_kept(self, old: str, new: str) -> list[str]:
         was, now = self.old.shape[old].members, self.new.shape[new].members
         accepts = self._comparison.accepts
-        return [x for x in was if x in now and accepts(parsed(was[x].type), parsed(now[x].type))]
+        kept = [x for x in was if x in now and accepts(parsed(was[x].type), parsed(now[x].type))]
+        if self.older and old in self.older.old.shape and new in self.older.new.shape:
+            # A function that was written for release 0.8 does not assign what that release kept.
+            kept += (x for x in self.older.kept(old, new) if x not in kept)
+        return kept
 
     def _find_twin(self, cls: Any) -> Any:
         """Return the new class of the same name, or the class itself if it is not an old one."""

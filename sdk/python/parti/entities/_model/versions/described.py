@@ -9,14 +9,15 @@ from collections.abc import Collection, Iterable, Mapping
 from datetime import timedelta
 from decimal import Decimal
 from enum import Enum
-from typing import Any, Final, Literal, NamedTuple, NotRequired, get_args, get_origin
+from typing import Any, Final, Literal, NamedTuple, NotRequired, Required, get_args, get_origin
 
 import msgspec
 
 from parti.entities._model.values import records
+from parti.entities._model.values.annotations import AS_0_8
 from parti.entities._model.values.compare import CONTAINERS, SCALARS
 from parti.entities._model.values.exact import descendants
-from parti.entities._model.values.hints import Option, members, options
+from parti.entities._model.values.hints import Option, keys_marked, members, options
 from parti.entities._model.values.scalars import base_of
 from parti.entities._model.versions import shapes
 from parti.entities._model.versions.modules import Modules, ending, likeness
@@ -143,9 +144,8 @@ def _outer_name(cls: type) -> str:
 def declarations_of(cls: Any) -> dict[str, Declaration]:
     """Return the fields of a record, a named tuple or a TypedDict."""
     if hasattr(cls, "__required_keys__"):
-        # With postponed annotations, the class itself does not see `NotRequired`.
-        optional = {x for x, hint in members(cls).items() if get_origin(hint) is NotRequired}
-        required = cls.__required_keys__ - optional
+        required = cls.__required_keys__ - keys_marked(cls, NotRequired)
+        required |= set() if AS_0_8.get() else keys_marked(cls, Required)
         return {
             x: Declaration(hint, REQUIRED if x in required else ...)
             for x, hint in members(cls).items()

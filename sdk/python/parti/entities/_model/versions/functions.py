@@ -6,8 +6,9 @@ import inspect
 from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple, TypeVar, get_type_hints, overload
+from typing import Any, Final, NamedTuple, TypeVar, overload
 
+from parti.entities._model.values.annotations import of_function, signature
 from parti.entities._model.values.hints import options
 
 F = TypeVar("F", bound=Callable[..., object])
@@ -43,7 +44,7 @@ class Function(NamedTuple):
     @staticmethod
     def of(function: Any) -> Function:
         """Read a function's annotations; raise TypeError if it has neither allowed signature."""
-        hints, names = get_type_hints(function), [*inspect.signature(function).parameters]
+        hints, names = of_function(function), [*signature(function).parameters]
         needed = [*names, "return"][:2]
         if len(names) not in (1, 2) or any(name not in hints for name in needed):
             text = "`(old: OldClass, new: NewClass) -> None` or `(old: OldClass) -> NewClass`"

@@ -32,6 +32,7 @@ class Recorded:
         self.path = path
         self.kinds: dict[str, Versions] = {}
         self.unsaved: dict[str, dict[int, Shape]] = {}  # the results and functions of each kind
+        self.outdated: set[str] = set()  # the kinds for which the file hides classes as `object`
         try:
             given = json.loads(path.read_bytes()) if path.exists() else {}
             content = msgspec.convert(given, _File, str_keys=True)
@@ -67,7 +68,7 @@ class Recorded:
                 for change in changes:
                     cause = now[version].live_import(change.owner, latest) if where else ""
                     yield change.describe(kind) + where + cause
-        for one, other in lookalikes(latest.shape):
+        for one, other in () if kind in self.outdated else lookalikes(latest.shape):
             if all(latest.modules.is_library(latest.classes[x].__module__) for x in (one, other)):
                 continue  # the application cannot add tags to these
             within = names_within([Choice(one), Choice(other)], latest.shape)

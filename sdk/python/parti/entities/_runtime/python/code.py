@@ -270,6 +270,10 @@ def _by_name(classes: tuple[type[Entity], ...]) -> dict[str, Kind]:
         kind.initial()  # report an invalid default now, not at the first call
         for warning in ignored_constraints(kind):
             warn_once(warning)
+        for name, reason in kind.unreachable.items():
+            warn_once(f"{kind.name}.{name} cannot be called, because {reason}")
+        for missing in (x for one in kind.history if one.step for x in one.step.incomplete):
+            warn_once(missing)
         if kinds.setdefault(kind.name, kind) is not kind:
             raise ValueError(f"two kinds are called {kind.name}: give one a `name=` in its class")
     return kinds

@@ -17,7 +17,7 @@ from parti.entities._model.kinds import Kind
 from parti.entities._model.values import records
 from parti.entities._model.values.codec import VALUE_ERRORS
 from parti.entities._model.values.decoding import Reader
-from parti.entities._model.values.hints import members, stands_for
+from parti.entities._model.values.hints import stands_for
 from parti.entities._model.versions.described import Declaration, declarations_of
 
 # The constraints that pydantic and msgspec both have, under the same names.
@@ -32,11 +32,10 @@ _BY_HAND: Final = "check it in a method, or put the value into a pydantic model"
 
 def ignored_constraints(kind: Kind) -> Iterator[str]:
     """Yield a warning for each ignored constraint of a field, log, parameter or result."""
-    hints = members(kind.cls)
-    pending = [(f"{kind.name}.{x}", Declaration(hints.get(x))) for x in (*kind.fields, *kind.logs)]
+    pending = [(f"{kind.name}.{name}", Declaration(x.plain)) for name, x in kind.hints.items()]
     for method in kind.methods.values():
         if not hasattr(getattr(kind.cls, method.name), "raw_function"):  # of `validate_call`
-            declared = method.declarations.items()
+            declared = ((x, y._replace(hint=y.hint.plain)) for x, y in method.declarations.items())
             pending += ((f"the argument {name} of {method.title}", x) for name, x in declared)
             pending.append((method.result.title, Declaration(method.result.hint)))
     seen: set[type] = set()
@@ -58,12 +57,11 @@ def ignored_constraints(kind: Kind) -> Iterator[str]:
 
 
 def _parts(hint: Any) -> list[Any]:
-    """Return an annotation and all those within it, also behind aliases and `NewType`."""
+    """Return an annotation and all those within it."""
     found = [hint]
     for part in found:
         origin = get_origin(part)
         inner = [*get_args(part)[: 0 if origin is Literal else 1 if origin is Annotated else None]]
-        inner += (getattr(origin or part, name, None) for name in ("__supertype__", "__value__"))
         found += [x for x in inner if not any(x is known for known in found)]
     return found
 

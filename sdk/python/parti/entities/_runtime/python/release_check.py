@@ -24,10 +24,11 @@ _FUNCTIONS: Final = "parti.converts"  # the entry of a shape whose members are w
 
 def shape_of(kind: Kind) -> Shape:
     """Describe the results and the functions of one version."""
-    results = {name: kind.step.results.of(name) if kind.step else Result() for name in kind.methods}
+    methods = dict(kind.described_methods())
+    results = {name: kind.step.results.of(name) if kind.step else Result() for name in methods}
     declared = {
-        f"{name}()": {"yield" if x.streams else "return": Declaration(x.result.hint)}
-        for name, x in kind.methods.items()
+        f"{name}()": {"yield" if x.streams else "return": Declaration(x.result.spelled)}
+        for name, x in methods.items()
         if not results[name].is_kept
     }
     shape = Described(declared, kind.modules).shape
@@ -45,6 +46,7 @@ def shape_of(kind: Kind) -> Shape:
 def problems(recorded: Recorded, kinds: Sequence[Kind], accepted: Accepted) -> list[str]:
     """Return each lost or missing function, or else each changed result that is not accepted."""
     found = [x for kind in kinds for x in _lost_functions(recorded, kind)]
+    found += (x for kind in kinds for x in _incomplete(recorded, kind))
     found += (x for kind in kinds for x in _missing_functions(recorded, kind, kinds, accepted))
     if found:
         return [*dict.fromkeys(found)]
@@ -112,6 +114,13 @@ def _lost_functions(recorded: Recorded, kind: Kind) -> Iterator[str]:
                 f"the function for {name} in version {one.version} of {kind.name} is gone: "
                 f"older data still needs it, so keep it in {one.modules.own}"
             )
+
+
+def _incomplete(recorded: Recorded, kind: Kind) -> Iterator[str]:
+    """Yield the missing functions of which a worker only warns, unless their version is out."""
+    for one in kind.history:
+        if one.step and one.version not in recorded.kinds.get(kind.name, ()):
+            yield from one.step.incomplete
 
 
 def _newly_converted(recorded: Recorded, kind: Kind) -> list[type]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 
@@ -10,7 +11,8 @@ from parti.entities._model.kinds import Kind, kind_for
 from parti.entities._model.values.codec import warn_once
 from parti.entities._model.versions.described import Described
 from parti.entities._model.versions.recorded import Recorded
-from parti.entities._runtime.python import release_check
+from parti.entities._model.versions.shapes import Shape
+from parti.entities._runtime.python import outdated_shapes, release_check
 
 
 def check_shapes(
@@ -38,6 +40,8 @@ def check_shapes(
     if gone := sorted(recorded.kinds.keys() - names):
         remedy = f"give a renamed class name={gone[0]!r}, or pass retired={gone}"
         raise TypeError(f"the kind {gone[0]} in {file} has no class: {remedy}")
+    outdated = [x.name for x in served if _refresh(recorded, x)]
+    recorded.outdated = set() if record else {*outdated}
     if problems := _saved_problems(recorded, served):
         remedy = "Keep a copy of the released classes, name it as `previous`, and raise `version`."
         raise TypeError("\n".join(["saved data could be misread:", *problems, remedy]))
@@ -51,8 +55,13 @@ def check_shapes(
         text = f"lacks {what}" if recorded.path.exists() else "does not exist"
         remedy = "run this check once with record=True, and commit the file"
         raise TypeError(f"{recorded.path.absolute()} {text}: {remedy}")
-    if unrecorded:
+    if unrecorded or (outdated and record):
         recorded.write()
+    elif outdated:
+        warn_once(
+            f"{file} lacks the types of {outdated[0]} that parti 0.8 did not resolve, so their "
+            "changes pass unnoticed: record it once more, before you change them"
+        )
     elif lacking := [x.name for x in served if x.name not in recorded.unsaved]:
         warn_once(f"{file} lacks the results and functions of {lacking[0]}: record it once more")
 
@@ -60,8 +69,28 @@ def check_shapes(
 def compare(recorded: Recorded, kinds: Iterable[Kind]) -> tuple[list[str], list[str]]:
     """Return the unsafe changes, and the kinds whose shapes this adds to `recorded` in memory."""
     served = [*kinds]
+    recorded.outdated = {x.name for x in served if _refresh(recorded, x)}
     problems = _saved_problems(recorded, served) or release_check.problems(recorded, served, {})
-    return problems, _add(recorded, served, completes=False)
+    return problems, sorted({*_add(recorded, served, completes=False), *recorded.outdated})
+
+
+def _refresh(recorded: Recorded, kind: Kind) -> bool:
+    """Add in memory what release 0.8 has left out of a kind's shapes; return whether it has."""
+    is_outdated = False
+    for one in kind.history:
+        saved = recorded.kinds.get(kind.name, {}).get(one.version, [])
+        unsaved = recorded.unsaved.get(kind.name, {}).get(one.version)
+        for shapes, shape_of in (
+            (saved, _shape_of),
+            ([unsaved] if unsaved else [], release_check.shape_of),
+        ):
+            if shapes:
+                is_outdated |= outdated_shapes.refresh(shapes, functools.partial(shape_of, one))
+    return is_outdated
+
+
+def _shape_of(kind: Kind) -> Shape:
+    return _described(kind).shape
 
 
 def _saved_problems(recorded: Recorded, kinds: list[Kind]) -> list[str]:
@@ -92,7 +121,7 @@ def _versions(kind: Kind) -> dict[int, Described]:
 def _described(kind: Kind) -> Described:
     """Describe a version, with the `since` of its methods: saved reminders rely on it."""
     described = kind.described()
-    for name, method in kind.methods.items():
+    for name, method in kind.described_methods():
         if method.since:
             form = f"method, converted in version {method.since}"
             described.shape[f"{name}()"] = described.shape[f"{name}()"]._replace(form=form)

@@ -1,0 +1,81 @@
+"""Every spelling of a type behaves as its plain expansion does, in every place.
+
+Replay a seed with `PARTI_SPELLING_SEEDS=7`, or run more with `PARTI_SPELLING_SEEDS=0-1000`.
+"""
+
+import os
+
+import msgspec
+import pytest
+
+from parti.entities._model.kinds import kind_for
+from parti.entities._model.values.plain import to_json
+from parti.entities._model.wire import Call
+from parti.entities._runtime.python import release_check
+from parti.entities.testing import check_shapes
+from tests.parti.entities.spellings.places import PLACES, REFUSALS, read, write
+from tests.parti.entities.spellings.programs import Program, imported
+
+FIRST, _, END = os.environ.get("PARTI_SPELLING_SEEDS", "0-100").partition("-")
+SEEDS = range(int(FIRST), int(END or int(FIRST) + 1))
+BATCH = 5
+
+
+def outcome(module, place, value):
+    try:
+        return repr(read(module, place, write(module, place, value)))
+    except REFUSALS:
+        return "refused"
+
+
+def from_json(module):
+    call = Call("put", [msgspec.Raw(to_json(module.value()))], {})
+    return repr(kind_for(module.Shop).methods["put"].read(call, msgpack=False))
+
+
+def behaviour(module, program):
+    kind = kind_for(module.Shop)
+    found = {place: outcome(module, place, module.value()) for place in PLACES}
+    shapes = {"shape": kind.described().shape, "results": release_check.shape_of(kind)}
+    return found | shapes | {"JSON": program.has_clear_plain_form and from_json(module)}
+
+
+def misfits(module):
+    try:
+        given = repr(module.misfit())
+    except ValueError:  # pydantic refuses it
+        return "", {}
+    return given, {place: outcome(module, place, module.misfit()) for place in PLACES}
+
+
+def check(program, file):
+    with imported(program.plain) as module:
+        expected, (given, expected_misfits) = behaviour(module, program), misfits(module)
+        assert expected["field"] == repr(module.value())
+        saved = {place: write(module, place, module.value()) for place in PLACES}
+    with imported(program.spelled) as module:
+        assert behaviour(module, program) == expected
+        # The spelling may change between two releases.
+        for place, data in saved.items() if program.has_clear_plain_form else ():
+            assert repr(read(module, place, data)) == expected[place], place
+        for place, found in misfits(module)[1].items():  # release 0.8 may have accepted it
+            assert found in (expected_misfits[place], given), place
+        check_shapes(file, module.Shop, record=True)
+    if "Order" in expected["shape"]:
+        renamed = program.spelled.replace("rebate: int", "discount: int")
+        with imported(renamed) as module, pytest.raises(TypeError, match=r"Order\.rebate is gone"):
+            check_shapes(file, module.Shop)
+
+
+@pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")  # of a value that does not fit
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("first", SEEDS[::BATCH])
+def test_a_spelling_behaves_as_its_plain_expansion(first, tmp_path):
+    for seed in range(first, min(first + BATCH, SEEDS.stop)):
+        program = Program(seed)
+        try:
+            check(program, tmp_path / f"{seed}.json")
+        except BaseException as error:
+            source = program.spelled.partition("rows: list[T]")[2]
+            error.add_note(f"replay with PARTI_SPELLING_SEEDS={seed}{source}")
+            raise
