@@ -271,6 +271,13 @@ WORKERS = (
         "test_silence_triggers_a_ping_and_a_pong_keeps_the_stream_open",
     ),
     row(
+        "The time for a worker's health check",
+        span(sdk.HEALTH_CHECK_MS_MAX),
+        "It is cancelled and started again. After 1 s, it already counts as failing.",
+        "parti/_serving/test_health_checks.py::"
+        "test_a_check_that_hangs_fails_each_second_and_is_started_again_after_ten",
+    ),
+    row(
         "The time in which an SDK's worker or client reads nothing",
         f"{span(WRITE_STALL_MS)}, or `worker_silence_ms` if that is longer",
         "The stream ends.",

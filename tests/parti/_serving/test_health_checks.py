@@ -127,6 +127,7 @@ async def test_a_feed_is_checked_only_if_its_source_can_tell_and_fails_until_it_
             assert "no route" in (await next_report(reports, "feed quiet")).problem
 
 
+@pytest.mark.slow
 async def test_the_database_of_entities_is_checked_beside_the_function(tmp_path):
     store, failing = store_at(f"sqlite:///{tmp_path}/x.db"), {}
     async with (

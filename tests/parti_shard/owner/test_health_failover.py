@@ -87,7 +87,7 @@ def test_one_pass_ends_a_failure_even_while_the_others_are_being_asked():
     assert member.health.should_ask(member.now_ms + 1_000)
     member.health.reported(WORKER, None, 1, member.now_ms + 1_000)
     member.health.answered([WELL], member.now_ms + 1_001)
-    assert not member.has_given_up
+    assert member.health.failovers == 0
 
 
 def test_a_check_that_hangs_counts_from_its_start_but_one_report_is_never_enough():

@@ -36,10 +36,10 @@ class Route:
             yield self
         finally:
             server.close()
-            self.fail("closed")
+            await self.fail("closed")
             await asyncio.gather(*self._serving, return_exceptions=True)
 
-    def fail(self, fault):
+    async def fail(self, fault):
         self._fault = fault
         if fault == "closed":
             for task in self._serving:
@@ -50,18 +50,19 @@ class Route:
             rules = f"tcp dport {self.port} {NFT_RULES[fault]};"
             if fault == "dropped packets":
                 rules += f"tcp sport {self.port} drop;"
-            self._nft(f"{{ chain c {{ type filter hook input priority 0; {rules} }}; }}")
+            await self._nft(f"{{ chain c {{ type filter hook input priority 0; {rules} }}; }}")
 
-    def heal(self):
+    async def heal(self):
         if self._fault in NFT_RULES:
-            self._nft("", verb="delete")
+            await self._nft("", verb="delete")
         self._fault = ""
         self._flowing.set()
 
-    def _nft(self, body, verb="add"):
+    async def _nft(self, body, verb="add"):
         assert has_own_network(), "rules are only for a namespace that the test has made"
         script = f"{verb} table inet route{self.port} {body}\n"
-        subprocess.run([program("nft"), "-f", "-"], input=script, text=True, check=True)
+        command = [await asyncio.to_thread(program, "nft"), "-f", "-"]
+        await asyncio.to_thread(subprocess.run, command, input=script, text=True, check=True)
 
     def _accept(self, near, to_near):
         if self._fault == "closed":

@@ -162,14 +162,14 @@ async def test_a_member_that_alone_loses_the_database_gives_up_and_returns(
     with running_postgres() as postgres:
         async with serving(tmp_path, mode, postgres.url, postgres.port) as (harness, load, routes):
             share = await harness.owned("m3", "m1")
-            routes["m3"][0].fail(fault)
+            await routes["m3"][0].fail(fault)
             await load.all_keys_answer()
             print(f"{mode}, {fault}: the longest pause was {load.longest_pause_s:.1f} s")  # noqa: T201
             assert not await harness.owned("m3", "m1")
             await assert_is_named(
                 harness, "m3", "database" if mode == "entities" else "health check"
             )
-            routes["m3"][0].heal()
+            await routes["m3"][0].heal()
             await health_of(harness, "m3", lambda health: not health.unhealthy)
             await harness.wait_spread(len(MEMBERS), PARTITIONS)
             assert await harness.owned("m3", "m1") == share
@@ -188,12 +188,12 @@ async def test_an_outage_for_all_moves_nothing(fault, tmp_path):
         async with serving(tmp_path, "entities", postgres.url, postgres.port) as running:
             (harness, _, routes), before = running, await epochs(running[0])
             for name in MEMBERS:
-                routes[name][0].fail(fault)
+                await routes[name][0].fail(fault)
                 await stays(harness, before, 1)
             for name in MEMBERS:
                 await health_of(harness, name, lambda health: health.unhealthy)
             for name in MEMBERS:
-                routes[name][0].heal()
+                await routes[name][0].heal()
                 await stays(harness, before, 8)
 
 
