@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, contextmanager
 from unittest import mock
 
 from parti._serving.health_checks import HealthChecks
@@ -12,10 +12,16 @@ from parti.testing import FakeSidecar
 WAIT_S = 60
 
 
-@asynccontextmanager
-async def asking_for_checks(every_ms=20):
+@contextmanager
+def recorded_reports():
     reports = asyncio.Queue()
     with mock.patch.object(HealthChecks, "_log", lambda _, report: reports.put_nowait(report)):
+        yield reports
+
+
+@asynccontextmanager
+async def asking_for_checks(every_ms=20):
+    with recorded_reports() as reports:
         async with FakeSidecar(partitions=1) as sidecar:
             sidecar._welcome.health_every_ms = every_ms
             yield sidecar, reports
