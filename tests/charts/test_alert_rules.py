@@ -41,8 +41,8 @@ def requests(*, abandoned):
 # For each alert: series that must fire it and series that must not, with one value per minute.
 CASES = {
     "PartiWorkerUnhealthy": (
-        {'parti_worker_unhealthy{check="database"}': "_x9 1x5"},
-        {'parti_worker_unhealthy{check="database"}': "_x14 1"},
+        {'parti_worker_unhealthy{check="database"}': "_x10 1x5"},
+        {'parti_worker_unhealthy{check="database"}': "_x15 1"},
     ),
     "PartiDatabaseFailing": (
         {"parti_entity_database_failing{}": "0x9 1x5"},
