@@ -9,6 +9,7 @@ import (
 	"log"
 	"log/slog"
 	"os"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -38,7 +39,8 @@ func main() {
 		}
 		return
 	}
-	conn := must(nats.Connect(os.Getenv("NATS_URL"), nats.MaxReconnects(-1)))
+	conn := must(nats.Connect(os.Getenv("NATS_URL"), nats.MaxReconnects(-1),
+		nats.PingInterval(5*time.Second), nats.IgnoreAuthErrorAbort()))
 	defer conn.Close()
 	config := jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.*"}}
 	js := must(jetstream.New(conn))

@@ -20,7 +20,7 @@ from tests.consumers.programs import (
     process_of,
     record,
 )
-from tests.manual.pages import DOCS, blocks
+from tests.manual.pages import DOCS, blocks, written
 from tests.process.harness import eventually
 from tests.support.sdks import go_worker_app
 
@@ -31,6 +31,8 @@ ITEM, SUBJECT = "eu.zürich", "S.eu.zürich"
 NAME = f"app_eu_z_rich_{xxhash.xxh3_64_hexdigest(SUBJECT.encode())}"
 THEIRS = {"durable_name": NAME, "filter_subject": SUBJECT, "ack_policy": "explicit"}
 THEIRS |= {"ack_wait": 30 * 10**9, "max_waiting": 2, "inactive_threshold": 86_400 * 10**9}
+PERMISSIONS = ["_INBOX.>", "$JS.API.STREAM.INFO.S", "$JS.API.CONSUMER.INFO.S.*", "$JS.ACK.S.>"]
+PERMISSIONS += ["$JS.API.CONSUMER.CREATE.S.>", "$JS.API.CONSUMER.MSG.NEXT.S.>"]
 
 
 class Rig(contextlib.ExitStack):
@@ -226,6 +228,59 @@ async def test_a_consumer_for_another_purpose_is_refused_and_left_alone(rig, set
     await rig.start(record(1))
     await rig.logs(f"consumer {NAME} is not a pull consumer")
     assert (await rig.info())["config"] == before
+
+
+@pytest.mark.parametrize("rig", ["go"], indirect=True)
+@pytest.mark.parametrize("has_defaults", [False, True])
+async def test_each_missing_option_of_the_connection_is_named_once(rig, monkeypatch, has_defaults):
+    if has_defaults:
+        monkeypatch.setenv("DEFAULT_OPTIONS", "1")
+    async with parti.Client(rig.sidecar.address) as client:
+        await client.items("regions").add("other")
+    await rig.nats.publish("S.other", record(2))
+    await rig.start(record(1))
+    await rig.until("ended", 1)
+    await rig.until("ended", 2)
+    for option in ("PingInterval", "MaxReconnects", "IgnoreAuthErrorAbort"):
+        assert rig.log.read_text().count(option) == has_defaults
+
+
+@pytest.mark.long
+async def test_an_outage_of_the_broker_is_a_failure(rig):
+    await rig.start(record(1))
+    await rig.until("ended", 1)
+    rig.nats.kill()
+    await rig.logs("failed")
+    rig.nats.start()
+    await rig.publish(record(2))
+    await rig.until("ended", 2)
+    assert rig.numbers("began") == [1, 2]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("missing", ["_INBOX.>", "$JS.API.CONSUMER.INFO.S.*", "$JS.ACK.S.>"])
+async def test_the_documented_permissions_take_effect_when_they_are_granted(rig, missing):
+    pages = written(DOCS / "reference/feeds.md") + written(DOCS / "build/jetstream.md")
+    assert [one for one in PERMISSIONS if re.sub(r"\.S\b", ".ORDERS", one) not in pages] == []
+    config = rig.nats.folder / "nats.conf"
+
+    def allow(subjects):
+        permissions = f"{{publish: {subjects}, subscribe: {subjects}}}"
+        user = f"{{user: shop, password: p, permissions: {permissions}}}"
+        config.write_text(f"no_auth_user: shop, authorization {{ users: [{user}] }}")
+
+    await rig.publish(record(1), record(2))
+    rig.nats.kill()
+    allow([one for one in PERMISSIONS if one != missing])
+    rig.nats.arguments = ("-c", config)
+    rig.nats.start()
+    await rig.start()
+    await eventually(lambda: "Violation" in (rig.nats.folder / "log").read_text(), "it is denied")
+    assert 2 not in rig.numbers("began")
+    allow(PERMISSIONS)
+    rig.nats.signal(signal.SIGHUP)
+    await rig.until("ended", 2)
+    assert rig.numbers("began") == [1, 2]
 
 
 async def test_a_wildcard_as_a_name_does_not_read_other_items(rig):

@@ -3,6 +3,7 @@
 package consumer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +20,8 @@ const (
 	pullRecords    = 500
 	pullExpiry     = 5 * time.Second // a frozen process attracts records for this long
 	giveBackWait   = time.Second
-	brokerStepsMax = 4 // the pauses for a failing broker stop growing at about 2 s
+	brokerStepsMax = 4                // the pauses for a failing broker stop growing at about 2 s
+	stableAfter    = 30 * time.Second // a failure after this long is the first of a new series
 )
 
 // Handler handles one record, which is acknowledged if it returns nil. Its context outlasts the
@@ -31,11 +33,15 @@ type Handler func(ctx context.Context, record jetstream.Msg) error
 //
 // In a move, it finishes the running record and gives back the next one. Failures of the handler
 // and of the broker are logged and counted by the worker, and tried again after a growing pause.
+//
+// Connect with nats.MaxReconnects(-1), nats.PingInterval(5*time.Second) and
+// nats.IgnoreAuthErrorAbort(). Run logs a warning if the connection could not recover as it should.
 func Run(ctx context.Context, item worker.Item, js jetstream.JetStream, config Config, handle Handler) error {
 	durable, err := newDurable(js, config, item.Name)
 	if err != nil {
 		return err
 	}
+	warnOfOptions(&js.Conn().Opts)
 	handling, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() {
@@ -46,10 +52,15 @@ func Run(ctx context.Context, item worker.Item, js jetstream.JetStream, config C
 	r := reader{durable: durable, item: item, handle: handle}
 	go r.keepAlive(ctx, handling, cancel)
 	for failures := 0; ; failures++ {
+		began := time.Now()
 		err := r.read(ctx, handling)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+		if time.Since(began) > stableAfter {
+			failures = 0
+		}
+		err = resubscribe(js.Conn(), err)
 		item.BackOff(ctx, min(failures, brokerStepsMax), fmt.Errorf("cannot consume stream %s: %w", config.Stream, err))
 	}
 }
@@ -70,10 +81,12 @@ func (r *reader) read(ctx, handling context.Context) error {
 	}
 	defer r.giveBack(records)
 	defer context.AfterFunc(ctx, records.Drain)()
-	for untilEnd := jetstream.NextContext(ctx); ; {
+	connected, end := whileConnected(ctx, r.js.Conn())
+	defer end(nil)
+	for untilEnd := jetstream.NextContext(connected); ; {
 		record, err := records.Next(untilEnd)
 		if err != nil {
-			return err
+			return cmp.Or(context.Cause(connected), err)
 		}
 		r.current.Store(&record)
 		if ctx.Err() != nil || !r.item.Grant.Held() { // after a freeze, a record can arrive before ctx ends

@@ -40,7 +40,11 @@ func handle(ctx context.Context, item worker.Item, record jetstream.Msg) error {
 }
 
 func main() {
-	conn, err := nats.Connect(os.Args[1], nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond))
+	options := []nats.Option{nats.MaxReconnects(-1), nats.PingInterval(5 * time.Second), nats.IgnoreAuthErrorAbort()}
+	if os.Getenv("DEFAULT_OPTIONS") != "" {
+		options = nil
+	}
+	conn, err := nats.Connect(os.Args[1], append(options, nats.ReconnectWait(100*time.Millisecond))...)
 	if err != nil {
 		log.Fatal(err)
 	}
