@@ -27,6 +27,26 @@ class ReportDatabaseReply(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class ReportItemsRequest(_message.Message):
+    __slots__ = ("set_name", "failing")
+    SET_NAME_FIELD_NUMBER: _ClassVar[int]
+    FAILING_FIELD_NUMBER: _ClassVar[int]
+    set_name: str
+    failing: FailingItems
+    def __init__(self, set_name: _Optional[str] = ..., failing: _Optional[_Union[FailingItems, _Mapping]] = ...) -> None: ...
+
+class ReportItemsReply(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class FailingItems(_message.Message):
+    __slots__ = ("count", "name_hashes")
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    NAME_HASHES_FIELD_NUMBER: _ClassVar[int]
+    count: int
+    name_hashes: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, count: _Optional[int] = ..., name_hashes: _Optional[_Iterable[int]] = ...) -> None: ...
+
 class Headers(_message.Message):
     __slots__ = ("values",)
     class ValuesEntry(_message.Message):
@@ -209,12 +229,21 @@ class ListWorkersReply(_message.Message):
     def __init__(self, workers: _Optional[_Mapping[str, WorkerInfo]] = ...) -> None: ...
 
 class WorkerInfo(_message.Message):
-    __slots__ = ("attached", "item_sets")
+    __slots__ = ("attached", "item_sets", "failing_items")
+    class FailingItemsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: FailingItems
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[_Union[FailingItems, _Mapping]] = ...) -> None: ...
     ATTACHED_FIELD_NUMBER: _ClassVar[int]
     ITEM_SETS_FIELD_NUMBER: _ClassVar[int]
+    FAILING_ITEMS_FIELD_NUMBER: _ClassVar[int]
     attached: bool
     item_sets: ItemSets
-    def __init__(self, attached: _Optional[bool] = ..., item_sets: _Optional[_Union[ItemSets, _Mapping]] = ...) -> None: ...
+    failing_items: _containers.MessageMap[str, FailingItems]
+    def __init__(self, attached: _Optional[bool] = ..., item_sets: _Optional[_Union[ItemSets, _Mapping]] = ..., failing_items: _Optional[_Mapping[str, FailingItems]] = ...) -> None: ...
 
 class ItemSets(_message.Message):
     __slots__ = ("names",)

@@ -383,6 +383,11 @@ class WorkerStub:
                 request_serializer=parti_dot_v1_dot_app__pb2.ReportDatabaseRequest.SerializeToString,
                 response_deserializer=parti_dot_v1_dot_app__pb2.ReportDatabaseReply.FromString,
                 _registered_method=True)
+        self.ReportItems = channel.unary_unary(
+                '/parti.v1.Worker/ReportItems',
+                request_serializer=parti_dot_v1_dot_app__pb2.ReportItemsRequest.SerializeToString,
+                response_deserializer=parti_dot_v1_dot_app__pb2.ReportItemsReply.FromString,
+                _registered_method=True)
 
 
 class WorkerServicer:
@@ -404,6 +409,14 @@ class WorkerServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReportItems(self, request, context):
+        """An attached worker tells which items of a set keep failing. Repeat it every two seconds while
+        any does. The report appears in `ListWorkers` for ten seconds, or until the next one.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_WorkerServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -416,6 +429,11 @@ def add_WorkerServicer_to_server(servicer, server):
                     servicer.ReportDatabase,
                     request_deserializer=parti_dot_v1_dot_app__pb2.ReportDatabaseRequest.FromString,
                     response_serializer=parti_dot_v1_dot_app__pb2.ReportDatabaseReply.SerializeToString,
+            ),
+            'ReportItems': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReportItems,
+                    request_deserializer=parti_dot_v1_dot_app__pb2.ReportItemsRequest.FromString,
+                    response_serializer=parti_dot_v1_dot_app__pb2.ReportItemsReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -472,6 +490,33 @@ class Worker:
             '/parti.v1.Worker/ReportDatabase',
             parti_dot_v1_dot_app__pb2.ReportDatabaseRequest.SerializeToString,
             parti_dot_v1_dot_app__pb2.ReportDatabaseReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReportItems(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/parti.v1.Worker/ReportItems',
+            parti_dot_v1_dot_app__pb2.ReportItemsRequest.SerializeToString,
+            parti_dot_v1_dot_app__pb2.ReportItemsReply.FromString,
             options,
             channel_credentials,
             insecure,

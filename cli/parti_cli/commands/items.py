@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -122,6 +122,8 @@ def remove(
 def list_items(settings: Settings, set_name: str | None, owner: str | None) -> None:
     """List the items of a set with their owners; without SET, the sets.
 
+    Warnings name the items that keep failing, and count those that cannot run.
+
     JSON, one line each: {name, weight, partition, owner, data} or {set, items, weight}.
     """
     with _usage():
@@ -142,10 +144,13 @@ def list_items(settings: Settings, set_name: str | None, owner: str | None) -> N
         output.table(list(rows[0]), [[_shown(value) for value in row.values()] for row in rows])
     else:
         output.note("no items")
-    counts = Counter((of.decode(errors="backslashreplace"), row["owner"]) for of, row in found)
-    for (of, member), count in counts.items():
+    names: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
+    for its_set, row in found:
+        names[its_set.decode(errors="backslashreplace"), row["owner"]].append(row["name"])
+    for (of, member), owned in names.items():
         if reason := _why_unserved(workers, member, of):
-            output.note(f"warning: {count} of the items of {of} cannot run: {reason}")
+            output.note(f"warning: {len(owned)} of the items of {of} cannot run: {reason}")
+        _warn_of_failing(_failing(workers, member, of), member, of, owned)
 
 
 @items.command()
@@ -155,7 +160,7 @@ def list_items(settings: Settings, set_name: str | None, owner: str | None) -> N
 def explain(settings: Settings, set_name: str, name: str) -> None:
     """Show an item, its partition and its owner.
 
-    JSON: {name, weight, data, declared, partition, owner, epoch, phase}.
+    JSON: {name, weight, data, declared, partition, owner, epoch, phase, failing}.
     """
     with _usage():
         name = trimmed(name)
@@ -166,7 +171,9 @@ def explain(settings: Settings, set_name: str, name: str) -> None:
             raise _no_such_item(set_name)
         mark = app.call(app.kv.Get, kv_pb2.KvGetRequest(key=stored.mark_of(key)))
         located = app.call(app.stub.Locate, app_pb2.LocateRequest(key=name.encode()))
-        reason = _why_unserved(_workers(app), located.owner_name, set_name)
+        workers = _workers(app)
+    failing = _failing(workers, located.owner_name, set_name)
+    is_failing = xxh3_64_intdigest(name.encode()) in failing.name_hashes
     state = located.partition
     facts = stored.read_item(name.encode(), entry.value)._asdict() | {
         "declared": mark.found,
@@ -174,9 +181,12 @@ def explain(settings: Settings, set_name: str, name: str) -> None:
         "owner": located.owner_name or None,
         "epoch": state.epoch,
         "phase": phase_name(state.phase),
+        "failing": is_failing if is_failing or failing.count == len(failing.name_hashes) else None,
     }
-    if reason:
+    if reason := _why_unserved(workers, located.owner_name, set_name):
         output.note(f"warning: this item cannot run: {reason}")
+    if is_failing:
+        output.note(f"warning: this item keeps failing: see the log of {facts['owner']}'s worker")
     if settings.as_json:
         output.document(facts)
         return
@@ -284,6 +294,26 @@ def _why_unserved(workers: Mapping[str, app_pb2.WorkerInfo], member: str, set_na
     ):
         return f'the worker of {member} has no function for the set: add @worker.each("{set_name}")'
     return ""
+
+
+def _failing(
+    workers: Mapping[str, app_pb2.WorkerInfo], member: str, set_name: str
+) -> app_pb2.FailingItems:
+    """Return the items of a set that a member's worker has reported as failing."""
+    reports = workers.get(member, app_pb2.WorkerInfo()).failing_items
+    return reports.get(set_name, app_pb2.FailingItems())
+
+
+def _warn_of_failing(
+    failing: app_pb2.FailingItems, member: str, set_name: str, owned: list[str]
+) -> None:
+    hashes = set(failing.name_hashes)
+    names = [name for name in owned if xxh3_64_intdigest(name.encode()) in hashes]
+    if names:
+        more = failing.count - len(failing.name_hashes)
+        listed = ", ".join(map(repr, names)) + (f" and {more} more" if more > 0 else "")
+        text = f"these items of {set_name} keep failing, as the log of {member}'s worker explains"
+        output.note(f"warning: {text}: {listed}")
 
 
 def _sets(found: list[tuple[bytes, dict[str, Any]]]) -> list[dict[str, Any]]:

@@ -20,6 +20,8 @@ WEIGHT_MAX: Final = 1_000_000
 VALUE_BYTES_MAX: Final = 12 << 10
 BATCH_ITEMS: Final = 128  # items per batch, equal to the most operations in one transaction
 DECLARED_MAX: Final = 1_000
+FAILING_NAMED_MAX: Final = 256  # of one set at one worker; further failing items are only counted
+FAILING_REPORT_MS: Final = 2_000  # the interval of `Worker.ReportItems`
 
 _SET: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 _NO_TEXT: Final = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")

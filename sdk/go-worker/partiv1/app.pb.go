@@ -156,6 +156,148 @@ func (*ReportDatabaseReply) Descriptor() ([]byte, []int) {
 	return file_parti_v1_app_proto_rawDescGZIP(), []int{1}
 }
 
+type ReportItemsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	SetName       string                 `protobuf:"bytes,1,opt,name=set_name,json=setName,proto3" json:"set_name,omitempty"` // one of `item_sets` in the worker's `Hello`
+	Failing       *FailingItems          `protobuf:"bytes,2,opt,name=failing,proto3" json:"failing,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportItemsRequest) Reset() {
+	*x = ReportItemsRequest{}
+	mi := &file_parti_v1_app_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportItemsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportItemsRequest) ProtoMessage() {}
+
+func (x *ReportItemsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_parti_v1_app_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportItemsRequest.ProtoReflect.Descriptor instead.
+func (*ReportItemsRequest) Descriptor() ([]byte, []int) {
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ReportItemsRequest) GetSetName() string {
+	if x != nil {
+		return x.SetName
+	}
+	return ""
+}
+
+func (x *ReportItemsRequest) GetFailing() *FailingItems {
+	if x != nil {
+		return x.Failing
+	}
+	return nil
+}
+
+type ReportItemsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportItemsReply) Reset() {
+	*x = ReportItemsReply{}
+	mi := &file_parti_v1_app_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportItemsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportItemsReply) ProtoMessage() {}
+
+func (x *ReportItemsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_parti_v1_app_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportItemsReply.ProtoReflect.Descriptor instead.
+func (*ReportItemsReply) Descriptor() ([]byte, []int) {
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{3}
+}
+
+// The items of a set that have failed at least three times in a row.
+type FailingItems struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Count uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	// The 64-bit XXH3 hashes of up to 256 of their names, which the role `reader` may not see.
+	NameHashes    []uint64 `protobuf:"fixed64,2,rep,packed,name=name_hashes,json=nameHashes,proto3" json:"name_hashes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailingItems) Reset() {
+	*x = FailingItems{}
+	mi := &file_parti_v1_app_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailingItems) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailingItems) ProtoMessage() {}
+
+func (x *FailingItems) ProtoReflect() protoreflect.Message {
+	mi := &file_parti_v1_app_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailingItems.ProtoReflect.Descriptor instead.
+func (*FailingItems) Descriptor() ([]byte, []int) {
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *FailingItems) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *FailingItems) GetNameHashes() []uint64 {
+	if x != nil {
+		return x.NameHashes
+	}
+	return nil
+}
+
 type Headers struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Values        map[string]string      `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -165,7 +307,7 @@ type Headers struct {
 
 func (x *Headers) Reset() {
 	*x = Headers{}
-	mi := &file_parti_v1_app_proto_msgTypes[2]
+	mi := &file_parti_v1_app_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -177,7 +319,7 @@ func (x *Headers) String() string {
 func (*Headers) ProtoMessage() {}
 
 func (x *Headers) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[2]
+	mi := &file_parti_v1_app_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -190,7 +332,7 @@ func (x *Headers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Headers.ProtoReflect.Descriptor instead.
 func (*Headers) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{2}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Headers) GetValues() map[string]string {
@@ -213,7 +355,7 @@ type SendRequest struct {
 
 func (x *SendRequest) Reset() {
 	*x = SendRequest{}
-	mi := &file_parti_v1_app_proto_msgTypes[3]
+	mi := &file_parti_v1_app_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -225,7 +367,7 @@ func (x *SendRequest) String() string {
 func (*SendRequest) ProtoMessage() {}
 
 func (x *SendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[3]
+	mi := &file_parti_v1_app_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -238,7 +380,7 @@ func (x *SendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendRequest.ProtoReflect.Descriptor instead.
 func (*SendRequest) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{3}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SendRequest) GetPartition() uint32 {
@@ -287,7 +429,7 @@ type SendReply struct {
 
 func (x *SendReply) Reset() {
 	*x = SendReply{}
-	mi := &file_parti_v1_app_proto_msgTypes[4]
+	mi := &file_parti_v1_app_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -299,7 +441,7 @@ func (x *SendReply) String() string {
 func (*SendReply) ProtoMessage() {}
 
 func (x *SendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[4]
+	mi := &file_parti_v1_app_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -312,7 +454,7 @@ func (x *SendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendReply.ProtoReflect.Descriptor instead.
 func (*SendReply) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{4}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SendReply) GetPayload() []byte {
@@ -345,7 +487,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_parti_v1_app_proto_msgTypes[5]
+	mi := &file_parti_v1_app_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -357,7 +499,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[5]
+	mi := &file_parti_v1_app_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -370,7 +512,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{5}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Chunk) GetPayload() []byte {
@@ -395,7 +537,7 @@ type Streams struct {
 
 func (x *Streams) Reset() {
 	*x = Streams{}
-	mi := &file_parti_v1_app_proto_msgTypes[6]
+	mi := &file_parti_v1_app_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -407,7 +549,7 @@ func (x *Streams) String() string {
 func (*Streams) ProtoMessage() {}
 
 func (x *Streams) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[6]
+	mi := &file_parti_v1_app_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -420,7 +562,7 @@ func (x *Streams) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Streams.ProtoReflect.Descriptor instead.
 func (*Streams) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{6}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Streams) GetAt() []uint32 {
@@ -458,7 +600,7 @@ type Chunks struct {
 
 func (x *Chunks) Reset() {
 	*x = Chunks{}
-	mi := &file_parti_v1_app_proto_msgTypes[7]
+	mi := &file_parti_v1_app_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -470,7 +612,7 @@ func (x *Chunks) String() string {
 func (*Chunks) ProtoMessage() {}
 
 func (x *Chunks) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[7]
+	mi := &file_parti_v1_app_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -483,7 +625,7 @@ func (x *Chunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunks.ProtoReflect.Descriptor instead.
 func (*Chunks) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{7}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Chunks) GetId() []uint64 {
@@ -524,7 +666,7 @@ type SendFrame struct {
 
 func (x *SendFrame) Reset() {
 	*x = SendFrame{}
-	mi := &file_parti_v1_app_proto_msgTypes[8]
+	mi := &file_parti_v1_app_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -536,7 +678,7 @@ func (x *SendFrame) String() string {
 func (*SendFrame) ProtoMessage() {}
 
 func (x *SendFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[8]
+	mi := &file_parti_v1_app_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -549,7 +691,7 @@ func (x *SendFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendFrame.ProtoReflect.Descriptor instead.
 func (*SendFrame) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{8}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SendFrame) GetId() []uint64 {
@@ -630,7 +772,7 @@ type ResultFrame struct {
 
 func (x *ResultFrame) Reset() {
 	*x = ResultFrame{}
-	mi := &file_parti_v1_app_proto_msgTypes[9]
+	mi := &file_parti_v1_app_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -642,7 +784,7 @@ func (x *ResultFrame) String() string {
 func (*ResultFrame) ProtoMessage() {}
 
 func (x *ResultFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[9]
+	mi := &file_parti_v1_app_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -655,7 +797,7 @@ func (x *ResultFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultFrame.ProtoReflect.Descriptor instead.
 func (*ResultFrame) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{9}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ResultFrame) GetId() []uint64 {
@@ -717,7 +859,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_parti_v1_app_proto_msgTypes[10]
+	mi := &file_parti_v1_app_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -729,7 +871,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[10]
+	mi := &file_parti_v1_app_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -742,7 +884,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{10}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LocateRequest) GetPartition() uint32 {
@@ -770,7 +912,7 @@ type LocateReply struct {
 
 func (x *LocateReply) Reset() {
 	*x = LocateReply{}
-	mi := &file_parti_v1_app_proto_msgTypes[11]
+	mi := &file_parti_v1_app_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -782,7 +924,7 @@ func (x *LocateReply) String() string {
 func (*LocateReply) ProtoMessage() {}
 
 func (x *LocateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[11]
+	mi := &file_parti_v1_app_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -795,7 +937,7 @@ func (x *LocateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateReply.ProtoReflect.Descriptor instead.
 func (*LocateReply) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{11}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LocateReply) GetPartition() *PartitionState {
@@ -833,7 +975,7 @@ type PartitionState struct {
 
 func (x *PartitionState) Reset() {
 	*x = PartitionState{}
-	mi := &file_parti_v1_app_proto_msgTypes[12]
+	mi := &file_parti_v1_app_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -845,7 +987,7 @@ func (x *PartitionState) String() string {
 func (*PartitionState) ProtoMessage() {}
 
 func (x *PartitionState) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[12]
+	mi := &file_parti_v1_app_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -858,7 +1000,7 @@ func (x *PartitionState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionState.ProtoReflect.Descriptor instead.
 func (*PartitionState) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{12}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PartitionState) GetPartition() uint32 {
@@ -911,7 +1053,7 @@ type WatchTableRequest struct {
 
 func (x *WatchTableRequest) Reset() {
 	*x = WatchTableRequest{}
-	mi := &file_parti_v1_app_proto_msgTypes[13]
+	mi := &file_parti_v1_app_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +1065,7 @@ func (x *WatchTableRequest) String() string {
 func (*WatchTableRequest) ProtoMessage() {}
 
 func (x *WatchTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[13]
+	mi := &file_parti_v1_app_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +1078,7 @@ func (x *WatchTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTableRequest.ProtoReflect.Descriptor instead.
 func (*WatchTableRequest) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{13}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{16}
 }
 
 type TableEvent struct {
@@ -953,7 +1095,7 @@ type TableEvent struct {
 
 func (x *TableEvent) Reset() {
 	*x = TableEvent{}
-	mi := &file_parti_v1_app_proto_msgTypes[14]
+	mi := &file_parti_v1_app_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -965,7 +1107,7 @@ func (x *TableEvent) String() string {
 func (*TableEvent) ProtoMessage() {}
 
 func (x *TableEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[14]
+	mi := &file_parti_v1_app_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -978,7 +1120,7 @@ func (x *TableEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableEvent.ProtoReflect.Descriptor instead.
 func (*TableEvent) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{14}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TableEvent) GetTableIndex() uint64 {
@@ -1031,7 +1173,7 @@ type ListWorkersRequest struct {
 
 func (x *ListWorkersRequest) Reset() {
 	*x = ListWorkersRequest{}
-	mi := &file_parti_v1_app_proto_msgTypes[15]
+	mi := &file_parti_v1_app_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1043,7 +1185,7 @@ func (x *ListWorkersRequest) String() string {
 func (*ListWorkersRequest) ProtoMessage() {}
 
 func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[15]
+	mi := &file_parti_v1_app_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1056,7 +1198,7 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{15}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{18}
 }
 
 type ListWorkersReply struct {
@@ -1068,7 +1210,7 @@ type ListWorkersReply struct {
 
 func (x *ListWorkersReply) Reset() {
 	*x = ListWorkersReply{}
-	mi := &file_parti_v1_app_proto_msgTypes[16]
+	mi := &file_parti_v1_app_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1080,7 +1222,7 @@ func (x *ListWorkersReply) String() string {
 func (*ListWorkersReply) ProtoMessage() {}
 
 func (x *ListWorkersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[16]
+	mi := &file_parti_v1_app_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1093,7 +1235,7 @@ func (x *ListWorkersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersReply.ProtoReflect.Descriptor instead.
 func (*ListWorkersReply) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{16}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListWorkersReply) GetWorkers() map[string]*WorkerInfo {
@@ -1104,16 +1246,17 @@ func (x *ListWorkersReply) GetWorkers() map[string]*WorkerInfo {
 }
 
 type WorkerInfo struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Attached      bool                   `protobuf:"varint,1,opt,name=attached,proto3" json:"attached,omitempty"`
-	ItemSets      *ItemSets              `protobuf:"bytes,2,opt,name=item_sets,json=itemSets,proto3" json:"item_sets,omitempty"` // as in its `Hello`
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	Attached      bool                     `protobuf:"varint,1,opt,name=attached,proto3" json:"attached,omitempty"`
+	ItemSets      *ItemSets                `protobuf:"bytes,2,opt,name=item_sets,json=itemSets,proto3" json:"item_sets,omitempty"`                                                                                       // as in its `Hello`
+	FailingItems  map[string]*FailingItems `protobuf:"bytes,3,rep,name=failing_items,json=failingItems,proto3" json:"failing_items,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by set
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WorkerInfo) Reset() {
 	*x = WorkerInfo{}
-	mi := &file_parti_v1_app_proto_msgTypes[17]
+	mi := &file_parti_v1_app_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1125,7 +1268,7 @@ func (x *WorkerInfo) String() string {
 func (*WorkerInfo) ProtoMessage() {}
 
 func (x *WorkerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[17]
+	mi := &file_parti_v1_app_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1138,7 +1281,7 @@ func (x *WorkerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerInfo.ProtoReflect.Descriptor instead.
 func (*WorkerInfo) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{17}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *WorkerInfo) GetAttached() bool {
@@ -1155,6 +1298,13 @@ func (x *WorkerInfo) GetItemSets() *ItemSets {
 	return nil
 }
 
+func (x *WorkerInfo) GetFailingItems() map[string]*FailingItems {
+	if x != nil {
+		return x.FailingItems
+	}
+	return nil
+}
+
 type ItemSets struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
@@ -1164,7 +1314,7 @@ type ItemSets struct {
 
 func (x *ItemSets) Reset() {
 	*x = ItemSets{}
-	mi := &file_parti_v1_app_proto_msgTypes[18]
+	mi := &file_parti_v1_app_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1176,7 +1326,7 @@ func (x *ItemSets) String() string {
 func (*ItemSets) ProtoMessage() {}
 
 func (x *ItemSets) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[18]
+	mi := &file_parti_v1_app_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1189,7 +1339,7 @@ func (x *ItemSets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemSets.ProtoReflect.Descriptor instead.
 func (*ItemSets) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{18}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ItemSets) GetNames() []string {
@@ -1207,7 +1357,7 @@ type StreamAddressRequest struct {
 
 func (x *StreamAddressRequest) Reset() {
 	*x = StreamAddressRequest{}
-	mi := &file_parti_v1_app_proto_msgTypes[19]
+	mi := &file_parti_v1_app_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1219,7 +1369,7 @@ func (x *StreamAddressRequest) String() string {
 func (*StreamAddressRequest) ProtoMessage() {}
 
 func (x *StreamAddressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[19]
+	mi := &file_parti_v1_app_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1232,7 +1382,7 @@ func (x *StreamAddressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamAddressRequest.ProtoReflect.Descriptor instead.
 func (*StreamAddressRequest) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{19}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{22}
 }
 
 type StreamAddressReply struct {
@@ -1248,7 +1398,7 @@ type StreamAddressReply struct {
 
 func (x *StreamAddressReply) Reset() {
 	*x = StreamAddressReply{}
-	mi := &file_parti_v1_app_proto_msgTypes[20]
+	mi := &file_parti_v1_app_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1260,7 +1410,7 @@ func (x *StreamAddressReply) String() string {
 func (*StreamAddressReply) ProtoMessage() {}
 
 func (x *StreamAddressReply) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[20]
+	mi := &file_parti_v1_app_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1273,7 +1423,7 @@ func (x *StreamAddressReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamAddressReply.ProtoReflect.Descriptor instead.
 func (*StreamAddressReply) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{20}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StreamAddressReply) GetPort() uint32 {
@@ -1323,7 +1473,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_parti_v1_app_proto_msgTypes[21]
+	mi := &file_parti_v1_app_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1335,7 +1485,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[21]
+	mi := &file_parti_v1_app_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1348,7 +1498,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{21}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Welcome) GetProtocolVersion() uint32 {
@@ -1489,7 +1639,7 @@ type WorkerFrame struct {
 
 func (x *WorkerFrame) Reset() {
 	*x = WorkerFrame{}
-	mi := &file_parti_v1_app_proto_msgTypes[22]
+	mi := &file_parti_v1_app_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1501,7 +1651,7 @@ func (x *WorkerFrame) String() string {
 func (*WorkerFrame) ProtoMessage() {}
 
 func (x *WorkerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[22]
+	mi := &file_parti_v1_app_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1514,7 +1664,7 @@ func (x *WorkerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerFrame.ProtoReflect.Descriptor instead.
 func (*WorkerFrame) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{22}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WorkerFrame) GetHello() *Hello {
@@ -1628,7 +1778,7 @@ type HealthReport struct {
 
 func (x *HealthReport) Reset() {
 	*x = HealthReport{}
-	mi := &file_parti_v1_app_proto_msgTypes[23]
+	mi := &file_parti_v1_app_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1640,7 +1790,7 @@ func (x *HealthReport) String() string {
 func (*HealthReport) ProtoMessage() {}
 
 func (x *HealthReport) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[23]
+	mi := &file_parti_v1_app_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1653,7 +1803,7 @@ func (x *HealthReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReport.ProtoReflect.Descriptor instead.
 func (*HealthReport) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{23}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *HealthReport) GetProblem() string {
@@ -1691,7 +1841,7 @@ type FeedCounts struct {
 
 func (x *FeedCounts) Reset() {
 	*x = FeedCounts{}
-	mi := &file_parti_v1_app_proto_msgTypes[24]
+	mi := &file_parti_v1_app_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1703,7 +1853,7 @@ func (x *FeedCounts) String() string {
 func (*FeedCounts) ProtoMessage() {}
 
 func (x *FeedCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[24]
+	mi := &file_parti_v1_app_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1716,7 +1866,7 @@ func (x *FeedCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedCounts.ProtoReflect.Descriptor instead.
 func (*FeedCounts) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{24}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FeedCounts) GetCalls() uint32 {
@@ -1775,7 +1925,7 @@ type EntityCounts struct {
 
 func (x *EntityCounts) Reset() {
 	*x = EntityCounts{}
-	mi := &file_parti_v1_app_proto_msgTypes[25]
+	mi := &file_parti_v1_app_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1787,7 +1937,7 @@ func (x *EntityCounts) String() string {
 func (*EntityCounts) ProtoMessage() {}
 
 func (x *EntityCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[25]
+	mi := &file_parti_v1_app_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1800,7 +1950,7 @@ func (x *EntityCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntityCounts.ProtoReflect.Descriptor instead.
 func (*EntityCounts) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{25}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *EntityCounts) GetTurns() uint64 {
@@ -1937,7 +2087,7 @@ type MemoryPiece struct {
 
 func (x *MemoryPiece) Reset() {
 	*x = MemoryPiece{}
-	mi := &file_parti_v1_app_proto_msgTypes[26]
+	mi := &file_parti_v1_app_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1949,7 +2099,7 @@ func (x *MemoryPiece) String() string {
 func (*MemoryPiece) ProtoMessage() {}
 
 func (x *MemoryPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[26]
+	mi := &file_parti_v1_app_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1962,7 +2112,7 @@ func (x *MemoryPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemoryPiece.ProtoReflect.Descriptor instead.
 func (*MemoryPiece) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{26}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *MemoryPiece) GetPartition() uint32 {
@@ -2011,7 +2161,7 @@ type Prepare struct {
 
 func (x *Prepare) Reset() {
 	*x = Prepare{}
-	mi := &file_parti_v1_app_proto_msgTypes[27]
+	mi := &file_parti_v1_app_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2023,7 +2173,7 @@ func (x *Prepare) String() string {
 func (*Prepare) ProtoMessage() {}
 
 func (x *Prepare) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[27]
+	mi := &file_parti_v1_app_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2036,7 +2186,7 @@ func (x *Prepare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prepare.ProtoReflect.Descriptor instead.
 func (*Prepare) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{27}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Prepare) GetPartition() uint32 {
@@ -2064,7 +2214,7 @@ type Busy struct {
 
 func (x *Busy) Reset() {
 	*x = Busy{}
-	mi := &file_parti_v1_app_proto_msgTypes[28]
+	mi := &file_parti_v1_app_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2076,7 +2226,7 @@ func (x *Busy) String() string {
 func (*Busy) ProtoMessage() {}
 
 func (x *Busy) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[28]
+	mi := &file_parti_v1_app_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2089,7 +2239,7 @@ func (x *Busy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Busy.ProtoReflect.Descriptor instead.
 func (*Busy) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{28}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Busy) GetPartition() []uint32 {
@@ -2112,7 +2262,7 @@ type Load struct {
 
 func (x *Load) Reset() {
 	*x = Load{}
-	mi := &file_parti_v1_app_proto_msgTypes[29]
+	mi := &file_parti_v1_app_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2124,7 +2274,7 @@ func (x *Load) String() string {
 func (*Load) ProtoMessage() {}
 
 func (x *Load) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[29]
+	mi := &file_parti_v1_app_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2137,7 +2287,7 @@ func (x *Load) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Load.ProtoReflect.Descriptor instead.
 func (*Load) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{29}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Load) GetPartition() []uint32 {
@@ -2191,7 +2341,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_parti_v1_app_proto_msgTypes[30]
+	mi := &file_parti_v1_app_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2203,7 +2353,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[30]
+	mi := &file_parti_v1_app_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2216,7 +2366,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{30}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Hello) GetProtocolVersion() uint32 {
@@ -2313,7 +2463,7 @@ type Started struct {
 
 func (x *Started) Reset() {
 	*x = Started{}
-	mi := &file_parti_v1_app_proto_msgTypes[31]
+	mi := &file_parti_v1_app_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2325,7 +2475,7 @@ func (x *Started) String() string {
 func (*Started) ProtoMessage() {}
 
 func (x *Started) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[31]
+	mi := &file_parti_v1_app_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2338,7 +2488,7 @@ func (x *Started) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Started.ProtoReflect.Descriptor instead.
 func (*Started) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{31}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Started) GetPartition() uint32 {
@@ -2366,7 +2516,7 @@ type Released struct {
 
 func (x *Released) Reset() {
 	*x = Released{}
-	mi := &file_parti_v1_app_proto_msgTypes[32]
+	mi := &file_parti_v1_app_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2378,7 +2528,7 @@ func (x *Released) String() string {
 func (*Released) ProtoMessage() {}
 
 func (x *Released) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[32]
+	mi := &file_parti_v1_app_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2391,7 +2541,7 @@ func (x *Released) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Released.ProtoReflect.Descriptor instead.
 func (*Released) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{32}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Released) GetPartition() uint32 {
@@ -2427,7 +2577,7 @@ type Results struct {
 
 func (x *Results) Reset() {
 	*x = Results{}
-	mi := &file_parti_v1_app_proto_msgTypes[33]
+	mi := &file_parti_v1_app_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2439,7 +2589,7 @@ func (x *Results) String() string {
 func (*Results) ProtoMessage() {}
 
 func (x *Results) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[33]
+	mi := &file_parti_v1_app_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2452,7 +2602,7 @@ func (x *Results) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Results.ProtoReflect.Descriptor instead.
 func (*Results) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{33}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Results) GetId() []uint64 {
@@ -2503,7 +2653,7 @@ type SidecarFrame struct {
 
 func (x *SidecarFrame) Reset() {
 	*x = SidecarFrame{}
-	mi := &file_parti_v1_app_proto_msgTypes[34]
+	mi := &file_parti_v1_app_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2515,7 +2665,7 @@ func (x *SidecarFrame) String() string {
 func (*SidecarFrame) ProtoMessage() {}
 
 func (x *SidecarFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[34]
+	mi := &file_parti_v1_app_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2528,7 +2678,7 @@ func (x *SidecarFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SidecarFrame.ProtoReflect.Descriptor instead.
 func (*SidecarFrame) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{34}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SidecarFrame) GetWelcome() *Welcome {
@@ -2613,7 +2763,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_parti_v1_app_proto_msgTypes[35]
+	mi := &file_parti_v1_app_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2625,7 +2775,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[35]
+	mi := &file_parti_v1_app_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2638,7 +2788,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{35}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Lease) GetUntilBoottimeMs() uint64 {
@@ -2671,7 +2821,7 @@ type Assign struct {
 
 func (x *Assign) Reset() {
 	*x = Assign{}
-	mi := &file_parti_v1_app_proto_msgTypes[36]
+	mi := &file_parti_v1_app_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2683,7 +2833,7 @@ func (x *Assign) String() string {
 func (*Assign) ProtoMessage() {}
 
 func (x *Assign) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[36]
+	mi := &file_parti_v1_app_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2696,7 +2846,7 @@ func (x *Assign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assign.ProtoReflect.Descriptor instead.
 func (*Assign) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{36}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Assign) GetPartition() uint32 {
@@ -2755,7 +2905,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_parti_v1_app_proto_msgTypes[37]
+	mi := &file_parti_v1_app_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2767,7 +2917,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[37]
+	mi := &file_parti_v1_app_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2780,7 +2930,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{37}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Ancestor) GetPartition() uint32 {
@@ -2815,7 +2965,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_parti_v1_app_proto_msgTypes[38]
+	mi := &file_parti_v1_app_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2827,7 +2977,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[38]
+	mi := &file_parti_v1_app_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2840,7 +2990,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{38}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Revoke) GetPartition() uint32 {
@@ -2874,7 +3024,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_parti_v1_app_proto_msgTypes[39]
+	mi := &file_parti_v1_app_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2886,7 +3036,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[39]
+	mi := &file_parti_v1_app_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2899,7 +3049,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{39}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Cancel) GetPartition() uint32 {
@@ -2933,7 +3083,7 @@ type Deliver struct {
 
 func (x *Deliver) Reset() {
 	*x = Deliver{}
-	mi := &file_parti_v1_app_proto_msgTypes[40]
+	mi := &file_parti_v1_app_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2945,7 +3095,7 @@ func (x *Deliver) String() string {
 func (*Deliver) ProtoMessage() {}
 
 func (x *Deliver) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[40]
+	mi := &file_parti_v1_app_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2958,7 +3108,7 @@ func (x *Deliver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deliver.ProtoReflect.Descriptor instead.
 func (*Deliver) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{40}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Deliver) GetId() []uint64 {
@@ -3031,7 +3181,15 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\x12parti/v1/app.proto\x12\bparti.v1\x1a\x15parti/v1/errors.proto\"1\n" +
 	"\x15ReportDatabaseRequest\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\"\x15\n" +
-	"\x13ReportDatabaseReply\"{\n" +
+	"\x13ReportDatabaseReply\"a\n" +
+	"\x12ReportItemsRequest\x12\x19\n" +
+	"\bset_name\x18\x01 \x01(\tR\asetName\x120\n" +
+	"\afailing\x18\x02 \x01(\v2\x16.parti.v1.FailingItemsR\afailing\"\x12\n" +
+	"\x10ReportItemsReply\"E\n" +
+	"\fFailingItems\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\x12\x1f\n" +
+	"\vname_hashes\x18\x02 \x03(\x06R\n" +
+	"nameHashes\"{\n" +
 	"\aHeaders\x125\n" +
 	"\x06values\x18\x01 \x03(\v2\x1d.parti.v1.Headers.ValuesEntryR\x06values\x1a9\n" +
 	"\vValuesEntry\x12\x10\n" +
@@ -3121,11 +3279,15 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\aworkers\x18\x01 \x03(\v2'.parti.v1.ListWorkersReply.WorkersEntryR\aworkers\x1aP\n" +
 	"\fWorkersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12*\n" +
-	"\x05value\x18\x02 \x01(\v2\x14.parti.v1.WorkerInfoR\x05value:\x028\x01\"Y\n" +
+	"\x05value\x18\x02 \x01(\v2\x14.parti.v1.WorkerInfoR\x05value:\x028\x01\"\xff\x01\n" +
 	"\n" +
 	"WorkerInfo\x12\x1a\n" +
 	"\battached\x18\x01 \x01(\bR\battached\x12/\n" +
-	"\titem_sets\x18\x02 \x01(\v2\x12.parti.v1.ItemSetsR\bitemSets\" \n" +
+	"\titem_sets\x18\x02 \x01(\v2\x12.parti.v1.ItemSetsR\bitemSets\x12K\n" +
+	"\rfailing_items\x18\x03 \x03(\v2&.parti.v1.WorkerInfo.FailingItemsEntryR\ffailingItems\x1aW\n" +
+	"\x11FailingItemsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
+	"\x05value\x18\x02 \x01(\v2\x16.parti.v1.FailingItemsR\x05value:\x028\x01\" \n" +
 	"\bItemSets\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\"\x16\n" +
 	"\x14StreamAddressRequest\"n\n" +
@@ -3318,10 +3480,11 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\n" +
 	"WatchTable\x12\x1b.parti.v1.WatchTableRequest\x1a\x14.parti.v1.TableEvent0\x01\x12M\n" +
 	"\rStreamAddress\x12\x1e.parti.v1.StreamAddressRequest\x1a\x1c.parti.v1.StreamAddressReply\x12G\n" +
-	"\vListWorkers\x12\x1c.parti.v1.ListWorkersRequest\x1a\x1a.parti.v1.ListWorkersReply2\x97\x01\n" +
+	"\vListWorkers\x12\x1c.parti.v1.ListWorkersRequest\x1a\x1a.parti.v1.ListWorkersReply2\xe0\x01\n" +
 	"\x06Worker\x12;\n" +
 	"\x06Attach\x12\x15.parti.v1.WorkerFrame\x1a\x16.parti.v1.SidecarFrame(\x010\x01\x12P\n" +
-	"\x0eReportDatabase\x12\x1f.parti.v1.ReportDatabaseRequest\x1a\x1d.parti.v1.ReportDatabaseReplyB3Z1github.com/parti-dev/parti/proto/parti/v1;partiv1b\x06proto3"
+	"\x0eReportDatabase\x12\x1f.parti.v1.ReportDatabaseRequest\x1a\x1d.parti.v1.ReportDatabaseReply\x12G\n" +
+	"\vReportItems\x12\x1c.parti.v1.ReportItemsRequest\x1a\x1a.parti.v1.ReportItemsReplyB3Z1github.com/parti-dev/parti/proto/parti/v1;partiv1b\x06proto3"
 
 var (
 	file_parti_v1_app_proto_rawDescOnce sync.Once
@@ -3336,123 +3499,132 @@ func file_parti_v1_app_proto_rawDescGZIP() []byte {
 }
 
 var file_parti_v1_app_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_parti_v1_app_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_parti_v1_app_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_parti_v1_app_proto_goTypes = []any{
 	(Phase)(0),                    // 0: parti.v1.Phase
 	(*ReportDatabaseRequest)(nil), // 1: parti.v1.ReportDatabaseRequest
 	(*ReportDatabaseReply)(nil),   // 2: parti.v1.ReportDatabaseReply
-	(*Headers)(nil),               // 3: parti.v1.Headers
-	(*SendRequest)(nil),           // 4: parti.v1.SendRequest
-	(*SendReply)(nil),             // 5: parti.v1.SendReply
-	(*Chunk)(nil),                 // 6: parti.v1.Chunk
-	(*Streams)(nil),               // 7: parti.v1.Streams
-	(*Chunks)(nil),                // 8: parti.v1.Chunks
-	(*SendFrame)(nil),             // 9: parti.v1.SendFrame
-	(*ResultFrame)(nil),           // 10: parti.v1.ResultFrame
-	(*LocateRequest)(nil),         // 11: parti.v1.LocateRequest
-	(*LocateReply)(nil),           // 12: parti.v1.LocateReply
-	(*PartitionState)(nil),        // 13: parti.v1.PartitionState
-	(*WatchTableRequest)(nil),     // 14: parti.v1.WatchTableRequest
-	(*TableEvent)(nil),            // 15: parti.v1.TableEvent
-	(*ListWorkersRequest)(nil),    // 16: parti.v1.ListWorkersRequest
-	(*ListWorkersReply)(nil),      // 17: parti.v1.ListWorkersReply
-	(*WorkerInfo)(nil),            // 18: parti.v1.WorkerInfo
-	(*ItemSets)(nil),              // 19: parti.v1.ItemSets
-	(*StreamAddressRequest)(nil),  // 20: parti.v1.StreamAddressRequest
-	(*StreamAddressReply)(nil),    // 21: parti.v1.StreamAddressReply
-	(*Welcome)(nil),               // 22: parti.v1.Welcome
-	(*WorkerFrame)(nil),           // 23: parti.v1.WorkerFrame
-	(*HealthReport)(nil),          // 24: parti.v1.HealthReport
-	(*FeedCounts)(nil),            // 25: parti.v1.FeedCounts
-	(*EntityCounts)(nil),          // 26: parti.v1.EntityCounts
-	(*MemoryPiece)(nil),           // 27: parti.v1.MemoryPiece
-	(*Prepare)(nil),               // 28: parti.v1.Prepare
-	(*Busy)(nil),                  // 29: parti.v1.Busy
-	(*Load)(nil),                  // 30: parti.v1.Load
-	(*Hello)(nil),                 // 31: parti.v1.Hello
-	(*Started)(nil),               // 32: parti.v1.Started
-	(*Released)(nil),              // 33: parti.v1.Released
-	(*Results)(nil),               // 34: parti.v1.Results
-	(*SidecarFrame)(nil),          // 35: parti.v1.SidecarFrame
-	(*Lease)(nil),                 // 36: parti.v1.Lease
-	(*Assign)(nil),                // 37: parti.v1.Assign
-	(*Ancestor)(nil),              // 38: parti.v1.Ancestor
-	(*Revoke)(nil),                // 39: parti.v1.Revoke
-	(*Cancel)(nil),                // 40: parti.v1.Cancel
-	(*Deliver)(nil),               // 41: parti.v1.Deliver
-	nil,                           // 42: parti.v1.Headers.ValuesEntry
-	nil,                           // 43: parti.v1.TableEvent.MemberNamesEntry
-	nil,                           // 44: parti.v1.ListWorkersReply.WorkersEntry
-	nil,                           // 45: parti.v1.FeedCounts.ConnectedEntry
-	nil,                           // 46: parti.v1.EntityCounts.DueFailingEntry
-	nil,                           // 47: parti.v1.Hello.EntityVersionsEntry
-	(*ItemError)(nil),             // 48: parti.v1.ItemError
-	(Reason)(0),                   // 49: parti.v1.Reason
+	(*ReportItemsRequest)(nil),    // 3: parti.v1.ReportItemsRequest
+	(*ReportItemsReply)(nil),      // 4: parti.v1.ReportItemsReply
+	(*FailingItems)(nil),          // 5: parti.v1.FailingItems
+	(*Headers)(nil),               // 6: parti.v1.Headers
+	(*SendRequest)(nil),           // 7: parti.v1.SendRequest
+	(*SendReply)(nil),             // 8: parti.v1.SendReply
+	(*Chunk)(nil),                 // 9: parti.v1.Chunk
+	(*Streams)(nil),               // 10: parti.v1.Streams
+	(*Chunks)(nil),                // 11: parti.v1.Chunks
+	(*SendFrame)(nil),             // 12: parti.v1.SendFrame
+	(*ResultFrame)(nil),           // 13: parti.v1.ResultFrame
+	(*LocateRequest)(nil),         // 14: parti.v1.LocateRequest
+	(*LocateReply)(nil),           // 15: parti.v1.LocateReply
+	(*PartitionState)(nil),        // 16: parti.v1.PartitionState
+	(*WatchTableRequest)(nil),     // 17: parti.v1.WatchTableRequest
+	(*TableEvent)(nil),            // 18: parti.v1.TableEvent
+	(*ListWorkersRequest)(nil),    // 19: parti.v1.ListWorkersRequest
+	(*ListWorkersReply)(nil),      // 20: parti.v1.ListWorkersReply
+	(*WorkerInfo)(nil),            // 21: parti.v1.WorkerInfo
+	(*ItemSets)(nil),              // 22: parti.v1.ItemSets
+	(*StreamAddressRequest)(nil),  // 23: parti.v1.StreamAddressRequest
+	(*StreamAddressReply)(nil),    // 24: parti.v1.StreamAddressReply
+	(*Welcome)(nil),               // 25: parti.v1.Welcome
+	(*WorkerFrame)(nil),           // 26: parti.v1.WorkerFrame
+	(*HealthReport)(nil),          // 27: parti.v1.HealthReport
+	(*FeedCounts)(nil),            // 28: parti.v1.FeedCounts
+	(*EntityCounts)(nil),          // 29: parti.v1.EntityCounts
+	(*MemoryPiece)(nil),           // 30: parti.v1.MemoryPiece
+	(*Prepare)(nil),               // 31: parti.v1.Prepare
+	(*Busy)(nil),                  // 32: parti.v1.Busy
+	(*Load)(nil),                  // 33: parti.v1.Load
+	(*Hello)(nil),                 // 34: parti.v1.Hello
+	(*Started)(nil),               // 35: parti.v1.Started
+	(*Released)(nil),              // 36: parti.v1.Released
+	(*Results)(nil),               // 37: parti.v1.Results
+	(*SidecarFrame)(nil),          // 38: parti.v1.SidecarFrame
+	(*Lease)(nil),                 // 39: parti.v1.Lease
+	(*Assign)(nil),                // 40: parti.v1.Assign
+	(*Ancestor)(nil),              // 41: parti.v1.Ancestor
+	(*Revoke)(nil),                // 42: parti.v1.Revoke
+	(*Cancel)(nil),                // 43: parti.v1.Cancel
+	(*Deliver)(nil),               // 44: parti.v1.Deliver
+	nil,                           // 45: parti.v1.Headers.ValuesEntry
+	nil,                           // 46: parti.v1.TableEvent.MemberNamesEntry
+	nil,                           // 47: parti.v1.ListWorkersReply.WorkersEntry
+	nil,                           // 48: parti.v1.WorkerInfo.FailingItemsEntry
+	nil,                           // 49: parti.v1.FeedCounts.ConnectedEntry
+	nil,                           // 50: parti.v1.EntityCounts.DueFailingEntry
+	nil,                           // 51: parti.v1.Hello.EntityVersionsEntry
+	(*ItemError)(nil),             // 52: parti.v1.ItemError
+	(Reason)(0),                   // 53: parti.v1.Reason
 }
 var file_parti_v1_app_proto_depIdxs = []int32{
-	42, // 0: parti.v1.Headers.values:type_name -> parti.v1.Headers.ValuesEntry
-	3,  // 1: parti.v1.SendRequest.headers:type_name -> parti.v1.Headers
-	7,  // 2: parti.v1.SendFrame.streams:type_name -> parti.v1.Streams
-	48, // 3: parti.v1.ResultFrame.errors:type_name -> parti.v1.ItemError
-	22, // 4: parti.v1.ResultFrame.welcome:type_name -> parti.v1.Welcome
-	8,  // 5: parti.v1.ResultFrame.chunks:type_name -> parti.v1.Chunks
-	13, // 6: parti.v1.LocateReply.partition:type_name -> parti.v1.PartitionState
-	0,  // 7: parti.v1.PartitionState.phase:type_name -> parti.v1.Phase
-	13, // 8: parti.v1.TableEvent.changed:type_name -> parti.v1.PartitionState
-	43, // 9: parti.v1.TableEvent.member_names:type_name -> parti.v1.TableEvent.MemberNamesEntry
-	44, // 10: parti.v1.ListWorkersReply.workers:type_name -> parti.v1.ListWorkersReply.WorkersEntry
-	19, // 11: parti.v1.WorkerInfo.item_sets:type_name -> parti.v1.ItemSets
-	31, // 12: parti.v1.WorkerFrame.hello:type_name -> parti.v1.Hello
-	32, // 13: parti.v1.WorkerFrame.started:type_name -> parti.v1.Started
-	34, // 14: parti.v1.WorkerFrame.results:type_name -> parti.v1.Results
-	33, // 15: parti.v1.WorkerFrame.released:type_name -> parti.v1.Released
-	29, // 16: parti.v1.WorkerFrame.busy:type_name -> parti.v1.Busy
-	30, // 17: parti.v1.WorkerFrame.load:type_name -> parti.v1.Load
-	27, // 18: parti.v1.WorkerFrame.memory:type_name -> parti.v1.MemoryPiece
-	26, // 19: parti.v1.WorkerFrame.entity_counts:type_name -> parti.v1.EntityCounts
-	25, // 20: parti.v1.WorkerFrame.feed_counts:type_name -> parti.v1.FeedCounts
-	24, // 21: parti.v1.WorkerFrame.health:type_name -> parti.v1.HealthReport
-	45, // 22: parti.v1.FeedCounts.connected:type_name -> parti.v1.FeedCounts.ConnectedEntry
-	46, // 23: parti.v1.EntityCounts.due_failing:type_name -> parti.v1.EntityCounts.DueFailingEntry
-	19, // 24: parti.v1.Hello.item_sets:type_name -> parti.v1.ItemSets
-	47, // 25: parti.v1.Hello.entity_versions:type_name -> parti.v1.Hello.EntityVersionsEntry
-	48, // 26: parti.v1.Results.errors:type_name -> parti.v1.ItemError
-	8,  // 27: parti.v1.Results.chunks:type_name -> parti.v1.Chunks
-	22, // 28: parti.v1.SidecarFrame.welcome:type_name -> parti.v1.Welcome
-	36, // 29: parti.v1.SidecarFrame.lease:type_name -> parti.v1.Lease
-	37, // 30: parti.v1.SidecarFrame.assign:type_name -> parti.v1.Assign
-	41, // 31: parti.v1.SidecarFrame.deliver:type_name -> parti.v1.Deliver
-	40, // 32: parti.v1.SidecarFrame.cancel:type_name -> parti.v1.Cancel
-	39, // 33: parti.v1.SidecarFrame.revoke:type_name -> parti.v1.Revoke
-	49, // 34: parti.v1.SidecarFrame.closed_reason:type_name -> parti.v1.Reason
-	27, // 35: parti.v1.SidecarFrame.memory:type_name -> parti.v1.MemoryPiece
-	28, // 36: parti.v1.SidecarFrame.prepare:type_name -> parti.v1.Prepare
-	38, // 37: parti.v1.Assign.ancestors:type_name -> parti.v1.Ancestor
-	7,  // 38: parti.v1.Deliver.streams:type_name -> parti.v1.Streams
-	18, // 39: parti.v1.ListWorkersReply.WorkersEntry.value:type_name -> parti.v1.WorkerInfo
-	4,  // 40: parti.v1.Router.Send:input_type -> parti.v1.SendRequest
-	4,  // 41: parti.v1.Router.Stream:input_type -> parti.v1.SendRequest
-	9,  // 42: parti.v1.Router.SendStream:input_type -> parti.v1.SendFrame
-	11, // 43: parti.v1.Router.Locate:input_type -> parti.v1.LocateRequest
-	14, // 44: parti.v1.Router.WatchTable:input_type -> parti.v1.WatchTableRequest
-	20, // 45: parti.v1.Router.StreamAddress:input_type -> parti.v1.StreamAddressRequest
-	16, // 46: parti.v1.Router.ListWorkers:input_type -> parti.v1.ListWorkersRequest
-	23, // 47: parti.v1.Worker.Attach:input_type -> parti.v1.WorkerFrame
-	1,  // 48: parti.v1.Worker.ReportDatabase:input_type -> parti.v1.ReportDatabaseRequest
-	5,  // 49: parti.v1.Router.Send:output_type -> parti.v1.SendReply
-	6,  // 50: parti.v1.Router.Stream:output_type -> parti.v1.Chunk
-	10, // 51: parti.v1.Router.SendStream:output_type -> parti.v1.ResultFrame
-	12, // 52: parti.v1.Router.Locate:output_type -> parti.v1.LocateReply
-	15, // 53: parti.v1.Router.WatchTable:output_type -> parti.v1.TableEvent
-	21, // 54: parti.v1.Router.StreamAddress:output_type -> parti.v1.StreamAddressReply
-	17, // 55: parti.v1.Router.ListWorkers:output_type -> parti.v1.ListWorkersReply
-	35, // 56: parti.v1.Worker.Attach:output_type -> parti.v1.SidecarFrame
-	2,  // 57: parti.v1.Worker.ReportDatabase:output_type -> parti.v1.ReportDatabaseReply
-	49, // [49:58] is the sub-list for method output_type
-	40, // [40:49] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	5,  // 0: parti.v1.ReportItemsRequest.failing:type_name -> parti.v1.FailingItems
+	45, // 1: parti.v1.Headers.values:type_name -> parti.v1.Headers.ValuesEntry
+	6,  // 2: parti.v1.SendRequest.headers:type_name -> parti.v1.Headers
+	10, // 3: parti.v1.SendFrame.streams:type_name -> parti.v1.Streams
+	52, // 4: parti.v1.ResultFrame.errors:type_name -> parti.v1.ItemError
+	25, // 5: parti.v1.ResultFrame.welcome:type_name -> parti.v1.Welcome
+	11, // 6: parti.v1.ResultFrame.chunks:type_name -> parti.v1.Chunks
+	16, // 7: parti.v1.LocateReply.partition:type_name -> parti.v1.PartitionState
+	0,  // 8: parti.v1.PartitionState.phase:type_name -> parti.v1.Phase
+	16, // 9: parti.v1.TableEvent.changed:type_name -> parti.v1.PartitionState
+	46, // 10: parti.v1.TableEvent.member_names:type_name -> parti.v1.TableEvent.MemberNamesEntry
+	47, // 11: parti.v1.ListWorkersReply.workers:type_name -> parti.v1.ListWorkersReply.WorkersEntry
+	22, // 12: parti.v1.WorkerInfo.item_sets:type_name -> parti.v1.ItemSets
+	48, // 13: parti.v1.WorkerInfo.failing_items:type_name -> parti.v1.WorkerInfo.FailingItemsEntry
+	34, // 14: parti.v1.WorkerFrame.hello:type_name -> parti.v1.Hello
+	35, // 15: parti.v1.WorkerFrame.started:type_name -> parti.v1.Started
+	37, // 16: parti.v1.WorkerFrame.results:type_name -> parti.v1.Results
+	36, // 17: parti.v1.WorkerFrame.released:type_name -> parti.v1.Released
+	32, // 18: parti.v1.WorkerFrame.busy:type_name -> parti.v1.Busy
+	33, // 19: parti.v1.WorkerFrame.load:type_name -> parti.v1.Load
+	30, // 20: parti.v1.WorkerFrame.memory:type_name -> parti.v1.MemoryPiece
+	29, // 21: parti.v1.WorkerFrame.entity_counts:type_name -> parti.v1.EntityCounts
+	28, // 22: parti.v1.WorkerFrame.feed_counts:type_name -> parti.v1.FeedCounts
+	27, // 23: parti.v1.WorkerFrame.health:type_name -> parti.v1.HealthReport
+	49, // 24: parti.v1.FeedCounts.connected:type_name -> parti.v1.FeedCounts.ConnectedEntry
+	50, // 25: parti.v1.EntityCounts.due_failing:type_name -> parti.v1.EntityCounts.DueFailingEntry
+	22, // 26: parti.v1.Hello.item_sets:type_name -> parti.v1.ItemSets
+	51, // 27: parti.v1.Hello.entity_versions:type_name -> parti.v1.Hello.EntityVersionsEntry
+	52, // 28: parti.v1.Results.errors:type_name -> parti.v1.ItemError
+	11, // 29: parti.v1.Results.chunks:type_name -> parti.v1.Chunks
+	25, // 30: parti.v1.SidecarFrame.welcome:type_name -> parti.v1.Welcome
+	39, // 31: parti.v1.SidecarFrame.lease:type_name -> parti.v1.Lease
+	40, // 32: parti.v1.SidecarFrame.assign:type_name -> parti.v1.Assign
+	44, // 33: parti.v1.SidecarFrame.deliver:type_name -> parti.v1.Deliver
+	43, // 34: parti.v1.SidecarFrame.cancel:type_name -> parti.v1.Cancel
+	42, // 35: parti.v1.SidecarFrame.revoke:type_name -> parti.v1.Revoke
+	53, // 36: parti.v1.SidecarFrame.closed_reason:type_name -> parti.v1.Reason
+	30, // 37: parti.v1.SidecarFrame.memory:type_name -> parti.v1.MemoryPiece
+	31, // 38: parti.v1.SidecarFrame.prepare:type_name -> parti.v1.Prepare
+	41, // 39: parti.v1.Assign.ancestors:type_name -> parti.v1.Ancestor
+	10, // 40: parti.v1.Deliver.streams:type_name -> parti.v1.Streams
+	21, // 41: parti.v1.ListWorkersReply.WorkersEntry.value:type_name -> parti.v1.WorkerInfo
+	5,  // 42: parti.v1.WorkerInfo.FailingItemsEntry.value:type_name -> parti.v1.FailingItems
+	7,  // 43: parti.v1.Router.Send:input_type -> parti.v1.SendRequest
+	7,  // 44: parti.v1.Router.Stream:input_type -> parti.v1.SendRequest
+	12, // 45: parti.v1.Router.SendStream:input_type -> parti.v1.SendFrame
+	14, // 46: parti.v1.Router.Locate:input_type -> parti.v1.LocateRequest
+	17, // 47: parti.v1.Router.WatchTable:input_type -> parti.v1.WatchTableRequest
+	23, // 48: parti.v1.Router.StreamAddress:input_type -> parti.v1.StreamAddressRequest
+	19, // 49: parti.v1.Router.ListWorkers:input_type -> parti.v1.ListWorkersRequest
+	26, // 50: parti.v1.Worker.Attach:input_type -> parti.v1.WorkerFrame
+	1,  // 51: parti.v1.Worker.ReportDatabase:input_type -> parti.v1.ReportDatabaseRequest
+	3,  // 52: parti.v1.Worker.ReportItems:input_type -> parti.v1.ReportItemsRequest
+	8,  // 53: parti.v1.Router.Send:output_type -> parti.v1.SendReply
+	9,  // 54: parti.v1.Router.Stream:output_type -> parti.v1.Chunk
+	13, // 55: parti.v1.Router.SendStream:output_type -> parti.v1.ResultFrame
+	15, // 56: parti.v1.Router.Locate:output_type -> parti.v1.LocateReply
+	18, // 57: parti.v1.Router.WatchTable:output_type -> parti.v1.TableEvent
+	24, // 58: parti.v1.Router.StreamAddress:output_type -> parti.v1.StreamAddressReply
+	20, // 59: parti.v1.Router.ListWorkers:output_type -> parti.v1.ListWorkersReply
+	38, // 60: parti.v1.Worker.Attach:output_type -> parti.v1.SidecarFrame
+	2,  // 61: parti.v1.Worker.ReportDatabase:output_type -> parti.v1.ReportDatabaseReply
+	4,  // 62: parti.v1.Worker.ReportItems:output_type -> parti.v1.ReportItemsReply
+	53, // [53:63] is the sub-list for method output_type
+	43, // [43:53] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_parti_v1_app_proto_init() }
@@ -3461,15 +3633,15 @@ func file_parti_v1_app_proto_init() {
 		return
 	}
 	file_parti_v1_errors_proto_init()
-	file_parti_v1_app_proto_msgTypes[3].OneofWrappers = []any{}
-	file_parti_v1_app_proto_msgTypes[10].OneofWrappers = []any{}
+	file_parti_v1_app_proto_msgTypes[6].OneofWrappers = []any{}
+	file_parti_v1_app_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_parti_v1_app_proto_rawDesc), len(file_parti_v1_app_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   47,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -376,6 +376,7 @@ var Router_ServiceDesc = grpc.ServiceDesc{
 const (
 	Worker_Attach_FullMethodName         = "/parti.v1.Worker/Attach"
 	Worker_ReportDatabase_FullMethodName = "/parti.v1.Worker/ReportDatabase"
+	Worker_ReportItems_FullMethodName    = "/parti.v1.Worker/ReportItems"
 )
 
 // WorkerClient is the client API for Worker service.
@@ -388,6 +389,9 @@ type WorkerClient interface {
 	// An entity worker, attached or not, tells why it cannot use its database. The report appears in
 	// the member's status for a minute, or until the next report or Attach.
 	ReportDatabase(ctx context.Context, in *ReportDatabaseRequest, opts ...grpc.CallOption) (*ReportDatabaseReply, error)
+	// An attached worker tells which items of a set keep failing. Repeat it every two seconds while
+	// any does. The report appears in `ListWorkers` for ten seconds, or until the next one.
+	ReportItems(ctx context.Context, in *ReportItemsRequest, opts ...grpc.CallOption) (*ReportItemsReply, error)
 }
 
 type workerClient struct {
@@ -421,6 +425,16 @@ func (c *workerClient) ReportDatabase(ctx context.Context, in *ReportDatabaseReq
 	return out, nil
 }
 
+func (c *workerClient) ReportItems(ctx context.Context, in *ReportItemsRequest, opts ...grpc.CallOption) (*ReportItemsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportItemsReply)
+	err := c.cc.Invoke(ctx, Worker_ReportItems_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // WorkerServer is the server API for Worker service.
 // All implementations must embed UnimplementedWorkerServer
 // for forward compatibility.
@@ -431,6 +445,9 @@ type WorkerServer interface {
 	// An entity worker, attached or not, tells why it cannot use its database. The report appears in
 	// the member's status for a minute, or until the next report or Attach.
 	ReportDatabase(context.Context, *ReportDatabaseRequest) (*ReportDatabaseReply, error)
+	// An attached worker tells which items of a set keep failing. Repeat it every two seconds while
+	// any does. The report appears in `ListWorkers` for ten seconds, or until the next one.
+	ReportItems(context.Context, *ReportItemsRequest) (*ReportItemsReply, error)
 	mustEmbedUnimplementedWorkerServer()
 }
 
@@ -446,6 +463,9 @@ func (UnimplementedWorkerServer) Attach(grpc.BidiStreamingServer[WorkerFrame, Si
 }
 func (UnimplementedWorkerServer) ReportDatabase(context.Context, *ReportDatabaseRequest) (*ReportDatabaseReply, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method ReportDatabase not implemented")
+}
+func (UnimplementedWorkerServer) ReportItems(context.Context, *ReportItemsRequest) (*ReportItemsReply, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method ReportItems not implemented")
 }
 func (UnimplementedWorkerServer) mustEmbedUnimplementedWorkerServer() {}
 func (UnimplementedWorkerServer) testEmbeddedByValue()                {}
@@ -493,6 +513,24 @@ func _Worker_ReportDatabase_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Worker_ReportItems_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportItemsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WorkerServer).ReportItems(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Worker_ReportItems_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WorkerServer).ReportItems(ctx, req.(*ReportItemsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Worker_ServiceDesc is the grpc.ServiceDesc for Worker service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -503,6 +541,10 @@ var Worker_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReportDatabase",
 			Handler:    _Worker_ReportDatabase_Handler,
+		},
+		{
+			MethodName: "ReportItems",
+			Handler:    _Worker_ReportItems_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

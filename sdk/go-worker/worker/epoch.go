@@ -267,7 +267,7 @@ func (e *epoch) whileHeld(ctx context.Context, from source, run func(context.Con
 		if time.Since(began) > restartPauseMax {
 			pauses.failures = 0
 		}
-		sleep(ctx, pauses.next())
+		from.pause(ctx, &pauses)
 	}
 }
 

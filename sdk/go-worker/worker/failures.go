@@ -19,7 +19,8 @@ type source struct {
 	partition int
 	epoch     uint64 // 0 for Prepare
 	set, item string
-	key       string // of a handler's message
+	key       string        // of a handler's message
+	failing   *failingItems // of an item's set
 }
 
 const aHandler = "a handler"
@@ -40,6 +41,15 @@ func (s source) String() string {
 		return fmt.Sprintf("the handler of the key %q", s.key)
 	}
 	return s.what
+}
+
+// pause waits before the next attempt after a failure, and reports an item that keeps failing.
+func (s source) pause(ctx context.Context, pauses *backoff) {
+	pause := pauses.next()
+	if s.failing != nil && ctx.Err() == nil {
+		s.failing.note(s.item, pauses.failures, pause)
+	}
+	sleep(ctx, pause)
 }
 
 // with returns the source's attributes for the log, followed by more.

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"sync"
+	"time"
 
 	pb "github.com/parti-dev/parti/sdk/go-worker/partiv1"
 )
@@ -23,19 +24,22 @@ type Item struct {
 	Grant *Grant
 }
 
-// setKey finds the name of the set in an item's context.
+// setKey finds the itemNames of the set in an item's context.
 type setKey struct{}
 
 // BackOff logs and counts a failure after which the item's function continues, and pauses until the
 // next attempt or the end of ctx. The pause doubles with each earlier failure, from 0.1 s to 30 s.
+// From the third failure in a row on, `parti items` names the item.
 func (i Item) BackOff(ctx context.Context, earlierFailures int, err error) {
 	e := i.Grant.epoch
 	from := e.source("an item")
-	from.set, _ = ctx.Value(setKey{}).(string)
 	from.item = i.Name
+	if names, ok := ctx.Value(setKey{}).(*itemNames); ok {
+		from.set, from.failing = names.set, &names.failing
+	}
 	e.report(ctx, "parti: an item failed and tries again", from, err)
 	pauses := backoff{first: restartPause, longest: restartPauseMax, failures: max(earlierFailures, 0)}
-	sleep(ctx, pauses.next())
+	from.pause(ctx, &pauses)
 }
 
 // place identifies a partition together with the number of partitions, because a worker holds
@@ -53,6 +57,8 @@ type itemNames struct {
 	run    func(context.Context, Item) error
 	listed chan struct{}
 	reads  chan struct{} // a semaphore
+
+	failing failingItems
 
 	mu      sync.Mutex
 	all     map[string]bool
@@ -79,7 +85,7 @@ type runningItem struct {
 func newItemNames(s *server, set string, run func(context.Context, Item) error) *itemNames {
 	return &itemNames{
 		server: s, store: store{pb.NewKVClient(s.conn)}, set: set, prefix: itemPrefix + set + "/", run: run,
-		listed: make(chan struct{}), reads: make(chan struct{}, itemReadsMax),
+		listed: make(chan struct{}), reads: make(chan struct{}, itemReadsMax), failing: failingItems{until: map[string]time.Time{}},
 		all: map[string]bool{}, counts: map[int]bool{}, byPlace: map[place]map[string]bool{}, shares: map[place]*share{},
 	}
 }
@@ -235,7 +241,7 @@ func (n *itemNames) reconcile(s *share, name string, item *runningItem) (stopped
 		return false
 	}
 	from := s.source("an item")
-	from.set, from.item = n.set, name
+	from.set, from.item, from.failing = n.set, name, &n.failing
 	if len(entry.Value) > 0 && json.Unmarshal(entry.Value, new(struct{})) != nil {
 		s.Logger.Warn("parti: an item starts without data, because its stored value is no JSON object", from.with()...)
 	}
@@ -252,10 +258,11 @@ func (n *itemNames) reconcile(s *share, name string, item *runningItem) (stopped
 	s.spawn(func() {
 		defer close(done)
 		defer cancel(nil)
+		defer n.failing.forget(name)
 		s.whileHeld(ctx, from, func(ctx context.Context) error {
 			s.Monitor.items.Add(1)
 			defer s.Monitor.items.Add(-1)
-			return n.run(context.WithValue(ctx, setKey{}, n.set), Item{name, bytes.Clone(data), s.partition, int64(s.number), s.grant})
+			return n.run(context.WithValue(ctx, setKey{}, n), Item{name, bytes.Clone(data), s.partition, int64(s.number), s.grant})
 		})
 	})
 	return false

@@ -76,4 +76,10 @@ const (
 	itemsPerBatch     = 128 // the most actions of one transaction
 	itemReadsMax      = 64  // concurrent reads for one set
 	itemListTimeout   = 5 * time.Second
+
+	// Items that keep failing.
+	itemFailuresReported = 3                // after this many failures in a row, an item is reported
+	itemAttempt          = 20 * time.Second // until an attempt has run this long without a failure
+	itemReportEvery      = 2 * time.Second
+	itemsNamedMax        = 256 // of one set; further ones are only counted
 )

@@ -89,6 +89,7 @@ func (s *server) followItems(life, stop context.Context) {
 		names := newItemNames(s, set, run)
 		s.itemSets = append(s.itemSets, names)
 		go names.follow(life)
+		go names.failing.keepReporting(life, pb.NewWorkerClient(s.conn), set)
 	}
 	limit, cancel := context.WithTimeout(stop, itemListTimeout)
 	defer cancel()

@@ -93,6 +93,8 @@ ITEM_LIST_MS: Final = 5_000  # longest wait for a set's names before the worker 
 # Delay before restarting a failed item; it doubles with each failure and is jittered.
 ITEM_PAUSE_MS: Final = 100
 ITEM_PAUSE_MS_MAX: Final = 30_000
+ITEM_FAILURES_REPORTED: Final = 3  # after this many failures in a row, `parti items` names an item
+ITEM_ATTEMPT_MS: Final = 20_000  # until an attempt has run this long without a failure
 # Time allowed for receiving a lease renewal that arrived while the event loop was busy.
 ITEM_LEASE_READ_MS: Final = 2
 # An item's coroutine that still runs this long after its cancellation is cancelled again.

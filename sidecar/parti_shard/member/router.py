@@ -63,6 +63,8 @@ class Router:
         self.worker_follows_splits = False  # as announced by the last worker that attached
         # The item sets that the newest worker serves; None if unknown.
         self.worker_item_sets: frozenset[str] | None = None
+        # By set: when the worker's report expires, its count of failing items, and their hashes.
+        self.failing_items: dict[str, tuple[int, int, list[int]]] = {}
         self.feeds_connected: dict[str, bool] = {}  # as the newest worker has reported
         self.observers: list[Observer] = []
         self._quiet_until_ms = 0
@@ -233,6 +235,7 @@ class Router:
         self._owner.attach(worker, name, credits, partition_credits, now_ms)
         self.worker_follows_splits = follows_splits
         self.worker_item_sets = None
+        self.failing_items = {}
         self.feeds_connected = {}
         self._run_local(now_ms)
 

@@ -21,6 +21,7 @@ from parti_shard.state_machine.table import Phase, Table
 from parti_sidecar.admin_api.assign_failures import fill_assign_failures
 from parti_sidecar.admin_api.requests import policy_message
 from parti_sidecar.app_api.table_messages import member_name, partition_state, whole_table
+from parti_sidecar.running.failing_items import failing_items
 from parti_sidecar.running.member_states import is_ready, raft_role
 from parti_sidecar.running.sidecar import RunningSidecar
 from parti_sidecar.running.worker_health import worker_health
@@ -119,6 +120,8 @@ def _fill_traffic(status: admin_pb2.Status, member: Member, now_ms: int) -> None
     status.worker_attached = member.router.worker_attached
     status.parked_messages = stats.parked_messages
     status.in_flight_messages = stats.intake_messages
+    for set_name, failing in failing_items(member.router, now_ms).items():
+        status.failing_items[set_name].CopyFrom(failing)
 
 
 def members_view(sidecar: RunningSidecar, member: Member) -> admin_pb2.ListMembersReply:

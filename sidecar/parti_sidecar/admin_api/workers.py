@@ -8,6 +8,7 @@ from parti_proto import app_pb2
 from parti_shard.ids import MemberId
 from parti_sidecar.app_api.table_messages import table_of
 from parti_sidecar.peer_api.member_calls import CALLS_AT_ONCE, status_at
+from parti_sidecar.running.failing_items import failing_items
 from parti_sidecar.running.sidecar import RunningSidecar
 
 
@@ -26,7 +27,9 @@ async def list_workers(sidecar: RunningSidecar) -> app_pb2.ListWorkersReply:
         if status is None:
             return None
         sets = status.worker_item_sets if status.HasField("worker_item_sets") else None
-        return app_pb2.WorkerInfo(attached=status.worker_attached, item_sets=sets)
+        return app_pb2.WorkerInfo(
+            attached=status.worker_attached, item_sets=sets, failing_items=status.failing_items
+        )
 
     answers = zip(names.values(), await asyncio.gather(*map(ask, names)), strict=True)
     return app_pb2.ListWorkersReply(workers={name: one for name, one in answers if one is not None})
@@ -35,7 +38,8 @@ async def list_workers(sidecar: RunningSidecar) -> app_pb2.ListWorkersReply:
 def _local_worker(sidecar: RunningSidecar) -> app_pb2.WorkerInfo:
     router = sidecar.router
     assert router is not None, "there is a table"
-    worker = app_pb2.WorkerInfo(attached=router.worker_attached)
+    failing = failing_items(router, sidecar.now_ms())
+    worker = app_pb2.WorkerInfo(attached=router.worker_attached, failing_items=failing)
     if worker.attached and router.worker_item_sets is not None:
         worker.item_sets.CopyFrom(app_pb2.ItemSets(names=sorted(router.worker_item_sets)))
     return worker

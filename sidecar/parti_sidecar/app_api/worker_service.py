@@ -20,6 +20,7 @@ from parti_sidecar.app_api.stream_transports import Wire
 from parti_sidecar.app_api.worker_stream import AttachedWorker, EntityReports
 from parti_sidecar.rpc.grpc_streams import first_frame
 from parti_sidecar.rpc.meter import RpcMeter
+from parti_sidecar.running.failing_items import keep_report
 from parti_sidecar.running.sidecar import NOT_READY, RunningSidecar
 
 CREDITS_MAX = 65_536
@@ -55,6 +56,14 @@ class WorkerService:
         """Keep an entity worker's report for the status and the metrics."""
         self._entities.database_reported(request.problem)
         return app_pb2.ReportDatabaseReply()
+
+    async def report_items(
+        self, request: app_pb2.ReportItemsRequest, _context: grpc.aio.ServicerContext
+    ) -> app_pb2.ReportItemsReply:
+        """Keep a worker's report of failing items for `parti items`."""
+        if (router := self._sidecar.router) is not None:
+            keep_report(router, request, self._sidecar.now_ms())
+        return app_pb2.ReportItemsReply()
 
     def open_stream(self, first: app_pb2.WorkerFrame, wire: Wire) -> AttachedWorker:
         """Open a worker's stream on either transport."""

@@ -44,6 +44,7 @@ class Each:
     """The `PartitionTask` of one set. All partitions share its names, reads and lease timer."""
 
     _kv: Kv  # the key-value store's client, set by `opened`
+    _channel: Any  # the gRPC channel to the sidecar, likewise
 
     def __init__(self, job: Job) -> None:
         self.job = job
@@ -59,6 +60,7 @@ class Each:
     async def opened(self, client: Client) -> AsyncIterator[None]:
         """Load the set's names before the worker attaches; its items run elsewhere until then."""
         self._kv = client.kv
+        self._channel = client._open_sidecar().channel  # noqa: SLF001 - hidden from applications
         self._spawn(self._names.follow(self._kv))
         try:
             with contextlib.suppress(TimeoutError):
@@ -88,6 +90,7 @@ class Each:
             self._spawn(self._names.follow(self._kv))
         self._runners = runners
         self._spawn(self._guard_lease(runners))
+        self._spawn(self.job.failing.keep_reporting(self._channel, self.job.set_name))
 
     async def _guard_lease(self, runners: Runners) -> None:
         """Cancel all items when the lease expires, because a frozen sidecar cannot report that."""

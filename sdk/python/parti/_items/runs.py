@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from parti import _limits as limits
+from parti._items.failing import Failing
 from parti._values import WorkerCounts, boottime_ms
 from parti_common.net.backoff import Backoff, Schedule
 
@@ -41,6 +42,7 @@ class Job:
         self._counts = counts
         self._log_after_ms = 0
         self.finishing_names: list[str] = []
+        self.failing = Failing()
 
     @contextlib.contextmanager
     def finishing(self, item: Item) -> Iterator[None]:
@@ -58,6 +60,12 @@ class Job:
             self._log_after_ms = now_ms + limits.FAILURE_LOG_EVERY_MS
             text = "item %r of %s failed (failure %d of this worker)"
             logger.error(text, item.name, self.set_name, self._counts.item_failures, exc_info=error)
+
+    async def pause(self, item: Item, backoff: Backoff, schedule: Schedule) -> None:
+        """Wait before a failed item's next attempt, and report an item that keeps failing."""
+        pause_s = backoff.next_s(schedule)
+        self.failing.note(item.name, backoff.failures, pause_s)
+        await asyncio.sleep(pause_s)
 
 
 class Run:
@@ -112,9 +120,12 @@ class Run:
         self._again.cancel()
 
     async def _run(self, *, pause: bool = False) -> None:
-        if pause:
-            await self._pause()
-        await self._while_leased(self._until_it_returns())
+        try:
+            if pause:
+                await self._pause()
+            await self._while_leased(self._until_it_returns())
+        finally:
+            self._job.failing.forget(self._item.name)
 
     async def _until_it_returns(self) -> None:
         while not (await self._call() or self.stopped):
@@ -122,7 +133,7 @@ class Run:
 
     async def _pause(self) -> None:
         schedule = Schedule(limits.ITEM_PAUSE_MS, limits.ITEM_PAUSE_MS_MAX)
-        await asyncio.sleep(self._backoff.next_s(schedule))
+        await self._job.pause(self._item, self._backoff, schedule)
 
     async def _call(self) -> bool:
         """Call the item's function; return False if it raised."""

@@ -21,9 +21,10 @@ from parti import _limits as limits
 from parti._items.runs import Item, Job
 from parti._items.shares import current_share
 from parti._serving.owned_partition import OwnedPartition
+from parti._values import boottime_ms
 from parti.nats._durable import ACK_WAIT_S, Durable, Position
 from parti.nats._server import ANSWER_S, ApiError, Server, shared_server
-from parti_common.net.backoff import Backoff, Schedule
+from parti_common.net.backoff import LOCAL_RETRY, Backoff, Schedule
 
 _PULL_S: Final = 5  # a frozen process attracts records for this long
 _GIVE_BACK_S: Final = 2.0
@@ -114,12 +115,15 @@ class _Reader:
     async def _read_with_retries(self) -> None:
         backoff = Backoff()
         while not self._stopping:
+            began_ms = boottime_ms()
             try:
                 await self._read()
             except _BROKER_ERRORS as error:
+                if boottime_ms() - began_ms > limits.ITEM_PAUSE_MS_MAX:
+                    backoff.reset()
                 self._job.failed(self._item, error)
                 await self._give_back()
-                await asyncio.sleep(backoff.next_s())
+                await self._job.pause(self._item, backoff, LOCAL_RETRY)
 
     async def _read(self) -> None:
         batch = await self._durable.open(self._server)
@@ -160,7 +164,7 @@ class _Reader:
             await self._durable.check_order(self._server)
             await self._answer(record, Msg.Ack.Ack)
         elif not await self._attempt(record, at):
-            await asyncio.sleep(self._failures.next_s(_FAILING))
+            await self._job.pause(self._item, self._failures, _FAILING)
             await self._answer(record, Msg.Ack.Nak)
 
     async def _attempt(self, record: Msg, at: Position) -> bool:
