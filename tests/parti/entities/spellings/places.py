@@ -23,7 +23,7 @@ from parti.entities.testing import check_shapes
 from tests.parti.entities.spellings.programs import Program, imported
 
 PLACES = ("field", "entry", "argument", "result", "chunk", "error")
-REFUSALS = (TypeError, msgspec.DecodeError)
+REFUSALS = (TypeError, msgspec.DecodeError, AttributeError)  # the last one is pydantic's
 _METHODS = {"argument": "put", "result": "put", "chunk": "chunks"}
 
 
@@ -69,7 +69,7 @@ def _write_all(module, file):
             try:
                 data = write(module, place, make())
                 found.append((place, make.__name__, data.hex(), repr(read(module, place, data))))
-            except (*REFUSALS, AttributeError, KeyError, ValueError):
+            except (*REFUSALS, KeyError, ValueError):
                 continue
     file.write_text(json.dumps(found))
     return len(found)

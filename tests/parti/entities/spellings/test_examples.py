@@ -69,13 +69,27 @@ def shop(hint, more=""):
             True,
         ),
         (
+            """
+D = TypeVar("D", default=Order)
+@dataclass
+class Box(Generic[D]):
+    one: D
+@dataclass
+class Crate:
+    box: Box
+""",
+            "Crate",
+            "Crate(Box(Order(1)))",
+            True,
+        ),
+        (
             "Ts = typing.TypeVarTuple('Ts')\n" + alias("Row", "tuple[*Ts, T]", "Ts", "T"),
             "Row[int, date, Order]",
             "(1, date(2027, 3, 1), Order(1))",
             True,
         ),
     ],
-    ids=["json", "tree", "mutual", "in a record", "record", "self", "bound", "variadic"],
+    ids=["json", "tree", "mutual", "in a record", "record", "self", "bound", "default", "variadic"],
 )
 def test_recursive_and_rare_spellings_keep_their_types(source, hint, value, has_order):
     with imported(HEAD + source + shop(hint)) as module:

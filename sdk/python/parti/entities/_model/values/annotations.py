@@ -31,6 +31,7 @@ AS_0_8: Final = ContextVar("parti-as-release-0.8", default=False)
 FAILURES: Final = (AttributeError, NameError, RecursionError, SyntaxError, TypeError)
 
 _ALIAS: Final = getattr(typing, "TypeAliasType", None)
+_TYPING_MODULES: Final = ("types", "typing", "typing_extensions")
 _CLASS_VAR: Final = re.compile(r"(\w+\.)*ClassVar\b")
 # Linters move these imports under TYPE_CHECKING, and only their arguments matter here.
 _STREAMS: Final = {
@@ -112,10 +113,20 @@ def of_entity(cls: type) -> dict[str, Spelled]:
 def of_function(function: Any, cls: type = object) -> dict[str, Spelled]:
     """Return the annotations of a function, or of a method of `cls`; raise like `of_entity`."""
     lineage, inner = _lineage(spelled(cls).plain), inspect.unwrap(function)
-    homes = (x for x in lineage if inner.__qualname__.rpartition(".")[0] == x.__qualname__)
-    home = next(homes, cls)
+    outer = getattr(inner, "__qualname__", "").rpartition(".")[0]
+    home = next((base for base in lineage if base.__qualname__ == outer), cls)
     scope = functools.partial(_scope, inner, home, lineage.get(home, {}))
     return _checked({x: (y, scope(x)) for x, y in _raw(function).items()}, written(function))
+
+
+def uses_defaults(hint: Any) -> bool:
+    """Return whether a class relies on the default of a type variable, which msgspec ignores."""
+    pairs = [*_declared(hint).values()]
+    for cls, given in _lineage(hint).items():
+        pairs += ((base, _scope(cls, None, given, "")) for base in _bases(cls))
+    for raw, scope in pairs:
+        scope.resolved(raw)
+    return any(default is not Any for _, scope in pairs for default in scope.defaults)
 
 
 def written(owner: Any) -> dict[str, Any] | None:
@@ -140,6 +151,7 @@ class _Scope(NamedTuple):
     names: ChainMap[str, Any]
     variables: Mapping[Any, Any]
     failures: list[str]
+    defaults: list[Any]  # the defaults of type variables that were used
     outer: tuple[Any, ...] = ()  # the aliases, texts and type variables that are being expanded
 
     def resolved(self, hint: Any) -> Any:
@@ -204,6 +216,7 @@ class _Scope(NamedTuple):
             return Any
         scope = self._within(variable, variable, self.variables)
         if getattr(variable, "has_default", bool)():
+            self.defaults.append(variable.__default__)
             return scope.resolved(variable.__default__)
         choices = variable.__constraints__ or [variable.__bound__ or Any]
         return functools.reduce(operator.or_, map(scope.resolved, choices))
@@ -236,7 +249,7 @@ def _scope(owner: Any, cls: Any, variables: Mapping[Any, Any], member: str) -> _
     )
     title = getattr(owner, "__qualname__", name).rpartition("<locals>.")[2]
     title = f"{title}({member})" if inspect.isfunction(owner) else f"{title}.{member}"
-    return _Scope(title, names, variables, [])
+    return _Scope(title, names, variables, [], [])
 
 
 def _checked(
@@ -273,8 +286,10 @@ def _lineage(hint: Any) -> dict[Any, dict[Any, Any]]:
         return {}
     free = dict.fromkeys(_parameters(cls) if _is_generic(cls) else (), Any)
     found = {cls: free | _bound(cls, get_args(hint))}
-    for base in vars(cls).get("__orig_bases__", cls.__bases__):
-        for one, given in _lineage(_scope(cls, None, found[cls], "").resolved(base)).items():
+    for base in _bases(cls):
+        for one, given in _lineage(
+            _scope(cls, None, found[cls], "__bases__").resolved(base)
+        ).items():
             if all(x is Any for x in found.get(one, {}).values()):
                 found[one] = given
     return found
@@ -299,11 +314,15 @@ def _raw(owner: Any) -> dict[str, Any]:
 
 
 def _is_type(value: object) -> bool:
-    return isinstance(value, type) or type(value).__module__.startswith(("typing", "types"))
+    return isinstance(value, type) or type(value).__module__ in _TYPING_MODULES
 
 
 def _is_generic(cls: object) -> bool:
-    return isinstance(cls, type) and typing.Generic in cls.__bases__
+    return isinstance(cls, type) and any(get_origin(x) is typing.Generic for x in _bases(cls))
+
+
+def _bases(cls: type) -> Any:
+    return vars(cls).get("__orig_bases__", cls.__bases__)
 
 
 def _parameters(generic: Any) -> tuple[Any, ...]:

@@ -14,13 +14,13 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from enum import Enum
-from typing import Any, Final, NotRequired, get_args
+from typing import Any, Final, NotRequired, get_args, get_origin
 
 import msgspec
 from msgspec import Raw, ValidationError
 
 from parti.entities._model.values import records, unknown
-from parti.entities._model.values.annotations import AS_0_8
+from parti.entities._model.values.annotations import AS_0_8, uses_defaults
 from parti.entities._model.values.compare import CONTAINERS, SCALARS, same
 from parti.entities._model.values.hints import (
     Option,
@@ -275,6 +275,7 @@ class Trusting(Builder):
 
 
 build: Final = Builder().build
+_uses_defaults: Final = cached(uses_defaults)
 SAVED: Final = Builder(saved=True)
 
 
@@ -292,8 +293,9 @@ def _unchanged_types(hint: Any) -> frozenset[type] | None:
 @cached
 def _is_native(hint: Any) -> bool:
     """Return whether msgspec can decode an annotation."""
-    if any(option.marked or option.recurs for option in records.parts_outside_models(hint)):
-        return False
+    for option in records.parts_outside_models(hint):
+        if option.marked or option.recurs or _has_defaults(option):
+            return False
     try:
         msgspec.msgpack.Decoder(hint, dec_hook=_custom)
     except (TypeError, NotImplementedError):  # the latter for a default of attrs that takes `self`
@@ -303,6 +305,15 @@ def _is_native(hint: Any) -> bool:
             raise
         return False
     return True
+
+
+def _has_defaults(option: Option) -> bool:
+    """Return whether msgspec would take the default of a type variable in a class for `Any`."""
+    has_members = records.fields(option.cls) is not None or issubclass(option.cls, dict | tuple)
+    if AS_0_8.get() or records.is_model(option.cls) or not has_members:
+        return False
+    bare = getattr(option.hint, "__origin__", option.hint)  # without `Annotated` or arguments
+    return _uses_defaults(get_origin(bare) or bare)
 
 
 def _convert(raw: Any, hint: Any) -> Any:
