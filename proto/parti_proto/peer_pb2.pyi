@@ -14,9 +14,11 @@ class StreamKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     STREAM_KIND_UNSPECIFIED: _ClassVar[StreamKind]
     STREAM_KIND_FRAMES: _ClassVar[StreamKind]
     STREAM_KIND_FORWARD: _ClassVar[StreamKind]
+    STREAM_KIND_TUNNEL: _ClassVar[StreamKind]
 STREAM_KIND_UNSPECIFIED: StreamKind
 STREAM_KIND_FRAMES: StreamKind
 STREAM_KIND_FORWARD: StreamKind
+STREAM_KIND_TUNNEL: StreamKind
 
 class Handshake(_message.Message):
     __slots__ = ("protocol_version", "cluster_id", "from_member", "to_member", "from_address", "incarnation", "level", "run")
@@ -39,40 +41,56 @@ class Handshake(_message.Message):
     def __init__(self, protocol_version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., from_member: _Optional[int] = ..., to_member: _Optional[int] = ..., from_address: _Optional[str] = ..., incarnation: _Optional[int] = ..., level: _Optional[int] = ..., run: _Optional[int] = ...) -> None: ...
 
 class StreamPortRequest(_message.Message):
-    __slots__ = ("handshake", "unreachable", "from_ip", "wanted_member")
+    __slots__ = ("handshake", "unreachable", "from_ip", "wanted_member", "padding", "seeks_detour")
     HANDSHAKE_FIELD_NUMBER: _ClassVar[int]
     UNREACHABLE_FIELD_NUMBER: _ClassVar[int]
     FROM_IP_FIELD_NUMBER: _ClassVar[int]
     WANTED_MEMBER_FIELD_NUMBER: _ClassVar[int]
+    PADDING_FIELD_NUMBER: _ClassVar[int]
+    SEEKS_DETOUR_FIELD_NUMBER: _ClassVar[int]
     handshake: Handshake
     unreachable: str
     from_ip: str
     wanted_member: int
-    def __init__(self, handshake: _Optional[_Union[Handshake, _Mapping]] = ..., unreachable: _Optional[str] = ..., from_ip: _Optional[str] = ..., wanted_member: _Optional[int] = ...) -> None: ...
+    padding: bytes
+    seeks_detour: bool
+    def __init__(self, handshake: _Optional[_Union[Handshake, _Mapping]] = ..., unreachable: _Optional[str] = ..., from_ip: _Optional[str] = ..., wanted_member: _Optional[int] = ..., padding: _Optional[bytes] = ..., seeks_detour: _Optional[bool] = ...) -> None: ...
 
 class StreamPortReply(_message.Message):
-    __slots__ = ("port", "level", "grpc_streams", "run", "gateway_port", "wanted_ip")
+    __slots__ = ("port", "level", "grpc_streams", "run", "gateway_port", "wanted_ip", "padding")
     PORT_FIELD_NUMBER: _ClassVar[int]
     LEVEL_FIELD_NUMBER: _ClassVar[int]
     GRPC_STREAMS_FIELD_NUMBER: _ClassVar[int]
     RUN_FIELD_NUMBER: _ClassVar[int]
     GATEWAY_PORT_FIELD_NUMBER: _ClassVar[int]
     WANTED_IP_FIELD_NUMBER: _ClassVar[int]
+    PADDING_FIELD_NUMBER: _ClassVar[int]
     port: int
     level: int
     grpc_streams: bool
     run: int
     gateway_port: int
     wanted_ip: str
-    def __init__(self, port: _Optional[int] = ..., level: _Optional[int] = ..., grpc_streams: _Optional[bool] = ..., run: _Optional[int] = ..., gateway_port: _Optional[int] = ..., wanted_ip: _Optional[str] = ...) -> None: ...
+    padding: bytes
+    def __init__(self, port: _Optional[int] = ..., level: _Optional[int] = ..., grpc_streams: _Optional[bool] = ..., run: _Optional[int] = ..., gateway_port: _Optional[int] = ..., wanted_ip: _Optional[str] = ..., padding: _Optional[bytes] = ...) -> None: ...
 
 class StreamHello(_message.Message):
-    __slots__ = ("handshake", "kind")
+    __slots__ = ("handshake", "kind", "target", "to_gateway")
     HANDSHAKE_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
+    TARGET_FIELD_NUMBER: _ClassVar[int]
+    TO_GATEWAY_FIELD_NUMBER: _ClassVar[int]
     handshake: Handshake
     kind: StreamKind
-    def __init__(self, handshake: _Optional[_Union[Handshake, _Mapping]] = ..., kind: _Optional[_Union[StreamKind, str]] = ...) -> None: ...
+    target: int
+    to_gateway: bool
+    def __init__(self, handshake: _Optional[_Union[Handshake, _Mapping]] = ..., kind: _Optional[_Union[StreamKind, str]] = ..., target: _Optional[int] = ..., to_gateway: _Optional[bool] = ...) -> None: ...
+
+class TunnelBytes(_message.Message):
+    __slots__ = ("data",)
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    data: bytes
+    def __init__(self, data: _Optional[bytes] = ...) -> None: ...
 
 class PeerFrame(_message.Message):
     __slots__ = ("raft", "session", "able_for_ms")

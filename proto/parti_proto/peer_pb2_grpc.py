@@ -343,6 +343,11 @@ class PeerStreamsStub:
                 request_serializer=parti_dot_v1_dot_peer__pb2.ForwardFrame.SerializeToString,
                 response_deserializer=parti_dot_v1_dot_peer__pb2.ForwardResults.FromString,
                 _registered_method=True)
+        self.Tunnel = channel.stream_stream(
+                '/parti.v1.PeerStreams/Tunnel',
+                request_serializer=parti_dot_v1_dot_peer__pb2.TunnelBytes.SerializeToString,
+                response_deserializer=parti_dot_v1_dot_peer__pb2.TunnelBytes.FromString,
+                _registered_method=True)
 
 
 class PeerStreamsServicer:
@@ -366,6 +371,13 @@ class PeerStreamsServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Tunnel(self, request_iterator, context):
+        """Carries one TCP connection to `StreamHello.target`. A member may have many; none replaces another.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_PeerStreamsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -378,6 +390,11 @@ def add_PeerStreamsServicer_to_server(servicer, server):
                     servicer.Forward,
                     request_deserializer=parti_dot_v1_dot_peer__pb2.ForwardFrame.FromString,
                     response_serializer=parti_dot_v1_dot_peer__pb2.ForwardResults.SerializeToString,
+            ),
+            'Tunnel': grpc.stream_stream_rpc_method_handler(
+                    servicer.Tunnel,
+                    request_deserializer=parti_dot_v1_dot_peer__pb2.TunnelBytes.FromString,
+                    response_serializer=parti_dot_v1_dot_peer__pb2.TunnelBytes.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -440,6 +457,33 @@ class PeerStreams:
             '/parti.v1.PeerStreams/Forward',
             parti_dot_v1_dot_peer__pb2.ForwardFrame.SerializeToString,
             parti_dot_v1_dot_peer__pb2.ForwardResults.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Tunnel(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/parti.v1.PeerStreams/Tunnel',
+            parti_dot_v1_dot_peer__pb2.TunnelBytes.SerializeToString,
+            parti_dot_v1_dot_peer__pb2.TunnelBytes.FromString,
             options,
             channel_credentials,
             insecure,

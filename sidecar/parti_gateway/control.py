@@ -96,6 +96,12 @@ class Located(_Message, frozen=True):
     error: str = ""  # why the member could not be asked
 
 
+class Reroute(_Message, frozen=True):
+    """The order to locate a member again for new requests: a detour to it has begun or ended."""
+
+    member: int
+
+
 class Draining(_Message, frozen=True):
     """The order to keep no connection alive, because this member's server will stop soon."""
 
@@ -121,6 +127,12 @@ class Closed(_Message, frozen=True):
 
 class Locate(_Message, frozen=True):
     """The request for a member's link address."""
+
+    member: int
+
+
+class LinkFailed(_Message, frozen=True):
+    """The link to a member has broken or could not be opened, so it may need a detour."""
 
     member: int
 
@@ -178,8 +190,8 @@ class Report(_Message, frozen=True):
     inconclusive_calls: int = 0  # answers that report overload or a timeout
 
 
-Order = Identity | TableRows | Lease | Start | Revoke | Located | Draining | Leave
-Notice = Closed | Locate | Busy | ServerGone | Left | Report
+Order = Identity | TableRows | Lease | Start | Revoke | Located | Reroute | Draining | Leave
+Notice = Closed | Locate | LinkFailed | Busy | ServerGone | Left | Report
 
 ORDERS: msgspec.msgpack.Decoder[Order] = msgspec.msgpack.Decoder(Order)
 NOTICES: msgspec.msgpack.Decoder[Notice] = msgspec.msgpack.Decoder(Notice)

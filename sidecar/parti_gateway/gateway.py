@@ -85,8 +85,8 @@ class Gateway:
                 self.owner.gate.start(order.partition, order.epoch)
             case control.Revoke():
                 self.owner.revoke(order)
-            case control.Located():
-                links.located(order)
+            case control.Located() | control.Reroute():
+                links.follow(order)
             case control.Identity():
                 links.identity = order
                 links.up[order.member] = self._local

@@ -9,6 +9,7 @@ import msgspec
 import pytest
 
 from parti_common.net.link_health import BREAKS_MIN, STABLE_AFTER_MS, UNREACHABLE_AFTER_MS
+from parti_gateway import control
 from parti_gateway.limits import BURST_BYTES_MAX, WINDOW_BYTES
 from parti_gateway.links import frames, outbound, socket_link
 from parti_gateway.links.frames import LOCAL, REFUSE, VERSION, Batch, Hello, Open
@@ -210,3 +211,31 @@ async def test_a_burst_on_a_congested_link_pauses_the_streams_that_have_not_read
     assert BURST_BYTES_MAX < queued_bytes < 2 * BURST_BYTES_MAX
     await asyncio.sleep(0)
     assert not any(end.is_paused for end in link.ends.values())
+
+
+async def test_the_sidecar_learns_of_failed_dials_and_broken_links_only(rig):
+    links, failed = rig.origin.gateway.dispatcher.links, control.LinkFailed(2)
+    await dial_in_vain(rig, 0)
+    await rig.advance(outbound.REDIALS.longest_ms)
+    links.want(2, rig.origin.gateway.context.now_ms())
+    await rig.until(lambda: 2 in links.up)
+    assert rig.origin.notices.count(failed) == 1
+    links.up[2].close()
+    assert rig.origin.notices.count(failed) == 2
+
+
+@pytest.mark.parametrize("state", ["open", "dialling"])
+async def test_after_a_reroute_the_owner_is_located_again_without_a_failure(rig, state):
+    gateway = rig.origin.gateway
+    links = gateway.dispatcher.links
+    gateway.apply(control.Located(2, "127.0.0.1", rig.owner.link_port))
+    if state == "open":
+        await rig.until(lambda: 2 in links.up)
+    old = links.up.get(2)
+    gateway.apply(control.Reroute(2))
+    links.want(2, gateway.context.now_ms())
+    await rig.until(lambda: 2 in links.up)
+    assert links.up[2] is not old
+    assert old is None or old.is_up, "its running requests continue"
+    assert rig.origin.notices.count(control.Locate(2)) == 1
+    assert control.LinkFailed(2) not in rig.origin.notices

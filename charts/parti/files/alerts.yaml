@@ -184,7 +184,7 @@ parti-clusters:
     labels: {severity: warning}
     annotations:
       summary: "The link from {{ $labels.namespace }}/{{ $labels.pod }} to {{ $labels.peer }} fails"
-      description: The peer is down, or the network between the two drops packets. If the peer owns partitions, this pod's messages for them fail.
+      description: The peer is down, or the network between the two drops packets. Unless the link has a detour, this pod's messages for the peer's partitions fail.
   - alert: PartiMemberLags
     expr: min_over_time(parti_raft_apply_lag_entries[5m]) > 1000
     for: 5m

@@ -22,17 +22,19 @@ ATTEMPT_DELAY_S: Final = 0.25
 _Target = tuple[int, Any]  # an address family, and a socket address of that family
 
 
-async def connect(host: str, port: int, timeout_s: float | None = None) -> socket.socket:
+async def connect(
+    host: str, port: int, timeout_s: float | None = None, segment_bytes: int = 0
+) -> socket.socket:
     """Return a connected, non-blocking socket. Raises an OSError that names each address tried.
 
     It is a ConnectionRefusedError only if every address has refused. It is never a TimeoutError,
-    which callers take for their own timeout.
+    which callers take for their own timeout. `segment_bytes` limits the TCP segments of both sides.
     """
     attempts: dict[asyncio.Task[socket.socket], _Target] = {}
     winner = None
     try:
         async with asyncio.timeout(timeout_s):
-            winner = await _race(await _resolve(host, port), attempts)
+            winner = await _race(await _resolve(host, port), attempts, segment_bytes)
     except TimeoutError:
         winner = None
     finally:
@@ -62,13 +64,13 @@ async def _resolve(host: str, port: int) -> list[_Target]:
 
 
 async def _race(
-    targets: list[_Target], attempts: dict[asyncio.Task[socket.socket], _Target]
+    targets: list[_Target], attempts: dict[asyncio.Task[socket.socket], _Target], segment_bytes: int
 ) -> asyncio.Task[socket.socket] | None:
     """Return the first attempt that succeeds, or None if all fail. Each is added to `attempts`."""
     running: set[asyncio.Task[socket.socket]] = set()
     while targets or running:
         if targets:
-            attempt = asyncio.create_task(_attempt(*targets[0]))
+            attempt = asyncio.create_task(_attempt(*targets[0], segment_bytes))
             attempts[attempt] = targets.pop(0)
             running.add(attempt)
         done, running = await asyncio.wait(
@@ -80,10 +82,12 @@ async def _race(
     return None
 
 
-async def _attempt(family: int, address: Any) -> socket.socket:
+async def _attempt(family: int, address: Any, segment_bytes: int) -> socket.socket:
     made = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
     try:
         made.setblocking(False)
+        if segment_bytes:
+            made.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, segment_bytes)
         await asyncio.get_running_loop().sock_connect(made, address)
         if made.getsockname() != made.getpeername():
             made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

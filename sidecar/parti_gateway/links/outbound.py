@@ -16,7 +16,7 @@ from parti_common.net.addresses import join_address
 from parti_common.net.backoff import Schedule
 from parti_common.net.link_health import LinkHealth
 from parti_gateway.context import Context
-from parti_gateway.control import Identity, Locate, Located, Settings
+from parti_gateway.control import Identity, LinkFailed, Locate, Located, Reroute, Settings
 from parti_gateway.deadlines import Deadlines
 from parti_gateway.links.frames import ALL_FEATURES, VERSION, WITH_GRPC, Hello
 from parti_gateway.links.link import Link
@@ -70,9 +70,20 @@ class OutboundLinks:
     def _health_of(self, member: int) -> LinkHealth:
         return self._health.setdefault(member, LinkHealth())
 
-    def located(self, answer: Located) -> None:
-        """Dial the address that the sidecar has found."""
-        self._dials[answer.member] = asyncio.get_running_loop().create_task(self._dial(answer))
+    def follow(self, order: Located | Reroute) -> None:
+        """Dial the address that the sidecar has found, or stop using the one found earlier."""
+        if isinstance(order, Reroute):
+            self._reroute(order.member)
+        else:
+            self._dials[order.member] = asyncio.get_running_loop().create_task(self._dial(order))
+
+    def _reroute(self, member: int) -> None:
+        """Use a new link for the member's new streams, and give up a dial on the old path."""
+        self.up.pop(member, None)
+        self._dial_at_ms[member] = self._context.now_ms()
+        if (dialling := self._dials.get(member)) is not None:
+            del self._dials[member]
+            dialling.cancel()
 
     async def _dial(self, target: Located) -> None:
         assert self.identity is not None, "it precedes the table"
@@ -93,7 +104,8 @@ class OutboundLinks:
         except OSError as error:  # includes timeouts and TLS errors
             why = str(error) or "timed out"
         finally:
-            del self._dials[member]
+            if self._dials.get(member) is asyncio.current_task():
+                del self._dials[member]
             if not link.is_up:
                 link.close()
         if not link.is_up:
@@ -106,6 +118,7 @@ class OutboundLinks:
         self._failures[member] = failures + 1
         self._dial_at_ms[member] = self._context.now_ms() + REDIALS.step_ms(failures)
         self._health_of(member).failed(self._context.now_ms(), f"gateway: {why}")
+        self._context.notify(LinkFailed(member))
         if not failures:
             to = join_address(target.host, target.port) if target.port else f"{member:016x}"
             event(_log, "gateway link failed", level=logging.WARNING, to=to, why=why)
@@ -128,6 +141,7 @@ class OutboundLinks:
         now_ms = self._context.now_ms()
         self._dial_at_ms[member] = now_ms
         self._health_of(member).failed(now_ms, f"gateway: {why}")
+        self._context.notify(LinkFailed(member))
 
     def follow_sessions(self, sessions: dict[int, int]) -> None:
         """Close the links to members whose session has ended, since these may never answer."""

@@ -356,6 +356,12 @@ class SidecarConfig(GatewaySettings):
         "where other members reach the peer API; default: peer_address; port 0: the bound port",
         default="",
     )
+    detours: bool = _setting(
+        Flag(),
+        "if a link fails, reach that member through a third one or with small packets, and relay "
+        "for other members",
+        default=True,
+    )
     admin_address: str = _setting(
         BindAddress(), "admin API, for the CLI and the operator", default="127.0.0.1:5102"
     )

@@ -41,6 +41,7 @@ from parti_sidecar.membership.resolver import Resolver
 from parti_sidecar.metrics.exposition import MemberReading
 from parti_sidecar.metrics.meters import Meters, TableMeter
 from parti_sidecar.peer_api.address_book import AddressBook
+from parti_sidecar.peer_api.detours import detour_text
 from parti_sidecar.peer_api.handshake import LocalPeer, cannot_follow, handshake_failure
 from parti_sidecar.peer_api.locator import PeerLocator
 from parti_sidecar.peer_api.move_calls import MoveCalls
@@ -154,7 +155,12 @@ class Driver:
             return {}
         of_gateway = {MemberId(to): how for to, how in self._meters.gateway.failing_links.items()}
         members, failing = self.member.table.members, of_gateway | self.links.failing()
-        return {members[each].name: how for each, how in failing.items() if each in members}
+        named = {members[each].name: how for each, how in failing.items() if each in members}
+        return named | {peer: detour_text(via) for peer, via in self._detours().items()}
+
+    def _detours(self) -> dict[str, str]:
+        """Return the names of the members that a detour leads to, each with its way."""
+        return self.locator.detours.by_name(self.member.table.members) if self.member else {}
 
     def _renew_links(self) -> None:
         if self.links is not None:
@@ -249,6 +255,7 @@ class Driver:
         if handshake.from_address:
             self.hint(handshake.from_member, handshake.from_address)
         self._redial(handshake.from_member)
+        self.locator.detours.heard(handshake.from_member)
 
     def _redial(self, member: MemberId) -> None:
         if self.links is not None:
@@ -402,7 +409,9 @@ class Driver:
         if self.member is None:
             return None
         watchers, links = self.store_watchers.watchers, tuple(self.failing_links())
-        return reading(self.member, self._table_meter, watchers, self.now_ms(), links)
+        return reading(
+            self.member, self._table_meter, watchers, self.now_ms(), links, self._detours()
+        )
 
     def _forget_member(self, member: MemberId) -> None:
         """Close a removed member's links, but keep its address to notify it of the removal."""

@@ -65,6 +65,7 @@ def reading(
     watchers: int,
     now_ms: int,
     failing_links: tuple[str, ...] = (),
+    detours: dict[str, str] | None = None,
 ) -> MemberReading:
     """Return the member's state for one metrics scrape."""
     table, raw = member.table, member.replica.raw
@@ -97,6 +98,7 @@ def reading(
         member_loads=_loads(member),
         feeds=feeds_of(member),
         failing_links=failing_links,
+        detours=tuple((detours or {}).items()),
         shed=_shed(member),
         worker_missing=has_lost_worker(member),
         unhealthy_check=member.router.health.unhealthy_check(now_ms),

@@ -28,7 +28,7 @@ from parti_sidecar.gateway.child import Child, Launch
 from parti_sidecar.gateway.reports import Reports
 from parti_sidecar.gateway.server import LocalServer
 from parti_sidecar.metrics.meters import Meters
-from parti_sidecar.peer_api.dialling import HANDSHAKE_MS
+from parti_sidecar.peer_api.dialling import handshake_s
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.running.sidecar import RunningSidecar
 
@@ -96,6 +96,7 @@ class GatewayService:
     async def run(self, advertised: str) -> None:
         """Run gateway processes, one after the other, until cancelled."""
         now_s, backoff = asyncio.get_running_loop().time, Backoff()
+        self._sidecar.locator.detours.watchers.append(self._reroute)
         while True:
             started_s = now_s()
             child = Child(self._on_notice)
@@ -181,16 +182,29 @@ class GatewayService:
             self._partitions_sent, changed = table.partitions, range(table.partitions)
         child.send(table_rows(table, changed, with_names=self._config.gateway_access_log))
 
+    def _reroute(self, member: MemberId) -> None:
+        if self._child is not None and self._child.is_serving:
+            self._child.send(control.Reroute(member))
+
     async def _locate(self, child: Child, local: LocalPeer, member: MemberId) -> None:
+        detours = self._sidecar.locator.detours
+        while True:
+            detour, located = detours.address(member), await self._located(local, member)
+            if detour == detours.address(member):  # otherwise the answer is about the old path
+                child.send(located)
+                return
+
+    async def _located(self, local: LocalPeer, member: MemberId) -> control.Located:
         address, host, port, why = self._sidecar.address_of(member), "", 0, ""
         request = peer_pb2.StreamPortRequest(handshake=local.handshake(member))
         if address:
             try:
-                address, reply = await self._sidecar.locator.ask_port(request, HANDSHAKE_MS / 1000)
+                locator = self._sidecar.locator
+                address, reply = await locator.ask_port(request, handshake_s(locator, member))
                 host, port = split_address(address)[0], reply.gateway_port
             except PartiError as error:
                 why = f"{address}: {error}"
-        child.send(control.Located(member, host, port, why))
+        return control.Located(member, host, port, why)
 
     async def _attach(self, child: Child) -> None:
         """Attach the gateway as the worker whenever the server is healthy, until it exits."""
@@ -207,6 +221,8 @@ class GatewayService:
     def _on_notice(self, notice: control.Notice) -> None:
         if isinstance(notice, control.Locate):
             self._wanted.put_nowait(MemberId(notice.member))
+        elif isinstance(notice, control.LinkFailed):
+            self._sidecar.locator.detours.link_failed(MemberId(notice.member))
         elif isinstance(notice, control.Left) and self._left is not None:
             self._left.set()
         elif isinstance(notice, control.Report):

@@ -224,9 +224,18 @@ OWNERSHIP = (
     ),
     gauge(
         "parti_link_failing",
-        "1 while this member's link to the peer cannot be opened or keeps breaking; else absent.",
+        "1 while this member's link to the peer cannot be opened, keeps breaking or needs a "
+        "detour; else absent.",
         of_member_by(lambda member: by_name(dict.fromkeys(member.failing_links, 1))),
         "peer",
+    ),
+    gauge(
+        "parti_link_detour",
+        "1 while this member reaches the peer only via that relay, or via `small packets`, which "
+        "suggests a wrong MTU; else absent.",
+        of_member_by(lambda member: [(labels, 1) for labels in member.detours]),
+        "peer",
+        "via",
     ),
     counter(
         "parti_commands_rejected_total",

@@ -95,6 +95,7 @@ class MemberReading(msgspec.Struct, frozen=True):
     level: int  # the cluster's format level
     newest_level: int  # the newest format level that this version supports
     failing_links: Sequence[str] = ()  # the names of the members that they lead to
+    detours: Sequence[tuple[str, str]] = ()  # the name of each target, and its way
     shed: Mapping[str, int] = {}  # by the name of the owner
     worker_missing: bool = False
     unhealthy_check: str = ""  # the name of the check that makes the worker unhealthy

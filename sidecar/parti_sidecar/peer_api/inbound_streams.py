@@ -37,6 +37,7 @@ FORWARD = "Peer.Forward"
 RPC_OF_KIND: dict[int, str] = {
     peer_pb2.STREAM_KIND_FRAMES: FRAMES,
     peer_pb2.STREAM_KIND_FORWARD: FORWARD,
+    peer_pb2.STREAM_KIND_TUNNEL: "Peer.Tunnel",
 }
 ANSWERS_READ_S = 5.0
 _REPLACED = Failure(

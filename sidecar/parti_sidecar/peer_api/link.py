@@ -92,6 +92,8 @@ class MemberLink(ABC):
         self._health = LinkHealth()
         # The TLS credentials with which the current stream was dialled.
         self._dialled_with: Credentials | None = None
+        self._detour = ""  # the address of the detour on which the current stream was dialled
+        self._dialling: tuple[Credentials | None, str] = (None, "")  # both, of the last attempt
         self._replaced = False  # this side ended the stream in order to redial
         self.holding = False  # sending is paused, so that outstanding answers can arrive
         self._hurried = asyncio.Event()
@@ -112,13 +114,19 @@ class MemberLink(ABC):
         )
 
     @property
+    def _is_rerouted(self) -> bool:
+        """Whether a detour has begun, changed or ended since the stream was dialled."""
+        return self._detour != self.sidecar.locator.detours.address(self.member)
+
+    @property
     def problem(self) -> str:
         """How the link fails, as the end of a sentence about it; empty if it does not."""
         return self._health.problem(_loop_ms())
 
     def renew(self, after_s: float = 0.0) -> None:
-        """Redial the stream after `after_s` seconds if its credentials are outdated."""
-        if self.is_outdated and self._stream is not None and self._renewal is None:
+        """Redial the stream after `after_s` seconds if its credentials or its path are outdated."""
+        is_due = self.is_outdated or self._is_rerouted
+        if is_due and self._stream is not None and self._renewal is None:
             self._renewal = asyncio.create_task(self._renew(self._stream, after_s))
 
     async def close(self) -> None:
@@ -140,7 +148,8 @@ class MemberLink(ABC):
         self._warned = False
         self._health.opened(_loop_ms())
         self._stream = stream
-        self.renew()  # the credentials may have changed since it was dialled
+        self._dialled_with, self._detour = self._dialling
+        self.renew()  # the credentials or the path may have changed since it was dialled
 
     @abstractmethod
     def received(self, body: bytes) -> None:
@@ -188,6 +197,8 @@ class MemberLink(ABC):
             self.broken()
             refused = _is_permanent(error.failure)
             self._record_failure(error, refused=refused)
+            if not refused:
+                self.sidecar.locator.detours.link_failed(self.member)
             if error.failure.reason is Reason.LEFT_BEHIND:
                 self.sidecar.membership.left_behind(f"{self.member:016x}")
             elif is_refusal_of_copy(error.failure):
@@ -239,20 +250,24 @@ class MemberLink(ABC):
             async with asyncio.timeout(seconds):
                 await self._hurried.wait()
 
+    def _answered(self, level: int) -> None:
+        """Handle the reply of the peer API, which precedes the dialling of a stream."""
+        self.sidecar.peer_answered(self.member, level)
+
     async def _open_and_serve(self) -> None:
+        self._dialling = self.sidecar.credentials, self.sidecar.locator.detours.address(self.member)
         self._route.tried = self.sidecar.address_of(self.member)
         handshake = self._local.handshake(self.member)
         hello = peer_pb2.StreamHello(handshake=handshake, kind=self.kind)
         blocked = self._route.blocked if self._health.is_unreachable else ""
-        self._dialled_with = self.sidecar.credentials
         await run_stream(
             self,
             hello,
             self.sidecar.locator,
             self._route,
-            self._dialled_with,
+            self.sidecar.credentials,
             unreachable=blocked,
-            answered=lambda level: self.sidecar.peer_answered(self.member, level),
+            answered=self._answered,
         )
 
     @property

@@ -10,30 +10,34 @@ now, so it is used only after the wanted member has accepted a handshake there, 
 it means nothing. A handshake checks the certificate, the cluster and the member's id, so a process
 that has taken over an address gets no traffic. The name is tried first, unless only the IP address
 has answered last time.
+
+While there is a detour to a member, its loopback address takes the place of all others.
 """
 
 from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from typing import Final
+from typing import Any, Final
 
 from parti_common.net.addresses import host_of, is_ip, join_address, split_address
 from parti_common.net.connecting import ATTEMPT_DELAY_S
 from parti_proto import peer_pb2
 from parti_shard.errors import PartiError
 from parti_shard.ids import NO_MEMBER, MemberId
+from parti_sidecar.peer_api.detours import Detours
 from parti_sidecar.peer_api.dialling import ask_port
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.rpc.grpc_streams import StreamBrokenError
-from parti_sidecar.running.sidecar import RunningSidecar
+from parti_sidecar.running.sidecar import NOT_READY, RunningSidecar
 
 IPS_MAX: Final = 2_048  # beyond it, the oldest announcement is dropped
 CONFIRMED_S: Final = 5.0  # calls use an address this long without another handshake
 
 _Found = tuple[str, peer_pb2.StreamPortReply]
+_AskAt = Callable[[str, float], Coroutine[Any, Any, peer_pb2.StreamPortReply]]
 
 
 class PeerLocator:
@@ -46,6 +50,7 @@ class PeerLocator:
         self.local: LocalPeer | None = None  # until it is set, calls use the advertised address
         self.ips: dict[MemberId, str] = {}  # oldest first
         self.ips_changed = asyncio.Event()
+        self.detours = Detours(sidecar)
         self._sidecar = sidecar
         self._on_new_ip = on_new_ip
         self._answered: dict[MemberId, tuple[str, float]] = {}  # where and when, last time
@@ -66,45 +71,93 @@ class PeerLocator:
         self._answered.pop(member, None)
 
     def ip_of(self, member: MemberId) -> str:
-        return self.ips.get(member, "")
+        return (member == self._sidecar.me and self.own_ip) or self.ips.get(member, "")
+
+    def direct_addresses(self, member: MemberId) -> list[str]:
+        """Return the addresses at which a member may listen; none of them is confirmed."""
+        advertised = self._sidecar.address_of(member)
+        if not advertised or is_ip(host_of(advertised)):
+            return [advertised] if advertised else []
+        return list(dict.fromkeys(self._addresses(member, advertised, "")))
 
     async def address_for_call(self, member: MemberId, timeout_s: float) -> str:
+        return self.detours.address(member) or await self.direct_address(member, timeout_s)
+
+    async def direct_address(self, member: MemberId, timeout_s: float) -> str:
+        """Like `address_for_call`, but never the address of a detour."""
         advertised = self._sidecar.address_of(member)
         if self.local is None or not advertised or is_ip(host_of(advertised)):
             return advertised
         address, at_s = self._answered.get(member, ("", 0.0))
         if address and asyncio.get_running_loop().time() - at_s < CONFIRMED_S:
             return address
-        request = peer_pb2.StreamPortRequest(handshake=self.local.handshake(member))
-        request.handshake.from_address = ""  # so that the member does not look for a copy first
         try:
-            return (await self.ask_port(request, timeout_s))[0]
+            return (await self._ask(self.plain_request(member), timeout_s))[0]
         except PartiError:
             return advertised
 
+    def plain_request(self, member: MemberId) -> peer_pb2.StreamPortRequest:
+        """Return a request without this member's address, so that no copy is looked for first."""
+        if self.local is None:
+            raise PartiError(NOT_READY)
+        request = peer_pb2.StreamPortRequest(handshake=self.local.handshake(member))
+        request.handshake.from_address = ""
+        return request
+
     async def ask_port(
         self, request: peer_pb2.StreamPortRequest, timeout_s: float, *, asks_others: bool = True
+    ) -> _Found:
+        member = MemberId(request.handshake.to_member)
+        entrance = self.detours.entrances.get(member)
+        if entrance is None:
+            async with self.detours.direct_attempt(member):
+                return await self._ask(request, timeout_s, asks_others=asks_others)
+        request.from_ip = self.own_ip
+        credentials, connect_ms = self._sidecar.credentials, self.detours.connect_ms(member)
+        reply = await ask_port(entrance.address, request, credentials, timeout_s, connect_ms)
+        reply.gateway_port = reply.gateway_port and entrance.gateway_port
+        return entrance.address, reply
+
+    async def ask_directly(
+        self, member: MemberId, timeout_s: float, padding: bytes = b""
+    ) -> _Found:
+        request = self.plain_request(member)
+        request.padding = padding
+        return await self._ask(request, timeout_s, connect_ms=round(timeout_s * 1000))
+
+    async def _ask(
+        self,
+        request: peer_pb2.StreamPortRequest,
+        timeout_s: float,
+        *,
+        asks_others: bool = True,
+        connect_ms: int = 0,
     ) -> _Found:
         member = MemberId(request.handshake.to_member)
         advertised = self._sidecar.address_of(member)
         if not advertised:
             raise StreamBrokenError("the member's address is not known")
         request.from_ip = self.own_ip
+        credentials = self._sidecar.credentials
+
+        async def ask_at(address: str, left_s: float) -> peer_pb2.StreamPortReply:
+            return await ask_port(address, request, credentials, left_s, connect_ms)
+
         if self.local is None or is_ip(host_of(advertised)):
-            return advertised, await ask_port(
-                advertised, request, self._sidecar.credentials, timeout_s
-            )
-        address, reply = await self._race(advertised, request, timeout_s, asks_others=asks_others)
+            return advertised, await ask_at(advertised, timeout_s)
+        address, reply = await self._race(
+            member, advertised, ask_at, timeout_s, asks_others=asks_others
+        )
         self.note_ip(member, host_of(address))
         self._answered[member] = address, asyncio.get_running_loop().time()
         return address, reply
 
     async def _race(
-        self, name: str, request: peer_pb2.StreamPortRequest, timeout_s: float, *, asks_others: bool
+        self, member: MemberId, name: str, ask_at: _AskAt, timeout_s: float, *, asks_others: bool
     ) -> _Found:
         """Begin a further attempt after each failure or delay, and return the first answer."""
-        member, now_s = MemberId(request.handshake.to_member), asyncio.get_running_loop().time
-        deadline_s, credentials = now_s() + timeout_s, self._sidecar.credentials
+        now_s = asyncio.get_running_loop().time
+        deadline_s = now_s() + timeout_s
         attempts: dict[str, asyncio.Task[peer_pb2.StreamPortReply]] = {}
         asking: asyncio.Task[str] | None = None
         tasks: list[asyncio.Task[object]] = []
@@ -114,8 +167,7 @@ class PeerLocator:
                 untried = [a for a in self._addresses(member, name, told) if a not in attempts]
                 left_s = max(deadline_s - now_s(), 0)
                 if untried:
-                    attempt = ask_port(untried[0], request, credentials, left_s)
-                    attempts[untried[0]] = asyncio.create_task(attempt)
+                    attempts[untried[0]] = asyncio.create_task(ask_at(untried[0], left_s))
                     tasks.append(attempts[untried[0]])
                 elif asks_others and asking is None and left_s:
                     asking = asyncio.create_task(self._ask_another(member, left_s))
@@ -133,8 +185,7 @@ class PeerLocator:
 
     def _addresses(self, member: MemberId, name: str, told_ip: str) -> list[str]:
         """Return the addresses to try, in order."""
-        own_ip = self.own_ip if member == self._sidecar.me else ""
-        ips = filter(is_ip, (own_ip, self.ip_of(member), told_ip))
+        ips = filter(is_ip, (self.ip_of(member), self.ips.get(member, ""), told_ip))
         addresses = [name, *(join_address(ip, split_address(name)[1]) for ip in ips)]
         last = self._answered.get(member, ("", 0.0))[0]
         return sorted(addresses, key=lambda address: address != last)

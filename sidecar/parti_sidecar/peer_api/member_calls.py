@@ -50,7 +50,9 @@ async def call_member(
     address = await sidecar.locator.address_for_call(member, timeout_s * _LOCATING_SHARE)
     if not address:
         refuse(Reason.UNKNOWN_MEMBER, "the member's address is not known here")
-    connect_ms = PATIENT_CONNECT_MS if while_connecting else 0
+    connect_ms = (
+        PATIENT_CONNECT_MS if while_connecting else sidecar.locator.detours.connect_ms(member)
+    )
     channel = open_channel(address, Purpose.CALLS, sidecar.credentials, connect_ms=connect_ms)
     async with channel:
         while while_connecting and await _is_still_connecting(channel, deadline_s):

@@ -103,6 +103,8 @@ class MoveCalls:
             what = "memory transfer" if isinstance(call, Transfer) else "call to prepare"
             peer = f"{call.target:016x}"
             event(_log, f"{what} failed", level=logging.WARNING, peer=peer, why=str(error))
+            if error.failure.reason is Reason.CONNECTION_LOST:
+                self._sidecar.locator.detours.link_failed(call.target)
             self._ended(call, ok=False)
 
     def _ended(self, call: Transfer | PrepareCall, *, ok: bool) -> None:
@@ -148,7 +150,10 @@ class MoveCalls:
         if shared is None:
             if not address:
                 refuse(Reason.UNKNOWN_MEMBER, "the member's address is not known here")
-            channel = open_channel(address, Purpose.SNAPSHOT, self._sidecar.credentials)
+            credentials, detours = self._sidecar.credentials, self._sidecar.locator.detours
+            channel = open_channel(
+                address, Purpose.SNAPSHOT, credentials, connect_ms=detours.connect_ms(member)
+            )
             shared = self._channels[member] = _Shared(channel)
         shared.users += 1
         try:

@@ -73,6 +73,7 @@ class PeerLinks:
         self._snapshots: dict[MemberId, asyncio.Task[None]] = {}
         self._ending: set[asyncio.Task[None]] = set()
         self._expect_call()
+        sidecar.locator.detours.watchers.append(self._reroute)
 
     def send(self, member: MemberId, raft: list[bytes], session: list[bytes]) -> None:
         """Queue Raft and session messages; they are dropped if the queue is full."""
@@ -147,6 +148,14 @@ class PeerLinks:
             self.forget(member)
         if self._ending:
             await asyncio.wait(self._ending)
+
+    def _reroute(self, member: MemberId) -> None:
+        """Move the member's links to its new path."""
+        for links in (self._frames, self._forwards):
+            link = links.get(member)
+            if link is not None:
+                link.hurry()
+                link.renew()
 
     def _expect_call(self) -> None:
         """Schedule a warning for the case that no peer connects to this member.

@@ -4,18 +4,23 @@ Messages wait in a bounded queue and are sent together as one frame. A full queu
 and a broken link drops the queued ones, which is safe because Raft and sessions retransmit. The
 loss is reported through `peer_unreachable`, but never from inside `send`, which the driver calls
 while it executes effects.
+
+When a detour begins or ends, the old stream is used until the new one is open, because a pause
+would put leases at risk.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable
 
 from parti_common.net.grpc_transport import MESSAGE_BYTES_MAX
 from parti_proto import peer_pb2
-from parti_shard.errors import MalformedFrameError
+from parti_shard.errors import MalformedFrameError, PartiError
 from parti_shard.ids import MemberId
 from parti_sidecar.peer_api.handshake import LocalPeer
-from parti_sidecar.peer_api.link import LinkStats, MemberLink
+from parti_sidecar.peer_api.link import RETRY_LAST_MS, LinkStats, MemberLink
+from parti_sidecar.rpc.grpc_streams import stop_tasks
 from parti_sidecar.rpc.message_stream import Duplex
 from parti_sidecar.running.peers import PeerSidecar
 
@@ -23,6 +28,7 @@ QUEUE_BYTES_MAX = 8 << 20
 QUEUE_MESSAGES_MAX = 8_192
 FRAME_BYTES_TARGET = 256 << 10  # a frame is complete once it reaches this size
 RAFT_MESSAGE_BYTES_MAX = MESSAGE_BYTES_MAX - (64 << 10)  # leaves room for the frame's overhead
+SUCCESSOR_HOLD_S = 0.2  # below the default election timeout and interval between renewals
 
 
 class FramesLink(MemberLink):
@@ -38,6 +44,7 @@ class FramesLink(MemberLink):
         self._queued_bytes = 0
         self._filled = asyncio.Event()
         self._report_planned = False
+        self._successor: asyncio.Task[None] | None = None  # dials and runs the next stream
         super().__init__(sidecar, member, stats, local)
 
     def send(self, raft: list[bytes], session: list[bytes]) -> None:
@@ -76,8 +83,59 @@ class FramesLink(MemberLink):
         await self._filled.wait()
 
     def opened(self, stream: Duplex, greeting: bytes) -> None:
+        if self._stream is not None:  # the peer has replaced it with this one
+            self._stream.close()
         super().opened(stream, greeting)
-        stream.wake()
+        self._resume()
+
+    def renew(self, after_s: float = 0.0) -> None:
+        if not self._is_rerouted:
+            super().renew(after_s)
+        elif self._stream is not None and self._successor is None:
+            self._successor = asyncio.create_task(self._succeed(self._stream))
+
+    async def _open_and_serve(self) -> None:
+        """Run a stream, and then each successor that began before its predecessor ended."""
+        serving: Awaitable[None] = super()._open_and_serve()
+        try:
+            while True:
+                try:
+                    await serving
+                except PartiError:
+                    if self._successor is None:
+                        raise
+                if self._successor is None:
+                    return
+                serving, self._successor = self._successor, None
+                self.renew()
+        finally:
+            successor, self._successor = self._successor, None
+            if successor is not None:
+                await stop_tasks((successor,))
+
+    async def _succeed(self, old: Duplex) -> None:
+        """Dial and run the next stream. If that fails while the old one works, try again later."""
+        try:
+            await super()._open_and_serve()
+        except PartiError:
+            if self._stream is not old:
+                raise
+            self._successor = None
+            self.stats.failed += 1
+            self.sidecar.locator.detours.link_failed(self.member)
+            asyncio.get_running_loop().call_later(RETRY_LAST_MS / 1000, self.renew)
+
+    def _answered(self, level: int) -> None:
+        """Pause the old stream briefly: the peer drops its unread frames when it is replaced."""
+        super()._answered(level)
+        if self._stream is not None:
+            self.holding = True
+            asyncio.get_running_loop().call_later(SUCCESSOR_HOLD_S, self._resume)
+
+    def _resume(self) -> None:
+        self.holding = False
+        if self._stream is not None:
+            self._stream.wake()
 
     def received(self, body: bytes) -> None:
         raise MalformedFrameError(f"received {len(body)} bytes on a send-only stream")
@@ -91,7 +149,7 @@ class FramesLink(MemberLink):
         self._report()
 
     def take(self) -> bytes | None:
-        if not self._queued_bytes:
+        if not self._queued_bytes or self.holding:
             return None
         if self._queued_bytes <= FRAME_BYTES_TARGET:
             raft, self._raft = self._raft, []

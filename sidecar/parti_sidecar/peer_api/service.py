@@ -87,6 +87,8 @@ class PeerService:
         locator = self._sidecar.locator
         if handshake.from_address:  # otherwise the caller has not been checked for being a copy
             locator.note_ip(handshake.from_member, request.from_ip)
+        if request.seeks_detour:
+            locator.detours.heard(handshake.from_member, on_detour=True)
         return peer_pb2.StreamPortReply(
             port=self._stream_port,
             run=this_run(),
@@ -94,6 +96,7 @@ class PeerService:
             gateway_port=self._gateway_port,
             grpc_streams=self._grpc_streams,
             wanted_ip=locator.ip_of(MemberId(request.wanted_member)),
+            padding=request.padding,
         )
 
     async def snapshot_offset(

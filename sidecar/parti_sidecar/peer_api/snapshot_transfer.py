@@ -138,6 +138,7 @@ class SnapshotSender:
                     reason=reason,
                     why=str(error),
                 )
+                self._sidecar.locator.detours.link_failed(self._to)
                 schedule = Schedule(RETRY_FIRST_MS, RETRY_FIRST_MS << ATTEMPTS_MAX, (0.8, 1.2))
                 await asyncio.sleep(schedule.pause_s(self.attempts))
             else:
@@ -148,7 +149,11 @@ class SnapshotSender:
         address = await self._sidecar.locator.address_for_call(self._to, HANDSHAKE_MS / 1000)
         if not address:
             raise StreamBrokenError("the address of the receiver is not known")
-        async with open_channel(address, Purpose.SNAPSHOT, self._sidecar.credentials) as channel:
+        credentials, detours = self._sidecar.credentials, self._sidecar.locator.detours
+        channel = open_channel(
+            address, Purpose.SNAPSHOT, credentials, connect_ms=detours.connect_ms(self._to)
+        )
+        async with channel:
             offset = await self._ask_offset(channel, key)
             call = channel.stream_unary(
                 SNAPSHOT_METHOD,

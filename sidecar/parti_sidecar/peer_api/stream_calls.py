@@ -1,4 +1,4 @@
-"""`parti.v1.PeerStreams`: the incoming Raft and Forward streams of members, as gRPC calls.
+"""`parti.v1.PeerStreams`: the incoming streams and tunnels of members, as gRPC calls.
 
 The calls share the handshake checks, the handlers, the metrics and the limit of the frame streams.
 """
@@ -20,6 +20,7 @@ from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError, Reason
 from parti_sidecar.peer_api.dialling import HELLO_KEY, STREAM_LIMITS, STREAM_PATHS
 from parti_sidecar.peer_api.inbound_streams import RPC_OF_KIND, Members
+from parti_sidecar.peer_api.relay import Relay
 from parti_sidecar.rpc.dialled_call import GREETING_KEY
 from parti_sidecar.rpc.http2_server import AcceptedConnection, Http2Server
 from parti_sidecar.rpc.message_stream import MessageStream
@@ -32,10 +33,12 @@ log = logging.getLogger(__name__)
 _BUG = Failure(Reason.INTERNAL, Executed.UNKNOWN, INTERNAL_TEXT)
 
 
-def add_peer_streams(server: Http2Server, members: Members, listener: StreamListener) -> None:
-    """Serve both streams on the server. `listener` limits their number and ends them at a stop."""
+def add_peer_streams(
+    server: Http2Server, members: Members, relay: Relay, listener: StreamListener
+) -> None:
+    """Serve the streams on the server. `listener` limits their number and ends them at a stop."""
     for kind, path in STREAM_PATHS.items():
-        server.add_stream(path, partial(_MemberCall, members, listener, kind))
+        server.add_stream(path, partial(_MemberCall, members, relay, listener, kind))
 
 
 class _MemberCall(MessageStream):
@@ -44,6 +47,7 @@ class _MemberCall(MessageStream):
     def __init__(  # the server passes the last three
         self,
         members: Members,
+        relay: Relay,
         listener: StreamListener,
         kind: peer_pb2.StreamKind,
         carrier: AcceptedConnection,
@@ -52,6 +56,7 @@ class _MemberCall(MessageStream):
     ) -> None:
         super().__init__(carrier, stream, request.encoding)
         self._members = members
+        self._relay = relay
         self._listener = listener
         self._kind = kind
         self._request = request
@@ -78,7 +83,9 @@ class _MemberCall(MessageStream):
         self._listener.add(self)
         hello = self._members.parse_hello(statuses.binary_value(self._request.metadata, HELLO_KEY))
         hello.hello.kind = self._kind
-        inbound = self._inbound = hello.accept(self)
+        is_tunnel = self._kind == peer_pb2.STREAM_KIND_TUNNEL
+        inbound = self._relay.accept(hello.hello, self) if is_tunnel else hello.accept(self)
+        self._inbound = inbound
         carrier, greeting = self._accepted_on, inbound.greeting()
         carrier.lasting_streams += 1
         head = statuses.response_head(200, [(GREETING_KEY, greeting)] if greeting else [])

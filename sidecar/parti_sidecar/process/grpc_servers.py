@@ -57,6 +57,7 @@ from parti_sidecar.metrics.entities import EntityMeter
 from parti_sidecar.peer_api.dialling import STREAM_LIMITS
 from parti_sidecar.peer_api.inbound_streams import Members
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
+from parti_sidecar.peer_api.relay import Relay, tunnels_for
 from parti_sidecar.peer_api.service import PeerService
 from parti_sidecar.peer_api.stream_calls import add_peer_streams
 from parti_sidecar.rpc.access import CallerLookup
@@ -107,6 +108,7 @@ class ApiSettings(msgspec.Struct, frozen=True):
     entities: EntityMeter = msgspec.field(default_factory=EntityMeter)  # gets the worker's reports
     app_server: GrpcServer = GrpcServer.BUILTIN
     peer_server: GrpcServer = GrpcServer.BUILTIN
+    relays: bool = True  # whether other members may take detours through this one
 
 
 class ApiServers:
@@ -121,6 +123,7 @@ class ApiServers:
         self._router: RouterService | None = None
         self._kv: KvService | None = None
         self._members: Members | None = None
+        self._relay: Relay | None = None
         self._listeners: list[StreamListener] = []
         self._tls_listeners: TlsListeners | None = None
 
@@ -146,6 +149,11 @@ class ApiServers:
         """Wait until other members have read the answers to what they sent here."""
         if self._members is not None:
             await self._members.answers_read()
+
+    async def tunnels_moved(self) -> None:
+        """Wait briefly until the detours through this member have moved to other relays."""
+        if self._relay is not None:
+            await self._relay.tunnels_moved()
 
     async def leave_clients(self) -> None:
         """Stop accepting messages from applications, and wait until accepted ones are answered."""
@@ -217,7 +225,8 @@ class ApiServers:
         builtin = isinstance(peer_server, Http2Server)
         if builtin:
             self._builtin_peer = peer_server
-            add_peer_streams(peer_server, self._members, listener)
+            self._relay = Relay(sidecar, tunnels_for(limits) if settings.relays else 0)
+            add_peer_streams(peer_server, self._members, self._relay, listener)
         peer = PeerService(
             sidecar, meter, calls, stream_port, settings.gateway_port, grpc_streams=builtin
         )

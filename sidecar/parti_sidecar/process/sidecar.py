@@ -33,6 +33,7 @@ from parti_sidecar.membership.only_voter import end_if_copied
 from parti_sidecar.metrics.exposition import MemberReading, Sources
 from parti_sidecar.metrics.meters import Meters
 from parti_sidecar.metrics.scrapes import Scrapes
+from parti_sidecar.peer_api.detour_driver import keep_detours
 from parti_sidecar.peer_api.locator import PeerLocator
 from parti_sidecar.process.address_file import BoundAddresses
 from parti_sidecar.process.grpc_servers import ApiAddresses, ApiServers, ApiSettings
@@ -151,6 +152,7 @@ class Sidecar:
                 gateway_port=gateway.link_port if gateway else 0,
                 app_server=config.app_server,
                 peer_server=config.peer_server,
+                relays=config.detours,
             ),
             self._meters.rpc,
         )
@@ -174,6 +176,7 @@ class Sidecar:
         left = await membership.leave()
         self._watches.prepare_to_stop()
         leaving = [apis.leave_clients(), self._data_paths.leave(membership.stranded)]
+        leaving.append(apis.tunnels_moved())  # other members move them once the session has ended
         await asyncio.gather(*leaving, *([self._gateway.leave(until_ms)] if self._gateway else []))
         return left
 
@@ -196,6 +199,8 @@ class Sidecar:
         self._supervisor.spawn(keeping, "keeping addresses known")
         if self._config.unhealthy_failover_ms and self._config.role is Role.WORKER:
             self._supervisor.spawn(fail_over_when_unhealthy(self._driver), "health failover")
+        if self._config.detours:
+            self._supervisor.spawn(keep_detours(self._driver, self._driver.locator), "detours")
         if self._config.join:
             asking = end_if_copied(self._driver, self._config.join, advertised)
             self._supervisor.spawn(asking, "looking for a copy")

@@ -98,6 +98,8 @@ class DialledCall(MessageStream):
         elif isinstance(event, ResponseReceived):
             self._accept(event.response)
         elif isinstance(event, ResponseEnded):
+            if not self._reading:
+                self.received(b"", ended=True)
             self.end(PartiError(failure_of_response(event.response)))
             self.socket.loop.call_soon(self.socket.close, "")
         else:

@@ -61,6 +61,7 @@ class MessageStream(ABC):
         self._inbox = Inbox(carrier.connection, carrier.budget, stream, encoding)
         self._open = False  # from the acceptance of the call until its end
         self._over = False
+        self._reading = True
         self._sent_last = False  # a message was sent, or is being pulled, since the last data came
         self._scheduled = False  # messages will be pulled in the next loop iteration
         self._readers: list[asyncio.Future[None]] = []  # of `all_read`, until their ping is sent
@@ -104,6 +105,23 @@ class MessageStream(ABC):
         """End the stream without an error."""
         self.end(None)
 
+    # -- flow control for a reader that can fall behind
+
+    def limit_window(self, window_bytes: int) -> None:
+        """Set how much may arrive ahead of the reader; call it before the first message."""
+        self._inbox.read_ahead_bytes = window_bytes
+
+    def pause_reading(self) -> None:
+        """Handle no more messages until the peer ends the stream. Pings are still answered."""
+        self._reading = False
+
+    def resume_reading(self) -> None:
+        """Handle the messages that have arrived meanwhile, and open the window again."""
+        if not self._reading:
+            self._reading = True
+            MessageStream.received(self, b"", ended=self._inbox.ended)
+            self._carrier.flush_soon()
+
     # -- called by the connection
 
     def received(self, data: bytes, *, ended: bool) -> None:
@@ -112,7 +130,9 @@ class MessageStream(ABC):
         if self._open:
             inbox.feed(data, ended=ended)
         try:
-            while self._open and (message := inbox.next_message()) is not None:
+            while self._open and (self._reading or ended):
+                if (message := inbox.next_message()) is None:
+                    break
                 self._handle(message)
         except StatusError as invalid:
             too_large = invalid.status == statuses.RESOURCE_EXHAUSTED

@@ -2,14 +2,42 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Protocol
 
 from parti_proto import peer_pb2
 from parti_shard.ids import MemberId
 
 
+class Detouring(Protocol):
+    """The detours to members that cannot be reached directly."""
+
+    watchers: list[Callable[[MemberId], None]]  # called when a detour begins, changes or ends
+
+    def link_failed(self, member: MemberId) -> None:
+        """Report that a connection to a member has broken or could not be opened."""
+        ...
+
+    def heard(self, member: MemberId, *, on_detour: bool = False) -> None:
+        """Report that a member has reached this one."""
+        ...
+
+    def address(self, member: MemberId) -> str:
+        """Return the local address of the detour to a member, or "" if there is none."""
+        ...
+
+    def connect_ms(self, member: MemberId) -> int:
+        """Return how long a connection to a member may take to open; 0 for the usual time."""
+        ...
+
+
 class Locator(Protocol):
-    """Finds a member under its advertised address, or at the IP address that it has announced."""
+    """Finds a member under its advertised address, at its announced IP address, or on a detour."""
+
+    @property
+    def detours(self) -> Detouring:
+        """The detours, whose addresses the locator returns in place of the members' own."""
+        ...
 
     def note_ip(self, member: MemberId, ip: str) -> None:
         """Record the IP address that a member has announced. Anything else is ignored."""
@@ -26,6 +54,12 @@ class Locator(Protocol):
 
         Raises PartiError with the failure of the advertised address.
         """
+        ...
+
+    async def ask_directly(
+        self, member: MemberId, timeout_s: float, padding: bytes = b""
+    ) -> tuple[str, peer_pb2.StreamPortReply]:
+        """Like `ask_port`, but never on a detour, and patient with a busy member."""
         ...
 
     async def address_for_call(self, member: MemberId, timeout_s: float) -> str:

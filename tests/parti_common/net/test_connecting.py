@@ -43,10 +43,10 @@ async def connect_in_vain(monkeypatch, addresses):
     """Connect, and let the timeout pass once all addresses are tried and all refusals are in."""
     loop, attempt, kinds = asyncio.get_running_loop(), connecting._attempt, {}
 
-    async def watched(family, address):
+    async def watched(family, address, segment_bytes):
         kinds[address] = "silent"
         try:
-            return await attempt(family, address)
+            return await attempt(family, address, segment_bytes)
         except ConnectionRefusedError:
             kinds[address] = "refuses"
             raise
@@ -93,3 +93,11 @@ async def test_a_name_that_does_not_resolve_is_named(monkeypatch):
     monkeypatch.setattr(type(asyncio.get_running_loop()), "getaddrinfo", fail)
     with pytest.raises(OSError, match=r"member\.test: unknown"):
         await connect("member.test", 1)
+
+
+async def test_small_segments_bind_both_sides():
+    with socket.create_server(("127.0.0.1", 0)) as listening:
+        made = await connecting.connect(*listening.getsockname(), segment_bytes=1_000)
+        with made, listening.accept()[0] as accepted:
+            for end in (made, accepted):
+                assert end.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG) <= 1_000

@@ -1,4 +1,4 @@
-"""Three hosts in network namespaces, with a router between them that nftables controls.
+"""Hosts in network namespaces, with a router between them that nftables controls.
 
 The process that calls `Network.build` becomes the router, so it must have a network and a mount
 namespace of its own. It reaches every host whatever the rules say, since they apply only to packets
@@ -8,6 +8,7 @@ that pass through it.
 from __future__ import annotations
 
 import subprocess
+from collections import defaultdict
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -36,7 +37,8 @@ class Network:
     ip: str
     nft: str
     has_ipv4: bool = True
-    last: dict[str, int] = field(default_factory=lambda: dict.fromkeys(HOSTS, 2))  # of addresses
+    hosts: tuple[str, ...] = HOSTS
+    last: dict[str, int] = field(default_factory=lambda: defaultdict(lambda: 2))  # of addresses
 
     def build(self, folder: Path):
         """Create the hosts, each with the name HOST.test."""
@@ -46,7 +48,7 @@ class Network:
             Path("/proc/sys/net", switch).write_text("1")
         Path("/proc/sys/net/ipv6/conf/default/accept_dad").write_text("0")
         lines = ["127.0.0.1 localhost"]
-        for host in HOSTS:
+        for host in self.hosts:
             self._add(host)
             lines += [f"{of(host)} {host}.test {ALL_HOSTS}" for of, _ in self._families()]
         (folder / "hosts").write_text("\n".join(lines) + "\n")
@@ -59,6 +61,9 @@ class Network:
         here = [f"netns add {host}", f"link add {host} type veth peer name eth0 netns {host}"]
         here.append(f"link set {host} up")
         there = ["link set lo up", "link set eth0 up"]
+        there.append(
+            "link set eth0 gso_max_segs 1"
+        )  # so that the rules see the packets' real sizes
         for of, suffix in self._families():
             here.append(f"address add {of(host, 1)}/{suffix} dev {host}")
             there.append(f"address add {of(host)}/{suffix} dev eth0")
@@ -79,9 +84,9 @@ class Network:
         """Return the prefix that runs a command on the host."""
         return [self.ip, "netns", "exec", host]
 
-    def drop(self, *matches):
+    def drop(self, *matches, verdict="drop"):
         """Drop the packets between hosts that fit one of these nftables matches, and no others."""
-        rules = "".join(f"{match} counter drop;" for match in matches)
+        rules = "".join(f"{match} counter {verdict};" for match in matches)
         chain = f"chain between {{ type filter hook forward priority 0; {rules} }}"
         run(self.nft, "-f", "-", given=f"flush ruleset\ntable inet test {{ {chain}; }}\n")
 
@@ -95,7 +100,7 @@ class Network:
         tables = "/proc/net/tcp", "/proc/net/tcp6"
         rows = [
             line.split()
-            for host in HOSTS
+            for host in self.hosts
             for line in run(*self.on(host), "cat", *tables).splitlines()
         ]
         established = [row[1:3] for row in rows if row[3] == "01"]

@@ -3,8 +3,8 @@
     python -m tests.process.networks.scenarios NAME FOLDER IP NFT
 
 It must run in network, mount and process namespaces of its own, which `test_networks.py` makes.
-After every scenario, all calls succeed again, no member reports a problem, and the judge checks
-the whole history.
+After every scenario, all calls succeed again, none fails until no member reports a problem, and the
+judge checks the whole history. The scenarios in which a lasting fault heals are in `healing.py`.
 """
 
 from __future__ import annotations
@@ -12,46 +12,22 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
+from collections.abc import Callable
 from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+from functools import partial
 from itertools import permutations
 from pathlib import Path
 
-from tests.process.networks.clusters import GatewayCluster, SdkCluster
+from tests.process.networks import healing
+from tests.process.networks.clusters import CacheCluster, GatewayCluster, SdkCluster
 from tests.process.networks.namespaces import HOSTS, Network, ipv4, ipv6
+from tests.process.networks.traffic import LARGE_BYTES, both, dialling, say, steadily
+from tests.released.programs import RELEASE_0_8, released
 
 PATIENT_LEASE_MS = 30_000  # where no lease is meant to end, also on a busy machine
-SHORT_LEASE_MS = 3_000
-ROUND_EVERY_S = 0.2
-LARGE_BYTES = 4_000
-
-
-async def steadily(cluster, rounds, hosts=HOSTS, **options):
-    """Begin rounds of calls at a steady rate, however long they take; return their failures."""
-    tasks = []
-    for _ in range(rounds):
-        tasks.append(asyncio.create_task(cluster.round(hosts, **options)))
-        await asyncio.sleep(ROUND_EVERY_S)
-    return await asyncio.gather(*tasks)
-
-
-async def both(clusters, work):
-    """Run `work` for each cluster at the same time, and return the results."""
-    return await asyncio.gather(*map(work, clusters))
-
-
-def dialling(cluster, sources, targets):
-    """Return the matches for packets that some members send on their connections to others."""
-    ports = ", ".join(map(str, cluster.member_ports))
-    return [
-        f"{family} saddr {of(source)} {family} daddr {of(target)} tcp dport {{ {ports} }}"
-        for family, of in (("ip", ipv4), ("ip6", ipv6))
-        for source in sources
-        for target in targets
-    ]
-
-
-def say(text):
-    sys.stdout.write(f"{text}\n")
+DEFAULT_LEASE_MS = 2_000
+NO_DETOURS = ("--no-detours",)
 
 
 async def no_call_fails(_network, clusters):
@@ -73,7 +49,7 @@ async def forgotten_connections(network, clusters):
 
 
 async def cut_between_followers(network, clusters):
-    """Only the calls from one follower to the other fail, both say so, and no partition moves."""
+    """Without detours, only the calls across the cut fail. Both say so, and no partition moves."""
     pairs = {cluster: await cluster.followers() for cluster in clusters}
     network.drop(*(match for each, pair in pairs.items() for match in dialling(each, pair, pair)))
 
@@ -93,26 +69,8 @@ async def cut_between_followers(network, clusters):
     await both(clusters, check)
 
 
-async def one_way_cut(network, clusters):
-    """A follower can dial the others, but cannot be dialled. Its partitions move to them."""
-    hidden = {cluster: (await cluster.followers())[0] for cluster in clusters}
-    network.drop(*(match for each in clusters for match in dialling(each, HOSTS, [hidden[each]])))
-    loop = asyncio.get_running_loop()
-    began_s = loop.time()
-
-    async def check(cluster):
-        others = [host for host in HOSTS if host != hidden[cluster]]
-        load = asyncio.create_task(steadily(cluster, 100, timeout_s=3))
-        await cluster.until_served(others, within_s=10 * SHORT_LEASE_MS / 1000)
-        say(f"{cluster.name}: served again after {loop.time() - began_s:.1f} s")
-        assert hidden[cluster] not in await cluster.owners()
-        await load
-
-    await both(clusters, check)
-
-
 async def large_packets_dropped(network, clusters):
-    """Large calls between hosts fail, and small ones succeed again once the large ones stop."""
+    """Without detours, large calls between hosts fail, and small ones succeed once those stop."""
     network.drop("meta length > 1200")
 
     async def check(cluster):
@@ -138,33 +96,75 @@ async def stale_names(network, clusters):
         await no_call_fails(network, clusters)
 
 
-# The fault that is there from the start, the lease, and what happens under load.
+@dataclass(frozen=True)
+class Scenario:
+    """What happens under load, and the clusters that it needs."""
+
+    run: Callable
+    dropped: tuple[str, ...] = ()  # the fault that is there from the start
+    lease_ms: int = PATIENT_LEASE_MS
+    flags: tuple[str, ...] = ()
+    hosts: int = len(HOSTS)
+    zones: dict[str, str] = field(default_factory=dict)
+    tls: bool = False
+    kinds: tuple[type, ...] = (SdkCluster, GatewayCluster)
+    awaits_return: bool = True  # to the direct paths, which takes 35 s after a detour
+    release: str = ""  # the commit whose sidecars start, instead of today's
+
+    def flags_of(self, host):
+        return [*self.flags, *([f"--zone={self.zones[host]}"] if self.zones else [])]
+
+
+def healed(fault, verdict="drop", **options):
+    """Return the scenario in which a fault of `healing` heals, with TLS and the default lease."""
+    run = partial(healing.heals, fault, healing.VERDICTS[verdict])
+    return Scenario(run, **{"lease_ms": DEFAULT_LEASE_MS, "tls": True} | options)
+
+
+FAULTS = {
+    "followers": partial(healed, healing.between_followers),
+    "zones": partial(healed, healing.between_zones, hosts=5, zones=healing.ZONES),
+    "leader": partial(healed, healing.leader_reaches_one_voter, hosts=4),
+    "undiallable": partial(healed, healing.undiallable),
+}
 SCENARIOS = {
-    "ipv6-only": ((), PATIENT_LEASE_MS, no_call_fails),
-    "ipv6-dropped": (["meta nfproto ipv6"], PATIENT_LEASE_MS, no_call_fails),
-    "forgotten-connections": ((), PATIENT_LEASE_MS, forgotten_connections),
-    "cut-between-followers": ((), PATIENT_LEASE_MS, cut_between_followers),
-    "stale-names": ((), PATIENT_LEASE_MS, stale_names),
-    "one-way-cut": ((), SHORT_LEASE_MS, one_way_cut),
-    "large-packets-dropped": ((), PATIENT_LEASE_MS, large_packets_dropped),
+    "ipv6-only": Scenario(no_call_fails),
+    "ipv6-dropped": Scenario(no_call_fails, ("meta nfproto ipv6",)),
+    "forgotten-connections": Scenario(forgotten_connections),
+    "stale-names": Scenario(stale_names),
+    "cut-without-detours": Scenario(cut_between_followers, flags=NO_DETOURS),
+    "large-packets-without-detours": Scenario(large_packets_dropped, flags=NO_DETOURS),
+    **{f"{name}-{how}": of(how) for name, of in FAULTS.items() for how in healing.VERDICTS},
+    "mtu": healed(healing.wrong_mtu),
+    "detour": Scenario(healing.a_detour_is_taken_and_reported, tls=True, awaits_return=False),
+    "relay-killed": Scenario(healing.relay_killed, lease_ms=DEFAULT_LEASE_MS, hosts=4, tls=True),
+    "restarts": Scenario(healing.restarts, hosts=4, tls=True),
+    "transfers": Scenario(
+        healing.transfers, flags=("--snapshot-every-bytes=65536",), tls=True, kinds=(CacheCluster,)
+    ),
+    "roll-from-0.8": Scenario(healing.roll_forward, tls=True, release=RELEASE_0_8),
 }
 
 
 async def main(name, folder, ip, nft):
     assert os.getpid() == 1, "this changes its network, so it needs namespaces of its own"
-    dropped, lease_ms, scenario = SCENARIOS[name]
-    network = Network(ip, nft, has_ipv4=name != "ipv6-only")
+    scenario = SCENARIOS[name]
+    hosts = tuple(f"m{number + 1}" for number in range(scenario.hosts))
+    network = Network(ip, nft, has_ipv4=name != "ipv6-only", hosts=hosts)
     network.build(Path(folder))
-    network.drop(*dropped)
+    network.drop(*scenario.dropped)
     async with AsyncExitStack() as stack:
-        clusters = [kind(network, Path(folder), stack) for kind in (SdkCluster, GatewayCluster)]
-        await both(clusters, lambda cluster: cluster.start(lease_ms))
+        clusters = [kind(network, Path(folder), stack, tls=scenario.tls) for kind in scenario.kinds]
+        for cluster in clusters if scenario.release else ():
+            cluster.programs = dict.fromkeys(hosts, released(scenario.release))
+        await both(clusters, lambda cluster: cluster.start(scenario.lease_ms, scenario.flags_of))
         await both(clusters, lambda cluster: cluster.until_served())
-        await scenario(network, clusters)
+        await scenario.run(network, clusters)
         assert network.dropped() or name == "ipv6-only", "the rules have dropped no packet"
         network.drop()
         await both(clusters, lambda cluster: cluster.until_served(padding=LARGE_BYTES))
-        await both(clusters, lambda cluster: cluster.until_reported(set()))
+        if scenario.awaits_return:
+            await both(clusters, healing.returns)
         for cluster in clusters:
             say(f"{cluster.name}: {cluster.judge()}")
 

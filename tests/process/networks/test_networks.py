@@ -14,7 +14,9 @@ from pathlib import Path
 import pytest
 
 from parti_cli.dev.launching import import_path_environment
+from tests.process.networks.scenarios import SCENARIOS
 from tests.programs import program
+from tests.released.programs import released
 from tests.support.layout import ROOT
 
 pytestmark = [
@@ -29,8 +31,8 @@ pytestmark = [
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 SCENARIO_S = 280
 LOG_LINES_SHOWN = 25
-IN_CI = ("ipv6-dropped", "forgotten-connections")
-LONG = ("ipv6-only", "cut-between-followers", "one-way-cut", "large-packets-dropped", "stale-names")
+IN_CI = ("ipv6-dropped", "forgotten-connections", "detour")
+LONG = [name for name in SCENARIOS if name not in IN_CI]
 
 
 @pytest.mark.timeout(SCENARIO_S + 20)
@@ -39,6 +41,8 @@ LONG = ("ipv6-only", "cut-between-followers", "one-way-cut", "large-packets-drop
 )
 def test_calls_through_the_sdk_and_the_gateway_survive_the_network(name):
     programs = program("ip"), program("nft")
+    if SCENARIOS[name].release:
+        released(SCENARIOS[name].release)  # builds it while the package index can be reached
     probe = subprocess.run([*UNSHARE, "true"], capture_output=True, text=True, check=False)
     if probe.returncode:
         pytest.skip(f"this root cannot make namespaces: {probe.stderr.strip()}")

@@ -62,6 +62,7 @@ INCIDENTS = {
         *("parti_worker_missing", "m2", "PartiWorkerMissing", 'pod="m2"', "kubectl logs"),
     ),
     "cut": Incident(r"m2: the link to m3 cannot be opened", *LINK, "parti members"),
+    "detour": Incident(r"m2: the link to m3 works only through m1", *LINK, "parti members"),
     "breaking link": Incident(r"m2: the link to m3 keeps breaking", *LINK, "parti members"),
     "failing database": Incident(
         r"m1, m2: the database of entities fails: .*Refused",
@@ -182,10 +183,10 @@ async def on_call(browser: Browser, tmp_path: Path, pictures: Path) -> AsyncIter
         yield OnCall(cluster, page, tmp_path, pictures)
 
 
-async def start(on_call: OnCall, mode: str, address: str) -> None:
+async def start(on_call: OnCall, mode: str, address: str, *flags: str) -> None:
     """Start two members with their workers, and open the page of the first."""
     worker = [sys.executable, incident_worker.__file__, mode, address]
-    up = partial(on_call.cluster.up, partitions=PARTITIONS, sidecar_arguments=SETTINGS)
+    up = partial(on_call.cluster.up, partitions=PARTITIONS, sidecar_arguments=[*SETTINGS, *flags])
     await asyncio.to_thread(up, 2, worker=worker)
     await on_call.page.goto(f"http://{on_call.cluster.addresses('m1').http}/")
 
@@ -233,7 +234,9 @@ async def keep_sending(client: Client) -> None:
         await asyncio.sleep(0.1)  # its pace
 
 
-async def test_incidents_between_members_are_reported_until_they_end(on_call: OnCall) -> None:
+@contextlib.asynccontextmanager
+async def sending_through_a_relay(on_call: OnCall, *flags: str) -> AsyncIterator[Relay]:
+    """Start three members, of which m2 sends to m3. All connections to m3 pass the relay."""
     cluster = on_call.cluster
 
     def peer_address() -> str:
@@ -242,24 +245,41 @@ async def test_incidents_between_members_are_reported_until_they_end(on_call: On
             raise ConnectionRefusedError
         return addresses.peer
 
-    async def heal() -> None:
-        relay.hindered = None
-
-    async def restart() -> None:
-        await asyncio.to_thread(cluster.start_ended)
-
     relay = Relay(peer_address)
     async with contextlib.AsyncExitStack() as stack:
         address = await stack.enter_async_context(relay.listening())
-        await start(on_call, "plain", "-")
+        await start(on_call, "plain", "-", *flags)
         await asyncio.to_thread(cluster.add, sidecar_arguments=["--advertise-address", address])
         await on_call.give(0, "m3")
         client = await stack.enter_async_context(Client(cluster.addresses("m2").app))
         sending = asyncio.create_task(keep_sending(client))
         stack.push_async_callback(asyncio.wait, [sending])
         stack.callback(sending.cancel)
+        yield relay
+
+
+async def heal(relay: Relay) -> None:
+    relay.hindered = None
+
+
+@pytest.mark.long
+async def test_a_detour_is_reported_until_it_ends(on_call: OnCall) -> None:
+    async with (
+        sending_through_a_relay(on_call) as relay,
+        on_call.sees("detour", partial(heal, relay)),
+    ):
+        relay.hindered = on_call.cluster.member("m2").sidecar.pid
+
+
+async def test_incidents_between_members_are_reported_until_they_end(on_call: OnCall) -> None:
+    cluster = on_call.cluster
+
+    async def restart() -> None:
+        await asyncio.to_thread(cluster.start_ended)
+
+    async with sending_through_a_relay(on_call, "--no-detours") as relay:
         for name, lifetime_s in (("cut", 0), ("breaking link", 1)):
-            async with on_call.sees(name, heal):
+            async with on_call.sees(name, partial(heal, relay)):
                 relay.hindered, relay.lifetime_s = cluster.member("m2").sidecar.pid, lifetime_s
         assert "link to a member keeps breaking" in cluster.files.log("m2", "sidecar").read_text()
         async with on_call.sees("lost quorum", restart):
