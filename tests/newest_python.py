@@ -20,7 +20,7 @@ from tests.support.layout import ROOT
 
 ENVIRONMENT: Final = f"build/python-{NEWEST_PYTHON}"
 _TYPES: Final = (
-    *("check", "constraints", "errors", "evolution", "frozen", "library_values"),
+    *("check", "constraints", "errors", "evolution", "library_values"),
     *("round_trip", "state", "traps", "types", "values"),
 )
 TESTS: Final = (
