@@ -244,7 +244,7 @@ def test_returns_to_a_crashing_application_obey_the_policy(policy, returns, othe
     cluster.apply([SetIntent(3, other)])
     cluster.run(3_000)
     cluster.apply([SetPolicy(replace(cluster.table.policy, **policy))])
-    returned = Counter()
+    returned, share = Counter(), len(cluster.owned(1))
     for _ in range(3):
         cluster.renew(1, ready=False)
         cluster.settle()
@@ -252,6 +252,7 @@ def test_returns_to_a_crashing_application_obey_the_policy(policy, returns, othe
         cluster.run(3_000)
         returned.update(cluster.owned(1))
     assert max(returned.values(), default=0) == returns
+    assert returns < 3 or returned.total() == 3 * share
 
 
 def test_no_partition_returns_by_itself_with_manual_rebalancing():

@@ -108,24 +108,32 @@ def test_a_turn_follows_its_senders_earlier_reads(bench):
 
 
 @pytest.mark.slow_cases
-@pytest.mark.parametrize(("others", "answered"), [(TURNS, 0), (8, 0), (8, 12), (20, 45)], ids=str)
-def test_a_turn_follows_its_senders_reads_that_pass_another_backlog(bench, others, answered):
+@pytest.mark.parametrize(("others", "is_gone"), [(TURNS, False), (8, False), (8, True)])
+def test_a_turn_follows_its_senders_reads_that_pass_another_backlog(bench, others, is_gone):
     """The other client's backlog may also be gone before the turn is sent."""
     bench.router.open_client(SECOND_CLIENT)
     bench.send(calls(*[TURN] * others), SECOND_CLIENT)
     tick(bench, 50)
     bench.send(calls(*[READ, COUNT, READ] * 20))
-    running, order = deque(), []
-    for step in range(others + 61):
-        if step == answered:
-            bench.send(calls(CLEAR, first=61))
+    order, running = [], deque()
+    for _ in range(others if is_gone else 0):
         for number, body in bench.delivered():
-            running.append(number)
             order.append(body)
+            if body == TURN:
+                bench.worker_sends(worker_ok(number))
+            else:
+                running.append(number)
+        tick(bench, 5)
+    assert order.count(TURN) == others * is_gone
+    bench.send(calls(CLEAR, first=61))
+    while CLEAR not in order:
+        for number, body in bench.delivered():
+            order.append(body)
+            running.append(number)
         tick(bench, 5)
         bench.worker_sends(worker_ok(running.popleft()))
-    assert order.count(READ) + order.count(COUNT) == 60
-    assert not {READ, COUNT} & set(order[order.index(CLEAR) :])
+    before = order[: order.index(CLEAR)]
+    assert before.count(READ) + before.count(COUNT) == 60
 
 
 def test_a_turn_leaves_other_senders_reads_and_released_reads_in_their_queue():
