@@ -119,7 +119,7 @@ class MessageStream(ABC):
         """Handle the messages that have arrived meanwhile, and open the window again."""
         if not self._reading:
             self._reading = True
-            MessageStream.received(self, b"", ended=self._inbox.ended)
+            self.received(b"", ended=False)
             self._carrier.flush_soon()
 
     # -- called by the connection
