@@ -211,6 +211,7 @@ class DetourPlanner:
         if record.session not in (NO_SESSION, search.session) and search.failures:
             search.due_ms = search.failures = 0  # the member has come back
         search.session = record.session
+        search.has_paused |= leader == self._me  # it searches for a crashed member in any case
         if now_ms < search.due_ms or (self._running(target, *_OF_SEARCH) and not search.untried):
             return
         if not search.is_wanted:

@@ -182,7 +182,7 @@ def test_searches_for_a_dead_member_back_off_until_a_sign_of_life(leader, sign):
     world.leader, world.down[TARGET] = leader, Result.REFUSED
     world.set_session(TARGET, 0)
     world.run(75 * S)
-    assert world.purposes()[Purpose.VERIFY] == 9
+    assert world.purposes()[Purpose.VERIFY] == 8 + (leader != ME), "only a follower pauses at first"
     world.down.clear()
     world.cut()
     if sign == "session":
