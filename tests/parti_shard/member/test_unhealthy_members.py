@@ -31,6 +31,7 @@ class Cluster(Harness):
         super().__init__(*members)
         self.play(10)
         assert self.settled()
+        self.longest_unserved_ms = 0  # the first election does not count
 
     def attach(self, member):
         super().attach(member)
