@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import random
 import socket
+from types import SimpleNamespace
 
 import pytest
 
@@ -17,7 +18,7 @@ from parti_shard import detours
 from parti_shard.errors import PartiError, Reason
 from parti_shard.ids import MemberId
 from parti_sidecar.config.connections import Connections
-from parti_sidecar.peer_api import detour_driver, entrances, raft_link
+from parti_sidecar.peer_api import detour_driver, entrances, raft_link, relay
 from parti_sidecar.peer_api.detour_driver import keep_detours
 from parti_sidecar.peer_api.dialling import HELLO_KEY, ask_port
 from parti_sidecar.peer_api.handshake import LocalPeer
@@ -151,6 +152,18 @@ async def test_a_tunnel_beyond_the_limit_is_refused_until_another_ends():
         assert await (await rig.at_gateway.get())[0].read(1) == b"x"
 
 
+async def test_a_relay_that_stops_waits_for_its_tunnels(monkeypatch):
+    monkeypatch.setattr(relay, "MOVED_WITHIN_S", 10 * LIMIT_S)
+    async with started() as rig:
+        tunnel = await rig.tunnel()
+        waiting = asyncio.create_task(rig.cluster.nodes[2].servers.tunnels_moved())
+        await rig.at_gateway.get()
+        await tunnel.write(peer_pb2.TunnelBytes(data=b"x"))
+        assert not waiting.done()
+        await tunnel.done_writing()
+        await asyncio.wait_for(waiting, LIMIT_S)
+
+
 @pytest.mark.slow
 async def test_with_tls_the_relay_and_the_target_each_demand_a_members_certificate(tmp_path):
     ca, stats = authority(), {each: ListenerStats() for each in (ORIGIN, TARGET, RELAY)}
@@ -202,7 +215,10 @@ async def test_a_detour_closes_connections_beyond_its_limit(monkeypatch, caplog)
 @pytest.mark.slow
 @pytest.mark.parametrize("direction", ["to the target", "back"])
 @on_uvloop
-async def test_a_tunnel_slows_a_writer_down_and_delivers_all_before_it_closes(direction):
+async def test_a_tunnel_slows_a_writer_down_and_delivers_all_before_it_closes(
+    direction, monkeypatch
+):
+    monkeypatch.setattr(relay, "TO_MEMBERS", SimpleNamespace(unconfirmed_ms=0))  # a slow test waits
     piece = random.Random(1).randbytes(1 << 20)
     async with started() as rig:
         near = await rig.connect((await rig.cut()).gateway_port)

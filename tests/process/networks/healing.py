@@ -135,11 +135,15 @@ async def a_detour_is_taken_and_reported(network, clusters):
         await cluster.until_served(padding=LARGE_BYTES)
         detours = await cluster.detours()
         assert {pair: {via} for pair, via in detours.items()} == pairs
-        await cluster.until_reported(set(pairs))
-        for (host, peer), via in detours.items():
-            assert (
-                f"{host}: the link to {peer} works only through {via}" in await cluster.problems()
-            )
+        lines = [
+            f"{a}: the link to {b} works only through {via}" for (a, b), via in detours.items()
+        ]
+
+        async def is_reported():
+            said = await cluster.problems()
+            return all(line in said for line in lines)
+
+        await eventually(is_reported, f"the status says {lines}", START_S)
         assert await epochs(cluster) == before
 
     await both(clusters, check)
