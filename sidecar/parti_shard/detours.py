@@ -143,6 +143,10 @@ class DetourPlanner:
         """Whether nothing will happen before the next input."""
         return not self._searches and not self._detours
 
+    def seeks(self, target: MemberId) -> bool:
+        """Return whether a way to this member is being looked for."""
+        return target in self._searches and self._searches[target].is_wanted
+
     # -- input
 
     def link_failed(self, target: MemberId, members: Records, leader: MemberId) -> None:

@@ -358,8 +358,8 @@ class SidecarConfig(GatewaySettings):
     )
     detours: bool = _setting(
         Flag(),
-        "if a link fails, reach that member through a third one or with small packets, and relay "
-        "for other members",
+        "if a link fails, reach that member through a third one or with small packets; false: also "
+        "neither relay for other members nor be reached that way",
         default=True,
     )
     admin_address: str = _setting(

@@ -99,7 +99,9 @@ class _Driver:
         if target in entrances:
             entrances.pop(target).close()
         peer = members[target].name if target in members else f"{target:016x}"
-        if entrance is None:
+        if entrance is None and self._planner.seeks(target):
+            event(_log, "a detour has failed", level=logging.WARNING, peer=peer)
+        elif entrance is None:
             event(_log, "a detour has ended", peer=peer)
         else:
             entrances[target], via = entrance, way_name(target, entrance.via, members)

@@ -62,6 +62,7 @@ class PeerService:
         gateway_port: int = 0,
         *,
         grpc_streams: bool = False,
+        detours: bool = True,
     ) -> None:
         self._sidecar = sidecar
         self._meter = meter
@@ -69,6 +70,7 @@ class PeerService:
         self._stream_port = stream_port
         self._gateway_port = gateway_port
         self._grpc_streams = grpc_streams
+        self._detours = detours
         self._duplicates = DuplicateDetector(sidecar)
         self._unreachable_for: dict[MemberId, str] = {}
         self._snapshots = SnapshotReceiver()
@@ -87,6 +89,8 @@ class PeerService:
         locator = self._sidecar.locator
         if handshake.from_address:  # otherwise the caller has not been checked for being a copy
             locator.note_ip(handshake.from_member, request.from_ip)
+        if request.seeks_detour and not self._detours:
+            refuse(Reason.INVALID_ARGUMENT, "this member accepts no detour: detours is false here")
         if request.seeks_detour:
             locator.detours.heard(handshake.from_member, on_detour=True)
         return peer_pb2.StreamPortReply(

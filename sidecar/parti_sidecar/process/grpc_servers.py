@@ -108,7 +108,7 @@ class ApiSettings(msgspec.Struct, frozen=True):
     entities: EntityMeter = msgspec.field(default_factory=EntityMeter)  # gets the worker's reports
     app_server: GrpcServer = GrpcServer.BUILTIN
     peer_server: GrpcServer = GrpcServer.BUILTIN
-    relays: bool = True  # whether other members may take detours through this one
+    detours: bool = True  # whether other members may take detours through this one, or to it
 
 
 class ApiServers:
@@ -225,10 +225,16 @@ class ApiServers:
         builtin = isinstance(peer_server, Http2Server)
         if builtin:
             self._builtin_peer = peer_server
-            self._relay = Relay(sidecar, tunnels_for(limits) if settings.relays else 0)
+            self._relay = Relay(sidecar, tunnels_for(limits) if settings.detours else 0)
             add_peer_streams(peer_server, self._members, self._relay, listener)
         peer = PeerService(
-            sidecar, meter, calls, stream_port, settings.gateway_port, grpc_streams=builtin
+            sidecar,
+            meter,
+            calls,
+            stream_port,
+            settings.gateway_port,
+            grpc_streams=builtin,
+            detours=settings.detours,
         )
         streaming = [PEER_STREAMS.full_name] if builtin else []
         await self._serve(peer_server, {PEER: peer, ADMIN: admin}, who, streaming)

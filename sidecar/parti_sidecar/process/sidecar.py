@@ -152,7 +152,7 @@ class Sidecar:
                 gateway_port=gateway.link_port if gateway else 0,
                 app_server=config.app_server,
                 peer_server=config.peer_server,
-                relays=config.detours,
+                detours=config.detours,
             ),
             self._meters.rpc,
         )

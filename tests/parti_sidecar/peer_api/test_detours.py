@@ -122,7 +122,7 @@ async def started(**settings):
         ({}, {"target": 0x77}, Reason.UNKNOWN_MEMBER, "target 0000000000000077"),
         ({}, {"target": 0}, Reason.UNKNOWN_MEMBER, "target 0000000000000000"),
         ({}, {"target": ORIGIN}, Reason.CONNECTION_LOST, "no gateway"),
-        ({"relays": False}, {}, Reason.INVALID_ARGUMENT, "detours is false"),
+        ({"detours": False}, {}, Reason.INVALID_ARGUMENT, "detours is false"),
     ],
 )
 async def test_a_tunnel_is_refused_with_its_reason(settings, hello, reason, text):
@@ -130,6 +130,15 @@ async def test_a_tunnel_is_refused_with_its_reason(settings, hello, reason, text
         failure = await ends_with(await rig.tunnel(**hello))
         assert (failure.reason, text in failure.message) == (reason, True), failure
         assert rig.at_gateway.empty()
+
+
+async def test_a_member_without_detours_refuses_the_probe_of_one():
+    async with started(detours=False) as rig:
+        request = rig.origin.locator.plain_request(TARGET)
+        await ask_port(rig.addresses[TARGET], request, timeout_s=LIMIT_S)
+        request.seeks_detour = True
+        with pytest.raises(PartiError, match="detours is false"):
+            await ask_port(rig.addresses[TARGET], request, timeout_s=LIMIT_S)
 
 
 async def test_a_relay_dials_no_address_at_which_the_target_has_not_answered():
@@ -188,6 +197,16 @@ async def test_the_locator_hands_out_the_detour_and_its_name():
         assert (address, reply.gateway_port) == (entrance.address, entrance.gateway_port)
         assert await locator.address_for_call(TARGET, LIMIT_S) == entrance.address
         assert rig.detours.by_name(rig.origin.table.members) == {"m2": "m3"}
+
+
+async def test_a_detour_that_fails_is_logged_as_a_warning(monkeypatch, caplog):
+    monkeypatch.setattr(detours, "CHECK_AGAIN_MS", 0)
+    async with started() as rig:
+        await rig.cut()
+        rig.origin.addresses[RELAY] = rig.refusing
+        rig.detours.link_failed(TARGET)
+        await until(lambda: not rig.detours.entrances)
+        assert "a detour has failed" in caplog.text
 
 
 async def test_an_attempt_on_the_direct_path_ends_when_a_detour_begins():
