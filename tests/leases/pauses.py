@@ -49,10 +49,12 @@ class Clocks:
         self.pause = pause
         self.has_paused = False
         self._monotonic_ms = 0
+        self._advancing = threading.Lock()
 
     def advance(self, ms, *, is_suspend=False):
-        self.now_ms += ms
-        self._monotonic_ms += 0 if is_suspend else ms
+        with self._advancing:
+            self.now_ms += ms
+            self._monotonic_ms += 0 if is_suspend else ms
 
     @contextlib.contextmanager
     def installed(self):
@@ -152,7 +154,6 @@ class LeaseStory:
 
     async def _play(self, work, is_queued):
         await self._renew_until(is_queued, "the backlog is queued")
-        self._clocks.pause = None
         for _ in range(self._unread):
             self._clocks.advance(RENEWAL_MS)
             self._renew()
@@ -163,6 +164,7 @@ class LeaseStory:
         await until(lambda: len(work.ended) == len(work.begun), "the end of the running work")
         for _ in range(5):  # time for a mistake; a slow machine can only miss one
             await asyncio.sleep(0.001)
+        self._is_over = False
         self._renew()
         await self._renew_until(lambda: set(work.ended) >= set(BACKLOG), "the backlog is served")
 
@@ -170,8 +172,8 @@ class LeaseStory:
         return self._clocks.now_ms + self._ahead_ms
 
     def _renew(self):
-        self._ends_ms = self._clocks.now_ms + LEASE_MS
         self._sidecar.set_lease(LEASE_MS)
+        self._ends_ms = self._sidecar._lease_until_ms - self._ahead_ms
 
     async def _renew_until(self, condition, what):
         """Renew seldom, because the first leases are the ones that a wrong offset extends."""
