@@ -32,15 +32,20 @@ func (a *attachment) reportHealth() {
 	if a.HealthCheck == nil || interval == 0 {
 		return
 	}
-	for failing := false; ; {
-		next, run := time.Now().Add(interval), a.runningHealthCheck()
+	var run *healthRun
+	for failing, ended := false, true; ; {
+		if ended { // as last reported: a pass just after that report must not be lost
+			run = a.runningHealthCheck()
+		}
+		next := time.Now().Add(interval)
 		select {
 		case <-run.done:
 		case <-time.After(interval):
 		case <-a.ctx.Done():
 			return
 		}
-		report := run.report()
+		ended = run.ended()
+		report := run.report(ended)
 		a.out.add(len(report.Problem), func(frame *pb.WorkerFrame) { frame.Health = report })
 		if failed := report.Problem != ""; failed != failing && a.ctx.Err() == nil {
 			if failing = failed; failed {
@@ -83,10 +88,10 @@ func (a *attachment) runningHealthCheck() *healthRun {
 	return run
 }
 
-func (r *healthRun) report() *pb.HealthReport {
+func (r *healthRun) report(ended bool) *pb.HealthReport {
 	took := time.Since(r.began)
 	problem := fmt.Sprintf("no answer for %.0f s", took.Seconds())
-	if r.ended() {
+	if ended {
 		problem = wireText(r.problem)
 	}
 	return &pb.HealthReport{Check: "health check", Problem: problem, TookMs: milliseconds(took)}

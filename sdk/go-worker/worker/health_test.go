@@ -66,6 +66,17 @@ func TestAHealthCheckThatHangsIsCancelledAndNeverRunsTwiceAtOnce(t *testing.T) {
 	})
 }
 
+func TestAPassJustAtAReportIsNotLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := checking(t, 1000, func(ctx context.Context) error { sleep(ctx, 2*time.Second); return nil })
+		for range 50 {
+			if r.healthAfter(time.Second) != "" && r.healthAfter(time.Second) != "" && r.healthAfter(time.Second) != "" {
+				t.Fatal("no pass was reported in three seconds")
+			}
+		}
+	})
+}
+
 func TestNoHealthCheckRunsUnlessTheSidecarAsks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := checking(t, 0, func(context.Context) error { t.Error("it has run"); return nil })

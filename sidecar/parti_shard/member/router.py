@@ -304,7 +304,7 @@ class Router:
 
     def follow_health(self, now_ms: int) -> bool:
         """Give up or accept partitions as `health` has decided; return whether that is a change."""
-        given_up = self.health.given_up_for is not None
+        given_up = not self.health.takes_partitions
         if given_up == self._owner.has_given_up:
             return False
         self._owner.has_given_up, self._quiet_until_ms = given_up, 0

@@ -76,6 +76,7 @@ class HealthFailover:
         self.failure: Failure | None = None  # of the latest check
         self.given_up_for: Failure | None = None  # set while the member takes no partitions
         self.failovers = 0
+        self._is_untried = False  # no check has passed since the member's start
         self._worker: WorkerId | None = None  # a replaced worker's stream may still be open
         self._since_ms = 0  # when the checks began to pass, or to fail
         self._quick_since_ms = 0
@@ -88,8 +89,12 @@ class HealthFailover:
     # -- inputs
 
     def worker_attached(self, worker: WorkerId, now_ms: int, *, has_checks: bool) -> None:
-        """Start over with a new worker, which counts as failing until a check has passed."""
+        """Start over with a new worker, which counts as failing until a check has passed.
+
+        A member that has just started owns nothing, so it loses nothing by waiting for that pass.
+        """
         self.has_checks = has_checks and self.failover_ms > 0
+        self._is_untried = self.has_checks and (self._is_untried or self._worker is None)
         self.failure = NOT_CHECKED if self.has_checks else None
         self._worker, self._since_ms = worker, now_ms
         if not self.has_checks and self.given_up_for is not None:
@@ -116,16 +121,15 @@ class HealthFailover:
         elif took_ms > QUICK_MS:
             self._quick_since_ms = now_ms
         self.failure, self._reported_ms = failure, now_ms
+        self._is_untried = self._is_untried and failure is not None
 
     def tick(self, now_ms: int, *, unowned: bool) -> None:
         """Return to service if it is time. `unowned` is whether any partition has no owner."""
-        if not unowned or self.given_up_for is None:
+        if not unowned or self.takes_partitions:
             self._unowned_since_ms = None
         elif self._unowned_since_ms is None:
             self._unowned_since_ms = now_ms
-        if self.given_up_for is None:
-            return
-        if self.passing_ms(now_ms) >= self._wait_ms:
+        if self.given_up_for is not None and self.passing_ms(now_ms) >= self._wait_ms:
             self._return(now_ms)
         elif self._unowned_since_ms is not None and now_ms - self._unowned_since_ms >= UNOWNED_MS:
             self._return_early(now_ms)
@@ -143,6 +147,10 @@ class HealthFailover:
             self._return_early(now_ms)
 
     # -- outputs
+
+    @property
+    def takes_partitions(self) -> bool:
+        return self.given_up_for is None and not self._is_untried
 
     def should_ask(self, now_ms: int) -> bool:
         """Return whether the health of the other members could now change this member's state."""
@@ -193,7 +201,7 @@ class HealthFailover:
         self.failovers += 1
 
     def _return(self, now_ms: int) -> None:
-        self.given_up_for, self._returned_ms = None, now_ms
+        self.given_up_for, self._is_untried, self._returned_ms = None, False, now_ms
 
     def _return_early(self, now_ms: int) -> None:
         """Return because no other member serves, and stay, so that failovers remain as rare."""

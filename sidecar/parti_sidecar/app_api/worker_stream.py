@@ -79,6 +79,7 @@ class AttachedWorker:
         )
         self._router.warm.describe_worker(hello.memory_format, prepares=hello.prepares)
         self._router.health.worker_attached(self._worker, now_ms, has_checks=hello.checks_health)
+        self._router.follow_health(now_ms)
         if hello.HasField("item_sets") and hello.item_sets.ByteSize() <= ITEM_SETS_BYTES_MAX:
             self._router.worker_item_sets = frozenset(hello.item_sets.names)
         self._entities.versions = dict(hello.entity_versions)

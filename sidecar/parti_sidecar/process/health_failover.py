@@ -29,7 +29,7 @@ async def fail_over_when_unhealthy(sidecar: RunningSidecar) -> None:
 
 async def _decide(sidecar: RunningSidecar, member: Member) -> None:
     health = member.router.health
-    unowned = health.given_up_for is not None and member.table.count_free() > 0
+    unowned = not health.takes_partitions and member.table.count_free() > 0
     health.tick(sidecar.now_ms(), unowned=unowned)
     if health.should_ask(sidecar.now_ms()):
         asked = members_to_ask(member.table, member.me)
@@ -42,7 +42,7 @@ def _carry_out(sidecar: RunningSidecar, member: Member) -> None:
         return
     sidecar.settle()
     if (failure := member.router.health.given_up_for) is None:
-        event(_log, "taking partitions again")
+        event(_log, "taking partitions")
     else:
         text = "giving up all partitions, because the worker is unhealthy"
         event(_log, text, level=logging.WARNING, check=failure.check, reason=failure.problem)

@@ -74,6 +74,16 @@ def test_a_check_that_hangs_fails_each_second_and_is_started_again_after_ten():
     assert round(starts[2] - starts[1], 3) == 1
 
 
+@pytest.mark.parametrize("loop_turns", range(8))
+def test_a_late_pass_is_reported_however_close_to_a_report_it_comes(loop_turns):
+    async def check():
+        await asyncio.sleep(2)
+        for _ in range(loop_turns):
+            await asyncio.sleep(0)
+
+    assert "" in [each.problem for each in run_virtual(reports_of(check, 3))]
+
+
 async def test_a_plain_check_that_hangs_never_runs_twice_and_cannot_delay_an_exit(monkeypatch):
     monkeypatch.setattr("parti._limits.HEALTH_CHECK_MS_MAX", 2)
     threads, release = [], threading.Event()

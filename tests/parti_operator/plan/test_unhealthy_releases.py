@@ -55,7 +55,7 @@ class Checked(Harness):
         return self.health[pod.uid]
 
     def processes(self):
-        given_up = {pod.name for pod in self.pods.values() if self._health(pod).given_up_for}
+        given_up = {p.name for p in self.pods.values() if not self._health(p).takes_partitions}
         found = super().processes()
         return [replace(each, worker=each.worker and each.name not in given_up) for each in found]
 

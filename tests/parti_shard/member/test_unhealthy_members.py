@@ -119,9 +119,11 @@ def test_any_history_keeps_every_partition_owned_and_makes_few_moves(seed):
     rng = random.Random(seed)
     cluster = Cluster(*(A, B, C, D, E)[: rng.choice((2, 3, 3, 5))])
     before, members, began_ms = sum(cluster.epochs()), list(cluster.nodes), cluster.now_ms
+    chances = {member: rng.choice((0.02, 0.1, 0.3)) for member in members}
+    chances[rng.choice(members)] = 0.6
     while cluster.now_ms - began_ms < 100_000:
-        cluster.failing = set(rng.sample(members, rng.choice((0, 1, 1, 1, 2, len(members)))))
-        cluster.took_ms = {member: rng.choice((1, 1, 1, 1, 1, 1, 1, 900)) for member in members}
+        cluster.failing = {member for member in members if rng.random() < chances[member]}
+        cluster.took_ms = {member: 900 if rng.random() < 0.05 else 1 for member in members}
         for _ in range(rng.choice((1, 6, 6, 12, 20))):
             cluster.play(1)
             assert len(cluster.given_up()) <= len(members) // 2

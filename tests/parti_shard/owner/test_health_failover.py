@@ -144,6 +144,21 @@ def test_a_new_worker_must_pass_too_unless_it_has_no_checks():
     assert not member.has_given_up
 
 
+@pytest.mark.parametrize("until", ["a pass", "no other owner"])
+def test_a_member_that_has_just_started_takes_no_partitions_until(until):
+    health = HealthFailover(FAILOVER_MS)
+    for worker in (WorkerId(1), WORKER):
+        health.worker_attached(worker, 0, has_checks=True)
+    health.reported(WORKER, DOWN, 1, 10)
+    health.tick(2_000, unowned=until == "no other owner")
+    assert (health.takes_partitions, health.unhealthy_check(2_000)) == (False, "")
+    health.reported(WORKER, None if until == "a pass" else DOWN, 1, 3_000)
+    health.tick(3_000, unowned=until == "no other owner")
+    assert health.takes_partitions
+    health.worker_attached(WorkerId(20), 3_000, has_checks=True)
+    assert health.takes_partitions, "a restart of the worker alone moves nothing"
+
+
 def test_without_the_setting_reports_are_ignored():
     member = Checked(HealthFailover(0)).run(60, DOWN)
     assert (member.asked, member.health.unhealthy_check(member.now_ms)) == (0, "")

@@ -175,6 +175,23 @@ async def test_a_member_that_alone_loses_the_database_gives_up_and_returns(
             assert await harness.owned("m3", "m1") == share
 
 
+@long
+async def test_a_member_that_starts_without_its_database_gets_no_partitions(tmp_path):
+    with running_postgres() as postgres:
+        async with serving(tmp_path, "function", postgres.url, postgres.port) as running:
+            harness, _, routes = running
+            await asyncio.to_thread(harness.cluster.stop_gracefully, "m3")
+            await harness.wait_spread(2, PARTITIONS)
+            before = await epochs(harness)
+            await routes["m3"][0].fail("closed")
+            await asyncio.to_thread(harness.cluster.start_ended)
+            await health_of(harness, "m3", lambda health: health.unhealthy)
+            assert await epochs(harness) == before
+            await routes["m3"][0].heal()
+            await health_of(harness, "m3", lambda health: not health.unhealthy)
+            await harness.wait_spread(len(MEMBERS), PARTITIONS)
+
+
 async def stays(harness, before, seconds):
     for _ in range(seconds):
         assert await epochs(harness) == before

@@ -33,8 +33,9 @@ class HealthChecks:
     def __init__(self) -> None:
         self.by_name: dict[str, AsyncCheck] = {}
         self._thread: _CheckThread | None = None
-        # The latest run of each check, with the time of its start. Its result is its problem.
-        self._runs: dict[str, tuple[asyncio.Task[str], float]] = {}
+        # The checks start together, so that slow ones also pass together. Each returns its problem.
+        self._runs: dict[str, asyncio.Task[str]] = {}
+        self._began_s = 0.0
         self._logged = ""  # the name of the failing check
 
     def add_function(self, function: HealthCheck) -> None:
@@ -52,27 +53,32 @@ class HealthChecks:
     async def keep_reporting(self, outbox: Outbox, every_s: float) -> None:
         """Run the checks and queue one report in each interval, until cancelled."""
         now_s = asyncio.get_running_loop().time
+        self._forget_if_ended()
         try:
             while True:
                 next_s = now_s() + every_s
-                for name, check in self.by_name.items():
-                    if name not in self._runs or self._runs[name][0].done():
-                        task = asyncio.create_task(_problem_of(check), name="parti-health-check")
-                        self._runs[name] = task, now_s()
-                await asyncio.wait([task for task, _ in self._runs.values()], timeout=every_s)
-                report = self._report(now_s())
+                if not self._runs:
+                    self._began_s = now_s()
+                    for name, check in self.by_name.items():
+                        run = asyncio.create_task(_problem_of(check), name="parti-health-check")
+                        self._runs[name] = run
+                await asyncio.wait(self._runs.values(), timeout=every_s)
+                report = self._report(now_s() - self._began_s)
+                self._forget_if_ended()  # only now, or a late pass would never be reported
                 outbox.report_health(report)
                 self._log(report)
                 await asyncio.sleep(next_s - now_s())
         finally:
-            for task, _ in self._runs.values():
+            for task in self._runs.values():
                 task.cancel()  # and not awaited, because a check may ignore this
 
-    def _report(self, now_s: float) -> app_pb2.HealthReport:
-        report = app_pb2.HealthReport()
-        for name, (task, began_s) in self._runs.items():
-            took_s = now_s - began_s
-            report.took_ms = max(report.took_ms, min(round(took_s * 1000), limits.TIMEOUT_MS_MAX))
+    def _forget_if_ended(self) -> None:
+        if all(task.done() for task in self._runs.values()):
+            self._runs = {}
+
+    def _report(self, took_s: float) -> app_pb2.HealthReport:
+        report = app_pb2.HealthReport(took_ms=min(round(took_s * 1000), limits.TIMEOUT_MS_MAX))
+        for name, task in self._runs.items():
             if not task.done():
                 problem = _no_answer(took_s)
             else:
