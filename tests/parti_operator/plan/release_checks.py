@@ -90,9 +90,7 @@ def able_to_serve(harness):
 def check_freeze(harness, seen, made):
     """Check that the row `FROZEN` keeps the revision from all pods; return whether it had to."""
     newest, served = seen.stateful_set.update_revision, seen.stateful_set.current_revision
-    has_served = any(
-        pod.revision == served and harness.is_running(pod) for pod in harness.pods.values()
-    )
+    has_served = any(pod.revision == served and pod.ending is None for pod in harness.pods.values())
     if FREEZE not in seen.annotations or newest in ("", served) or not has_served:
         return False
     ended = [each.pod for each in made.actions if isinstance(each, DeletePod | EvictPod)]

@@ -283,7 +283,7 @@ class Trial:
         events = [self.release, self.revert, self.scale, self.cut_node, self.lose_operator]
         events += 2 * [self.crash_application, self.lose_dependency, self.delete_pod, self.wait]
         events += [self.crash_sidecar, self.heal, self.release_refused]
-        events += [self.drain_node, self.fail_node_slowly, self.freeze]
+        events += [self.drain_node, self.fail_node_slowly, self.freeze, self.lose_quorum]
         events += [self.begin_or_end_outage] * (5 if "raising" in self.bad_images else 1)
         for _ in range(self.random.randint(2, 6)):
             event = self.random.choice(events)
@@ -397,6 +397,8 @@ class Trial:
 
     def freeze(self) -> None:
         self.harness.annotate(release_checks.FREEZE, "true")
+        if self.random.random() < 0.5:
+            self.lose_quorum()
 
     def drain_node(self) -> None:
         """Cordon a node and evict its pods. It returns at once after the wait, or with `heal`."""
@@ -426,6 +428,12 @@ class Trial:
 
     def crash_sidecar(self) -> None:
         self._some_pod().down = self.random.randint(1, 8)
+
+    def lose_quorum(self) -> None:
+        """Stop all sidecars for a moment, during which created pods may get the newest revision."""
+        for pod in self.harness.pods.values():
+            pod.down = 4
+        self.operate(3)
 
     def lose_dependency(self) -> None:
         """Make the application of every pod fail that has not got the newest revision."""
