@@ -153,7 +153,7 @@ def choose_source(objects: Sequence[Object], name: str = "", namespace: str = ""
     check_shape(deployment)
     namespace = _metadata(deployment, "namespace") or namespace
     others = [each for each in objects if each is not deployment and _is_in(each, namespace)]
-    workloads = (each for each in objects if each["kind"] in WORKLOADS)
+    workloads = filter(_is_workload, objects)
     return Source(
         deployment,
         namespace,
@@ -166,12 +166,21 @@ def choose_source(objects: Sequence[Object], name: str = "", namespace: str = ""
 
 def passed_over_warnings(source: Source) -> list[str]:
     """Return a warning for each workload that the user may have meant instead of the Deployment."""
+    remedies = {**_REMEDIES, "Deployment": "choose it with --namespace"}
     return [
-        f"The Deployment {name_of(source.deployment)} was converted, and not the {each['kind']} "
+        f"The Deployment {name_of(source.deployment)} was chosen, and not the {each['kind']} "
         f"{_with_namespace(each)}. If you meant that one, "
-        f"{_REMEDIES.get(each['kind'], 'choose it with --namespace')}."
+        f"{remedies.get(each['kind'], 'write a Deployment with its pod template')}."
         for each in source.passed_over
     ]
+
+
+def _is_workload(found: Object) -> bool:
+    """Return whether the object runs pods, also if its kind is unknown, like Knative's Service."""
+    match found:
+        case {"spec": {"template": {"spec": {"containers": _}}}}:
+            return True
+    return found["kind"] in WORKLOADS
 
 
 def _with_namespace(found: Object) -> str:

@@ -18,7 +18,7 @@ from parti_cli.convert.conversion import convert
 from parti_cli.convert.draft import Draft
 from parti_cli.convert.kube_yaml import dump
 from parti_cli.convert.manifests import Object, objects_of, read_objects
-from parti_cli.convert.source import Source, choose_source, name_of
+from parti_cli.convert.source import Source, choose_source, name_of, passed_over_warnings
 from parti_cli.errors import CliError, UsageError
 from parti_cli.kube.kubectl import Kubectl
 from parti_common.formats.gateway_routes import Route
@@ -74,6 +74,7 @@ def print_conversion(
         original = name_of(source.deployment)
         saved = f"`kubectl get deployment {original} -o yaml` prints a manifest to edit for -f."
         lines = [f"cannot convert the Deployment {original}:", *draft.refusals]
+        lines += passed_over_warnings(source)
         raise CliError("\n- ".join(lines), hint="" if files else saved, multiline=True)
     output.echo(dump(draft.cluster, draft.comments), multiline=True)
     for warning in draft.warnings:

@@ -48,15 +48,23 @@ def test_every_form_gives_the_same_result(form):
     assert annotations == {"note": "Zoë's 🛒\n\tcart: #1\n"}
 
 
-@pytest.mark.parametrize("kind", sorted(WORKLOADS))
+@pytest.mark.parametrize("kind", [*sorted(WORKLOADS), "CloneSet"])
 def test_a_warning_names_each_workload_that_was_passed_over(kind):
-    others = [{"kind": kind, "metadata": {"name": name, "namespace": "chat"}} for name in "ab"]
+    head = {"kind": kind, "spec": {} if kind in WORKLOADS else deployment()["spec"]}
+    others = [head | {"metadata": {"name": name, "namespace": "chat"}} for name in "ab"]
     given = yaml.safe_dump_all([*others, *OBJECTS])
     unnamed, named = (run(given, *name, ROUTE, "--namespace=shop") for name in ((), ("orders",)))
     assert cluster_of(unnamed) == cluster_of(named)
     for name in "ab":
         assert f"{kind} {name} (in chat)" in unnamed.stderr
     assert "chat" not in named.stderr
+
+
+def test_a_refusal_names_the_workloads_that_were_passed_over():
+    stopped, rollout = deployment(), {"kind": "Rollout", "metadata": {"name": "chat"}}
+    stopped["spec"]["replicas"] = 0
+    result = run(yaml.safe_dump_all([stopped, rollout]), ROUTE)
+    assert (result.exit_code, "Rollout chat" in result.stderr) == (1, True)
 
 
 def test_files_and_folders_are_read_together(tmp_path):
