@@ -139,7 +139,7 @@ def test_a_cluster_sleeps_and_wakes_as_the_manual_says(fleet):
 
     def follow(code):
         for line in code.splitlines():
-            command = f"{line} --namespace {harness.kubectl.namespace}"
+            command = f"{line.removesuffix(' &&')} --namespace {harness.kubectl.namespace}"
             paste(Pasted(command, ()), harness.kubectl, CHART)
 
     follow(sleep)
