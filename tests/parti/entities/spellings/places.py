@@ -85,15 +85,17 @@ def _read_all(module, file, own, program):
         if is_older and (place, name) not in known:
             continue
         assert (place, name) in known, f"a {name} is no longer accepted as {place}"
+        count += 1
+        if is_older and "Model[U]" in program.spelled:
+            continue  # it turns that model's items into dicts, also in its own data
         found = repr(read(module, place, data := bytes.fromhex(text)))
         allowed = [expected]
-        if found != expected and name == "misfit" and is_older:
+        if found != expected and is_older:  # it may misread its own data in the same way
             allowed.append(known[place, name])
-        elif found != expected and name == "misfit":
+        elif found != expected != repr(module.value()):  # it does not fit, or 0.8 has changed it
             with imported(program.plain) as plain:  # it may get its annotated type
                 allowed.append(repr(read(plain, place, data)))
         assert found in allowed, (place, found, allowed)
-        count += 1
     return count
 
 

@@ -41,6 +41,8 @@ class Refund:
     cents: int
 class Seat(pydantic.BaseModel):
     row: int
+class Model(pydantic.BaseModel, Generic[T]):
+    items: list[T]
 @dataclass
 class Page(Generic[T]):
     rows: list[T]
@@ -116,7 +118,7 @@ class Program:
         if self._chance(0.4):
             self._spelled.insert(0, "from __future__ import annotations")
         self._is_deferred = len(self._spelled) > 1 or sys.version_info >= (3, 14)
-        # pydantic decodes the dataclasses in a model itself, and ignores their bases' arguments.
+        # pydantic decodes other records in a model itself, and ignores their bases' arguments.
         self.has_clear_plain_form = True
         self._entity(self._type(self._random.randint(0, 3)))
         self.plain, self.spelled = "\n".join(self._plain), "\n".join(self._spelled)
@@ -131,6 +133,8 @@ class Program:
         if depth == 0:
             hint, value, misfit = self._random.choice(LEAVES)
             found = Type(hint, hint, value, misfit)
+            if self._chance(0.15) and not in_model:
+                found = self._model(found)
         elif self._chance(0.6):
             found = self._container(self._type(depth - 1, in_model=in_model))
         else:
@@ -167,6 +171,16 @@ class Program:
             return f"Bare{name}"
         return f"Annotated[{hint}, 'a remark']"
 
+    def _model(self, leaf: Type) -> Type:
+        """Return a generic model. `Model[T]` is `Model` itself, and `Model[U]` is a subclass."""
+        variable, plain = self._random.choice("TU"), f"Model[{leaf.plain}]"
+        name = self._name("Models")
+        given = f"list[Model[{variable}]], type_params=({variable},)"
+        self._spelled.append(f"{name} = TypeAliasType({name!r}, {given})")
+        bare = plain if "ZoneInfo" in leaf.value else "Model"  # a conversion leaves only an offset
+        values = (f"[{cls}(items=[{leaf.value}])]" for cls in (plain, bare))
+        return Type(f"list[{plain}]", f"{name}[{leaf.plain}]", *values)
+
     def _container(self, inner: Type) -> Type:
         plain, older, value = self._random.choice(CONTAINERS)
         form, way = older if self._chance(0.2) else plain, self._random.randrange(4)
@@ -186,7 +200,7 @@ class Program:
         self._plain.append(f"{decorator}\nclass {name}({base}):\n    part: {inner.plain}")
         form = "ReadOnly[{}]" if base == "TypedDict" and self._chance(0.5) else "{}"
         if base != "NamedTuple" and self._chance(0.5):
-            self.has_clear_plain_form &= not (in_model and decorator)
+            self.has_clear_plain_form &= not in_model or "pydantic" in base
             head = f"Base{name}({base + ', ' if base else ''}Generic[T])"
             if self._chance(0.5) and HAS_SYNTAX and base != "TypedDict":
                 head = f"Base{name}[T]({base})"

@@ -16,6 +16,7 @@ from tests.parti.entities.spellings.places import read, write
 from tests.parti.entities.spellings.programs import HAS_SYNTAX, HEAD, imported
 
 DEFERRED = "from __future__ import annotations\n"
+TS = "Ts = typing.TypeVarTuple('Ts')\n"
 BY_ID = 'ById = TypeAliasType("ById", dict[str, T], type_params=(T,))\n'
 # Since Python 3.14, annotations are deferred without that import, in another way.
 deferring = pytest.mark.parametrize("start", [DEFERRED, ""][: 1 + (sys.version_info >= (3, 14))])
@@ -83,13 +84,39 @@ class Crate:
             True,
         ),
         (
-            "Ts = typing.TypeVarTuple('Ts')\n" + alias("Row", "tuple[*Ts, T]", "Ts", "T"),
+            "@dataclass\nclass Box(Generic[U]):\n    one: Model[U]\n",
+            "Box[Order]",
+            "Box(Model[Order](items=[Order(1)]))",
+            True,
+        ),
+        (alias("Open", "Literal['new']"), "Literal[Open, 'closed']", "'new'", False),
+        (
+            TS + "@dataclass\nclass Row(Generic[*Ts]):\n    a: tuple[*Ts]\n",
+            "Row[int, Order]",
+            "Row((1, Order(1)))",
+            True,
+        ),
+        (
+            TS + alias("Row", "tuple[*Ts, T]", "Ts", "T"),
             "Row[int, date, Order]",
             "(1, date(2027, 3, 1), Order(1))",
             True,
         ),
     ],
-    ids=["json", "tree", "mutual", "in a record", "record", "self", "bound", "default", "variadic"],
+    ids=[
+        "json",
+        "tree",
+        "mutual",
+        "in a record",
+        "record",
+        "self",
+        "bound",
+        "default",
+        "model",
+        "literal",
+        "row",
+        "variadic",
+    ],
 )
 def test_recursive_and_rare_spellings_keep_their_types(source, hint, value, has_order):
     with imported(HEAD + source + shop(hint)) as module:
@@ -171,6 +198,13 @@ def test_a_value_that_0_8_accepted_is_kept_with_a_warning(caplog):
             write(module, "field", 7)
 
 
+def test_a_record_that_0_8_accepted_for_another_keeps_its_class():
+    source = "class Base(parti.Entity, Generic[T]):\n    async def put(self, given: T): ...\n"
+    with imported(HEAD + source + "class Shop(Base[Order]): ...") as module:
+        given = module.Refund(5)
+        assert read(module, "argument", write(module, "argument", given)) == given
+
+
 def test_0_8_does_not_take_a_hidden_class_for_the_only_one_that_it_sees():
     source = BY_ID + "@dataclass\nclass Gift(Refund):\n    orders: ById[Order]\n" + shop("Refund")
     with imported(HEAD + source) as module:
@@ -186,6 +220,12 @@ def test_a_slot_that_cannot_be_sent_does_not_stop_its_error(caplog):
     with imported(HEAD + source + shop("int")) as module:
         assert read(module, "error", write(module, "error", 7)) == 7
         assert "the attribute lock of Declined cannot be sent" in caplog.text
+
+
+def test_a_generic_error_can_be_raised_with_its_argument():
+    source = "@dataclass\nclass Full(parti.EntityError, Generic[T]):\n    detail: T\n"
+    with imported(HEAD + source + "Declined = Full[Order]\n" + shop("int")) as module:
+        assert read(module, "error", write(module, "error", module.Order(1))) == module.Order(1)
 
 
 def record_as_0_8(file, cls):

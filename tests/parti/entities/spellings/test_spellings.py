@@ -58,7 +58,8 @@ def check(program, file):
         # The spelling may change between two releases.
         for place, data in saved.items() if program.has_clear_plain_form else ():
             assert repr(read(module, place, data)) == expected[place], place
-        for place, found in misfits(module)[1].items():  # release 0.8 may have accepted it
+        # Release 0.8 may have accepted a value that the plain expansion refuses.
+        for place, found in misfits(module)[1].items() if given else ():
             assert found in (expected_misfits[place], given), place
         check_shapes(file, module.Shop, record=True)
     if "Order" in expected["shape"]:

@@ -205,7 +205,7 @@ def error_answer(error: EntityError, version: int = 0, *, msgpack: bool) -> byte
         except VALUE_ERRORS as failure:
             raise TypeError(f"{title} cannot be sent: {failure}{unsendable_part(value)}") from None
 
-    attributes = {**vars(error)}
+    attributes = {name: x for name, x in vars(error).items() if name != "__orig_class__"}
     for slot in (slot for slot in _slots(type(error)) if hasattr(error, slot)):
         try:
             encoded(getattr(error, slot), f"the attribute {slot} of {name}")

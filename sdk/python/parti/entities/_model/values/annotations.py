@@ -119,14 +119,14 @@ def of_function(function: Any, cls: type = object) -> dict[str, Spelled]:
     return _checked({x: (y, scope(x)) for x, y in _raw(function).items()}, written(function))
 
 
-def uses_defaults(hint: Any) -> bool:
-    """Return whether a class relies on the default of a type variable, which msgspec ignores."""
+def misleads_msgspec(hint: Any) -> bool:
+    """Return whether a class has a type variable's default, or passes a variable to a model."""
     pairs = [*_declared(hint).values()]
     for cls, given in _lineage(hint).items():
         pairs += ((base, _scope(cls, None, given, "")) for base in _bases(cls))
     for raw, scope in pairs:
         scope.resolved(raw)
-    return any(default is not Any for _, scope in pairs for default in scope.defaults)
+    return any(one is not Any for _, scope in pairs for one in scope.unseen)
 
 
 def written(owner: Any) -> dict[str, Any] | None:
@@ -151,7 +151,7 @@ class _Scope(NamedTuple):
     names: ChainMap[str, Any]
     variables: Mapping[Any, Any]
     failures: list[str]
-    defaults: list[Any]  # the defaults of type variables that were used
+    unseen: list[Any]  # the types in the expansion that msgspec would not find by itself
     outer: tuple[Any, ...] = ()  # the aliases, texts and type variables that are being expanded
 
     def resolved(self, hint: Any) -> Any:
@@ -174,12 +174,16 @@ class _Scope(NamedTuple):
             return self.resolved(getattr(hint, "__supertype__", str))
         if origin is Final or getattr(origin, "_name", "") == "ReadOnly":
             return self.resolved(get_args(hint)[0])
-        if type(origin or hint).__name__ == "TypeAliasType":
+        if _is_alias(origin or hint):
             return self._expanded(origin or hint, self._arguments(hint))
-        if _is_generic(hint) and not hasattr(hint, "model_validate"):
-            free = (x for x in _parameters(hint) if isinstance(x, TypeVar))
-            args = tuple(map(self._replace(variables={}).resolved, free))
-            return _interned(hint[args]) if any(x is not Any for x in args) else hint
+        if origin is None and isinstance(hint, type):
+            return self._applied(hint)
+        return self._rebuilt(hint, origin)
+
+    def _rebuilt(self, hint: Any, origin: Any) -> Any:
+        """Return an annotation such as `list[X]` with its arguments resolved."""
+        if origin is typing.Literal and any(map(_is_alias, get_args(hint))):
+            return origin[tuple(self.resolved(x) if _is_alias(x) else x for x in get_args(hint))]
         if origin in (None, typing.Literal, abc.Callable) or not hasattr(hint, "__args__"):
             return hint
         args = self._arguments(hint)
@@ -190,6 +194,19 @@ class _Scope(NamedTuple):
         # Subscripting would use the cache of `typing`, which ignores the order of a union.
         is_builtin = isinstance(hint, types.GenericAlias)
         return _interned(types.GenericAlias(origin, args) if is_builtin else hint.copy_with(args))
+
+    def _applied(self, cls: Any) -> Any:
+        """Return a class, with arguments if it is generic and something says what they are."""
+        if model := getattr(cls, "__pydantic_generic_metadata__", None):  # `Page[T]` is a class
+            args = tuple(self.variables.get(x, Any) for x in model["parameters"])
+            with contextlib.suppress(RuntimeError, TypeError):  # pydantic may refuse a type
+                if any(x is not Any for x in args):
+                    cls = cls[args]
+                    self.unseen.append(cls)
+            return cls
+        free = (x for x in _parameters(cls) if isinstance(x, TypeVar)) if _is_generic(cls) else ()
+        args = tuple(map(self._replace(variables={}).resolved, free))
+        return _interned(cls[args]) if any(x is not Any for x in args) else cls
 
     def _arguments(self, hint: Any) -> tuple[Any, ...]:
         found: list[Any] = []
@@ -216,7 +233,7 @@ class _Scope(NamedTuple):
             return Any
         scope = self._within(variable, variable, self.variables)
         if getattr(variable, "has_default", bool)():
-            self.defaults.append(variable.__default__)
+            self.unseen.append(variable.__default__)
             return scope.resolved(variable.__default__)
         choices = variable.__constraints__ or [variable.__bound__ or Any]
         return functools.reduce(operator.or_, map(scope.resolved, choices))
@@ -315,6 +332,10 @@ def _raw(owner: Any) -> dict[str, Any]:
 
 def _is_type(value: object) -> bool:
     return isinstance(value, type) or type(value).__module__ in _TYPING_MODULES
+
+
+def _is_alias(hint: object) -> bool:
+    return type(hint).__name__ == "TypeAliasType"  # of `typing` or `typing_extensions`
 
 
 def _is_generic(cls: object) -> bool:

@@ -81,7 +81,13 @@ class Codec(Reader):
 
     def conformed(self, value: Any, conformer: Conformer) -> Any:
         """Return a value as annotated; raise ValidationError if it cannot be converted."""
-        return conformer.conform(value, self.hint)
+        known = len(conformer.seen)
+        try:
+            return conformer.conform(value, self.hint)
+        except VALUE_ERRORS:
+            while len(conformer.seen) > known:  # another attempt must not copy these objects
+                conformer.seen.popitem()
+            raise
 
     def forms(self, value: Any, accepted: bytes | None = b"") -> Forms:
         """Return the verified encodings of a value that is as annotated.
@@ -250,7 +256,7 @@ class Codec(Reader):
 
     def _conformed_copy(self, value: Any) -> Any:
         try:
-            return Conformer(may_drop=True).conform(copy.deepcopy(value), self.hint)
+            return self.conformed(copy.deepcopy(value), Conformer(may_drop=True))
         except MaskedSecretError:
             raise
         except VALUE_ERRORS:
@@ -271,7 +277,7 @@ class Codec(Reader):
             return Builder(written=self.unions.own).build(unpack(data), self.hint)
         try:
             conformer = Conformer(may_drop=True, keep_classes=bool(members))
-            return conformer.conform(self.read_exact(exact_data), self.hint)
+            return self.conformed(self.read_exact(exact_data), conformer)
         except exact.UnknownClassError as error:
             if error.name in names_in(members):
                 raise

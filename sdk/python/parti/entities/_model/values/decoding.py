@@ -14,13 +14,13 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from enum import Enum
-from typing import Any, Final, NotRequired, get_args, get_origin
+from typing import Any, Final, NotRequired, get_args
 
 import msgspec
 from msgspec import Raw, ValidationError
 
 from parti.entities._model.values import records, unknown
-from parti.entities._model.values.annotations import AS_0_8, uses_defaults
+from parti.entities._model.values.annotations import AS_0_8, misleads_msgspec
 from parti.entities._model.values.compare import CONTAINERS, SCALARS, same
 from parti.entities._model.values.hints import (
     Option,
@@ -275,7 +275,7 @@ class Trusting(Builder):
 
 
 build: Final = Builder().build
-_uses_defaults: Final = cached(uses_defaults)
+_misleads: Final = cached(misleads_msgspec)
 SAVED: Final = Builder(saved=True)
 
 
@@ -294,26 +294,26 @@ def _unchanged_types(hint: Any) -> frozenset[type] | None:
 def _is_native(hint: Any) -> bool:
     """Return whether msgspec can decode an annotation."""
     for option in records.parts_outside_models(hint):
-        if option.marked or option.recurs or _has_defaults(option):
+        if option.marked or option.recurs or _is_misread(option):
             return False
     try:
         msgspec.msgpack.Decoder(hint, dec_hook=_custom)
     except (TypeError, NotImplementedError):  # the latter for a default of attrs that takes `self`
         return False
-    except (AttributeError, NameError):  # it evaluates records' annotations itself
+    except (AssertionError, AttributeError, NameError):  # it resolves records' annotations itself
         if AS_0_8.get():
             raise
         return False
     return True
 
 
-def _has_defaults(option: Option) -> bool:
-    """Return whether msgspec would take the default of a type variable in a class for `Any`."""
+def _is_misread(option: Option) -> bool:
+    """Return whether msgspec would take a type in a class for `Any`."""
     has_members = records.fields(option.cls) is not None or issubclass(option.cls, dict | tuple)
     if AS_0_8.get() or records.is_model(option.cls) or not has_members:
         return False
-    bare = getattr(option.hint, "__origin__", option.hint)  # without `Annotated` or arguments
-    return _uses_defaults(get_origin(bare) or bare)
+    is_wrapped = hasattr(option.hint, "__metadata__")
+    return _misleads(get_args(option.hint)[0] if is_wrapped else option.hint)
 
 
 def _convert(raw: Any, hint: Any) -> Any:

@@ -160,7 +160,8 @@ class Writer:
         self._undeclared = outer
         if records.is_model(cls):
             node["s"] = sorted(record.model_fields_set)
-            if _generic_parts(cls)[1] and cls not in scope and cls is not _loaded(*node["c"][:2]):
+            is_known = scope.count(cls) == 1 or cls is _loaded(*node["c"][:2])  # see `scope_of`
+            if _generic_parts(cls)[1] and not is_known:
                 with contextlib.suppress(TypeError):  # then the class has to exist in the reader
                     if _annotation(described := _described(cls)) is cls:
                         node["g"] = described

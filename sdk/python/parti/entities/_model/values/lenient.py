@@ -33,7 +33,7 @@ def codec_for(hint: Spelled, title: str) -> Codec:
     parts = (x.hint for _, choices in records.places(hint.plain) for x in choices)
     marks = [y for x in parts for y in getattr(x, "__metadata__", ()) if type(y) is Unresolved]
     could_run = not any(x.recurs for x in records.parts_outside_models(hint.plain))
-    with as_release_0_8(), contextlib.suppress(*FAILURES):
+    with as_release_0_8(), contextlib.suppress(*FAILURES, AssertionError):
         if could_run and (marks or hint.written != hint.plain or _classes(hint.written) != found):
             hidden, older = found - _classes(hint.written), Codec(hint, title)
     if marks and older is None:
@@ -66,34 +66,52 @@ class Lenient(Codec):
         super().__init__(hint, older.title)
         self.older = older
         older.is_ordinary = None  # it would pass values that msgspec then refuses
+        self._has_models = any("[" in cls.__name__ for cls in hidden)
         self._is_unreadable = bool(hidden) and not self._is_read_by_msgspec()
         if self._is_unreadable:
             self.has_naming_forms, self.is_ordinary = True, None
 
     forms = _or_older(Codec.forms)
     restore = _or_older(Codec.restore)
-    send = _or_older(Codec.send)
+    _sent = _or_older(Codec.send)
     receive = _or_older(Codec.receive)
     receive_saved = _or_older(Codec.receive_saved)
 
-    @_or_older
+    _conformed = _or_older(Codec.conformed)
+
     def conformed(self, value: Any, conformer: Conformer) -> Any:
-        """Convert a value like `Codec`, but never to another record: it may have been saved so."""
+        """Convert a value, but keep each record's class if either reading accepts it."""
         careful = copy.copy(conformer)
-        careful.keep_classes, careful.seen = True, {**conformer.seen}
-        value = careful.conform(value, self.hint)
-        conformer.converted, conformer.seen = careful.converted, careful.seen
-        return value
+        careful.keep_classes = True
+        with contextlib.suppress(*VALUE_ERRORS):
+            value = self._conformed(value, careful)
+            conformer.converted = careful.converted
+            return value
+        return self._conformed(value, conformer)
+
+    def send(self, value: Any, *, checked: bool) -> tuple[bytes, bytes]:
+        """Encode like `Codec`. A bare generic model must not be named as such to the receiver."""
+        data, exact = self._sent(value, checked=checked)
+        if self._has_models and self._is_unreadable and not exact:
+            exact = self.naming_form(self._conformed_copy(value))
+        return data, exact
 
     def naming_form(self, value: Any) -> bytes:
         """Also return an exact form if release 0.8 would not restore the value without one."""
-        if self._is_unreadable:
-            with contextlib.suppress(*VALUE_ERRORS, NameError), as_release_0_8():
-                if same(value, self.older.restore(Forms(pack(value), members=self.unions.table))):
-                    return self.older.naming_form(value)
+        if self._is_unreadable and not self._is_restored_by_older(value):
             with contextlib.suppress(TypeError):  # release 0.8 could not have saved it either
                 return self.exact_form(value)
         return super().naming_form(value)
+
+    def _is_restored_by_older(self, value: Any) -> bool:
+        with contextlib.suppress(*VALUE_ERRORS, NameError), as_release_0_8():
+            restored = self.older.restore(Forms(pack(value), members=self.unions.table))
+            if same(value, restored):
+                return not self.older.naming_form(value)
+            # It makes a `Page[T]` of pydantic's `Page[Order]`, and refuses the latter's exact form.
+            if self._has_models:
+                return same(self.older.conformed(copy.deepcopy(value), Conformer()), restored)
+        return False
 
     def _is_read_by_msgspec(self) -> bool:
         """Return whether release 0.8 left all decoding to msgspec, which saw the same types."""
