@@ -257,6 +257,8 @@ class Trial:
         self.harness: Limited = pickle.loads(stored)
         self.harness.chance = self.random
         self.harness.scheduler = Scheduler.drawn(seed)
+        for member in self.harness.cluster.members.values():
+            member.zone = ""  # the stored cluster had other zones, which would keep votes in place
         if replicas == 3 and seed % 2:  # two voters share a node, as after a node's drain
             self.harness.pods[1].node = self.harness.claims[1].node = self.harness.pods[0].node
         if replicas <= 3 and seed % 3:  # so that a drain leaves two voters on one node
