@@ -1,8 +1,8 @@
 """Reports the entities whose calls have waited for a second behind turns that await.
 
-A worker runs turns that never await before a shared call that arrives after them, and programs rely
-on that. So a sidecar lets a shared call pass its own client's turns only after such a report. A
-short wait, such as that of a reminder in the middle of a burst, is not reported.
+If a client's turns never await, its later shared call sees all of them, and programs rely on that.
+So a sidecar lets a shared call pass its own client's turns only after such a report. A short wait,
+such as that of a reminder in the middle of a burst, is not reported.
 """
 
 from __future__ import annotations
