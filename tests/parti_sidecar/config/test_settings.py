@@ -184,8 +184,10 @@ CONTRADICTIONS: list[tuple[dict[str, object], str]] = [
     ({"worker_prepares": True}, "worker_prepares needs worker_partitions_path"),
     (
         {"unhealthy_failover_ms": 4},
-        "unhealthy_failover_ms (4) must be 0 or at least 3000, so that all members notice a common "
-        "outage first",
+        (
+            "unhealthy_failover_ms (4) must be 0 or at least 3000, so that all members notice a common "
+            "outage first"
+        ),
     ),
     (
         {"worker_url": "127.0.0.1:8080", "role": Role.ROUTER},
