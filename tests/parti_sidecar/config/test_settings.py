@@ -185,8 +185,8 @@ CONTRADICTIONS: list[tuple[dict[str, object], str]] = [
     (
         {"unhealthy_failover_ms": 4},
         (
-            "unhealthy_failover_ms (4) must be 0 or at least 3000, so that all members notice a common "
-            "outage first"
+            "unhealthy_failover_ms (4) must be 0 or at least 3000, so that all members notice a "
+            "common outage first"
         ),
     ),
     (
