@@ -111,8 +111,9 @@ def test_an_eviction_that_ran_out_of_time_is_repeated():
 
 def test_nothing_is_drained_before_the_cluster_has_been_calm_for_a_while():
     harness = crowded()
-    operate(harness, 5, CALM_MS // 6)
-    assert not intents(harness)
+    for _ in range(5):
+        operate(harness, 1, CALM_MS // 6)
+        assert not intents(harness)
     assert run(harness).requeue_after_ms < CALM_MS
 
 
