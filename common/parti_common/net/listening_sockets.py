@@ -34,3 +34,11 @@ async def stop_listening(server: asyncio.Server) -> None:
     for _round in range(2):
         await asyncio.sleep(0)
     server.close()
+
+
+def stop_listening_soon(server: asyncio.Server) -> None:
+    """Do what `stop_listening` does, for a caller that cannot wait."""
+    loop = asyncio.get_running_loop()
+    for listening in server.sockets:
+        loop.remove_reader(listening)
+    loop.call_soon(loop.call_soon, server.close)

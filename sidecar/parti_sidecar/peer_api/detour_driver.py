@@ -46,14 +46,7 @@ async def keep_detours(sidecar: RunningSidecar, locator: PeerLocator) -> None:
     planner = detours.planner = DetourPlanner(sidecar.me)
     try:
         async with asyncio.TaskGroup() as tasks:
-            driver = _Driver(sidecar, locator, planner, tasks)
-            while True:
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(None if planner.is_idle else POLL_S):
-                        await detours.has_input.wait()
-                detours.has_input.clear()
-                if sidecar.member is not None:
-                    await driver.poll(sidecar.member.table.members)
+            await _Driver(sidecar, locator, planner, tasks).run()
     finally:
         detours.planner = None
         while detours.entrances:
@@ -76,6 +69,20 @@ class _Driver:
         self._planner = planner
         self._tasks = tasks
         self._probes: dict[Probe, asyncio.Task[None]] = {}
+        self._is_stopping = False
+
+    async def run(self) -> None:
+        """Poll after each input, and regularly during a search or a detour, until cancelled."""
+        try:
+            while True:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(None if self._planner.is_idle else POLL_S):
+                        await self._detours.has_input.wait()
+                self._detours.has_input.clear()
+                if self._sidecar.member is not None:
+                    await self.poll(self._sidecar.member.table.members)
+        finally:
+            self._is_stopping = True
 
     async def poll(self, members: Records) -> None:
         """Poll the planner and carry out its decisions."""
@@ -184,7 +191,9 @@ class _Driver:
         via: MemberId,
         pipe: EnteringPipe,
         to_gateway: bool,  # noqa: FBT001 - a callback
-    ) -> asyncio.Task[None]:
+    ) -> asyncio.Task[None] | None:
+        if self._is_stopping:  # the task group accepts no further task
+            return None
         hello = peer_pb2.StreamHello(target=target, to_gateway=to_gateway)
         return self._tasks.create_task(self._run_tunnel(hello, via, pipe))
 

@@ -15,6 +15,7 @@ from typing import Final, cast
 
 from parti_common.logs import event
 from parti_common.net.addresses import join_address
+from parti_common.net.listening_sockets import stop_listening_soon
 from parti_shard.ids import MemberId
 from parti_sidecar.peer_api.pipes import Pipe
 from parti_sidecar.rpc.message_stream import Duplex, MessageStream
@@ -25,7 +26,8 @@ CONNECTIONS_MAX: Final = 64  # of one detour; its links need three, and each run
 _log = logging.getLogger(__name__)
 
 # Starts the task that runs a connection's tunnel; the flag selects the target's gateway port.
-StartTunnel = Callable[["EnteringPipe", bool], asyncio.Task[None]]
+# It returns None while the member stops.
+StartTunnel = Callable[["EnteringPipe", bool], asyncio.Task[None] | None]
 
 
 class Entrance:
@@ -47,17 +49,22 @@ class Entrance:
 
     def close(self) -> None:
         """Close the ports. Open connections continue, so that their users can end them in order."""
-        for server in self._servers:
-            server.close()
+        while self._servers:
+            stop_listening_soon(self._servers.pop())
 
     async def _listen(self, *, to_gateway: bool) -> int:
         make = partial(EnteringPipe, partial(self._enter, to_gateway=to_gateway))
-        self._servers.append(await asyncio.get_running_loop().create_server(make, HOST, 0))
-        return int(self._servers[-1].sockets[0].getsockname()[1])
+        # Starting waits for the loop, and a cancellation there would leave the port open.
+        server = await asyncio.get_running_loop().create_server(make, HOST, 0, start_serving=False)
+        self._servers.append(server)
+        await server.start_serving()
+        return int(server.sockets[0].getsockname()[1])
 
     def _enter(self, pipe: EnteringPipe, *, to_gateway: bool) -> None:
         if len(self._tunnels) < CONNECTIONS_MAX:
-            tunnel = self._start(pipe, to_gateway)
+            if (tunnel := self._start(pipe, to_gateway)) is None:
+                pipe.closed()
+                return
             self._tunnels.add(tunnel)
             tunnel.add_done_callback(self._tunnels.discard)
             tunnel.add_done_callback(lambda _: pipe.closed())

@@ -33,7 +33,7 @@ from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster
 from tests.support.certificates import authority, folder
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.usefixtures("patient_dials")
+pytestmark = pytest.mark.usefixtures("patient_dials", "connections_end")
 
 ORIGIN, TARGET, RELAY = map(MemberId, (1, 2, 3))
 
@@ -58,9 +58,13 @@ class Rig:
         unused.bind(("127.0.0.1", 0))
         self.refusing = join_address(*unused.getsockname())
 
+    def close_later(self, writer):
+        """Keep the writer until the test ends, since newer Pythons close one that is collected."""
+        self.stack.callback(lambda: writer.transport.abort())  # noqa: PLW0108
+
     async def start(self, tls=lambda _member: None, **settings):
         def accepted(reader, writer):
-            self.stack.callback(writer.transport.abort)
+            self.close_later(writer)
             self.at_gateway.put_nowait((reader, writer))
 
         server = await asyncio.start_server(accepted, "127.0.0.1", 0)
@@ -91,7 +95,7 @@ class Rig:
 
     async def connect(self, port):
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
-        self.stack.callback(writer.transport.abort)
+        self.close_later(writer)
         return reader, writer
 
     async def tunnel(self, credentials=None, cluster=CLUSTER, caller=ORIGIN, **hello):
@@ -296,3 +300,31 @@ async def test_the_raft_link_keeps_its_stream_while_the_new_path_fails():
         links.send(TARGET, [b"second"], [])
         await until(lambda: len(rig.target.peer_frames) == 2)
         assert (links.stats.opened, rig.origin.unreachable) == (1, [])
+
+
+@pytest.mark.parametrize("iterations", range(12))
+async def test_a_member_that_stops_during_a_search_leaves_no_port_open(iterations, monkeypatch):
+    loop, servers = asyncio.get_running_loop(), []
+    start_serving = asyncio.Server._start_serving
+
+    def record(server):
+        servers.append(server)
+        start_serving(server)
+
+    monkeypatch.setattr(asyncio.Server, "_start_serving", record)
+    entrance = entrances.Entrance(RELAY, lambda *_: None)
+    opening = loop.create_task(entrance.open())
+    for _ in range(iterations):
+        await asyncio.sleep(0)
+    await stop_tasks((opening,))
+    entrance.close()
+    await until(lambda: not any(server.is_serving() for server in servers))
+
+
+async def test_a_stopping_member_closes_a_connection_to_its_detour():
+    entrance = entrances.Entrance(RELAY, lambda *_: None)
+    with contextlib.closing(entrance):
+        await entrance.open()
+        reader, writer = await asyncio.open_connection("127.0.0.1", entrance.gateway_port)
+        with contextlib.closing(writer):
+            assert await asyncio.wait_for(reader.read(), LIMIT_S) == b""
