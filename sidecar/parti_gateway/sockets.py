@@ -18,6 +18,8 @@ _KEEP_ALIVE: Final = {"TCP_KEEPIDLE": 60, "TCP_KEEPINTVL": 15, "TCP_KEEPCNT": 4}
 _TCP_INFO: Final = struct.Struct("=2xB53xI")
 _RETRANSMISSIONS_MAX: Final = 2  # in a local network, the third follows the first attempt by 1.5 s
 _UNCONFIRMED_MS: Final = 2_000  # as for the sidecar's streams
+# A Python that was built with old headers, as conda-forge's is, lacks these names.
+_NUMBERS: Final = {"TCP_NOTSENT_LOWAT": 25} if sys.platform == "linux" else {}
 
 
 def tune_for_clients(listening: socket.socket) -> None:
@@ -49,6 +51,6 @@ def loses_packets(held: Any) -> bool:
 def set_tcp_options(held: Any, options: dict[str, int]) -> None:
     """Set the options that this system knows. A unix socket and a closed one have none."""
     for name, value in options.items():
-        if hasattr(socket, name):
+        if (number := getattr(socket, name, _NUMBERS.get(name))) is not None:
             with suppress(OSError):
-                held.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+                held.setsockopt(socket.IPPROTO_TCP, number, value)
