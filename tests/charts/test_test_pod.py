@@ -36,7 +36,8 @@ def run_script(monkeypatch: pytest.MonkeyPatch, failures: list[Exception]) -> fl
 
 
 def test_the_pod_succeeds_once_the_operator_is_ready(monkeypatch: pytest.MonkeyPatch) -> None:
-    unready = HTTPError("", 503, "not ready", Message(), None)
+    unready = HTTPError("", 503, "not ready", Message(), io.BytesIO())
+    unready.close()  # newer Pythons warn of an open one
     failures = [URLError("connection refused")] * 50 + [TimeoutError(), unready]
     assert run_script(monkeypatch, failures) > 60
     assert failures == []

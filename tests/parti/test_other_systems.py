@@ -12,10 +12,12 @@ import asyncio, os, signal, socket, sqlite3, sys, tempfile, time, uuid, grpc.aio
 sys.modules["uvloop"] = None
 def remove(module, names):
     for name in names.split():
-        delattr(module, name)
+        if hasattr(module, name):  # conda-forge builds Python without some of them
+            delattr(module, name)
 remove(time, "CLOCK_BOOTTIME")
 remove(socket, "TCP_USER_TIMEOUT TCP_KEEPIDLE TCP_INFO SO_PEERCRED")
 remove(os, "fdatasync posix_fadvise memfd_create sched_getaffinity")
+os.process_cpu_count = os.cpu_count  # as Python defines it without sched_getaffinity
 """
 WINDOWS = """
 pair = socket.socketpair

@@ -350,10 +350,10 @@ def test_an_io_error_inside_sqlite_is_fatal(tmp_path: Path) -> None:
         storage = open_with(tmp_path, lambda _name: None)
         storage.write(append(1, 3))
         size_bytes = (tmp_path / "member.db-wal").stat().st_size
-        resource.setrlimit(resource.RLIMIT_FSIZE, (size_bytes + 5000, -1))
+        resource.setrlimit(resource.RLIMIT_FSIZE, (size_bytes + 5000, resource.RLIM_INFINITY))
         with pytest.raises(WriteFailed, match="SQLITE_IOERR"):
             storage.write(WriteBatch(entries=[entry(4, data=bytes(1 << 20))]))
-        resource.setrlimit(resource.RLIMIT_FSIZE, (-1, -1))
+        resource.setrlimit(resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
         with pytest.raises(WriteFailed, match="an earlier write failed"):
             storage.write(append(4, 4))
         report(b"stopped")
