@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -77,3 +78,27 @@ async def test_a_wrapped_callback_does_not_begin_after_it_was_cut_off() -> None:
         go.set()
         await asyncio.wait({call})
     assert call.cancelled()
+
+
+@pytest.mark.skipif(sys.version_info < (3, 14), reason="annotations are deferred since 3.14")
+@pytest.mark.parametrize("shape", ["function", "partial(function)", "Cache()", "Cache().__call__"])
+async def test_on_assigned_may_name_types_that_only_type_checkers_import(
+    sidecar: FakeSidecar, shape: str
+) -> None:
+    source = """
+from functools import partial
+
+def function(partition: int, epoch: int, lineage: Lineage) -> typed.Nothing:
+    seen[partition] = lineage.partitions
+
+class Cache:
+    async def __call__(self, partition: int, epoch: int, lineage: Lineage | None) -> None:
+        function(partition, epoch, lineage)
+"""
+    seen: dict[int, int] = {}
+    names = {"seen": seen}
+    # This file's `from __future__` import would turn the annotations into texts.
+    exec(compile(source, "<application>", "exec", dont_inherit=True), names)
+    async with Worker(echo, sidecar.address, on_assigned=eval(shape, names)):
+        await sidecar.wait_started()
+    assert seen == dict.fromkeys(range(sidecar.partitions), sidecar.partitions)

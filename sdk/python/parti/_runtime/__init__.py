@@ -1,1 +1,1 @@
-"""Event loops, threads, forks and signals."""
+"""Event loops, threads, forks, signals and signatures."""

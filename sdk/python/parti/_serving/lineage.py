@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from parti._keys import partition_of
+from parti._runtime.signatures import signature
 from parti._serving.handler import Callback, is_async, run_in_thread
 from parti_proto import app_pb2
 
@@ -75,7 +76,7 @@ def takes_lineage(callback: Callable[..., object]) -> bool:
 
 def _parameters(callback: Callable[..., object]) -> Mapping[str, inspect.Parameter]:
     try:
-        return inspect.signature(callback).parameters
+        return signature(callback).parameters
     except (TypeError, ValueError):  # some built-in callables have no signature
         return {}
 

@@ -11,13 +11,13 @@ import msgspec
 from msgspec import Raw
 from xxhash import xxh3_64_digest
 
+from parti._runtime.signatures import signature
 from parti.entities._model.answers import ANSWERS, answer, result_answer, result_start
 from parti.entities._model.json_forms import checked_json
 from parti.entities._model.values.annotations import (
     UNTYPED,
     Spelled,
     of_function,
-    signature,
     written,
 )
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms

@@ -137,13 +137,6 @@ def written(owner: Any) -> dict[str, Any] | None:
         return None
 
 
-def signature(function: Any) -> inspect.Signature:
-    """Return a function's signature without evaluating its annotations."""
-    if sys.version_info >= (3, 14):
-        return inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
-    return inspect.signature(function)
-
-
 class _Scope(NamedTuple):
     """Where an annotation is written, and which types its type variables stand for."""
 

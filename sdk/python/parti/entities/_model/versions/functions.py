@@ -8,7 +8,8 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, TypeVar, overload
 
-from parti.entities._model.values.annotations import of_function, signature
+from parti._runtime.signatures import signature
+from parti.entities._model.values.annotations import of_function
 from parti.entities._model.values.hints import options
 
 F = TypeVar("F", bound=Callable[..., object])
