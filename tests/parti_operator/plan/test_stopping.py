@@ -7,13 +7,14 @@ from dataclasses import replace
 import pytest
 
 from parti_operator import names
-from parti_operator.observed import Intent, PodProblem
+from parti_operator.observed import Intent, NodeState, PodProblem
 from parti_operator.plan.rollout.rolling import plan_rolling
 from parti_operator.plan.rollout.stopping import RECOVERY_MS
 from tests.parti_operator.plan.model_cluster import TICK_MS
 from tests.parti_operator.plan.model_harness import Harness
 from tests.parti_operator.plan.model_kubernetes import STATEFUL_SET
 from tests.parti_operator.plan.model_operator import run, settle
+from tests.parti_operator.plan.model_scheduler import Scheduler
 from tests.parti_operator.plan.observations import ago, member, pod, state
 
 REFUSAL = PodProblem("FailedCreate", "violates PodSecurity")
@@ -73,6 +74,38 @@ def test_a_revision_whose_pod_is_gone_is_tried_on_one_pod_again_later(stopped):
     assert (updated(stopped), "stopped" in stopped.status["roll"]) == ([], True)
     work(stopped, after_ms=stopped.spec.timeouts.failure_ms)
     assert updated(stopped) == [2]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("is_proven", "expected"), [(False, [4]), (True, [1, 3, 4])], ids=["only", "second"]
+)
+def test_a_new_pod_that_terminates_on_a_dead_node_holds_only_an_unproven_revision(
+    is_proven, expected
+):
+    harness = Harness(replicas=5, voters=5, nodes=5, minReadySeconds=30)
+    harness.scheduler = Scheduler(reads_nodes=False)
+    settle(harness)
+    harness.set_image("app:2")
+    work(harness, 15)
+    if is_proven:
+        work(harness, 15, after_ms=30_000)
+    dying = harness.pods[updated(harness)[0]]
+    dying.sick = True  # so that only its overdue termination shows the loss of the node
+    work(harness, 1)
+    harness.nodes[dying.node] = NodeState.UNREACHABLE
+    work(harness, 4)
+    assert dying.ending is not None
+    harness.pods[1].broken = True
+    work(harness)
+    assert updated(harness) == expected
+
+    work(harness, after_ms=150_000)
+    assert ("stopped" in harness.status["roll"]) != is_proven
+    harness.edit(minReadySeconds=0)
+    harness.set_image("app:3")
+    work(harness, 40)
+    assert updated(harness) == sorted(harness.pods.keys() - {dying.ordinal})
 
 
 @pytest.mark.slow

@@ -88,9 +88,14 @@ def _blockers(state: ClusterState, going: Ordinals) -> list[int]:
 
 
 def _unproven(state: ClusterState, going: Ordinals) -> str:
-    """Wait while an updated pod may still fail, so that a bad revision gets no second pod."""
-    others = [p.ordinal for p in updated_pods(state) if not p.deleting and p.ordinal not in going]
-    return _first_unavailable(state, others)
+    """Wait while an updated pod may still fail, so that a bad revision gets no second pod.
+
+    A pod on a dead node may terminate forever, so terminating pods count only if no other has the
+    revision. Once their node is known to be lost, the roll is stopped instead.
+    """
+    others = [pod for pod in updated_pods(state) if pod.ordinal not in going]
+    staying = [pod for pod in others if not pod.deleting]
+    return _first_unavailable(state, [pod.ordinal for pod in staying or others])
 
 
 def _last_pods(state: ClusterState, _: Ordinals) -> str:
