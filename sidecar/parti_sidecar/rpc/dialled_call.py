@@ -70,7 +70,9 @@ class _Socket(Http2Protocol):
 class DialledCall(MessageStream):
     """The client's end of the call."""
 
-    def __init__(self, owner: CallOwner, head: bytes, limits: Limits) -> None:
+    def __init__(
+        self, owner: CallOwner, head: bytes, limits: Limits, handshake: asyncio.Timeout
+    ) -> None:
         connection = ClientConnection(limits, {})
         stream = connection.open_stream(head)
         assert stream is not None, "the connection is new"
@@ -80,6 +82,7 @@ class DialledCall(MessageStream):
         self.answered = asyncio.Event()  # the call was accepted or has ended
         self.outcome: asyncio.Future[Exception] = self.socket.loop.create_future()
         self._owner = owner
+        self._handshake = handshake
         self._accepted = self.finishing = False
 
     def finish(self) -> None:
@@ -107,13 +110,15 @@ class DialledCall(MessageStream):
 
     def _accept(self, response: Response) -> None:
         """Pass the stream to the owner, unless the response is not gRPC."""
-        if self._over:
+        if self._over or self._handshake.expired():
             return
         if not response.is_grpc():
             self.end(PartiError(failure_of_response(response)))
             return
         try:
             greeting = binary_value(response.fields, GREETING_KEY.encode())
+            # The owner sends at once, so the timeout must not end the call from now on.
+            self._handshake.reschedule(None)
             self._open = self._accepted = True
             self.answered.set()
             self._owner.opened(self, greeting)

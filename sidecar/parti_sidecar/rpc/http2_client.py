@@ -22,10 +22,11 @@ async def run_call(
 
     Raises PartiError with the reason, or the exception from an owner's callback.
     """
-    call = DialledCall(owner, head, limits)
+    handshake = asyncio.timeout(handshake_ms / 1000)
+    call = DialledCall(owner, head, limits, handshake)
     try:
         try:
-            async with asyncio.timeout(handshake_ms / 1000):
+            async with handshake:
                 await _connect(call, dial)
                 await call.answered.wait()
         except TimeoutError as error:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+import time
 
 import grpc
 import grpc.aio
@@ -394,6 +395,32 @@ async def test_the_client_names_the_fault_of_a_bad_server(output, text, opened):
 async def test_the_client_gives_up_a_server_that_does_not_accept_in_time():
     async with scripted_server(SETTINGS) as port:
         assert "within 50 ms" in (await Owner().run(port, handshake_ms=50)).message
+
+
+@pytest.mark.slow
+@on_uvloop
+async def test_the_client_keeps_a_call_that_was_accepted_just_before_its_deadline():
+    """The owner has sent its messages by then, so their outcomes would be unknown."""
+
+    class Stalling(Owner):
+        def opened(self, stream, greeting):
+            super().opened(stream, greeting)
+            time.sleep(0.5)  # the deadline passes before the waiting task runs again
+            asyncio.get_running_loop().call_later(0.05, stream.finish)
+
+    owner = Stalling(b"message")
+    async with scripted_server(ACCEPTED) as port:
+        failure = await owner.run(port, handshake_ms=500)
+    assert not owner.unsent
+    assert "handshake" not in failure.message
+
+
+async def test_the_client_sends_nothing_once_its_deadline_has_fired(monkeypatch):
+    monkeypatch.setattr(asyncio.Timeout, "expired", lambda _self: True)
+    owner = Owner(b"message")
+    async with scripted_server(ACCEPTED) as port:
+        assert "within 100 ms" in (await owner.run(port, handshake_ms=100)).message
+    assert owner.unsent
 
 
 async def test_the_client_gives_up_a_frozen_server_after_seven_ticks(monkeypatch):
