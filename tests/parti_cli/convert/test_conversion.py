@@ -569,7 +569,8 @@ def test_any_object_that_loses_the_pods_is_named(kind, spec, key, value, is_lost
     rule = thing(kind, "rule", yaml.safe_load(spec.replace("KEY", key).replace("VALUE", value)))
     given = deployment(labels={"app": "orders", "team": "shop"})
     found = warnings(run([given, service(), rule], ROUTE))
-    assert [f"{kind} rule selects" in each for each in found] == [True] * is_lost
+    assert sum(f"{kind} rule selects" in each for each in found) == is_lost
+    assert len(found) == is_lost + (kind == "StatefulSet")  # which is also named as passed over
 
 
 @pytest.mark.parametrize(
