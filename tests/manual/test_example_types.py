@@ -58,7 +58,7 @@ def test_the_examples_pass(checker, tmp_path):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.slow
+@pytest.mark.external
 def test_the_entity_examples_pass_pyright_as_the_files_that_a_reader_saves(tmp_path):
     """No rule is switched off here. A copy of the web guide has a mistake that must be found."""
     for number, page in enumerate((*ENTITY_PAGES, ENTITY_PAGES[-1])):
