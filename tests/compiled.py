@@ -51,7 +51,8 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
     reporter = session.config.pluginmanager.get_plugin("terminalreporter")
     skipped = reporter.stats.get("skipped", ()) if reporter else ()
     tests = [report.nodeid for report in skipped if "compiled" in str(report.longrepr[2])]
-    if path := os.environ.get("PARTI_SKIPPED_FILE"):
+    is_worker = hasattr(session.config, "workerinput")  # its controller has the same reports
+    if (path := os.environ.get("PARTI_SKIPPED_FILE")) and not is_worker:
         with Path(path).open("a") as file:
             file.writelines(f"{test}\n" for test in tests)
     if (count := len(tests)) > SKIPPED_MAX:
