@@ -87,6 +87,25 @@ GROUPS: Final = {
         ("tests/bench/",),
         ("http-load",),
     ),
+    "the Go module and the check of its API": Group(
+        (
+            "sdks/test_go_readme.py::test_the_built_module_can_be_served",
+            "surface/test_go.py::test_a_changed_signature_is_noticed",
+        ),
+        ("tools/sdk_packages.py", "tests/surface/go_api/"),
+    ),
+    "further scenarios with real processes": Group(
+        (
+            "feeds/test_cluster.py::test_kills_freezes_and_a_lost_quorum",
+            "feeds/test_nats.py::test_a_feed_survives_the_loss_of_each_of_three_servers",
+            "process/features/test_conversion.py",
+            "process/features/test_tls.py::test_a_released_cluster_enables",
+            "process/limits/test_small_volume.py",
+            "process/upgrades/test_cart.py",
+            "process/upgrades/test_logs.py",
+            "process/upgrades/test_shops.py",
+        )
+    ),
     "further scenarios on Kubernetes": Group(
         ("kube/test_pushed_images.py", *(f"kube/scenarios/test_{name}.py" for name in _SCENARIOS))
     ),
