@@ -174,5 +174,5 @@ async def test_a_scan_passes_over_a_host_that_is_starting(server, url, worker):
         both = url.replace(server.url, url_of(port, server.port))
         async with contextlib.aclosing(await open_scan(both)) as scan:
             assert [row async for row in scan.due()] == []
-        with pytest.raises(ConnectionError, match=r"host 1: .*starting up; host 2: .*stranger"):
-            await open_scan(both.replace("parti@", "stranger@"))
+        with pytest.raises(ConnectionError, match=r"host 1: .*starting up; host 2: .*unknown_role"):
+            await open_scan(both.replace("parti@", "unknown_role@"))
