@@ -54,6 +54,7 @@ class DialledStream:
         self._hello = hello
         self._bytes_max = bytes_max
         self._stream: FrameStream | None = None
+        self._handshake = asyncio.timeout(None)
         # Tracked separately from the futures, because their waiters may cancel them.
         self._is_open = False
         self._accepted: asyncio.Future[None] = loop.create_future()
@@ -73,8 +74,9 @@ class DialledStream:
                 await self._stream.closed
 
     async def _open(self, dial: Dial, handshake_ms: int) -> None:
+        self._handshake = asyncio.timeout(handshake_ms / 1000)
         try:
-            async with asyncio.timeout(handshake_ms / 1000):
+            async with self._handshake:
                 await dial(lambda: FrameStream(self, self._side, bytes_max=self._bytes_max))
                 await self._accepted
         except TimeoutError as error:
@@ -93,6 +95,10 @@ class DialledStream:
         if kind is not FrameKind.ACCEPTED or self._is_open:
             raise BadFrameError(f"unexpected {kind.name} frame")
         assert self._stream is not None
+        if self._handshake.expired():
+            return  # `run` is about to close the stream
+        # The owner sends at once, so the timeout must not end the stream from now on.
+        self._handshake.reschedule(None)
         self._is_open = True
         if not self._accepted.done():
             self._accepted.set_result(None)

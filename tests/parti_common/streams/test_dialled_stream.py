@@ -218,3 +218,23 @@ def test_cancelling_during_connect_does_not_hang(
             assert dialling.cancelled()
 
     run(cancel_early())
+
+
+async def test_a_stream_that_was_accepted_just_before_its_deadline_stays_open(
+    owner: _Owner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The owner has sent its messages by then, so their outcomes would be unknown."""
+    loop = asyncio.get_running_loop()
+    clock = loop.time
+
+    async def peer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await RawStream.over(reader, writer).read()
+        # The client's next turn of the loop finds both the acceptance and the due timeout.
+        writer.write(frame(ACCEPTED))
+        monkeypatch.setattr(loop, "time", lambda: clock() + 2)
+        await until(lambda: owner.stream, "the acceptance")
+
+    async with _peer(peer) as address:
+        failure = await _ends(owner, address, handshake_ms=2_000)
+    assert owner.stream is not None
+    assert "handshake" not in failure.message
