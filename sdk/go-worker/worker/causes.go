@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/parti-dev/parti/sdk/go/parti"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -55,4 +56,11 @@ func stemsFrom(ctx context.Context, err error) bool {
 		return !slices.ContainsFunc(err.Unwrap(), func(part error) bool { return !stemsFrom(ctx, part) })
 	}
 	return err == ctx.Err() || err == context.Cause(ctx) || status.Code(err) == codes.Canceled
+}
+
+// isIndirect reports whether a handler failed because one of its calls through parti did. Such a
+// failure does not hold a release: its cause may be overload, or an older pod.
+func isIndirect(err error) bool {
+	defer func() { _ = recover() }() // the methods of a nil pointer may panic: that is a real failure
+	return parti.ReasonOf(err) != ""
 }

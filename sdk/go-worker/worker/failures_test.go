@@ -190,3 +190,16 @@ func TestARetryLogsEachNewKindOfError(t *testing.T) {
 		log.Expect(t, 1, "malformed")
 	})
 }
+
+func TestOnlyAFailedCallMakesAFailureIndirect(t *testing.T) {
+	e, m := &epoch{alive: t.Context()}, &Message{ctx: &lazyContext{parent: t.Context()}}
+	for err, want := range map[error]bool{
+		errors.New("sold out"): false,
+		(*Error)(nil):          false,
+		fmt.Errorf("no order: %w", invalid(errors.New("key"))): true,
+	} {
+		if got := e.detailOf(m, err); got.Indirect != want {
+			t.Errorf("got %v", got)
+		}
+	}
+}

@@ -251,6 +251,7 @@ func (e *epoch) detailOf(m *Message, err error) *pb.ErrorDetail {
 		detail.Reason = pb.Reason_REASON_CANCELLED
 	default:
 		detail.Reason, detail.Executed = pb.Reason_REASON_HANDLER_FAILED, pb.Executed_EXECUTED_YES
+		detail.Indirect = isIndirect(err)
 	}
 	return detail
 }

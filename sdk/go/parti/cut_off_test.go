@@ -3,6 +3,7 @@ package parti
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"testing"
 	"time"
 )
@@ -54,6 +55,21 @@ func TestAMethodThatIsCutOffAfterATurnLeavesTheAnswerToTheHostsTimeout(t *testin
 		done := newDispatcher([]AnyKind{purse}, failingKeys{}, func(*invocation, error) {}).run(t.Context(), l, nil)
 		if done.Failed == "" || (ofMethod.Err() == context.DeadlineExceeded) != row.held {
 			t.Errorf("%+v: got %+v after %v", row, done, ofMethod.Err())
+		}
+	}
+}
+
+func TestOnlyAFailedCallMakesAFailureIndirect(t *testing.T) {
+	purse := NewKind[struct{ Cents int }]("Purse")
+	NewShared(purse, "pay", func(s *Shared[struct{ Cents int }], key string) (int, error) {
+		_, err := Remote[int, int]("Purse", "add").Call(s.Context(), s, key, 5)
+		return 0, errors.Join(errors.New("not paid"), err)
+	})
+	for key, want := range map[string]bool{`"b"`: false, `"wrong"`: true} {
+		l := &line{Kind: "Purse", Method: "pay", Key: "a", Args: []json.RawMessage{[]byte(key)}, Version: 1, TimeoutMs: 20_000}
+		done := newDispatcher([]AnyKind{purse}, failingKeys{}, func(*invocation, error) {}).run(t.Context(), l, nil)
+		if done.Failed == "" || done.Indirect != want {
+			t.Errorf("%s: got %+v", key, done)
 		}
 	}
 }

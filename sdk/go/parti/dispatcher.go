@@ -52,6 +52,7 @@ type answer struct {
 	Error      string                       `json:"error,omitempty"`
 	Args       json.RawMessage              `json:"args,omitempty"`
 	Failed     string                       `json:"failed,omitempty"`
+	Indirect   bool                         `json:"indirect,omitempty"`
 	Refused    string                       `json:"refused,omitempty"`
 	Busy       string                       `json:"busy,omitempty"`
 }

@@ -129,3 +129,10 @@ func isTransient(err error) bool {
 	return hasReason(err, "CONNECTION_LOST", "DEADLINE_EXCEEDED", "DRAINING", "NO_LEADER",
 		"NOT_READY", "OVERLOADED", "PARKING_FULL", "PROPOSAL_DROPPED")
 }
+
+// isIndirect reports whether a method failed because one of its calls through parti did. Such a
+// failure does not hold a release: its cause may be overload, or an older pod.
+func isIndirect(err error) bool {
+	defer func() { _ = recover() }() // the methods of a nil pointer may panic: that is a real failure
+	return ReasonOf(err) != ""
+}

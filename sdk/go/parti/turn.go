@@ -263,5 +263,5 @@ func (in *invocation) fail(err error) *answer {
 	if cut := in.cutOff.Load(); cut != nil && (cut.Executed != ExecutedNo || in.callCount.Load() > 1) {
 		<-in.ctx.Done()
 	}
-	return &answer{Failed: fmt.Sprintf("%.1000s", err.Error())}
+	return &answer{Failed: fmt.Sprintf("%.1000s", err.Error()), Indirect: isIndirect(err)}
 }

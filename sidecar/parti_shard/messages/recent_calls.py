@@ -24,8 +24,8 @@ from parti_shard.messages.arrival import Arrival
 WINDOW_S: Final = 30
 FAILING_KEYS_MAX: Final = 1_024
 
-# How the SDKs' errors and timeouts appear in the text of a failure. Go's errors include the text of
-# their causes, and neither HTTP workers nor SDKs up to 0.7 set `indirect`.
+# How errors appear in the text of a failure that lacks `indirect`: from the SDKs up to 0.7, from
+# Go's of 0.8, or from an HTTP worker. The text of Go's standard library marks a timeout.
 _INDIRECT: Final = re.compile(
     r"\(executed: \w+\)|\bPartiError: |\bTimeoutError: |context deadline exceeded| has timed out$"
 )
