@@ -68,12 +68,17 @@ async def undiallable(cluster):
     return Fault(dialling(cluster, cluster.hosts, [hidden]), lost=hidden)
 
 
-async def wrong_mtu(cluster):
-    """The network drops large packets from and to the last host, and reports that to nobody."""
-    *others, host = cluster.hosts
+async def wrong_mtu(cluster, host=""):
+    """The network drops large packets from and to one host, and reports that to nobody."""
+    host = host or cluster.hosts[-1]
+    others = [each for each in cluster.hosts if each != host]
     matches = [f'{side} "{host}" meta length > 1300' for side in ("iifname", "oifname")]
     ways = {pair: {"small packets"} for each in others for pair in ((host, each), (each, host))}
     return Fault(matches, ways, bound_s=10, padding=LARGE_BYTES)
+
+
+async def wrong_mtu_at_the_leader(cluster):
+    return await wrong_mtu(cluster, await cluster.leader())
 
 
 async def inject(network, clusters, make, verdict="drop"):

@@ -136,6 +136,7 @@ SCENARIOS = {
     "large-packets-without-detours": Scenario(large_packets_dropped, flags=NO_DETOURS),
     **{f"{name}-{how}": of(how) for name, of in FAULTS.items() for how in healing.VERDICTS},
     "mtu": healed(healing.wrong_mtu),
+    "mtu-at-leader": healed(healing.wrong_mtu_at_the_leader),
     "detour": Scenario(healing.a_detour_is_taken_and_reported, tls=True, awaits_return=False),
     "relay-killed": Scenario(healing.relay_killed, lease_ms=DEFAULT_LEASE_MS, hosts=4, tls=True),
     "restarts": Scenario(healing.restarts, hosts=4, tls=True),
