@@ -48,6 +48,7 @@ _ORDER = (
     "test_bad_release.py",
     "test_helm_wait.py",
     "test_releases.py",
+    "test_cut.py",
     "test_storage_class.py",
     "test_from_deployment.py",
     "test_helm_restore.py",
