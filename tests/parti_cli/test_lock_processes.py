@@ -78,9 +78,7 @@ async def rig(tmp_path):
             yield created
 
 
-@pytest.mark.parametrize(
-    "cause", ["loss", signal.SIGTERM, pytest.param(signal.SIGHUP, marks=pytest.mark.long)]
-)
+@pytest.mark.parametrize("cause", ["loss", signal.SIGTERM])
 async def test_the_children_of_a_stopped_command_end_but_no_others(rig, cause):
     shell = ["sh", "-c", './child inherited & exec "$@"', "sh"]
     ttl = "9" if cause == "loss" else "3600"
@@ -118,14 +116,22 @@ async def test_a_command_may_start_programs_to_clean_up(rig, cause):
     assert (rig.folder / "cleaned").exists()
 
 
-async def test_a_command_that_ends_by_itself_keeps_its_background_processes(rig):
-    """It has taken SIGHUP as a request, and its orphans do not pile up as zombies."""
-    rig.start("trap 'exit 3' HUP; (./child brief &); ./child kept & wait")
+@pytest.mark.parametrize(
+    ("trap", "number", "code"),
+    [
+        ("trap 'exit 3' HUP", signal.SIGHUP, 3),
+        ("trap 'exit 143' TERM", signal.SIGTERM, 143),
+        ("true", signal.SIGHUP, 129),  # as when a terminal closes, which `nohup` must survive
+    ],
+)
+async def test_a_handled_signal_or_a_hangup_leaves_background_processes(rig, trap, number, code):
+    """Meanwhile, the command's orphans do not pile up as zombies."""
+    rig.start(f"{trap}; (./child brief &); ./child kept & wait")
     brief, kept = await rig.children("brief", "kept")
     (rig.folder / "brief").unlink()
     await until(lambda: identify(brief.pid) != brief, "the orphan's collection")
-    rig.process.send_signal(signal.SIGHUP)
-    assert await rig.exit_code() == 3
+    rig.process.send_signal(number)
+    assert await rig.exit_code() == code
     assert is_running(kept)
 
 

@@ -99,9 +99,9 @@ def lock(
     not acquired or was lost.
 
     If the lock is lost, the command and its child processes receive SIGTERM, and are killed 5 s
-    later. A SIGTERM to `parti lock` goes to the command, and the children that it leaves behind are
-    then stopped in the same way. Daemons that have detached keep running. If `parti lock` is
-    killed, so is the command, but its children live on, and the lock is free when its TTL expires.
+    later. A SIGTERM to `parti lock` goes to the command. If the command does not handle it, its
+    children are stopped in the same way. Daemons that have detached keep running. If `parti lock`
+    is killed, so is the command, but its children live on, and the lock is free after its TTL.
     On other systems than Linux, only the command gets signals, and it survives a killed
     `parti lock`.
 
@@ -201,8 +201,8 @@ def _held_by_other(name: str) -> str:
 async def _run_while_held(held: parti.Lock, command: Sequence[str]) -> int:
     """Run the command and return its exit code. Raises CliError if the lock is lost.
 
-    A signal goes only to the command, which may stop its children in its own way. Those that it
-    leaves behind are stopped before the lock is released.
+    A signal goes only to the command, which may handle it and stop its children in its own way. If
+    SIGTERM kills it instead, they are stopped before the lock is released.
     """
     environment = os.environ | {"PARTI_LOCK_NAME": held.name, "PARTI_LOCK_TOKEN": str(held.token)}
     wrapped = (sys.executable, "-I", "-S", exec_child.__file__, str(os.getpid()), *command)
@@ -233,12 +233,10 @@ async def _run_while_held(held: parti.Lock, command: Sequence[str]) -> int:
         result = _still_running(left) if left else "the command was stopped"
         raise CliError(f"the lock {held.name} was lost, and {result}")
     code = await ending
-    code = code if code >= 0 else 128 - code
-    # A command may take SIGHUP for a request to reload, and end normally much later.
-    was_stopped = signal.SIGTERM in received or code - 128 in received
+    was_stopped = signal.SIGTERM in received and code == -signal.SIGTERM
     if was_stopped and (left := await descendants.stop(process, TERMINATE_S)):
         output.note(f"parti: {_still_running(left)}")
-    return code
+    return code if code >= 0 else 128 - code
 
 
 def _still_running(pids: Sequence[int]) -> str:
