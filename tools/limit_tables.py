@@ -943,16 +943,11 @@ FEEDS = (
         "feeds/test_timeouts.py::test_a_source_that_hangs_while_it_opens_is_opened_again",
     ),
     row(
-        "The NATS subjects that are searched for stray records",
-        feeds.STRAY_SUBJECTS_MAX,
-        "Only subjects without a partition are searched, also if the names exceed half of "
-        "`max_payload`. If none is found there, the count is unknown.",
-        "feeds/test_strays.py::test_a_large_stream_is_searched_only_for_untransformed_subjects",
-    ),
-    row(
-        "The Redis keys that are searched for stray records",
-        feeds.STRAY_KEYS_MAX,
-        "Only likely names are searched. If none is found there, the count is unknown.",
+        "The NATS subjects or Redis keys that are searched for stray records",
+        feeds.STRAY_NAMES_MAX,
+        "Only likely places are searched, also if NATS subjects exceed half of `max_payload`, or "
+        f"{feeds.STRAY_TRANSFORMED_MAX:,} with a transform. If none is found there, the count is "
+        "unknown.",
         "feeds/test_strays.py::test_redis_streams_with_other_numbers_are_strays",
     ),
     row(

@@ -91,7 +91,7 @@ async def test_a_record_is_a_stray_exactly_if_no_filter_of_the_server_matches(na
 
 
 async def test_a_large_stream_is_searched_only_for_untransformed_subjects(nats, monkeypatch):
-    monkeypatch.setattr(limits, "STRAY_SUBJECTS_MAX", 0)
+    monkeypatch.setattr(limits, "STRAY_TRANSFORMED_MAX", 0)
     name = await redeclared(nats, 1)
     await nats.create(name, 1)
     async with nats.source(name) as source:
@@ -120,6 +120,23 @@ async def test_the_subjects_of_a_healthy_stream_with_many_keys_are_never_listed(
     assert set(matched) == {0}
 
 
+@pytest.mark.parametrize(("keys", "is_searched"), [(12_000, True), (36_000, False)])
+async def test_a_stream_without_a_transform_is_searched_while_its_subjects_may_fit_a_message(
+    nats, keys, is_searched
+):
+    name = await nats.stream()
+    await nats.call("STREAM.UPDATE", name, {"name": name, "subjects": [f"{name}.>"]})
+    async with await connect(nats.address) as client:
+        for key in range(keys):
+            await client.publish(f"{name}.{key % 2}.{key}", b"1")
+            if key % 4_000 == 3_999:
+                await client.request(f"{name}.9.lost", b"1", timeout=30)
+    subject = f"{name}.{{partition}}.{{key}}"
+    async with NatsStream(name, nats.address, subject=subject, partitions=2) as source:
+        expected = {f"{name}.9.lost": keys // 4_000} if is_searched else None
+        assert await source.stray_records() == expected
+
+
 @pytest.mark.parametrize("error", [ConnectionError("no answer"), ApiError("denied")], ids=repr)
 async def test_prepare_restores_a_transform_although_the_count_fails(
     nats, monkeypatch, caplog, error
@@ -145,7 +162,7 @@ async def test_redis_streams_with_other_numbers_are_strays(brokers, monkeypatch)
             await redis.xadd(name + ending, {"key": "a"})
     async with broker.source(name, 2) as source:
         assert await source.stray_records() == {name + one: 1 for one in likely + others}
-        monkeypatch.setattr(limits, "STRAY_KEYS_MAX", 0)
+        monkeypatch.setattr(limits, "STRAY_NAMES_MAX", 0)
         assert await source.stray_records() == {name + one: 1 for one in likely}
 
 

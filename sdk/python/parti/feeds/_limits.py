@@ -38,8 +38,9 @@ CANCEL_AGAIN_S: Final = 0.2
 CANCELS_MAX: Final = 10
 
 # A stream with more subjects, or a Redis with more keys, is searched only for likely stray records.
-STRAY_SUBJECTS_MAX: Final = 10_000
-STRAY_KEYS_MAX: Final = 100_000
+STRAY_NAMES_MAX: Final = 100_000
+# The limit for a stream whose likely stray records have a pattern, which is cheap to search for.
+STRAY_TRANSFORMED_MAX: Final = 10_000
 STRAY_TIME_SHARE: Final = 0.01  # the pause after a search is 100 times its duration
 STRAY_PAUSE_S_MAX: Final = 300.0
 

@@ -12,6 +12,7 @@ from parti.nats._layout import Layout
 from parti.nats._server import Server
 
 _SUBJECT_BYTES_MAX: Final = 4_096  # the server's default `max_control_line`
+_SUBJECT_BYTES_MIN: Final = 16  # a short subject with its count, as a list has it
 _PAST_THE_END: Final = (1 << 31) - 1
 _GROWTH: Final = 16  # from one list of subjects to the next
 
@@ -46,11 +47,13 @@ async def strays_of(
 
     The server sorts all matching subjects for each list, and publishers wait meanwhile. So in a
     large stream only the subjects that have missed the transform are listed, if a pattern can tell
-    them from the others. The same happens if the list would exceed a message.
+    them from the others. Without such a pattern, all are listed as long as they may fit a message.
     """
     template, complete = layout.template, False
     subjects: Mapping[str, int] = {}
-    if state.get("num_subjects", 0) <= limits.STRAY_SUBJECTS_MAX:
+    fitting = (await server.client()).max_payload // 2 // _SUBJECT_BYTES_MIN
+    most = limits.STRAY_TRANSFORMED_MAX if template.shows_transform else limits.STRAY_NAMES_MAX
+    if state.get("num_subjects", 0) <= min(most, fitting):
         subjects, complete = await subjects_of(server)
     if not complete and template.shows_transform:
         untransformed, _ = await subjects_of(server, template.subjects)

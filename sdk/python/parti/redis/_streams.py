@@ -169,7 +169,7 @@ class RedisStreams(ProvingSource):
         """Count the entries of streams with the feed's name, and no number or a wrong one."""
         # Publishers without partitions, with too many, or with a signed hash write to these.
         keys = {self.name, self._stream(self.partitions), self._stream(-1)}
-        if complete := await redis.dbsize() <= limits.STRAY_KEYS_MAX:
+        if complete := await redis.dbsize() <= limits.STRAY_NAMES_MAX:
             prefix = re.escape(f"{self.name}:")  # which also escapes the wildcards of Redis
             async for found in redis.scan_iter(f"{prefix}*", 1_000, "stream"):
                 if re.fullmatch(rf"{prefix}-?\d+", key := found.decode(errors="replace")):
