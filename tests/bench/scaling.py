@@ -1,9 +1,10 @@
 """Times the start, a roll and the scaling of a PartiCluster, a StatefulSet and a Deployment.
 
 All three have the same HTTP server, a readiness probe every 2 s, and a pause of 5 s before the
-server stops. The PartiCluster has the gateway and default settings. A client sends ten requests a
-second through the Service, without retries. The run needs root, and starts a testbed unless
-PARTI_KUBECONFIG names a cluster. It exits with 1 if the PartiCluster misses a target.
+server stops. The PartiCluster has the gateway and default settings. Like its pods, those of the
+StatefulSet each have a volume claim. A client sends ten requests a second through the Service,
+without retries. The run needs root, and starts a testbed unless PARTI_KUBECONFIG names a cluster.
+It exits with 1 if the PartiCluster misses a target.
 """
 
 from __future__ import annotations
@@ -37,6 +38,7 @@ CLIENT_PAUSE_S = 0.1
 REST_S = 5.0
 DEADLINE_S = 300.0
 LABELS = {"timed": "yes"}
+CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
 
 
 @dataclass(frozen=True)
@@ -85,6 +87,9 @@ def objects(kind: str, work: Work, image: str) -> list[dict]:
     spec["selector"] = {"matchLabels": LABELS}
     if kind == PEER:
         spec["podManagementPolicy"] = "Parallel"
+        spec["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": CLAIM}]
+        spec["persistentVolumeClaimRetentionPolicy"] = {"whenScaled": "Delete"}
+        server["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
     service = {"selector": LABELS, "ports": [{"port": 80, "targetPort": PORT}]}
     return [
         {**named, "apiVersion": "apps/v1", "spec": spec},
