@@ -15,6 +15,7 @@ from parti_common.formats.gateway_routes import (
     routes_from_objects,
     routes_to_json,
 )
+from parti_common.gateway_times import derive_gateway_times
 from parti_operator import names
 from parti_operator.spec.problems import Problem
 from parti_operator.spec.reading import Section
@@ -22,8 +23,6 @@ from parti_operator.spec.settings import read_server, text_variables
 from parti_operator.spec.template_rules import running_containers
 from parti_operator.spec.values import ClusterSpec, Gateway
 
-FINISH_MS_DEFAULT: Final = 5_000
-SAVE_MS_RESERVED: Final = 500  # the default save time shrinks to this in a short handover
 _TIME_MS_MAX: Final = 3_600_000
 # The variable and the lowest value of each duration.
 _TIMES: Final = {
@@ -63,8 +62,9 @@ def read_gateway(spec: Section) -> Gateway | None:
         speaks_grpc=speaks_grpc,
         server=server,
         routes=routes,
-        closing_ms=times.get("finishTime", FINISH_MS_DEFAULT)
-        + times.get("saveTime", SAVE_MS_RESERVED),
+        closing_ms=derive_gateway_times(
+            finish_ms=times.get("finishTime"), save_ms=times.get("saveTime")
+        ).closing_ms,
         settings=(
             (names.GATEWAY_ROUTES_VARIABLE, routes_to_json(routes)),
             (_SERVER_URL, f"http://127.0.0.1:{server.port}"),

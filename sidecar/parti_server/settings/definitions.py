@@ -34,12 +34,26 @@ class Setting(msgspec.Struct, frozen=True):
 
 def setting(kind: Kind, help_text: str, *, default: Any = MISSING) -> Any:
     """Return the field of a setting."""
-    return field(default=default, metadata={"kind": kind, "help": help_text})
+    return field(default=default, metadata={"kind": kind, "help": help_text, "default": default})
+
+
+def adaptive_setting(kind: Kind, help_text: str, *, usually: object) -> Any:
+    """Return the field of a setting whose default adapts, and which is None unless it is set.
+
+    The help and the manual show `usually` as its default.
+    """
+    return field(default=None, metadata={"kind": kind, "help": help_text, "default": usually})
 
 
 def settings_of(fields: Iterable[Field[Any]], prefix: str) -> tuple[Setting, ...]:
     """Return the definitions of these fields, whose variables begin with `prefix`."""
     return tuple(
-        Setting(x.name, x.metadata["kind"], x.metadata["help"], x.default, prefix + x.name.upper())
+        Setting(
+            x.name,
+            x.metadata["kind"],
+            x.metadata["help"],
+            x.metadata["default"],
+            prefix + x.name.upper(),
+        )
         for x in fields
     )

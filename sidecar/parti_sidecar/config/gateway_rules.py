@@ -34,12 +34,12 @@ def _has_one_worker(config: SidecarConfig) -> str | None:
 
 
 def _handover_fits(config: SidecarConfig) -> str | None:
-    finish_ms, save_ms = config.gateway_finish_ms, config.gateway_reserved_save_ms
-    if not config.gateway_server_url or finish_ms + save_ms < config.handover_ms:
+    times = config.gateway_times
+    if not config.gateway_server_url or times.closing_ms < config.handover_ms:
         return None
     return (
-        f"gateway_finish_ms ({finish_ms}) plus gateway_save_ms ({save_ms}) must be below "
-        f"handover_ms ({config.handover_ms})"
+        f"gateway_finish_ms ({times.finish_ms}) plus gateway_save_ms ({times.reserved_save_ms}) "
+        f"must be below handover_ms ({config.handover_ms})"
     )
 
 

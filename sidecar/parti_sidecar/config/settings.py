@@ -22,10 +22,18 @@ import msgspec
 
 from parti_common.formats import gateway_routes
 from parti_common.formats.gateway_routes import GatewayProtocol
+from parti_common.gateway_times import (
+    FINISH_MS,
+    SAVE_MS,
+    WAIT_MS,
+    GatewayTimes,
+    derive_gateway_times,
+)
 from parti_common.logs import LogFormat, LogLevel
 from parti_common.net.addresses import join_address, split_address
 from parti_common.timeouts import derive_timeouts
 from parti_kv.limits import STORE_BYTES_MAX, STORE_BYTES_MAX_MAX
+from parti_server.settings.definitions import adaptive_setting as _adaptive_setting
 from parti_server.settings.definitions import setting as _setting
 from parti_server.settings.definitions import settings_of
 from parti_server.settings.kinds import (
@@ -131,15 +139,6 @@ def _size(default: int, help_text: str) -> Any:
     return _setting(Number(1, _BYTES_MAX, "BYTES"), help_text, default=default)
 
 
-_WAIT_MS = 10_000
-_WAIT_MARGIN_MS = 4_500  # what the default wait leaves for a release and the next grant
-_SAVE_RESERVED_MS = 500  # the part of the default save time that every handover must have room for
-
-
-class _Default(int):
-    """A number that the user has not set, which may adapt to the other settings."""
-
-
 class Routes(msgspec.Struct, frozen=True):
     """Routes: a JSON list of objects, or one or a list of `PATH[,header=NAME]`. Kept as JSON."""
 
@@ -230,19 +229,19 @@ class GatewaySettings:
     gateway_finish_ms: int = _setting(
         Number(0, _HOUR_MS, "MS"),
         "how long responses may continue once a move has begun",
-        default=5_000,
+        default=FINISH_MS,
     )
-    gateway_save_ms: int = _setting(
+    gateway_save_ms: int | None = _adaptive_setting(
         Number(0, _HOUR_MS, "MS"),
         "how long the server needs to save and forget a key after its last connection has closed; "
         "the default shrinks to what handover_ms leaves, but not below 500",
-        default=_Default(1_250),
+        usually=SAVE_MS,
     )
     gateway_wait_ms: int = _setting(
         Number(1, _HOUR_MS, "MS"),
         "how long a request waits for an owner; the default grows with gateway_finish_ms and "
         "gateway_save_ms",
-        default=_WAIT_MS,
+        default=WAIT_MS,
     )
     gateway_requests_max: int = _setting(
         Number(0, 1_000_000),
@@ -278,38 +277,13 @@ class GatewaySettings:
     )
 
     @property
-    def gateway_reserved_save_ms(self) -> int:
-        """The part of the save time that a handover reserves: all of it, if the user has set it."""
-        is_default = isinstance(self.gateway_save_ms, _Default)
-        return _SAVE_RESERVED_MS if is_default else self.gateway_save_ms
-
-    @property
-    def gateway_closing_ms(self) -> int:
-        """The time that a graceful move reserves for the last responses and the save."""
-        return self.gateway_finish_ms + self.gateway_reserved_save_ms
-
-    @property
-    def gateway_longest_wait_ms(self) -> int:
-        """How long a request waits for an owner. The default outlasts a graceful move."""
-        if self.gateway_wait_ms != _WAIT_MS:
-            return self.gateway_wait_ms
-        return max(_WAIT_MS, self.gateway_closing_ms + _WAIT_MARGIN_MS)
-
-    @property
-    def gateway_extra_wait_ms(self) -> int:
-        """Return how much longer than `gateway_wait_ms` a request may wait for an owner.
-
-        The default save time is longer than the part that a handover reserves. The difference is
-        added to a wait that the user has changed, so that it causes no 503 during a move.
-        Shortening the save instead could lose data.
-
-        Nothing is added to the default wait, which already outlasts a move, or to a wait that is
-        too short even for the reserved part.
-        """
-        reserved_ms = self.gateway_reserved_save_ms
-        if self.gateway_wait_ms == _WAIT_MS or self.gateway_wait_ms <= reserved_ms:
-            return 0
-        return self.gateway_save_ms - reserved_ms
+    def gateway_times(self) -> GatewayTimes:
+        """The effective save time and waits."""
+        return derive_gateway_times(
+            finish_ms=self.gateway_finish_ms,
+            save_ms=self.gateway_save_ms,
+            wait_ms=self.gateway_wait_ms,
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -681,5 +655,5 @@ SETTINGS = settings_of(
 
 
 def shown(config: SidecarConfig) -> dict[str, object]:
-    """Return the effective settings as plain values that load back to the same settings."""
+    """Return the effective settings as plain values; None for an adaptive one that is not set."""
     return {row.name: row.kind.show(getattr(config, row.name)) for row in SETTINGS}

@@ -161,8 +161,9 @@ def dump_config(config: SidecarConfig) -> str:
     if config.data_dir == _NO_DIRECTORY:
         del settings["data_dir"]
         comment = f"# {_DIRECTORY_MISSING}\n"
-    if config.gateway_reserved_save_ms != config.gateway_save_ms:  # a given value would not adapt
-        comment += f"# gateway_save_ms: up to {settings.pop('gateway_save_ms')}\n"
+    if config.gateway_save_ms is None:  # a given value would not adapt
+        del settings["gateway_save_ms"]
+        comment += f"# gateway_save_ms: up to {config.gateway_times.save_ms}\n"
     return comment + yaml.safe_dump(settings, sort_keys=False, default_flow_style=False)
 
 

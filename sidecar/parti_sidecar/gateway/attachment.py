@@ -76,7 +76,7 @@ class Attachment:
                     task.cancel()
             if self._epochs.owned:  # the process has exited, which closed the server's connections
                 self._detach_reason = "the gateway process has exited"
-                await asyncio.sleep(self._config.gateway_save_ms / 1000)
+                await asyncio.sleep(self._config.gateway_times.save_ms / 1000)
         finally:
             unsubscribe()
             sidecar.remove_writer(Destination(WORKER, self._worker))

@@ -83,6 +83,7 @@ class Epochs:
         self.hooks: list[Owned] = []  # each needs the PUT or DELETE that its stage names
         self.report = WorkerInput()
         self._settings = settings
+        self._times = settings.gateway_times
         self._timed: dict[Owned, None] = {}
         self._drained_ms = 0
         self._moves_at_once = 1
@@ -97,22 +98,22 @@ class Epochs:
         if was_released:
             self._prepare(owned)
         else:
-            wait_ms = self._settings.gateway_reserved_save_ms + EXPIRY_MARGIN_MS
+            wait_ms = self._times.reserved_save_ms + EXPIRY_MARGIN_MS
             self._enter(owned, Stage.WAITING, now_ms + wait_ms)
 
     def revoke(self, owned: Owned, now_ms: int, within_ms: int | None = None) -> None:
         """Wind an epoch down. `within_ms` is the time until the router cuts it off, if it does."""
-        settings, owned.is_revoked = self._settings, True
+        times, owned.is_revoked = self._times, True
         if owned.stage not in (Stage.SERVING, Stage.CLOSING):
             return
-        until_ms = now_ms + max(settings.gateway_finish_ms, 2 * CLOSE_MS)
+        until_ms = now_ms + max(times.finish_ms, 2 * CLOSE_MS)
         overdue_ms = until_ms + UNHURRIED_MS
         if within_ms is not None:
-            latest_ms = within_ms - settings.gateway_reserved_save_ms - KILL_MARGIN_MS
+            latest_ms = within_ms - times.reserved_save_ms - KILL_MARGIN_MS
             overdue_ms = now_ms + max(latest_ms, min(CONFIRM_MS, within_ms * 3 // 4))
             until_ms = min(until_ms, overdue_ms - CONFIRM_MS)
             owned.deadline_ms = now_ms + within_ms - KILL_MARGIN_MS
-            overdue_ms = max(owned.deadline_ms - settings.gateway_save_ms, until_ms + CONFIRM_MS)
+            overdue_ms = max(owned.deadline_ms - times.save_ms, until_ms + CONFIRM_MS)
         self._close(owned, owned.announced_ms or now_ms, until_ms, overdue_ms)
 
     def cancel(self, owned: Owned, now_ms: int) -> None:
@@ -128,8 +129,8 @@ class Epochs:
         owned = self.owned.get((notice.partition, notice.epoch))
         if owned is None or owned.stage is not Stage.CLOSING:
             return
-        saved_ms = notice.used_ms + self._settings.gateway_reserved_save_ms
-        whole_ms = notice.used_ms + self._settings.gateway_save_ms
+        saved_ms = notice.used_ms + self._times.reserved_save_ms
+        whole_ms = notice.used_ms + self._times.save_ms
         if notice.used_ms and whole_ms > max(saved_ms, now_ms):
             owned.release_ms = min(whole_ms, owned.deadline_ms or whole_ms)
             if self._drained_ms:
@@ -171,7 +172,7 @@ class Epochs:
     def _next_moves_ms(self) -> int:
         """Return when the running moves must end so that all others fit into the drain."""
         rounds = (len(self.owned) - 1) // self._moves_at_once
-        round_ms = self._settings.gateway_reserved_save_ms + MOVE_MS
+        round_ms = self._times.reserved_save_ms + MOVE_MS
         return self._drained_ms - LEAVE_MS - rounds * round_ms
 
     def _enter(self, owned: Owned, stage: Stage, due_ms: int = 0) -> None:

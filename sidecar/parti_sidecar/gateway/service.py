@@ -72,13 +72,13 @@ class GatewayService:
         self._wanted: asyncio.Queue[MemberId] = asyncio.Queue()  # at most one entry per member
         self._left: asyncio.Event | None = None
         self._partitions_sent = 0
-        if config.gateway_longest_wait_ms <= config.gateway_closing_ms:
+        if config.gateway_times.wait_ms <= config.gateway_times.closing_ms:
             event(
                 _log,
                 "requests may get 503 during a graceful move: raise gateway_wait_ms (waitTime)",
                 level=logging.WARNING,
                 wait_ms=config.gateway_wait_ms,
-                finish_and_save_ms=config.gateway_closing_ms,
+                finish_and_save_ms=config.gateway_times.closing_ms,
             )
         for_clients, self.address = bind_socket(config.gateway_address)
         self._listeners = [for_clients]
@@ -145,8 +145,8 @@ class GatewayService:
             server_port=endpoint.port if endpoint else 0,
             server_socket=endpoint.socket if endpoint else "",
             finish_ms=config.gateway_finish_ms,
-            wait_ms=config.gateway_longest_wait_ms,
-            extra_wait_ms=config.gateway_extra_wait_ms,
+            wait_ms=config.gateway_times.wait_ms,
+            extra_wait_ms=config.gateway_times.extra_wait_ms,
             evict_path=config.gateway_evict_path,
             partitions_path=config.gateway_partitions_path,
             requests_max=config.gateway_requests_max,

@@ -109,7 +109,7 @@ def test_fields_that_do_not_fit_grpc_are_refused(fields) -> None:
 def test_the_defaults_that_the_operator_checks_are_the_sidecars() -> None:
     gateway, defaults = cluster_spec(gateway=GATEWAY).gateway, GatewaySettings()
     assert gateway is not None
-    assert gateway.closing_ms == defaults.gateway_closing_ms
+    assert gateway.closing_ms == defaults.gateway_times.closing_ms
 
 
 def test_only_the_server_gets_the_port_and_a_hook_that_outlasts_the_endpoint() -> None:

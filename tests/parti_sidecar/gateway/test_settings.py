@@ -9,7 +9,7 @@ import pytest
 
 from parti_cli.dev.launching import import_path_environment
 from parti_server.settings.kinds import BadValueError
-from parti_sidecar.config.settings import EvictPath, GatewaySettings, Routes, ServerUrl
+from parti_sidecar.config.settings import EvictPath, Routes, ServerUrl
 from parti_sidecar.config.sources import ConfigError, dump_config, load_config, parse_arguments
 from parti_sidecar.gateway.service import GatewayService
 from parti_sidecar.metrics.meters import Meters
@@ -71,38 +71,19 @@ def test_paths_and_routes_must_fit_the_protocol(flags, named):
 
 
 @pytest.mark.parametrize(
-    ("given", "wait_ms"),
+    ("flags", "waits_ms"),
     [
-        ({}, 10_000),
-        ({"gateway_finish_ms": 0}, 10_000),
-        ({"gateway_finish_ms": 14_000, "gateway_save_ms": 2_000}, 20_500),
-        ({"gateway_finish_ms": 14_000, "gateway_wait_ms": 3_000}, 3_000),
+        (["--gateway-wait-ms=1s"], (1_000, 1_750)),
+        (["--gateway-wait-ms=1s", "--gateway-save-ms=1250"], (1_000, 1_000)),
+        (["--gateway-finish-ms=8s"], (13_000, 13_000)),
     ],
 )
-def test_the_default_wait_for_an_owner_outlasts_a_graceful_move(given, wait_ms):
-    assert GatewaySettings(**given).gateway_longest_wait_ms == wait_ms
-
-
-@pytest.mark.parametrize(
-    ("given", "extra_ms"),
-    [
-        ({}, 0),
-        ({"gateway_wait_ms": 500}, 0),
-        ({"gateway_wait_ms": 1_000}, 750),
-        ({"gateway_wait_ms": 6_000}, 750),
-        ({"gateway_wait_ms": 6_000, "gateway_save_ms": 1_250}, 0),
-    ],
-)
-def test_only_the_reserved_save_time_counts_against_a_given_wait(given, extra_ms):
-    assert GatewaySettings(**given).gateway_extra_wait_ms == extra_ms
-
-
-def test_the_gateway_process_gets_the_extra_wait_for_an_owner():
+def test_the_gateway_process_gets_the_derived_waits(flags, waits_ms):
     addresses = "--gateway-address=127.0.0.1:0", "--gateway-link-address=127.0.0.1:0"
-    service = GatewayService(loaded("--gateway-wait-ms=1s", *addresses), None, Meters())
+    service = GatewayService(loaded(*flags, *addresses), None, Meters())
     service.close()
     settings = service._launch().settings
-    assert (settings.wait_ms, settings.owner_wait_ms) == (1_000, 1_750)
+    assert (settings.wait_ms, settings.owner_wait_ms) == waits_ms
 
 
 def test_only_a_given_save_time_has_to_fit_into_the_handover_as_a_whole(tmp_path):

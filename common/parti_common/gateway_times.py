@@ -1,0 +1,62 @@
+"""Derive the gateway's save time and waits from the three times that users may set.
+
+The sidecar and the operator share these rules, so that both accept the same settings. The CRD
+repeats the rule that `closing_ms` must be below the handover timeout.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+# The defaults of the sidecar's settings.
+FINISH_MS: Final = 5_000
+SAVE_MS: Final = 1_250
+WAIT_MS: Final = 10_000
+
+_RESERVED_SAVE_MS: Final = 500  # the part of the default save time that every handover has room for
+_WAIT_MARGIN_MS: Final = 4_500  # what the default wait leaves for a release and the next grant
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GatewayTimes:
+    """The effective times of a gateway."""
+
+    finish_ms: int  # how long responses may continue once a move has begun
+    reserved_save_ms: int  # the part of the save time that a handover must have room for
+    save_ms: int  # the whole save time, which the server gets as far as the deadlines allow
+    wait_ms: int  # how long a request waits, for an owner or for a slot at the server
+    extra_wait_ms: int  # how much longer than `wait_ms` it waits for an owner
+
+    @property
+    def closing_ms(self) -> int:
+        """The time that a graceful move reserves for the last responses and the save."""
+        return self.finish_ms + self.reserved_save_ms
+
+
+def derive_gateway_times(
+    *, finish_ms: int | None = None, save_ms: int | None = None, wait_ms: int | None = None
+) -> GatewayTimes:
+    """Return the effective times. None stands for a time that the user has not set.
+
+    A handover reserves all of a given save time, but only a part of the default one. The rest is
+    added to a given wait, so that it causes no 503 during a move. Shortening the save instead could
+    lose data. Nothing is added to a wait that is too short even for the reserved part.
+
+    The default wait grows until it outlasts a move. A given wait that equals the default does so
+    too, because `--print-config` writes that value.
+    """
+    finish_ms = FINISH_MS if finish_ms is None else finish_ms
+    reserved_ms, whole_ms = (_RESERVED_SAVE_MS, SAVE_MS) if save_ms is None else (save_ms, save_ms)
+    extra_ms = 0
+    if wait_ms is None or wait_ms == WAIT_MS:
+        wait_ms = max(WAIT_MS, finish_ms + reserved_ms + _WAIT_MARGIN_MS)
+    elif wait_ms > reserved_ms:
+        extra_ms = whole_ms - reserved_ms
+    return GatewayTimes(
+        finish_ms=finish_ms,
+        reserved_save_ms=reserved_ms,
+        save_ms=whole_ms,
+        wait_ms=wait_ms,
+        extra_wait_ms=extra_ms,
+    )
