@@ -6,8 +6,10 @@ completion are fast.
 
 from __future__ import annotations
 
+import gc
 import importlib
 import sys
+from types import ModuleType
 from typing import Any
 
 import click
@@ -77,6 +79,8 @@ _GROUPS = {
 }
 _COMMANDS = {name: row for group in _GROUPS.values() for name, row in group.items()}
 _UNIX_ONLY = ("dev", "lock")  # these commands need Unix process groups and signals
+# The context's object in the program `parti`. Any other program keeps its garbage collection.
+_OWN_PROCESS = object()
 
 
 def _wsl_hint(name: str) -> click.Command:
@@ -93,6 +97,21 @@ def _wsl_hint(name: str) -> click.Command:
     return refuse
 
 
+def _import_and_freeze(name: str) -> ModuleType:
+    """Import a module without collecting garbage, and exempt all existing objects from collection.
+
+    Imports create many objects that live until the exit, and searching them for garbage takes a
+    fifth of a short command's time. What the command creates afterwards is collected and finalized
+    as usual, also at the exit.
+    """
+    gc.disable()
+    try:
+        return importlib.import_module(name)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
 class LazyGroup(click.Group):
     """A group whose help comes from a table and whose commands are imported when they run."""
 
@@ -100,14 +119,15 @@ class LazyGroup(click.Group):
         """Return the command names in table order, which keeps related commands together."""
         return list(_COMMANDS)
 
-    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002 - click's signature
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Import the command; None lets click report a wrong name."""
         if cmd_name not in _COMMANDS:
             return None
         if sys.platform == "win32" and cmd_name in _UNIX_ONLY:
             return _wsl_hint(cmd_name)
         module, attribute, _ = _COMMANDS[cmd_name]
-        command = getattr(importlib.import_module(f"parti_cli.commands.{module}"), attribute)
+        load = _import_and_freeze if ctx.obj is _OWN_PROCESS else importlib.import_module
+        command = getattr(load(f"parti_cli.commands.{module}"), attribute)
         assert isinstance(command, click.Command), "the table names commands"
         return command
 
@@ -158,7 +178,7 @@ def main() -> None:
     """Entry point."""
     output.escape_unencodable()
     try:
-        root(prog_name="parti", windows_expand_args=False)
+        root(prog_name="parti", obj=_OWN_PROCESS, windows_expand_args=False)
     except SystemExit as ended:
         dashes = [argument for argument in sys.argv[1:] if has_typeset_dash(argument)]
         if ended.code == ExitCode.USAGE and dashes:

@@ -6,6 +6,7 @@ reach the sidecar of one pod through a forwarded port. Members are named after t
 
 from __future__ import annotations
 
+import gc
 import json
 import re
 from pathlib import Path
@@ -379,5 +380,6 @@ for _name, _text in (_FORWARDED | _FORWARDED_TO_APP_API).items():
 
 def main() -> None:
     """Entry point."""
+    gc.freeze()  # the imports live until the exit, so no collection needs to search them
     output.escape_unencodable()
     plugin(prog_name="kubectl parti", windows_expand_args=False)

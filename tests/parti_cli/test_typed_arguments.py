@@ -77,6 +77,7 @@ def test_a_typographic_dash_is_diagnosed(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(sys, "argv", ["parti", "members", "\u2014timeout", "5"])
+    monkeypatch.setattr("gc.freeze", lambda: None)  # it would keep the garbage of other tests
     with pytest.raises(SystemExit) as ended:
         main.main()
     assert ended.value.code == 2
