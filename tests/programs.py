@@ -241,12 +241,29 @@ def unpack_promtool(home: Path) -> None:
     (home / "promtool").symlink_to("package/usr/bin/promtool")
 
 
-def kafka_jars(home: Path) -> None:
-    """Download Apache Kafka as a folder of jars for the class path of `java`."""
-    shutil.copy(Path(__file__).with_name("feeds") / "kafka-pom.xml", home / "pom.xml")
+def download_jars(pom: Path, home: Path, name: str) -> None:
+    """Download the dependencies of a Maven project as a folder for the class path of `java`."""
+    shutil.copy(pom, home / "pom.xml")
     goal = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
     maven = str(Packaged("maven").get("mvn"))
-    run([maven, "-q", "-B", goal, "-DoutputDirectory=kafka"], folder=home, deadline_s=BUILD_S)
+    run([maven, "-q", "-B", goal, f"-DoutputDirectory={name}"], folder=home, deadline_s=BUILD_S)
+
+
+def kafka_jars(home: Path) -> None:
+    download_jars(Path(__file__).with_name("feeds") / "kafka-pom.xml", home, "kafka")
+
+
+def pekko_member() -> Built:
+    """A folder with the jars of Apache Pekko and of the member that `tests.bench.pekko` runs."""
+    pom, source = (ROOT / "tests/bench/pekko" / name for name in ("pom.xml", "Member.java"))
+
+    def build(home: Path) -> None:
+        download_jars(pom, home, "pekko")
+        javac, jar = map(Packaged("default-jdk-headless").get, ("javac", "jar"))
+        run([javac, "-cp", "pekko/*", "-d", "classes", source], folder=home, deadline_s=BUILD_S)
+        run([jar, "cf", "pekko/member.jar", "-C", "classes", "."], folder=home, deadline_s=BUILD_S)
+
+    return Built(hashlib.sha256(pom.read_bytes() + source.read_bytes()).hexdigest()[:12], build)
 
 
 PROGRAMS: Final[dict[str, Packaged | Built]] = {
@@ -315,6 +332,7 @@ BENCH_ONLY: Final = {
     "calls_go": go_folder(BENCH, "./calls_go"),
     "restate-server": restate_server("1.7.12"),
     "granian": python_package("granian", "2.8.10", "restate-sdk==1.5.5", "uvloop"),
+    "pekko": pekko_member(),
 }
 
 

@@ -28,6 +28,10 @@ class Group:
     tests: tuple[str, ...]  # the beginnings of their ids, below tests/
     folders: tuple[str, ...] = ()
     programs: tuple[str, ...] = ()  # builds that no other test of a short run needs
+    ignored: tuple[str, ...] = ()  # parts of `folders` that the tests do not use
+
+    def is_affected_by(self, path: str) -> bool:
+        return path.startswith(self.folders) and not path.startswith(self.ignored)
 
 
 _HELLO: Final = "process/http_workers/test_hello.py::test_the_hello_example_counts_visits"
@@ -86,6 +90,7 @@ GROUPS: Final = {
         ),
         ("tests/bench/",),
         ("http-load",),
+        ignored=("tests/bench/pekko/",),
     ),
     "the Go module and the check of its API": Group(
         (
@@ -142,7 +147,7 @@ def omitted(changed: Collection[str]) -> tuple[str, ...]:
     return tuple(
         f"tests/{test}"
         for group in GROUPS.values()
-        if not any(path.startswith(group.folders) for path in changed)
+        if not any(map(group.is_affected_by, changed))
         for test in group.tests
         if f"tests/{test}".partition("::")[0] not in changed
     )

@@ -42,6 +42,7 @@ RUN_BY = {
     "http_entry": "process/http_workers/test_bench.py",
     "items": "process/features/test_items.py",
     "long_calls": "process/partitions/test_long_calls.py",
+    "pekko/__main__": "bench/pekko/test_command.py",
     "scaling": "kube/scenarios/test_scaling_bench.py",
     "tracing": "process/watching/test_cost.py",
 }

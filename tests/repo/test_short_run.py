@@ -43,6 +43,12 @@ def test_a_group_runs_and_is_built_only_after_a_change_of_its_files(changed, run
     assert {"postgres", "nats-server", "redis-server", "kafka"} <= set(needed_programs([changed]))
 
 
+def test_an_ignored_part_of_a_groups_folder_does_not_start_its_tests():
+    trial = item("tests/bench/test_commands.py::test_a", "external")
+    assert chosen([trial], ["tests/bench/pekko/plan.py"]) == []
+    assert chosen([trial], ["tests/bench/pekko/plan.py", "tests/bench/stats.py"]) == [trial]
+
+
 @pytest.mark.parametrize(
     ("file", "marker", "more", "seeds"),
     [

@@ -12,6 +12,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from pathlib import Path
 
+UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 HOSTS = ("m1", "m2", "m3")
 ALL_HOSTS = "all.test"  # an alias on every host's line in /etc/hosts, as administrators write it
 

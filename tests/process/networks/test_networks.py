@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from parti_cli.dev.launching import import_path_environment
+from tests.process.networks.namespaces import UNSHARE
 from tests.process.networks.scenarios import SCENARIOS
 from tests.programs import program
 from tests.released.programs import released
@@ -28,7 +29,6 @@ pytestmark = [
     ),
 ]
 
-UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 SCENARIO_S = 280
 LOG_LINES_SHOWN = 25
 IN_CI = ("ipv6-dropped", "forgotten-connections", "detour")
