@@ -129,12 +129,12 @@ OUTAGES: Final = (
         (_RETURNS + "partitions_return_after_a_roll_in_little_more_than_two_moves",),
     ),
     Mutant(
-        "returns-urgent-beside-a-drained-member",
+        "returns-urgent-after-a-crash",
         "partitions return to a crashing application at every start",
         "parti_shard/placement/planning.py",
-        "_drain_is_running",
-        "return bool(drained) and not drained.isdisjoint(table.owner)",
-        "return bool(drained)",
+        "_classify",
+        "(returns and target not in given.crashed)",
+        "returns",
         (_RETURNS + "returns_to_a_crashing_application_obey_the_policy",),
     ),
     Mutant(

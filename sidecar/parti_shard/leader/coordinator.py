@@ -336,6 +336,7 @@ class Coordinator:
             load=self._load.loads if self._table.policy.load_aware else None,
             weights=self._items.sums,
             failed=self._members.failed,
+            crashed=self._members.crashed,
         )
         return make_plan(self._table, given)
 
@@ -496,7 +497,10 @@ class Coordinator:
         if any(self._keeper.is_stopped(session) for session in self._table.sessions):
             return
         self._window.clear()
-        self._improving = deque(self._make_plan().improving)
+        plan = self._make_plan()
+        # A return can become possible after the urgent moves were planned, as by a late grant.
+        returns = [move for move in plan.urgent if move.cause is Cause.REBALANCE]
+        self._improving = deque(returns + plan.improving)
         if self._improving:
             self._log_event(now_ms, f"rebalances {len(self._improving)} partitions")
 

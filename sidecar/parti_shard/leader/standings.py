@@ -13,6 +13,7 @@ from parti_shard.placement.failing_workers import (
 )
 from parti_shard.placement.flapping import Flapping
 from parti_shard.protocol.member_frames import Renew
+from parti_shard.state_machine.commands import Intent
 from parti_shard.state_machine.table import Table
 
 
@@ -31,10 +32,12 @@ class Standings:
         self.waiting: dict[MemberId, str] = {}  # the flapping members, with the reasons
         # The partitions that each member's worker has failed to start in its current session.
         self.failed: dict[MemberId, frozenset[PartitionId]] = {}
+        # The members that this leader saw fail as owners, and not leave gracefully since then.
+        self.crashed: set[MemberId] = set()
 
     def clear(self) -> None:
         self.reports, self.of, self.reasons, self.receivers = {}, {}, {}, frozenset()
-        self.waiting, self.failed = {}, {}
+        self.waiting, self.failed, self.crashed = {}, {}, set()
         self.failing_everywhere.clear()
 
     def record(self, renew: Renew, now_ms: int) -> bool:
@@ -63,6 +66,7 @@ class Standings:
         self.reports = {m: report for m, report in self.reports.items() if m in members}
         self.failed = {member: self.failed[member] for member in self.reports}
         judged = self._judge_all()
+        self.crashed = {member for member in members if self._has_crashed(member, judged)}
         failed_by_member = {member: report.not_taken for member, report in self.reports.items()}
         self.failing_everywhere.follow(failed_everywhere(judged, failed_by_member), now_ms)
         judged = cordon_failing(judged, failed_by_member, self.failing_everywhere.partitions)
@@ -83,6 +87,14 @@ class Standings:
             stopped = self._keeper.is_stopped(self._table.members[member].session)
             due = Standing.CORDONED if member in self.waiting else standing
             assert stopped or self.of[member] is due, (member, self.of[member], due)
+
+    def _has_crashed(self, member: MemberId, judged: Judged) -> bool:
+        """Return whether a member last had to give up its partitions because of a failure."""
+        report, intent = self.reports.get(member), self._table.members[member].intent
+        if intent is Intent.DRAIN or (report is not None and report.draining):
+            return False
+        is_out = judged[member][0] in (Standing.KEEPS, Standing.SHEDS)
+        return member in self.crashed or (is_out and member in self._table.owner)
 
     def _judge_all(self) -> Judged:
         return {

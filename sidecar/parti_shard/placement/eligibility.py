@@ -83,7 +83,9 @@ def receivers(standings: Mapping[MemberId, Standing]) -> frozenset[MemberId]:
 
 
 def may_be_urgent(table: TableState, standings: Mapping[MemberId, Standing]) -> bool:
-    """Return whether a plan could contain a manual move, drain or split, cheaply."""
+    """Return whether a plan could contain a manual move, drain, return or split, cheaply."""
+    if table.policy.rebalance and not receivers(standings).isdisjoint(table.former.values()):
+        return True
     shedding = {member for member, standing in standings.items() if standing is Standing.SHEDS}
     pinned_away = any(table.owner[partition] != member for partition, member in table.pins.items())
     return pinned_away or bool(table.splits.pending) or not shedding.isdisjoint(table.owner)

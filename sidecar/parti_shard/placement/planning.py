@@ -11,7 +11,7 @@ from parti_shard.ids import NO_MEMBER, MemberId, PartitionId, SessionId
 from parti_shard.levels import FORMER_OWNERS_LEVEL
 from parti_shard.placement.eligibility import Standing, receivers
 from parti_shard.placement.strategies import Problem, place
-from parti_shard.state_machine.commands import Cause, Intent
+from parti_shard.state_machine.commands import Cause
 from parti_shard.state_machine.policy import Strategy
 from parti_shard.state_machine.table import Phase, Table
 from parti_shard.state_machine.table_state import REVOKING
@@ -31,7 +31,7 @@ class Plan(msgspec.Struct, frozen=True):
 
     targets: dict[PartitionId, MemberId]
     orphans: list[PlannedMove]
-    urgent: list[PlannedMove]  # manual moves, drains, splits and returns in a roll; rate-limited
+    urgent: list[PlannedMove]  # manual moves, drains, returns and splits; rate-limited
     improving: list[PlannedMove]  # rebalancing; debounced and rate-limited
 
 
@@ -50,6 +50,8 @@ class PlanInputs(msgspec.Struct, frozen=True):
     weights: list[int] | None = None  # The total weight of the named items in each partition.
     # Partitions that do not return to a member, because its worker could not start them.
     failed: Mapping[MemberId, AbstractSet[PartitionId]] = msgspec.field(default_factory=dict)
+    # Members that lost their partitions by a failure. Returns to them count as rebalancing.
+    crashed: AbstractSet[MemberId] = frozenset()
 
 
 def make_plan(table: Table, given: PlanInputs) -> Plan:
@@ -61,22 +63,11 @@ def make_plan(table: Table, given: PlanInputs) -> Plan:
         del targets[partition]
     plan = Plan(targets, [], [], [])
     owners, sessions, ended = table.owner, table.session, given.ended
-    returning = table.former if table.policy.rebalance and _drain_is_running(table) else {}
     for partition, target in targets.items():
         if not target or owners[partition] != target or sessions[partition] in ended:
-            _classify(table, given, plan, partition, target, returning)
+            _classify(table, given, plan, partition, target)
     plan.urgent.extend(_splits(table, given, {move.partition for move in plan.urgent}))
     return plan
-
-
-def _drain_is_running(table: Table) -> bool:
-    """Return whether a drained member still owns partitions, as during a roll.
-
-    Only then are returns urgent: a roll drains the next member at once, to members that still hold
-    the last one's share. Other returns obey the policy, because the application may crash again.
-    """
-    drained = {member for member, record in table.members.items() if record.intent is Intent.DRAIN}
-    return bool(drained) and not drained.isdisjoint(table.owner)
 
 
 def may_split(standing: Standing | None) -> bool:
@@ -171,12 +162,7 @@ def _weights(
 
 
 def _classify(
-    table: Table,
-    given: PlanInputs,
-    plan: Plan,
-    partition: PartitionId,
-    target: MemberId,
-    returning: Mapping[PartitionId, MemberId],
+    table: Table, given: PlanInputs, plan: Plan, partition: PartitionId, target: MemberId
 ) -> None:
     owner = table.owner[partition]
     if table.phase[partition] == Phase.FREE:
@@ -190,7 +176,9 @@ def _classify(
     ):
         cause = _cause(table, given, partition, target)
         move = PlannedMove(partition, owner, target, cause)
-        if cause is not Cause.REBALANCE or returning.get(partition) == target:
+        # A roll drains the next member at once, to members that still hold the last one's share.
+        returns = table.policy.rebalance and table.former.get(partition) == target
+        if cause is not Cause.REBALANCE or (returns and target not in given.crashed):
             plan.urgent.append(move)
         elif partition not in given.cooling:
             plan.improving.append(move)

@@ -255,6 +255,34 @@ def test_returns_to_a_crashing_application_obey_the_policy(policy, returns, othe
     assert returns < 3 or returned.total() == 3 * share
 
 
+@pytest.mark.parametrize("departures", ["drain drain", "stop stop", "loss drain", "loss stop"])
+@pytest.mark.parametrize(
+    "policy",
+    [{"partition_cooldown_ms": 600_000}, {"coalesce_quiet_ms": 60_000, "coalesce_max_ms": 300_000}],
+    ids=["cooldown", "quiet time"],
+)
+def test_only_returns_after_a_graceful_restart_ignore_the_policy(policy, departures):
+    """The first pod of a release needs its calls at once, or its trial would show nothing."""
+    cluster = Cluster(members=3, partitions=6)
+    before = cluster.owned(1)
+    cluster.apply([SetPolicy(replace(cluster.table.policy, **policy))])
+    for departure in departures.split():
+        if departure == "loss":
+            cluster.lose(1)
+        else:
+            cluster.apply([SetIntent(1, Intent.DRAIN if departure == "drain" else Intent.NONE)])
+            cluster.renew(1, drain=departure == "stop")
+            cluster.settle()
+        assert not cluster.owned(1)
+        cluster.bring_back(1)
+        cluster.apply([SetIntent(1, Intent.NONE)])
+        cluster.renew(1, ready=False)  # its application is still starting
+        cluster.settle()
+        cluster.run(3_000)
+        waits = departure == "loss" and "coalesce_quiet_ms" in policy
+        assert cluster.owned(1) == ([] if waits else before), departure
+
+
 def test_no_partition_returns_by_itself_with_manual_rebalancing():
     cluster = Cluster(members=3)
     cluster.apply([SetPolicy(replace(cluster.table.policy, rebalance=False))])
