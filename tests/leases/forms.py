@@ -66,10 +66,9 @@ class Work:
         return call
 
 
-def _callable_object(handler):
-    @functools.wraps(handler)
+def _callable_object(generator):
     def call(_self, message):
-        return handler(message)
+        yield from generator(message)
 
     return type("Handler", (), {"__call__": call})()
 
@@ -83,15 +82,13 @@ FORMS = {
     "decorated coroutine": lambda work: work.decorate(work.coroutine),
     "decorated async generator": lambda work: work.decorate(work.async_generator),
     "decorated function": lambda work: work.decorate(work.function),
-    "partial of a decorated generator": lambda work: functools.partial(
-        work.decorate(work.generator)
-    ),
-    "object with a decorated generator": lambda work: _callable_object(work.generator),
+    "partial of a generator": lambda work: functools.partial(work.generator),
+    "object with a generator": lambda work: _callable_object(work.generator),
     "function that returns a generator": lambda work: work.caller_of(work.generator),
     "coroutine that returns a generator": lambda work: work.async_caller_of(work.generator),
 }
 # In these, the worker cannot know of the generator before the handler has run.
-RETURNED = [name for name in FORMS if "returns" in name]
+RETURNED = [name for name in FORMS if "returns" in name or name == "decorated generator"]
 
 
 def waits_for_threads(form):

@@ -82,7 +82,8 @@ class _PlainHandler:
         self._function = function
         self._threads = threads
         self._lease = lease
-        self._yields = _is_generator_function(function)
+        # A decorator is not looked through: it may be slow, send, or answer without a generator.
+        self._yields = any(map(inspect.isgeneratorfunction, (function, type(function).__call__)))
 
     async def call(self, message: Message) -> HandlerOutput:
         """Return the function's result, or that of the coroutine that it returns."""
@@ -102,7 +103,7 @@ class _PlainHandler:
     async def _call_with_slot(self, start: Callable[[], object], message: Message) -> object:
         """Call a generator function only once its first step can follow at once.
 
-        Until then not even its decorators have run, so a move can pass the message on.
+        Until then none of its code has run, so a move can pass the message on.
         """
         await _take_slot(self._threads.steps, message)
         result = None
@@ -113,8 +114,6 @@ class _PlainHandler:
                 result.has_slot = True
             else:
                 self._threads.steps.release()
-        # If a decorator answers by itself, such answers must not wait behind generators.
-        self._yields &= type(result) is ThreadChunks
         return result
 
     async def _continue(self, deferred: object, message: Message) -> object:
@@ -125,19 +124,6 @@ class _PlainHandler:
         with contextlib.closing(deferred):
             await self._lease.wait(message)
             return await deferred
-
-
-def _is_generator_function(function: Callable[..., object]) -> bool:
-    """Return whether a callable is a plain generator function, also behind `functools.wraps`."""
-    try:
-        inner = inspect.unwrap(function, stop=inspect.isgeneratorfunction)
-    except ValueError:  # a proxy that has every attribute
-        return False
-    if isinstance(inner, functools.partial):
-        return _is_generator_function(inner.func)
-    if inspect.isroutine(inner):
-        return inspect.isgeneratorfunction(inner)
-    return _is_generator_function(type(inner).__call__)
 
 
 async def _take_slot(steps: asyncio.Semaphore, message: Message) -> None:
