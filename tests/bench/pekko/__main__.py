@@ -44,7 +44,7 @@ def parse() -> argparse.Namespace:
     add("--runs", type=positive, default=3, help="of each kill, and of the rates")
     add("--jobs", type=positive, default=3, help="Pekko's runs at once, where timers decide")
     add("--rounds", type=positive, default=ROUNDS_MIN, help="of each rate, in each run")
-    add("--warm-up", type=positive, default=80, metavar="SECONDS", help="of a JVM, for the rates")
+    add("--warm-up", type=positive, default=100, metavar="SECONDS", help="of a JVM, for the rates")
     return parser.parse_args()
 
 

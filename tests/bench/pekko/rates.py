@@ -15,7 +15,7 @@ from tests.bench.stats import Load
 from tests.process.networks.namespaces import HOSTS, run
 
 KEYS = 1_024
-ROUND_S = 1.0
+ROUND_S = 0.5
 CALLER = HOSTS[0]
 _WARM_UP_LOADS = (64, 512, 64, 512, 1)  # calls in flight, for a round each
 

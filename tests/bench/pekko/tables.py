@@ -74,16 +74,20 @@ def rate_table(results: dict[Run, Result]) -> list[str]:
     return markdown(["Figure", *SYSTEMS, *(f"parti / {peer}" for peer in _PEERS)], rows)
 
 
+def _rates(rates: Rates) -> str:
+    """Return the rates, and those in the warm-up, which show whether it was long enough."""
+    warm_up = [rate for in_flight, rate in rates.warm_up if in_flight == 64]
+    samples = warm_up[:: -max(1, len(warm_up) // 5)][::-1]
+    medians = " / ".join(_rate(median(rates.rounds[count])) for count in IN_FLIGHT)
+    return f"{medians} (warm-up with 64 in flight: {' '.join(map(_rate, samples))})"
+
+
 def summary(run: Run, result: Result) -> str:
     """Return one line with the figures of a single run."""
     if result.history:
         pause_s, failed, late, left = Figures.of(result.history)
         text = f"pause {pause_s:.2f} s, {failed} failed, {late} by former owners, {left} left"
     else:
-        text = "; ".join(
-            f"{system} {' / '.join(_rate(median(each.rounds[count])) for count in IN_FLIGHT)}"
-            f" after {len(each.warm_up)} rounds of warm-up"
-            for system, each in result.rates.items()
-        )
+        text = "; ".join(f"{system} {_rates(each)}" for system, each in result.rates.items())
     modules = "" if result.machine["compiled"] or run.system in _PEERS else "; PLAIN MODULES"
     return f"{run.name}: {text}; {result.busy_cores:.2f} cores busy{modules}"
