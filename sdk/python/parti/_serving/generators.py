@@ -7,11 +7,10 @@ next message starts or the partition is released. Its task runs no later message
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Iterator, Mapping
 from functools import partial
-from typing import Final, Self, TypeVar, cast
+from typing import Final, Generic, Self, TypeVar, cast
 
 from parti import _limits as limits
 from parti._errors import Executed, Reason
@@ -116,7 +115,7 @@ async def run_generator(
         outbox.mark_interruptible(message.id)
         watcher = asyncio.create_task(flow.cancel_at_move(message))
     try:
-        async with closing_chunks(chunks):
+        async with ClosingChunks(chunks):
             if flow is None:
                 return await joined(chunks, message, bytes_max)
             await _stream(chunks, message.id, flow, outbox, bytes_max)
@@ -141,15 +140,22 @@ def as_async(
     return cast("AsyncIterator[object]", result)
 
 
-@contextlib.asynccontextmanager
-async def closing_chunks(chunks: AsyncIterator[T]) -> AsyncIterator[AsyncIterator[T]]:
-    """Run the `finally` blocks of a generator when the block ends, like `contextlib.aclosing`."""
-    try:
-        yield chunks
-    finally:
+class ClosingChunks(Generic[T]):
+    """Runs the `finally` blocks of a generator when the block ends, like `contextlib.aclosing`.
+
+    `contextlib.asynccontextmanager` would assign to an error, which a frozen dataclass refuses.
+    """
+
+    def __init__(self, chunks: AsyncIterator[T]) -> None:
+        self._chunks = chunks
+
+    async def __aenter__(self) -> AsyncIterator[T]:
+        return self._chunks
+
+    async def __aexit__(self, *_: object) -> None:
         try:
-            if hasattr(chunks, "aclose"):
-                await chunks.aclose()
+            if hasattr(self._chunks, "aclose"):
+                await self._chunks.aclose()
         except* GeneratorExit:
             pass  # a task group around the `yield` has wrapped the request to close
 

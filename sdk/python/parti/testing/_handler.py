@@ -57,5 +57,5 @@ async def run_handler(
         if not generators.is_generator(result):
             return payload_of(result)
         chunks = generators.as_async(result, message, threads, lease)
-        async with generators.closing_chunks(chunks):
+        async with generators.ClosingChunks(chunks):
             return await generators.joined(chunks, message, sys.maxsize)

@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 from typing import Any
 
-from parti._serving.generators import closing_chunks
+from parti._serving.generators import ClosingChunks
 from parti.entities import _limits as limits
 from parti.entities._model.activity import ACTIVITY, SharedCall, Turn
 from parti.entities._model.answers import EntityError, answer, error_answer
@@ -198,7 +198,7 @@ class PythonCode:
         await refresh()
         ACTIVITY.set(call)
         try:
-            async with closing_chunks(getattr(entity, method.name)(*args, **kwargs)) as chunks:
+            async with ClosingChunks(getattr(entity, method.name)(*args, **kwargs)) as chunks:
                 async for chunk in chunks:
                     check()
                     reply = method.answer(chunk, msgpack=msgpack)

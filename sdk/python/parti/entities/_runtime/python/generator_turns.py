@@ -11,7 +11,7 @@ import asyncio
 import contextvars
 from collections.abc import AsyncGenerator
 
-from parti._serving.generators import closing_chunks
+from parti._serving.generators import ClosingChunks
 from parti.entities._model.activity import Turn
 from parti.entities._model.methods import Method
 from parti.entities._runtime.common import logger
@@ -24,7 +24,7 @@ async def pass_chunks(
     stopped = False
 
     async def run() -> None:
-        async with closing_chunks(chunks):
+        async with ClosingChunks(chunks):
             async for chunk in chunks:
                 if stopped:
                     break
