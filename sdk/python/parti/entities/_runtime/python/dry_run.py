@@ -70,7 +70,9 @@ class DryRun:
 
     def compare_shapes(self, file: Path) -> None:
         """Note what `check_shapes` would refuse. The scan finds the kinds that have no class."""
-        problems, unrecorded = shape_check.compare(Recorded(file), self._kinds.values())
+        recorded, kinds = Recorded(file), self._kinds
+        served = (kinds[x] for x in kinds if x in recorded.kinds or not kinds.is_generic_base(x))
+        problems, unrecorded = shape_check.compare(recorded, served)
         for problem in problems:
             self._note(FAILS, f"{problem}, by {file.name}", "")
         for name in () if problems else unrecorded:

@@ -31,6 +31,13 @@ class ModuleKinds(Mapping[str, Kind]):
             raise LookupError(f"{names} are both called {name}: use a module with only one of them")
         return kind_for(*classes)
 
+    def is_generic_base(self, name: str) -> bool:
+        """Return whether a kind has type variables and a subclass, so that it is hardly served."""
+        return all(
+            getattr(cls, "__parameters__", ()) and cls.__subclasses__()
+            for cls in self._classes[name]
+        )
+
     def __contains__(self, name: object) -> bool:
         return name in self._classes
 
