@@ -102,7 +102,9 @@ class Step:
             method.set_marks(self._plans_need(method), result.since, result.unconverted_since)
             if method.since < new.version and self.conversion.affects(f"{method.name}()"):
                 text = f"needs a `parti.converts` function for its version {old.version}"
-                self.incomplete += [f"{method.title} {text}: a class of its arguments has changed"]
+                why = "its arguments have changed behind an annotation that parti 0.8 did not read"
+                remedy = "a function that returns them as they are is enough"
+                self.incomplete += [f"{method.title} {text}, because {why}; {remedy}"]
 
     def check_lists(self, logs: Collection[str]) -> None:
         """Raise TypeError if a list has become a log, and a function converts the entity's fields.
