@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import logging
+import re
 import sys
 from collections import Counter
 from pathlib import Path
@@ -18,11 +19,14 @@ import msgspec
 from parti.entities._model.answers import ANSWERS, error_answer
 from parti.entities._model.kinds import kind_for
 from parti.entities._model.logs import Entry
+from parti.entities._model.values.plain import pack, to_json, unpack
 from parti.entities._model.wire import Call
 from parti.entities.testing import check_shapes
 from tests.parti.entities.spellings.programs import Program, imported
 
 PLACES = ("field", "entry", "argument", "result", "chunk", "error")
+# These give a reader only plain forms, which the same code writes for both releases.
+UNTYPED_PLACES = ("JSON argument", "JSON field", "upgrade")
 REFUSALS = (TypeError, msgspec.DecodeError, AttributeError)  # the last one is pydantic's
 _METHODS = {"argument": "put", "result": "put", "chunk": "chunks"}
 
@@ -31,6 +35,9 @@ def write(module, place, value):
     kind = kind_for(module.Shop)
     if place == "field":
         return kind.saved_form(kind.state.encode({"field": value}))
+    if place in UNTYPED_PLACES:
+        encode = pack if place == "upgrade" else to_json
+        return encode(value if place == "JSON argument" else {"field": value})
     if place == "entry":
         return kind.entries_of("entries").encode(value)
     if place == "error":
@@ -44,7 +51,11 @@ def write(module, place, value):
 
 def read(module, place, data):
     kind = kind_for(module.Shop)
-    if place == "field":
+    if place == "JSON argument":
+        return kind.methods["put"].read(Call("put", [msgspec.Raw(data)], {}), msgpack=False)[0][0]
+    if place == "upgrade":
+        return kind.state.decode(kind.loader.load(pack({}), lambda _: unpack(data))[0])["field"]
+    if place in ("field", "JSON field"):
         state, unknown = kind.restored(1, data)
         values = kind.state.decode(state)
         assert unknown or kind.state.matches(values, kind.state.encode({**values}))  # a next turn
@@ -64,7 +75,7 @@ def _write_all(module, file):
     """Write a class's shapes, and each value that this release itself can read again."""
     check_shapes(file.with_suffix(".shapes"), module.Shop, record=True)
     found = []
-    for place in PLACES:
+    for place in (*PLACES, *UNTYPED_PLACES):
         for make in (module.value, module.misfit):
             try:
                 data = write(module, place, make())
@@ -78,7 +89,7 @@ def _write_all(module, file):
 def _read_all(module, file, own, program):
     """Read the other release's values. Release 0.8 reads those that it can write, too."""
     count, is_older = 0, own.name.startswith("0.8")
-    known = {(x[0], x[1]): x[3] for x in json.loads(own.read_text())}
+    known = {(x[0], x[1]): x[2:] for x in json.loads(own.read_text())}
     if not is_older:
         check_shapes(file.with_suffix(".shapes"), module.Shop)
     for place, name, text, expected in json.loads(file.read_text()):
@@ -86,17 +97,33 @@ def _read_all(module, file, own, program):
             continue
         assert (place, name) in known, f"a {name} is no longer accepted as {place}"
         count += 1
-        if is_older and "Model[U]" in program.spelled:
-            continue  # it turns that model's items into dicts, also in its own data
+        own_text, before = known[place, name]
+        if is_older and text == own_text:
+            continue  # it has written the same bytes
         found = repr(read(module, place, data := bytes.fromhex(text)))
-        allowed = [expected]
-        if found != expected and is_older:  # it may misread its own data in the same way
-            allowed.append(known[place, name])
-        elif found != expected != repr(module.value()):  # it does not fit, or 0.8 has changed it
-            with imported(program.plain) as plain:  # it may get its annotated type
-                allowed.append(repr(read(plain, place, data)))
-        assert found in allowed, (place, found, allowed)
+        if is_older:  # it may misread its own data in the same way
+            assert _unnamed(found) in map(_unnamed, (expected, before)), (place, found, expected)
+            continue
+        assert "'note'" in found or "'note'" not in expected, (place, found, expected)
+        if found != expected:  # a plain form names no type, so it may get the annotated one
+            assert expected != repr(module.value()), (place, found, expected)
+            with imported(program.plain) as plain:
+                assert _unnamed(found) in _readings(plain, place, data, expected), (place, found)
+        # Between programs of today, a value keeps each type that it kept with release 0.8.
+        if place in PLACES and expected == repr(getattr(module, name)()):
+            assert _unnamed(before) == _unnamed(expected), (place, before, expected)
     return count
+
+
+def _readings(module, place, data, expected):
+    yield _unnamed(expected)
+    yield _unnamed(repr(read(module, place, data)))
+
+
+def _unnamed(text):
+    """Remove the arguments of generic models, and what tells equal numbers or offsets apart."""
+    text = text.replace("datetime.timezone(datetime.timedelta(seconds=3600))", "TzInfo(3600)")
+    return re.sub(r"(?<=Model)\[.*?\](?=\(items)|(?<=\b2)\.0", "", text)
 
 
 def main(action, release, other, folder, count):

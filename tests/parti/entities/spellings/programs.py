@@ -39,6 +39,8 @@ class Order:
 @dataclass
 class Refund:
     cents: int
+class Row(TypedDict):
+    rebate: int
 class Seat(pydantic.BaseModel):
     row: int
 class Model(pydantic.BaseModel, Generic[T]):
@@ -52,6 +54,9 @@ LEAVES = [
     ("int", "7", "'seven'"),
     ("str", "'2027-03-01'", "7"),
     ("float", "1.5", "2"),
+    ("float", "1.5", "Decimal('1.5')"),
+    ("date", "date(2027, 3, 1)", "'2027-03-01'"),
+    ("Row", "{'rebate': 30}", "{'rebate': 30, 'note': 'x'}"),
     ("Decimal", "Decimal('1.50')", "[]"),
     ("date", "date(2027, 3, 1)", "7"),
     ("datetime", "datetime(2027, 3, 1, tzinfo=ZoneInfo('Europe/Berlin'))", "'soon'"),
@@ -177,8 +182,7 @@ class Program:
         name = self._name("Models")
         given = f"list[Model[{variable}]], type_params=({variable},)"
         self._spelled.append(f"{name} = TypeAliasType({name!r}, {given})")
-        bare = plain if "ZoneInfo" in leaf.value else "Model"  # a conversion leaves only an offset
-        values = (f"[{cls}(items=[{leaf.value}])]" for cls in (plain, bare))
+        values = (f"[{cls}(items=[{leaf.value}])]" for cls in (plain, "Model"))
         return Type(f"list[{plain}]", f"{name}[{leaf.plain}]", *values)
 
     def _container(self, inner: Type) -> Type:

@@ -1,5 +1,6 @@
 """Spellings that the generated programs lack, and what a worker says about unresolved names."""
 
+import re
 import sys
 
 import pytest
@@ -10,9 +11,10 @@ from parti.entities._model.values.codec import warn_once
 from parti.entities._model.values.plain import to_json
 from parti.entities._model.versions.recorded import Recorded
 from parti.entities._runtime.python import release_check
+from parti.entities._runtime.python.dry_run import DryRun
 from parti.entities.testing import Sandbox, check_shapes
 from tests.manual.pages import DOCS, blocks
-from tests.parti.entities.spellings.places import read, write
+from tests.parti.entities.spellings.places import UNTYPED_PLACES, read, write
 from tests.parti.entities.spellings.programs import HAS_SYNTAX, HEAD, imported
 
 DEFERRED = "from __future__ import annotations\n"
@@ -203,6 +205,100 @@ def test_a_record_that_0_8_accepted_for_another_keeps_its_class():
     with imported(HEAD + source + "class Shop(Base[Order]): ...") as module:
         given = module.Refund(5)
         assert read(module, "argument", write(module, "argument", given)) == given
+
+
+BASE = """
+class Base(parti.Entity, Generic[U]):
+    field: U | None = None
+    entries: parti.Log[U]
+    async def put(self, given: U) -> U: ...
+    async def chunks(self) -> Stream[U]:
+        yield
+"""
+
+
+@pytest.mark.parametrize("place", ["field", "entry", "argument", "result", "chunk"])
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [("Order", {"rebate": 3}), ("Order", {"rebate": 3, "note": "x"}), ("date", "2027-03-01")],
+)
+def test_a_dict_or_a_text_keeps_its_type_as_in_0_8(hint, value, place, caplog):
+    with imported(HEAD + BASE + f"class Shop(Base[{hint}]): ...") as module:
+        assert read(module, place, write(module, place, value)) == value
+        assert "is not as annotated, and is kept" in caplog.text
+
+
+@pytest.mark.parametrize("place", UNTYPED_PLACES)
+@pytest.mark.parametrize("hint", ["Order", "Row"])
+def test_a_plain_form_gets_its_annotated_type_only_if_nothing_is_lost(hint, place):
+    with imported(HEAD + BASE + f"class Shop(Base[{hint}]): ...") as module:
+        fitting, larger = {"rebate": 3}, {"rebate": 3, "note": "x"}
+        assert read(module, place, write(module, place, fitting)) == vars(module)[hint](rebate=3)
+        assert read(module, place, write(module, place, larger)) == larger
+
+
+@pytest.mark.parametrize("hint", ["Order", "Row"])
+def test_a_dict_is_sent_in_a_form_that_a_host_accepts(hint):
+    with imported(HEAD + BASE + f"class Shop(Base[{hint}]): ...") as module:
+        _, _, exact, _ = kind_for(module.Shop).methods["put"].write([{"rebate": 3, "a": 1}], {})
+        assert not exact
+
+
+def test_a_record_that_no_annotation_names_keeps_what_0_8_kept():
+    source = "@dataclass\nclass Book(Page[Order]): ...\n" + shop("typing.Any")
+    with imported(HEAD + source) as module:
+        book = module.Book([{"rebate": 3, "note": "x"}])
+        assert read(module, "field", write(module, "field", book)) == book
+
+
+def test_a_generic_model_outlasts_the_spelling_with_its_type_variable():
+    value = "Model[datetime](items=[datetime(2027, 3, 1, tzinfo=ZoneInfo('Europe/Berlin'))])"
+    source = "Pages = TypeAliasType('Pages', list[Model[U]], type_params=(U,))\n"
+    with imported(HEAD + source + shop("Pages[datetime] | Color")) as module:
+        data = write(module, "field", [eval(value, vars(module))])
+    with imported(HEAD + shop("list[Model[datetime]] | Color")) as module:
+        assert repr(read(module, "field", data)) == repr([eval(value, vars(module))])
+
+
+def test_a_bare_generic_model_is_converted_with_a_warning(caplog):
+    with imported(HEAD + shop("Model[Order]")) as module:
+        found = read(module, "field", write(module, "field", module.Model(items=[])))
+        assert type(found) is module.Model[module.Order]
+        assert "converted from Model to Model[Order]" in caplog.text
+
+
+def test_the_shapes_see_the_extra_items_of_a_typed_dict(tmp_path):
+    source = HEAD + "class Open(TypedDict, Generic[T], extra_items=T): ...\n"
+    source += "class Orders(Open[Order]): ...\n" + shop("Orders")
+    with imported(source) as module:
+        record_as_0_8(file := tmp_path / "shapes.json", module.Shop)
+        check_shapes(file, module.Shop)
+        check_shapes(file, module.Shop, record=True)
+    renamed = source.replace("rebate", "discount")
+    with imported(renamed) as module, pytest.raises(TypeError, match=r"Order\.rebate is gone"):
+        check_shapes(file, module.Shop)
+
+
+async def test_a_method_that_yields_can_raise_a_frozen_error():
+    source = "@dataclass(frozen=True)\nclass Full(parti.EntityError):\n    seats: int\n"
+    source += shop(
+        "int | None", "    async def rows(self):\n        yield 1\n        raise Full(3)"
+    )
+    with imported(HEAD + source) as module:
+        async with Sandbox(module.Shop, partitions=1) as sandbox:
+            with pytest.raises(module.Full) as raised:
+                _ = [x async for x in sandbox.entity(module.Shop, "a").rows()]
+        assert raised.value.seats == 3
+
+
+@pytest.mark.parametrize(("recorded", "findings"), [(["Shop"], []), (["Base"], ["Shop"])])
+def test_check_does_not_ask_for_the_shape_of_a_generic_base(recorded, findings, tmp_path):
+    with imported(HEAD + BASE + "class Shop(Base[Order]): ...") as module:
+        check_shapes(
+            file := tmp_path / "shapes.json", *map(vars(module).get, recorded), record=True
+        )
+        (run := DryRun(module, print)).compare_shapes(file)
+        assert re.findall(r"shape of (\w+)", "".join(run.report())) == findings
 
 
 def test_0_8_does_not_take_a_hidden_class_for_the_only_one_that_it_sees():

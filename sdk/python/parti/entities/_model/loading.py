@@ -19,8 +19,7 @@ from parti.entities._model.state import StateCodec, Values
 from parti.entities._model.values import exact, records, unknown
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms, warn_once
 from parti.entities._model.values.compare import same
-from parti.entities._model.values.conform import Conformer, check_secrets
-from parti.entities._model.values.decoding import Builder
+from parti.entities._model.values.conform import Conformer
 from parti.entities._model.values.plain import pack, unpack
 from parti.entities._model.values.unions import UnknownMemberError
 from parti.entities._model.versions import origins
@@ -143,7 +142,7 @@ class Loader:
                     dicts = {at: x for source in sources or old for at, x in named[source].items()}
                     classes = origins.Origins(dicts, returned, codec.hint)
                     members = old[sources[-1]].members if sources else b""
-                    classes.check(value := _built(codec, classes.with_classes(raw), members))
+                    classes.check(value := codec.upgraded(classes.with_classes(raw), members))
                 values[name] = value
         return values, rest
 
@@ -180,14 +179,3 @@ def _as_it_was(codec: Codec, saved: Forms) -> Any:
     except VALUE_ERRORS:
         return records.MISSING
     return records.MISSING if lost or conformer.converted else value
-
-
-def _built(codec: Codec, raw: Any, members: bytes) -> Any:
-    builder = Builder(saved=True, written=codec.unions.written(members), edited=True)
-    try:
-        return builder.build(raw, codec.hint)
-    except msgspec.ValidationError:
-        # Convert through MessagePack a value of another type, such as an older version's dataclass.
-        value = builder.build(unpack(pack(raw)), codec.hint)
-        check_secrets(raw, value)
-        return value

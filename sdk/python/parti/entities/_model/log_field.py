@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Annotated, Any, Generic, NoReturn, TypeVar, get_args, get_origin
+from typing import Any, Generic, NoReturn, TypeVar, get_args, get_origin
 
 from parti.entities import _limits as limits
 from parti.entities._model import activity
@@ -12,6 +12,7 @@ from parti.entities._model.logs import Entry, Logs
 from parti.entities._model.saved_fields import with_tables
 from parti.entities._model.state import StateCodec
 from parti.entities._model.values.annotations import Spelled
+from parti.entities._model.values.hints import bare
 
 T = TypeVar("T")
 
@@ -146,6 +147,5 @@ class LogField:
 
 def entry_hint(hint: Any) -> Any:
     """Return the annotation of the entries if a field's annotation is a `Log`, else None."""
-    if get_origin(hint) is Annotated:
-        hint = get_args(hint)[0]
+    hint = bare(hint)
     return (*get_args(hint), Any)[0] if Log in (hint, get_origin(hint)) else None

@@ -14,12 +14,7 @@ from xxhash import xxh3_64_digest
 from parti._runtime.signatures import signature
 from parti.entities._model.answers import ANSWERS, answer, result_answer, result_start
 from parti.entities._model.json_forms import checked_json
-from parti.entities._model.values.annotations import (
-    UNTYPED,
-    Spelled,
-    of_function,
-    written,
-)
+from parti.entities._model.values.annotations import UNTYPED, Spelled, of_function, written
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms
 from parti.entities._model.values.compare import SCALARS
 from parti.entities._model.values.lenient import codec_for
@@ -191,6 +186,9 @@ class Method:
             title = f"the argument {parameter.name} of {self.title}"
             self._add(parameter, codec_for(hints.get(parameter.name, UNTYPED), title))
         self._takes_records = any(codec.has_records for codec in self._by_position)
+        # Even a text may then need an exact form, and a plain form may not be all that is read.
+        codecs = (*self._by_position, self._more_by_position)
+        self._is_plain = not any(codec.has_naming_forms for codec in codecs)
 
     def set_marks(self, arguments: int, result: int, unconverted_result: int) -> None:
         """Record which versions last changed the method. Each call sends them to the worker.
@@ -210,7 +208,7 @@ class Method:
         """Encode arguments; raise TypeError if they do not fit the signature or cannot be sent."""
         self._bind(args, kwargs)
         marks = self._plan_marks if is_plan else self._call_marks
-        if not kwargs and SCALARS.issuperset(map(type, args)):
+        if self._is_plain and not kwargs and SCALARS.issuperset(map(type, args)):
             return [*map(Raw, map(pack, args))], {}, {}, marks
         exact: ExactForms = {}
         members = {**marks}
@@ -240,7 +238,7 @@ class Method:
         if not (call.args or call.kwargs):
             return [], {}
         is_simple = not (call.kwargs or call.exact or has_tables or self._takes_records)
-        if msgpack and is_simple and len(call.args) <= len(self._by_position):
+        if msgpack and is_simple and self._is_plain and len(call.args) <= len(self._by_position):
             try:
                 return [x.unpack(y) for x, y in zip(self._by_position, call.args, strict=False)], {}
             except msgspec.DecodeError:

@@ -93,6 +93,14 @@ class StateCodec:
                     self._warn_of_aliases()
                 elif not self._has_naming_forms:
                     return within_limit(state, "state")
+                else:
+                    named = ((x, values[x], codec) for x, codec in self.codecs.items())
+                    return saved_fields.joined(
+                        {
+                            x: Forms(pack(value), codec.naming_form(value))
+                            for x, value, codec in named
+                        }
+                    )
         except VALUE_ERRORS:
             pass  # encoding is repeated field by field below, so that the error names the field
         conformer = Conformer()

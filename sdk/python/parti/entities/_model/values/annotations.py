@@ -119,6 +119,14 @@ def of_function(function: Any, cls: type = object) -> dict[str, Spelled]:
     return _checked({x: (y, scope(x)) for x, y in _raw(function).items()}, written(function))
 
 
+def of_extra_items(cls: type) -> Any:
+    """Return the annotation of a TypedDict's undeclared items, or None if it has none."""
+    for base, given in () if AS_0_8.get() else _lineage(cls).items():
+        if "NoExtraItems" not in repr(raw := getattr(base, "__extra_items__", "NoExtraItems")):
+            return _scope(base, base, given, "extra_items").resolved(raw)
+    return None
+
+
 def misleads_msgspec(hint: Any) -> bool:
     """Return whether a class has a type variable's default, or passes a variable to a model."""
     pairs = [*_declared(hint).values()]

@@ -16,7 +16,7 @@ from msgspec import Raw
 from parti.entities._model.values import exact, records, unknown
 from parti.entities._model.values.annotations import AS_0_8, Spelled, spelled
 from parti.entities._model.values.compare import SCALARS, Comparison, reachable, same
-from parti.entities._model.values.conform import Conformer, MaskedSecretError
+from parti.entities._model.values.conform import Conformer, MaskedSecretError, check_secrets
 from parti.entities._model.values.decoding import SAVED, Builder, Reader, Trusting
 from parti.entities._model.values.hints import entry_hints, mentioned, options
 from parti.entities._model.values.ordinary import check_of
@@ -81,13 +81,7 @@ class Codec(Reader):
 
     def conformed(self, value: Any, conformer: Conformer) -> Any:
         """Return a value as annotated; raise ValidationError if it cannot be converted."""
-        known = len(conformer.seen)
-        try:
-            return conformer.conform(value, self.hint)
-        except VALUE_ERRORS:
-            while len(conformer.seen) > known:  # another attempt must not copy these objects
-                conformer.seen.popitem()
-            raise
+        return conformer.attempt(value, self.hint)
 
     def forms(self, value: Any, accepted: bytes | None = b"") -> Forms:
         """Return the verified encodings of a value that is as annotated.
@@ -135,6 +129,17 @@ class Codec(Reader):
                 builder = Trusting(saved=True, written=written, accepted=accepted)
                 return builder.build(unpack(forms.plain), self.hint)
         raise error
+
+    def upgraded(self, raw: Any, members: bytes) -> Any:
+        """Return the value for what `upgrade` has returned. `members` is the saved table."""
+        builder = Builder(saved=True, written=self.unions.written(members), edited=True)
+        try:
+            return builder.build(raw, self.hint)
+        except msgspec.ValidationError:
+            # Convert a value of another type, such as an older version's dataclass.
+            value = builder.build(unpack(pack(raw)), self.hint)
+            check_secrets(raw, value)
+            return value
 
     def exact_form(self, value: Any) -> bytes:
         """Return a type-preserving encoding of a value, after checking that it decodes to the
@@ -222,7 +227,7 @@ class Codec(Reader):
             with contextlib.suppress(msgspec.DecodeError):
                 return self.receive(*forms, msgpack=True)
             plain = self.restore(forms._replace(exact=b""))  # which checks the types
-            return Conformer(keep_classes=True).conform(value, self.hint) if forms.exact else plain
+            return self.conformed(value, Conformer(keep_classes=True)) if forms.exact else plain
         except VALUE_ERRORS as error:
             raise msgspec.ValidationError(str(error)) from None
 
@@ -233,18 +238,21 @@ class Codec(Reader):
         paths = [] if given == known else unknown.paths(decode(given), decode(known))
         return [path for path in paths if not path.endswith(self._hidden)]
 
-    def warn_of_dropped(self, data: bytes | Raw, value: Any, *, msgpack: bool) -> None:
-        """Log a warning if a decoded value lacks an attribute that its encoding has."""
+    def dropped(self, data: bytes | Raw, value: Any, *, msgpack: bool) -> list[str]:
+        """Return the paths of the data that an encoding has, and that its decoded value lacks."""
         with contextlib.suppress(*VALUE_ERRORS):
             if msgpack:
-                paths = self.unread(bytes(data), pack(value))
-            else:
-                paths = self.unread(bytes(data), to_json(value), msgspec.json.decode)
-            if paths:
-                warn_once(
-                    f"{self.title} has `{paths[0].rpartition('.')[2]:.80}`, which this code does "
-                    "not declare and drops: roll out an attribute before callers send it"
-                )
+                return self.unread(bytes(data), pack(value))
+            return self.unread(bytes(data), to_json(value), msgspec.json.decode)
+        return []
+
+    def warn_of_dropped(self, data: bytes | Raw, value: Any, *, msgpack: bool) -> None:
+        """Log a warning if a decoded value lacks an attribute that its encoding has."""
+        if paths := self.dropped(data, value, msgpack=msgpack):
+            warn_once(
+                f"{self.title} has `{paths[0].rpartition('.')[2]:.80}`, which this code does "
+                "not declare and drops: roll out an attribute before callers send it"
+            )
 
     def naming_form(self, value: Any) -> bytes:
         """Return an exact form if other code could take a member of a union for another."""
@@ -264,7 +272,7 @@ class Codec(Reader):
 
     def _received(self, data: bytes | Raw, exact_data: bytes, members: bytes) -> Any:
         if exact_data and self.needs_exact:
-            return Conformer(may_drop=True).conform(self.read_exact(exact_data), self.hint)
+            return self.conformed(self.read_exact(exact_data), Conformer(may_drop=True))
         written = self.unions.written(members)
         plain = (
             Builder(written=written).build(unpack(data), self.hint)

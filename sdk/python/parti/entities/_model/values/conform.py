@@ -6,6 +6,7 @@ place, so that an entity's private references to them stay valid.
 
 from __future__ import annotations
 
+import contextlib
 import copy
 from collections import deque
 from enum import Enum
@@ -15,12 +16,14 @@ from typing import Any
 from msgspec import ValidationError
 
 from parti.entities._model.values import records, unknown
+from parti.entities._model.values.annotations import AS_0_8, as_release_0_8
 from parti.entities._model.values.compare import is_mutable, reachable
 from parti.entities._model.values.decoding import SAVED, build
 from parti.entities._model.values.hints import (
     ANYTHING,
     Option,
     entry_hints,
+    generic_parts,
     item_hints,
     members,
     options,
@@ -33,6 +36,10 @@ class MaskedSecretError(TypeError):
     """A secret is not as annotated, and its plain form lacks its content."""
 
 
+class _TypeChangeError(ValidationError):
+    """A value would have to change its type, which this attempt forbids."""
+
+
 class Conformer:
     """Converts values to their annotated types, and copies mutable objects that occur twice.
 
@@ -43,11 +50,25 @@ class Conformer:
     def __init__(
         self, *, may_drop: bool = False, to_builtins: bool = False, keep_classes: bool = False
     ) -> None:
-        self.keep_classes = keep_classes
+        self._keep_classes = keep_classes
+        self._keep_types = False
         self._to_builtins = to_builtins
         self.converted = ""  # describes a conversion whose result is not equal to the original
         self._may_drop = may_drop
-        self.seen: dict[int, object] = {}
+        self._seen: dict[int, object] = {}
+
+    def attempt(self, value: Any, hint: Any, *, keep_types: bool = False) -> Any:
+        """Like `conform`, but another attempt may follow a failure.
+
+        With `keep_types`, it fails where the result of a conversion would not equal its input.
+        """
+        known, self._keep_types = len(self._seen), keep_types
+        try:
+            return self.conform(value, hint)
+        except Exception:
+            while len(self._seen) > known:  # the next attempt must not copy these objects
+                self._seen.popitem()
+            raise
 
     def conform(self, value: Any, hint: Any) -> Any:
         """Return the value as annotated; raise ValidationError if it cannot be converted."""
@@ -57,9 +78,9 @@ class Conformer:
         if option is None:
             return self._converted(value, hint)
         if is_mutable(value):
-            if id(value) in self.seen:
+            if id(value) in self._seen:
                 value = copy.deepcopy(value)
-            self.seen[id(value)] = value
+            self._seen[id(value)] = value
         if records.fields(type(value)) is not None:
             self._record(value, option)
         elif isinstance(value, dict):
@@ -69,6 +90,11 @@ class Conformer:
         return value
 
     def _converted(self, value: Any, hint: Any) -> Any:
+        # Release 0.8 may have kept a bare generic model, or have turned its records into dicts.
+        is_bare = generic_parts(type(value))[0] is type(value)
+        may_change = AS_0_8.get() or (not is_bare if self._keep_types else self._keep_classes)
+        if may_change and (model := _with_arguments(value, hint)) is not None:
+            return model
         plain = unpack(pack(value))
         if isinstance(value, list | tuple | set | frozenset | deque):
             # Convert only the container's type; its items keep their types.
@@ -80,32 +106,37 @@ class Conformer:
         if not may_drop and (lost := unknown.paths(plain, unpack(pack(result)))):
             raise ValidationError(f"`{type(result).__name__}` has no place for `{lost[0]}`")
         is_record = records.fields(type(value)) is not None
-        if self.keep_classes and is_record and records.fields(type(result)) is not None:
+        if self._keep_classes and is_record and records.fields(type(result)) is not None:
             raise ValidationError(f"it has a `{type(value).__name__}`, which the annotation lacks")
-        if result != value:
+        if is_record or result != value:  # pydantic's `==` ignores a generic model's arguments
             check_secrets(value, result)
+            if self._keep_types:
+                raise _TypeChangeError(f"it has a `{type(value).__name__}`")
             self.converted = f"{type(value).__name__} to {type(result).__name__}"
         return result
 
     def _record(self, record: Any, option: Option) -> None:
         cls = type(record)
+        if cls is not option.cls and not AS_0_8.get():
+            # No annotation names this class, so `lenient.py` does not know how it is spelled.
+            with contextlib.suppress(ValidationError), as_release_0_8():
+                return self._record(record, option)
         model = records.is_model(cls)
+        by_value = model and cls.model_config.get("use_enum_values")
         generic = members(option.hint) if option.args and not model else {}
         for name, field in (records.fields(cls) or {}).items():
             value = getattr(record, name)
             try:
                 result = self.conform(value, generic.get(name, field.hint))
-            except (ValidationError, TypeError):
-                if model:  # pydantic has its own types and rules, and has checked the value
-                    continue
+            except (ValidationError, TypeError) as error:
+                if by_value or (model and type(error) is not _TypeChangeError):
+                    continue  # pydantic has its own types and rules, and has checked the value
                 raise
-            as_value = (
-                model and isinstance(result, Enum) and cls.model_config.get("use_enum_values")
-            )
-            if result is not value and not as_value:
+            if result is not value and not (by_value and isinstance(result, Enum)):
                 records.assign(record, name, result)
         if model and self._to_builtins and record.model_extra:
             self._mapping(record.model_extra, ANYTHING)
+        return None
 
     def _mapping(self, mapping: dict[Any, Any], option: Option) -> None:
         key_hint, hint, named = entry_hints(option)
@@ -149,6 +180,20 @@ def check_secrets(value: Any, converted: Any) -> None:
     if lost := [secret for secret in before if secret not in after]:
         name = type(lost[0]).__name__
         raise MaskedSecretError(f"converting it to its annotation would mask a {name}")
+
+
+def _with_arguments(value: Any, hint: Any) -> Any:
+    """Return a copy of a generic model with the annotated arguments, or None unless it fits."""
+    origin = generic_parts(type(value))[0]
+    for option in options(hint) if records.is_model(origin) else ():
+        if generic_parts(option.cls)[0] is origin:
+            object.__setattr__(model := copy.copy(value), "__class__", option.cls)
+            with contextlib.suppress(ValidationError, TypeError):
+                for name, field in (records.fields(option.cls) or {}).items():
+                    part = Conformer().attempt(getattr(value, name), field.hint, keep_types=True)
+                    records.assign(model, name, part)
+                return model
+    return None
 
 
 def _matching(value: object, hint: Any) -> Option | None:

@@ -24,6 +24,7 @@ from parti.entities._model.values.annotations import AS_0_8, misleads_msgspec
 from parti.entities._model.values.compare import CONTAINERS, SCALARS, same
 from parti.entities._model.values.hints import (
     Option,
+    bare,
     cached,
     entry_hints,
     item_hints,
@@ -310,10 +311,8 @@ def _is_native(hint: Any) -> bool:
 def _is_misread(option: Option) -> bool:
     """Return whether msgspec would take a type in a class for `Any`."""
     has_members = records.fields(option.cls) is not None or issubclass(option.cls, dict | tuple)
-    if AS_0_8.get() or records.is_model(option.cls) or not has_members:
-        return False
-    is_wrapped = hasattr(option.hint, "__metadata__")
-    return _misleads(get_args(option.hint)[0] if is_wrapped else option.hint)
+    is_read_by_msgspec = has_members and not records.is_model(option.cls)
+    return is_read_by_msgspec and not AS_0_8.get() and _misleads(bare(option.hint))
 
 
 def _convert(raw: Any, hint: Any) -> Any:

@@ -21,6 +21,7 @@ import contextlib
 import copy
 import functools
 import operator
+import re
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
@@ -29,7 +30,7 @@ from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from types import UnionType
-from typing import Any, Final, Union, get_args, get_origin
+from typing import Any, Final, Union
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
@@ -39,7 +40,7 @@ from parti.entities._model.values import records
 from parti.entities._model.values.annotations import FAILURES, Spelled, as_release_0_8
 from parti.entities._model.values.compare import CONTAINERS, SCALARS, is_mutable, same, zone_name
 from parti.entities._model.values.decoding import SAVED
-from parti.entities._model.values.hints import cached, mentioned
+from parti.entities._model.values.hints import cached, generic_parts, mentioned
 from parti.entities._model.values.plain import RecordKey, hashable, pack, unpack
 from parti.entities._model.values.scalars import as_builtin, base_of, is_value_type
 
@@ -57,6 +58,7 @@ _CONTAINERS: Final[dict[str, Any]] = {
     x.__name__: x for x in (defaultdict, OrderedDict, Counter, *CONTAINERS)
 }
 _FACTORIES: Final = {x.__name__: x for x in (*SCALARS, *CONTAINERS, Counter, Decimal)}
+_HAS_VARIABLE: Final = re.compile(r"\[.*(TypeVar|[~+-][A-Z_])")  # depends on the version of Python
 
 
 class UnknownClassError(TypeError):
@@ -161,7 +163,7 @@ class Writer:
         if records.is_model(cls):
             node["s"] = sorted(record.model_fields_set)
             is_known = scope.count(cls) == 1 or cls is _loaded(*node["c"][:2])  # see `scope_of`
-            if _generic_parts(cls)[1] and not is_known:
+            if generic_parts(cls)[1] and not is_known:
                 with contextlib.suppress(TypeError):  # then the class has to exist in the reader
                     if _annotation(described := _described(cls)) is cls:
                         node["g"] = described
@@ -335,20 +337,19 @@ def _record_class(node: dict[str, Any], scope: Scope) -> Any:
         with contextlib.suppress(UnknownClassError):
             if isinstance(cls := _annotation(node["g"]), type) and records.is_model(cls):
                 return cls
-    return _find(node["c"], scope, lambda cls: records.fields(cls) is not None)
-
-
-def _generic_parts(hint: Any) -> tuple[Any, tuple[Any, ...]]:
-    """Return the origin and the arguments of an annotation such as `Page[Row]` or `list[int]`."""
-    generic = vars(hint).get("__pydantic_generic_metadata__") if isinstance(hint, type) else None
-    if generic and generic["origin"]:
-        return generic["origin"], generic["args"]
-    return get_origin(hint) or hint, get_args(hint)
+    module, name, was_only = node["c"]
+    try:
+        return _find(node["c"], scope, lambda cls: records.fields(cls) is not None)
+    except UnknownClassError:
+        if not _HAS_VARIABLE.search(name):
+            raise
+        # pydantic's `Page[T]` exists only while an annotation is spelled with it.
+        return _find([module, name.partition("[")[0], was_only], scope, records.is_model)
 
 
 def _described(hint: Any) -> Any:
     """Return an annotation as module, name and arguments; a union has no module."""
-    origin, args = _generic_parts(hint)
+    origin, args = generic_parts(hint)
     if origin is None or origin is type(None):
         return None
     if origin in (Union, UnionType):
@@ -382,11 +383,13 @@ def _find(name: list[Any], scope: Scope, accepts: Callable[[Any], bool]) -> Any:
     module, qualname, was_only = name
     if (lookup := COPIED_CLASS.get()) and (copied := lookup(module, qualname)) and accepts(copied):
         return copied
+    loaded = _loaded(module, qualname)
+    if loaded in scope and loaded.__module__ == module and accepts(loaded):  # fast path
+        return loaded
     related = [cls for base in scope for cls in (base, *descendants(base))]
     named = [cls for cls in related if cls.__qualname__ == qualname and accepts(cls)]
     if not named and was_only and len(scope) == 1 and accepts(scope[0]):
         return scope[0]  # the annotated class was renamed
-    loaded = _loaded(module, qualname)
     if isinstance(loaded, type) and accepts(loaded):
         named.append(loaded)
     if not named:

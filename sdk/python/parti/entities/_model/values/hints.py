@@ -98,9 +98,20 @@ def stands_for(cls: type) -> Any:
 @cached
 def members(hint: Any) -> dict[str, Any]:
     """Return the annotations inside a class, with the arguments of a generic class filled in."""
-    if get_origin(hint) is typing.Annotated:
-        return members(get_args(hint)[0])
-    return of_class(hint)
+    return of_class(bare(hint))
+
+
+def bare(hint: Any) -> Any:
+    """Return an annotation without the metadata of `Annotated`."""
+    return get_args(hint)[0] if get_origin(hint) is typing.Annotated else hint
+
+
+def generic_parts(hint: Any) -> tuple[Any, tuple[Any, ...]]:
+    """Return the origin and the arguments of an annotation such as `Page[Row]` or `list[int]`."""
+    generic = vars(hint).get("__pydantic_generic_metadata__") if isinstance(hint, type) else None
+    if generic and generic["origin"]:
+        return generic["origin"], generic["args"]
+    return get_origin(hint) or hint, get_args(hint)
 
 
 def keys_marked(hint: Any, qualifier: Any) -> set[str]:

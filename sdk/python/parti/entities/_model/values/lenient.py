@@ -1,7 +1,8 @@
 """Keeps working what release 0.8 did with annotations that it took for `Any`, wholly or in part.
 
-Its workers cannot decode such a part from its plain form, so they need an exact form. And it saved
-values there that do not fit the annotation, which therefore only cause a warning.
+Its workers cannot decode such a part from its plain form, so they need an exact form. And it kept
+any value there as it was, so one that does not fit the annotation only causes a warning. A value
+gets its annotated type only from a plain form, which names no type, and only if nothing is lost.
 """
 
 from __future__ import annotations
@@ -10,18 +11,19 @@ import contextlib
 import copy
 from collections import Counter
 from collections.abc import Callable
-from typing import Any, Concatenate, Final, ParamSpec, TypeVar
+from typing import Any, Final, TypeVar
 
 import msgspec.inspect
+from msgspec import Raw
 
 from parti.entities._model.values import records
 from parti.entities._model.values.annotations import FAILURES, Spelled, Unresolved, as_release_0_8
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms, warn_once
 from parti.entities._model.values.compare import SCALARS, same
 from parti.entities._model.values.conform import Conformer
+from parti.entities._model.values.exact import UnknownClassError
 from parti.entities._model.values.plain import pack
 
-P = ParamSpec("P")
 T = TypeVar("T")
 
 _UNTYPED: Final = frozenset({*SCALARS, list, dict, object})  # decoded alike without an annotation
@@ -43,22 +45,6 @@ def codec_for(hint: Spelled, title: str) -> Codec:
     return Codec(hint, title) if older is None else Lenient(hint, older, {*hidden} - _UNTYPED)
 
 
-def _or_older(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]:
-    """Wrap a method of `Codec`, so that the codec of release 0.8 gets what it refuses."""
-
-    def call(codec: Lenient, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        try:
-            return method(codec, *args, **kwargs)
-        except VALUE_ERRORS:
-            with contextlib.suppress(*VALUE_ERRORS, NameError), as_release_0_8():
-                result: T = getattr(codec.older, method.__name__)(*args, **kwargs)
-                warn_once(f"a value in {codec.title} is not as annotated, and is kept as it is")
-                return result
-            raise
-
-    return call
-
-
 class Lenient(Codec):
     """The codec of such an annotation. `hidden` has the classes that release 0.8 did not see."""
 
@@ -71,46 +57,109 @@ class Lenient(Codec):
         if self._is_unreadable:
             self.has_naming_forms, self.is_ordinary = True, None
 
-    forms = _or_older(Codec.forms)
-    restore = _or_older(Codec.restore)
-    _sent = _or_older(Codec.send)
-    receive = _or_older(Codec.receive)
-    receive_saved = _or_older(Codec.receive_saved)
-
-    _conformed = _or_older(Codec.conformed)
-
     def conformed(self, value: Any, conformer: Conformer) -> Any:
-        """Convert a value, but keep each record's class if either reading accepts it."""
-        careful = copy.copy(conformer)
-        careful.keep_classes = True
+        """Convert only the parts of a value that release 0.8 has converted, if it could."""
         with contextlib.suppress(*VALUE_ERRORS):
-            value = self._conformed(value, careful)
-            conformer.converted = careful.converted
-            return value
-        return self._conformed(value, conformer)
+            return conformer.attempt(value, self.hint, keep_types=True)
+        try:
+            with as_release_0_8():
+                value = self.older.conformed(value, conformer)
+        except (*VALUE_ERRORS, NameError):
+            return super().conformed(value, conformer)
+        with contextlib.suppress(*VALUE_ERRORS):
+            return Conformer().attempt(value, self.hint, keep_types=True)
+        return self._kept(value)
+
+    def forms(self, value: Any, accepted: bytes | None = b"") -> Forms:
+        """Encode a field or an entry that either reading accepts."""
+        return self._either(lambda x: Codec.forms(x, value, accepted))
 
     def send(self, value: Any, *, checked: bool) -> tuple[bytes, bytes]:
-        """Encode like `Codec`. A bare generic model must not be named as such to the receiver."""
-        data, exact = self._sent(value, checked=checked)
-        if self._has_models and self._is_unreadable and not exact:
-            exact = self.naming_form(self._conformed_copy(value))
+        """Encode an argument or a result that either reading accepts."""
+        data, exact = self._either(lambda x: Codec.send(x, value, checked=checked or x is self))
+        # Release 0.8 sent it without an exact form, which a host refuses; it gets a naming form.
+        if exact and self._is_restored_by_older(value):
+            return data, b""
         return data, exact
 
+    def restore(self, forms: Forms) -> Any:
+        """Decode a saved value without losing what release 0.8 read."""
+        return self._either(lambda x: Codec.restore(x, forms), b"" if forms.exact else forms.plain)
+
+    def upgraded(self, raw: Any, members: bytes) -> Any:
+        """Build a value from the result of `upgrade` without losing what release 0.8 kept."""
+        return self._either(lambda x: Codec.upgraded(x, raw, members), pack(raw))
+
+    def read_json(self, data: bytes | Raw) -> Any:
+        """Decode JSON without losing what release 0.8 delivered."""
+        return self._either(lambda x: Codec.read_json(x, data), data, msgpack=False)
+
+    def receive(
+        self, data: bytes | Raw, exact_data: bytes, members: bytes = b"", *, msgpack: bool
+    ) -> Any:
+        """Decode an argument or a result without losing what release 0.8 delivered."""
+        return self._either(
+            lambda x: Codec.receive(x, data, exact_data, members, msgpack=msgpack),
+            data if msgpack and not exact_data else b"",
+        )
+
     def naming_form(self, value: Any) -> bytes:
-        """Also return an exact form if release 0.8 would not restore the value without one."""
-        if self._is_unreadable and not self._is_restored_by_older(value):
+        """Also return an exact form if either release would not restore the value without one."""
+        if self._is_unreadable:
+            is_needed = not (self._is_restored_by_older(value) and self._is_plain(value))
+        else:
+            is_needed = not self._is_plain(value) and self._is_restored_by_older(value)
+        if is_needed:
             with contextlib.suppress(TypeError):  # release 0.8 could not have saved it either
                 return self.exact_form(value)
         return super().naming_form(value)
 
+    def exact_form(self, value: Any) -> bytes:
+        """Name pydantic's `Page[Order]` as the `Page[T]` that release 0.8 sees and insists on."""
+        if self._has_models:
+            named = copy.deepcopy(value)
+            with contextlib.suppress(*VALUE_ERRORS), as_release_0_8():
+                named = Conformer().attempt(named, self.older.hint, keep_types=True)
+            with contextlib.suppress(UnknownClassError):  # release 0.8 could not have saved it
+                return self.older.exact_form(named)
+        return super().exact_form(value)
+
+    def read_exact(self, data: bytes) -> Any:
+        """Decode an exact form, and give its generic models their arguments again."""
+        value = super().read_exact(data)
+        return self.conformed(value, Conformer(keep_classes=True)) if self._has_models else value
+
+    def _either(
+        self, call: Callable[[Codec], T], given: bytes | Raw = b"", *, msgpack: bool = True
+    ) -> T:
+        """Call this codec, or the older one if only that succeeds or keeps a part of `given`."""
+        try:
+            result = call(self)
+        except VALUE_ERRORS:
+            with contextlib.suppress(*VALUE_ERRORS, NameError), as_release_0_8():
+                return self._kept(call(self.older))
+            raise
+        if given and (lost := self.dropped(given, result, msgpack=msgpack)):
+            with contextlib.suppress(*VALUE_ERRORS, NameError), as_release_0_8():
+                if {*lost} - {*self.dropped(given, whole := call(self.older), msgpack=msgpack)}:
+                    return self._kept(whole)
+        return result
+
+    def _kept(self, value: T) -> T:
+        warn_once(f"a value in {self.title} is not as annotated, and is kept as it is")
+        return value
+
+    def _is_plain(self, value: Any) -> bool:
+        if self.is_ordinary is not None and self.is_ordinary((value,)):
+            return True
+        with contextlib.suppress(*VALUE_ERRORS):
+            return same(value, self.unpack(pack(value)))
+        return False
+
     def _is_restored_by_older(self, value: Any) -> bool:
         with contextlib.suppress(*VALUE_ERRORS, NameError), as_release_0_8():
             restored = self.older.restore(Forms(pack(value), members=self.unions.table))
-            if same(value, restored):
-                return not self.older.naming_form(value)
-            # It makes a `Page[T]` of pydantic's `Page[Order]`, and refuses the latter's exact form.
-            if self._has_models:
-                return same(self.older.conformed(copy.deepcopy(value), Conformer()), restored)
+            return same(value, restored) and not self.older.naming_form(value)
         return False
 
     def _is_read_by_msgspec(self) -> bool:

@@ -14,10 +14,10 @@ from typing import Any, Final, Literal, NamedTuple, NotRequired, Required, get_a
 import msgspec
 
 from parti.entities._model.values import records
-from parti.entities._model.values.annotations import AS_0_8
+from parti.entities._model.values.annotations import AS_0_8, of_extra_items
 from parti.entities._model.values.compare import CONTAINERS, SCALARS
 from parti.entities._model.values.exact import descendants
-from parti.entities._model.values.hints import Option, keys_marked, members, options
+from parti.entities._model.values.hints import Option, bare, keys_marked, members, options
 from parti.entities._model.values.scalars import base_of
 from parti.entities._model.versions import shapes
 from parti.entities._model.versions.modules import Modules, ending, likeness
@@ -80,7 +80,7 @@ class Described:
                 continue
             cls = option.cls
             if cls is dict:  # which may be a TypedDict
-                cls = get_origin(_bare(option.hint)) or _bare(option.hint)
+                cls = get_origin(bare(option.hint)) or bare(option.hint)
             self._add(cls)
             args = (self.type_of(x, (*outer, hint), by_value=by_value) for x in option.args)
             found.append(Choice(self.names.get(cls) or _outer_name(cls), tuple(args)))
@@ -146,10 +146,8 @@ def declarations_of(cls: Any) -> dict[str, Declaration]:
     if hasattr(cls, "__required_keys__"):
         required = cls.__required_keys__ - keys_marked(cls, NotRequired)
         required |= set() if AS_0_8.get() else keys_marked(cls, Required)
-        return {
-            x: Declaration(hint, REQUIRED if x in required else ...)
-            for x, hint in members(cls).items()
-        }
+        hints = members(cls) | ({"**": extra} if (extra := of_extra_items(cls)) else {})
+        return {x: Declaration(y, REQUIRED if x in required else ...) for x, y in hints.items()}
     if issubclass(cls, tuple) and hasattr(cls, "_fields"):
         defaults = getattr(cls, "_field_defaults", {})
         return {
@@ -167,7 +165,7 @@ def declarations_of(cls: Any) -> dict[str, Declaration]:
 def has_validators(cls: Any) -> bool:
     """Return whether a record class can refuse values that have the types of its fields."""
     hints = [field.hint for field in (records.fields(cls) or {}).values()]
-    if any(x.marked or x.hint is not _bare(x.hint) for hint in hints for x in options(hint)):
+    if any(x.marked or x.hint is not bare(x.hint) for hint in hints for x in options(hint)):
         return True
     if records.is_model(cls):
         found, infos = cls.__pydantic_decorators__, cls.model_fields.values()
@@ -238,16 +236,12 @@ def _name_conflict(group: list[type], classes: Collection[type], modules: Module
     return f"several saved classes in {where} are called {own_name(group[0])}: {remedy}"
 
 
-def _bare(hint: Any) -> Any:
-    return get_args(hint)[0] if hasattr(hint, "__metadata__") else hint
-
-
 def _holds_enum_values(cls: Any) -> bool:
     return records.is_model(cls) and bool(cls.model_config.get("use_enum_values"))
 
 
 def _literal_values(option: Option, *, by_value: bool) -> list[Any]:
-    if get_origin(hint := _bare(option.hint)) is Literal:
+    if get_origin(hint := bare(option.hint)) is Literal:
         return [value for value in get_args(hint) if type(value) is option.cls]
     return [*option.cls] if by_value and issubclass(option.cls, Enum) else []
 
