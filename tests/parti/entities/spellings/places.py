@@ -105,6 +105,8 @@ def _read_all(module, file, own, program):
             assert _unnamed(found) in map(_unnamed, (expected, before)), (place, found, expected)
             continue
         assert "'note'" in found or "'note'" not in expected, (place, found, expected)
+        if place in UNTYPED_PLACES and not program.has_clear_plain_form:
+            continue  # pydantic decodes it, and not as it does the plain spelling
         if found != expected:  # a plain form names no type, so it may get the annotated one
             assert expected != repr(module.value()), (place, found, expected)
             with imported(program.plain) as plain:
