@@ -20,7 +20,7 @@ import msgspec
 from msgspec import Raw, ValidationError
 
 from parti.entities._model.values import records, unknown
-from parti.entities._model.values.annotations import AS_0_8, misleads_msgspec
+from parti.entities._model.values.annotations import AS_0_8, misleads_msgspec, spelled
 from parti.entities._model.values.compare import CONTAINERS, SCALARS, same
 from parti.entities._model.values.hints import (
     Option,
@@ -277,6 +277,7 @@ class Trusting(Builder):
 
 build: Final = Builder().build
 _misleads: Final = cached(misleads_msgspec)
+_spelled: Final = cached(spelled)
 SAVED: Final = Builder(saved=True)
 
 
@@ -323,7 +324,7 @@ def _custom(hint: Any, raw: Any) -> Any:
     """Decode a type that msgspec does not know. msgspec rejects a result of another type."""
     if hasattr(hint, "model_validate_json"):
         return _validated(hint, raw)
-    option = options(hint)[0]
+    option = options(_spelled(hint))[0]  # msgspec passes a record's annotations as written
     if option.cls in (Counter, OrderedDict, defaultdict, deque):
         return Builder().build_as(raw, option)
     if (base := base_of(option.cls)) in SCALARS:
