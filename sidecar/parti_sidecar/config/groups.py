@@ -14,7 +14,7 @@ _PATTERNS: Final = {
     "Addresses and TLS": "app_* peer_* advertise_* admin_address http_address tls_dir detours",
     "Leases and elections": "mode available_for_ms lease_* tick_* heartbeat_* election_* voters_*",
     "Moves and shutdown": "drain_* termination_* handover_* memory_* move_* load_by *removal*",
-    "Workers": "worker_* readiness_path",
+    "Workers": "worker_* readiness_path unhealthy_*",
     "The gateway": "gateway_*",
     "Limits": "*_max parked_*",
     "Snapshots, restores and upgrades": "snapshot_* restore* initial_level level_*",
