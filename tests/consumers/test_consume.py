@@ -258,6 +258,21 @@ async def test_an_outage_of_the_broker_is_a_failure(rig):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("rig", ["go"], indirect=True)
+async def test_no_request_waits_for_the_end_of_an_outage(rig):
+    """The library would keep each one, and send them all to the returning server."""
+    await rig.start(record(1))
+    await rig.until("ended", 1)
+    rig.nats.kill()
+
+    def failures():
+        return [line for line in rig.log.read_text().splitlines() if "cannot consume" in line]
+
+    await eventually(lambda: len(failures()) > 1, "a second failure is logged", 90)
+    assert all("disconnected" in line for line in failures()), failures()
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("missing", ["_INBOX.>", "$JS.API.CONSUMER.INFO.S.*", "$JS.ACK.S.>"])
 async def test_the_documented_permissions_take_effect_when_they_are_granted(rig, missing):
     pages = written(DOCS / "reference/feeds.md") + written(DOCS / "build/jetstream.md")

@@ -57,12 +57,16 @@ func whileConnected(ctx context.Context, conn *nats.Conn) (context.Context, cont
 			}
 			is := conn.IsConnected()
 			if !is && !was {
-				cancel(fmt.Errorf("%w (%v)", nats.ErrDisconnected, conn.Status()))
+				cancel(disconnected(conn))
 			}
 			was = is
 		}
 	}()
 	return ctx, cancel
+}
+
+func disconnected(conn *nats.Conn) error {
+	return fmt.Errorf("%w (%v)", nats.ErrDisconnected, conn.Status())
 }
 
 // resubscribe reconnects if the server has denied the subscription to the connection's replies, and

@@ -75,6 +75,9 @@ type reader struct {
 
 // read runs records until ctx ends or the broker fails.
 func (r *reader) read(ctx, handling context.Context) error {
+	if conn := r.js.Conn(); !conn.IsConnected() { // requests would pile up in its reconnect buffer
+		return disconnected(conn)
+	}
 	records, err := r.open(ctx)
 	if err != nil {
 		return err
