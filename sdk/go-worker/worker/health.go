@@ -90,7 +90,8 @@ func (a *attachment) runningHealthCheck() *healthRun {
 
 func (r *healthRun) report(ended bool) *pb.HealthReport {
 	took := time.Since(r.began)
-	problem := fmt.Sprintf("no answer for %.0f s", took.Seconds())
+	// It has no duration, or the operator would rewrite the cluster's status each second.
+	problem := "no answer in time"
 	if ended {
 		problem = wireText(r.problem)
 	}

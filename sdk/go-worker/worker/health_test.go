@@ -32,7 +32,7 @@ func TestEachOutcomeOfAHealthCheckIsReported(t *testing.T) {
 		"refused \uFFFD":    func(context.Context) error { return errors.New("refused \xff") },
 		"failed":            func(context.Context) error { return errors.New("") },
 		"panic: no pool":    func(context.Context) error { panic("no pool") },
-		"no answer for 3 s": func(ctx context.Context) error { <-ctx.Done(); return nil },
+		"no answer in time": func(ctx context.Context) error { <-ctx.Done(); return nil },
 		"no report":         nil,
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -68,7 +68,8 @@ def test_a_check_that_hangs_fails_each_second_and_is_started_again_after_ten():
         await asyncio.sleep(3_600 if len(starts) == 1 else 0.25)
 
     reports = run_virtual(reports_of(check, 13))
-    assert [each.problem for each in reports[:9]] == [f"no answer for {n} s" for n in range(1, 10)]
+    assert {each.problem for each in reports[:9]} == {"no answer in time"}
+    assert [each.took_ms for each in reports[:9]] == [*range(1_000, 10_000, 1_000)]
     assert [(each.problem, each.took_ms) for each in reports[-2:]] == [("", 250)] * 2
     assert round(starts[1] - starts[0]) in (10, 11)
     assert round(starts[2] - starts[1], 3) == 1

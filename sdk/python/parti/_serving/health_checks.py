@@ -12,6 +12,7 @@ import logging
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
+from typing import Final
 
 from parti import _limits as limits
 from parti._arguments import check_function
@@ -25,6 +26,8 @@ logger = logging.getLogger("parti.worker")
 
 HealthCheck = Callable[[], object]
 AsyncCheck = Callable[[], Awaitable[object]]
+# It has no duration, or the operator would rewrite the cluster's status each second.
+_NO_ANSWER: Final = "no answer in time"
 
 
 class HealthChecks:
@@ -80,7 +83,7 @@ class HealthChecks:
         report = app_pb2.HealthReport(took_ms=min(round(took_s * 1000), limits.TIMEOUT_MS_MAX))
         for name, task in self._runs.items():
             if not task.done():
-                problem = _no_answer(took_s)
+                problem = _NO_ANSWER
             else:
                 problem = "the check was cancelled" if task.cancelled() else task.result()
             if problem and not report.problem:
@@ -105,14 +108,10 @@ async def _problem_of(check: AsyncCheck) -> str:
             return "it returned False" if await check() is False else ""
     except Exception as error:  # noqa: BLE001 - any error is the check's result
         if limit.expired():
-            return _no_answer(limits.HEALTH_CHECK_MS_MAX / 1000)
+            return _NO_ANSWER
         text = f"{type(error).__name__}: {error}".removesuffix(": ")
         text = without_passwords(text[: 2 * limits.ERROR_TEXT_CHARS_MAX])
         return text[: limits.ERROR_TEXT_CHARS_MAX].encode(errors="replace").decode()
-
-
-def _no_answer(took_s: float) -> str:
-    return f"no answer for {took_s:.0f} s"
 
 
 async def _awaited(result: object) -> object:
