@@ -35,7 +35,7 @@ def test_a_release_fails_no_message_during_a_cut_between_two_nodes(cluster, harn
     assert len(ends) == 2, ends
 
     def detours():
-        said = harness.kubectl.exec(names[0], "parti", "status", "-o", "json", container=SIDECAR)
+        said = harness.kubectl.exec(names[0], "parti", "members", "-o", "json", container=SIDECAR)
         return said.count("works only through")
 
     with ExitStack() as stack:
