@@ -19,6 +19,10 @@ _CLAIMS = {
         "crash pauses it for # s, or up to # s if the leader",
         r"\| killed member \| # s, the default lease; up to # s for the leader",
     ),
+    "Pekko": (
+        "crash pauses keys for # s, or # s when tuned",
+        r"\| a follower is killed \| [\d.]+ / # / # \|",
+    ),
     "lone message": ("Python takes about # times as long", r"\| Python \| # \|"),
 }
 # The README gives these as a range, which covers the table's machine and the second one.
