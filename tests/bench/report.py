@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import platform
 import sys
@@ -77,7 +78,8 @@ class Report:
     def load(self, name: str, load: Load) -> Load:
         """Record and return one run of a closed loop."""
         self.loads.setdefault(name, []).append(load)
-        say(f"  {name}: {load.per_second:,.0f}/s, {load.cpu_us:,.0f} µs, p50 {load.p50_ms:.2f} ms")
+        costs = f", {load.cpu_us:,.0f} µs, p50 {load.p50_ms:.2f} ms"
+        say(f"  {name}: {load.per_second:,.0f}/s{'' if math.isnan(load.p50_ms) else costs}")
         return load
 
     def figure(self, name: str, figure: Spread | Pauses) -> None:
