@@ -193,6 +193,26 @@ async def test_a_fork_after_closing_waits_for_each_kind_of_grpc_thread(address: 
     assert int(await run(FORK_DURING_SHUTDOWN, address)) > 0
 
 
+INCOMPLETE_LISTING = """
+import threading
+from parti._runtime import forks
+
+threading.Thread(target=threading.Event().wait, daemon=True).start()
+names = list(forks._thread_names())
+listings = [names[:1], names[:1], names, names]
+forks._thread_names = lambda: listings.pop(0)
+forks._ENDS_WITHIN_S = 30
+forks._wait_for_threads()
+print(len(listings))
+"""
+
+
+@pytest.mark.slow
+async def test_a_fork_waits_for_a_complete_listing_of_the_threads(address: str) -> None:
+    """Linux omits live threads from a listing during which another thread exits."""
+    assert int(await run(INCOMPLETE_LISTING, address)) == 1
+
+
 ENDING = """
 import atexit, builtins, sys, threading, parti
 

@@ -21,6 +21,7 @@ FORKED: Final = (
 )
 _ENDS_WITHIN_S: Final = 1.0  # longest wait for gRPC's threads to exit after the last channel
 _GRPC_THREADS: Final = ("grpc_", "event_engine", "lifeguard")  # how their names begin
+_THREADS: Final = Path("/proc/self/task")
 
 _open: WeakSet[Any] = WeakSet()
 _alive: WeakSet[Any] = WeakSet()  # includes closed channels that are still referenced
@@ -67,17 +68,26 @@ def _in_child() -> None:
 def _wait_for_threads() -> None:
     """Delay the fork until gRPC's background threads have exited, for at most a second."""
     deadline = time.monotonic() + _ENDS_WITHIN_S
-    while _grpc_runs() and time.monotonic() < deadline:
+    while _grpc_may_run() and time.monotonic() < deadline:
         time.sleep(0.005)
 
 
-def _grpc_runs() -> bool:
-    """Return whether a gRPC thread is running; always False without Linux's /proc."""
-    return any(name.startswith(_GRPC_THREADS) for name in _thread_names())
+def _grpc_may_run() -> bool:
+    """Return whether a gRPC thread may be running; always False without Linux's /proc.
+
+    When a thread exits while the directory is read, the listing can omit other threads too. So a
+    listing with fewer threads than the process had before it does not show that gRPC has ended.
+    """
+    try:
+        count = _THREADS.stat().st_nlink - 2  # one link for each thread, besides "." and ".."
+    except OSError:
+        return False
+    names = list(_thread_names())
+    return len(names) < count or any(name.startswith(_GRPC_THREADS) for name in names)
 
 
 def _thread_names() -> Iterator[str]:
-    for path in Path("/proc/self/task").glob("*"):
+    for path in _THREADS.glob("*"):
         try:
             yield (path / "comm").read_text().strip()
         except OSError:  # the thread has just exited
