@@ -101,6 +101,22 @@ def test_the_only_eviction_of_0_8_is_repeated(reads_nodes):
     assert (rest(harness, 0), alert_fires(harness)) == (["orders-1"], False)
 
 
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("reads_nodes", [True, False])
+def test_the_eviction_of_0_8_is_repeated_only_after_the_clusters_upgrade(reads_nodes):
+    harness = crowded(reads_nodes=reads_nodes)
+    harness.scheduler.puts_back = True
+    spread = {**harness.status.get("spread", {}), "eviction": {"votes": 2, "outcome": "futile"}}
+    harness.write_status({**harness.status, "spread": spread}, harness.version)
+    harness.slot = False
+    harness.upgrade("parti-sidecar:next")
+    assert (rest(harness), harness.status["spread"]["reason"]) == ([], "futile")
+    harness.slot = True
+    settle(harness)
+    rest(harness, 0)
+    assert harness.status["spread"]["eviction"]["tries"] == 1
+
+
 def test_an_eviction_that_ran_out_of_time_is_repeated():
     harness = crowded()
     operate(harness, 2)

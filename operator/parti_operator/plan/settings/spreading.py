@@ -60,8 +60,12 @@ class Spreading:
         return bool(self.away or self.record.calm_since)
 
 
-def plan_spreading(state: ClusterState, *, is_busy: bool) -> Spreading:
-    """Return the next step. `is_busy` says that the cluster is paused or being changed."""
+def plan_spreading(state: ClusterState, *, is_busy: bool, awaits_upgrade: bool) -> Spreading:
+    """Return the next step. `is_busy` says that the cluster is paused or being changed.
+
+    While the cluster awaits an operator upgrade, an eviction that 0.8 gave up is not repeated,
+    because an upgrade with `rolls.max=0` must change only the operator.
+    """
     if state.view is None:
         return Spreading(replace(state.spread, calm_since=""))
     node, eviction = _majority_node(state), _current(state)
@@ -76,6 +80,8 @@ def plan_spreading(state: ClusterState, *, is_busy: bool) -> Spreading:
         )
     if not node:
         return Spreading(replace(record, eviction=None) if is_calm else record)
+    if awaits_upgrade and eviction and eviction.outcome and not eviction.tries:
+        return Spreading(replace(record, reason=eviction.outcome))
     if reason := _why_not_again(state, record) or _obstacle(state, node, is_calm=is_calm):
         return Spreading(replace(record, reason=reason))
     return _once_calm(state, record, pod)
