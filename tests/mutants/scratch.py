@@ -31,6 +31,7 @@ _ON_PATH: Final = (*SOURCE_FOLDERS, ".")
 _PLUGIN: Final = "mutant_witness"
 TEST_SECONDS_MAX: Final = 60
 RUN_SECONDS_MAX: Final = 120
+_SECONDS_PER_TEST: Final = 3  # in addition, because the first run has the tests of all mutants
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +101,7 @@ class Scratch:
     def pytest(self, tests: Sequence[str], *, stop_at_first: bool) -> Run:
         """Run these tests."""
         self._report.unlink(missing_ok=True)
+        seconds_max = RUN_SECONDS_MAX + _SECONDS_PER_TEST * len(tests)
         begun = time.perf_counter()
         try:
             done = subprocess.run(
@@ -108,11 +110,11 @@ class Scratch:
                 env=self._environment(),
                 capture_output=True,
                 text=True,
-                timeout=RUN_SECONDS_MAX,
+                timeout=seconds_max,
                 check=False,
             )
         except subprocess.TimeoutExpired:
-            return Run((), (), f"no end within {RUN_SECONDS_MAX} s", time.perf_counter() - begun)
+            return Run((), (), f"no end within {seconds_max} s", time.perf_counter() - begun)
         return self._read_report(done, time.perf_counter() - begun)
 
     def _command(self, tests: Sequence[str], *, stop_at_first: bool) -> list[str]:
