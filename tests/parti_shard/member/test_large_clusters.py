@@ -49,11 +49,10 @@ def test_a_quiet_learner_keeps_its_leader_even_if_a_message_was_lost(restarts) -
         harness.wait(lambda: harness.live(D))
     learner = harness.up(D)
     learner.replica.raw._core.election_timeout = 10  # the shortest that it can draw
-    changes = learner.leader_changes
     for _ in range(40):
         learner.replica.report_unreachable(A)
         harness.run(TICK_MS)
-    assert learner.leader_changes == changes
+        assert learner.replica.leader == A
     assert harness.live(D)
 
 
