@@ -154,4 +154,8 @@ def test_the_first_attempts_answer_precedes_the_conflict_that_it_causes():
         await stored.wait()
         return {"kind": "Pod"}
 
-    assert run_virtual(SlowWrites().write(send, "/pods", lambda _: None)) == {"kind": "Pod"}
+    async def main():
+        written = SlowWrites().write(send, "/pods", lambda _: None)
+        return await asyncio.gather(written, return_exceptions=True)
+
+    assert run_virtual(main()) == [{"kind": "Pod"}]
