@@ -70,8 +70,10 @@ func TestAPassJustAtAReportIsNotLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := checking(t, 1000, func(ctx context.Context) error { sleep(ctx, 2*time.Second); return nil })
 		for range 50 {
-			if r.healthAfter(time.Second) != "" && r.healthAfter(time.Second) != "" && r.healthAfter(time.Second) != "" {
-				t.Fatal("no pass was reported in three seconds")
+			for seconds := 1; r.healthAfter(time.Second) != ""; seconds++ {
+				if seconds == 3 {
+					t.Fatal("no pass was reported in three seconds")
+				}
 			}
 		}
 	})
