@@ -29,6 +29,7 @@ class Sent:
     outcome: str = ""  # empty, the client's outcome, or "gone" if the client was lost
     executed: Executed = Executed.UNKNOWN
     again: bool = False  # retried after an unknown outcome
+    held_back: bool = False  # it waited for room for its reply, so other clients may pass it
 
     is_read: bool = False  # it calls a shared method
 
@@ -51,8 +52,8 @@ class MessageChecks:
         self.sent: dict[bytes, Sent] = {}
         self.outcomes: Counter[str] = Counter()
         self._entered = 0
-        self._last_run: dict[tuple[str, int, int | None, int], int] = {}
-        self._last_order: dict[tuple[str, int, int | None], tuple[int, bytes]] = {}
+        self._last_run: dict[tuple[object, ...], tuple[int, bytes]] = {}
+        self._last_order: dict[tuple[object, ...], tuple[int, bytes]] = {}
         # By client stream, key and `is_read`: the latest of the calls that have been admitted.
         self._latest_call: dict[tuple[str, int, int, int | None, bool], Sent] = {}
 
@@ -66,6 +67,10 @@ class MessageChecks:
             assert not message.origin, f"{uid!r} entered twice"
             self._entered += 1
             message.origin, message.stream, message.order = process.name, stream, self._entered
+
+    def held_back(self, uid: bytes) -> None:
+        """Note that a message waits for room for its reply, and so only follows its own client."""
+        self.sent[uid].held_back = True
 
     def sent_again(self, uid: bytes) -> None:
         """Note the retry of an idempotent message, which exempts it from the order check."""
@@ -108,13 +113,22 @@ class MessageChecks:
             self._latest_call[*calls, message.is_read] = message
 
     def _in_order(self, uid: bytes, message: Sent, partition: int) -> None:
-        lane = message.origin, partition, message.key
-        last, other = self._last_order.get(lane, (0, b""))
-        assert message.order > last, (
+        other = self._passed_by(self._last_order, uid, (partition, message.key))
+        assert other is None, (
             f"{uid!r} is delivered after {other!r}:\n  {message.describe()}\n"
             f"  {self.sent[other].describe()}"
         )
-        self._last_order[lane] = message.order, uid
+
+    def _passed_by(
+        self, latest: dict[tuple[object, ...], tuple[int, bytes]], uid: bytes, lane: object
+    ) -> bytes | None:
+        """Record a message in `latest`, and return a later one that has wrongly passed it."""
+        message = self.sent[uid]
+        of_origin, of_client = (message.origin, lane), (message.origin, lane, message.stream)
+        last, other = latest.get(of_client if message.held_back else of_origin, (0, b""))
+        for scope in (of_origin, of_client):
+            latest[scope] = max(latest.get(scope, (0, b"")), (message.order, uid))
+        return other if last >= message.order else None
 
     def executed(self, where: str, uid: bytes, epoch: int) -> None:
         message = self.sent[uid]
@@ -129,10 +143,8 @@ class MessageChecks:
 
     def _runs_in_order(self, uid: bytes, message: Sent, epoch: int) -> None:
         """Check the order within one epoch; a paused worker may still finish an older one."""
-        lane = message.origin, message.partition, message.key, epoch
-        last = self._last_run.get(lane, 0)
-        assert message.order > last, f"{uid!r} runs out of order: {message.describe()}"
-        self._last_run[lane] = message.order
+        other = self._passed_by(self._last_run, uid, (message.partition, message.key, epoch))
+        assert other is None, f"{uid!r} runs out of order: {message.describe()}"
 
     def answered(self, uid: bytes, epoch: int, failure: Failure | None) -> None:
         message = self.sent[uid]

@@ -16,6 +16,7 @@ from parti_shard.ids import MemberId
 from parti_shard.member.member import Member
 from parti_shard.member.router import Router
 from parti_shard.messages.outboxes import CLIENT, WORKER, Destination
+from parti_shard.origin.lanes import WAITING
 from parti_shard.state_machine.commands import Command
 from parti_sidecar.admin_api.service import AdminService
 from parti_sidecar.app_api.table_messages import add_lineage
@@ -178,6 +179,10 @@ class Process(Actor):
             batch = send_batch(app_pb2.SendFrame.FromString(data))
             self.sim.message_checks.entered(self, stream, batch)
             router.client_frame(stream, batch, self.now_ms())
+            in_flight = router._origin.clients[stream].in_flight
+            for number, uid in zip(batch.ids, batch.payloads, strict=True):
+                if number in in_flight and in_flight[number].state == WAITING:
+                    self.sim.message_checks.held_back(uid)
             driver.settle()
 
         def closed() -> None:
