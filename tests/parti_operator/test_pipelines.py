@@ -94,12 +94,18 @@ def test_no_event_reports_an_action_that_was_refused():
     rig.play(script)
 
 
-@pytest.mark.slow
-def test_an_undo_of_the_stateful_set_gets_a_warning_and_reports_no_roll():
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("releases", [0, 12])
+def test_an_undo_of_the_stateful_set_gets_a_warning_and_reports_no_roll(releases):
+    """Twelve releases in a row use up the limit on normal Events."""
     rig = Rig()
 
     async def script():
         await serving(rig)
+        for number in range(releases):
+            rig.change(template=template(f"app:{number + 2}"))
+            await until(rig, "InProgress")
+            await until(rig, "Current")
         before = reasons(rig)
         edit = {"spec": {"template": {"spec": template("app:0")["spec"]}}}
         rig.kube.edit(STATEFUL_SET, "shop", "orders", edit)

@@ -1,8 +1,9 @@
 """Write Kubernetes Events, deduplicated and rate-limited, without ever failing a pass.
 
 The same message for a cluster is written once per `REPEAT_MS`, and a cluster gets at most
-`EVENTS_MAX` Events in that time. Dropped Events are counted. A rejected Event is not retried,
-because the status is the authoritative record.
+`EVENTS_MAX` normal Events in that time. Warnings have the same limit of their own, so that the
+progress of a long roll cannot hide one. Dropped Events are counted. A rejected Event is not
+retried, because the status is the authoritative record.
 """
 
 from __future__ import annotations
@@ -38,7 +39,8 @@ class Recorder:
         self._clock_ms = clock_ms
         self._wall_ms = wall_ms
         self._dropped = dropped
-        self._written: dict[str, dict[tuple[str, str], int]] = {}  # write times by cluster UID
+        # The write times by cluster UID, and then by whether it is a warning, reason and message.
+        self._written: dict[str, dict[tuple[bool, str, str], int]] = {}
 
     async def record(self, resource: Object, events: Iterable[Event]) -> None:
         """Write the events that are neither recent duplicates nor over the rate limit."""
@@ -57,11 +59,11 @@ class Recorder:
         self._written[uid] = written  # reinsert, to keep the dict in LRU order
         if len(self._written) > _CLUSTERS_MAX:
             del self._written[next(iter(self._written))]
-        what = (event.reason.value, event.message)
+        what = (event.warning, event.reason.value, event.message)
         if what in written:
             self._dropped("repeated")
             return False
-        if len(written) >= EVENTS_MAX:
+        if sum(is_warning == event.warning for is_warning, _, _ in written) >= EVENTS_MAX:
             self._dropped("too many")
             return False
         written[what] = now_ms

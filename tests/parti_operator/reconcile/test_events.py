@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from parti_operator.kube.api import EVENT, Object
 from parti_operator.names import EventReason
 from parti_operator.plan.model.values import Event
@@ -88,6 +90,16 @@ def test_events_are_limited_per_cluster() -> None:
     fixture.clock_ms += REPEAT_MS
     fixture.record(_SCALED)
     assert len(fixture.written()) == EVENTS_MAX + 1
+
+
+@pytest.mark.parametrize("warning", [False, True])
+def test_warnings_and_normal_events_have_separate_limits(warning) -> None:
+    fixture = _Fixture()
+    for number in range(EVENTS_MAX + 1):
+        fixture.record(Event(EventReason.SCALED, str(number), warning=warning))
+    fixture.record(Event(EventReason.SCALED, "of the other type", warning=not warning))
+    assert fixture.dropped == ["too many"]
+    assert "of the other type" in [event["message"] for event in fixture.written()]
 
 
 def test_a_rejected_event_is_dropped_and_later_ones_are_written() -> None:
