@@ -105,7 +105,6 @@ def test_the_equivalents_do_what_the_table_says(harness, shell):
         r"^\| (.+?) \|.*?`(kubectl .+?)`", section(TEXT, "Everyday commands"), re.MULTILINE
     )
     table = {task.strip("`"): command for task, command in rows}
-    assert table.pop("A restart after a changed Secret") == table["rollout restart"]
     wait, images = table.pop("rollout status"), harness.images
     for task, image in (
         ("set image", images.app_next),
