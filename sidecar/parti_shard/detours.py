@@ -237,17 +237,23 @@ class DetourPlanner:
         A member of a third zone is likely to reach both ends, and so is the leader. But the leader
         comes late, because a relay's crash should not need an election as well. Each pair of
         members has its own order, which spreads the load, and another one after each failure.
+
+        Without a path to the leader, the table may be old. So members that have no session in it
+        are then tried too, because the only relay may have restarted since. They never replace a
+        detour that still works, or two of them would keep replacing each other.
         """
         zones = {members[each].zone for each in (self._me, target) if each in members}
 
-        def rank(each: MemberId) -> tuple[bool, bool, bool, int]:
+        def rank(each: MemberId) -> tuple[bool, bool, bool, bool, int]:
             record, shuffled = members[each], hash((self._me, target, each, search.failures))
             if search.failures % 2:  # the preferred members may be the ones that cannot relay
-                return False, False, False, shuffled
-            return record.zone in zones, each == leader, record.router_only, shuffled
+                return False, False, False, False, shuffled
+            is_down, is_near = not record.session, record.zone in zones
+            return is_down, is_near, each == leader, record.router_only, shuffled
 
         unfit = {self._me, target, search.replaced, *self._detours}
-        fit = [each for each in members if members[each].session and each not in unfit]
+        tries_all = leader in (target, NO_MEMBER) and target not in self._detours
+        fit = [m for m in members if (members[m].session or tries_all) and m not in unfit]
         relays = sorted(fit, key=rank)[:RELAYS_TRIED]
         if leader in fit and leader not in relays:
             relays[-1] = leader

@@ -247,6 +247,46 @@ def test_another_relay_takes_over(end):
     assert end == "killed" or DIRECT not in world.vias[1:], "a relay serves while it can"
 
 
+@pytest.mark.parametrize("leader", [TARGET, NO_MEMBER])
+@pytest.mark.parametrize(("count", "within_ms"), [(3, 6 * S), (4, 6 * S), (5, 6 * S), (9, 60 * S)])
+def test_a_member_without_a_path_to_the_leader_finds_a_relay_whose_session_it_lacks(
+    leader, count, within_ms
+):
+    """The only relay has restarted, and its new session is not in this member's table."""
+    world = World(count)
+    world.leader, relay = leader, count
+    for each in range(TARGET, relay):
+        world.cut(ME, each)
+    world.until_served(60 * S)
+    world.set_session(relay, 0)
+    world.down[relay] = Result.REFUSED
+    world.run(20 * S)
+    world.down.clear()
+    world.until_served(within_ms + detours.DETOUR_TIMEOUT_MS)
+    world.run(30 * S)
+    assert world.vias == [DIRECT, relay, DIRECT, relay]
+
+
+def test_a_relay_without_a_session_does_not_replace_another():
+    world = World()
+    world.leader = TARGET
+    for each in (3, 4, 5):
+        world.set_session(each, 0)
+    world.cut()
+    world.until_served(2 * S)
+    world.run(30 * S)
+    assert len(world.vias) == 2
+
+
+def test_a_member_with_a_current_table_tries_no_relay_without_a_session():
+    world = World()
+    world.cut()
+    world.down = dict.fromkeys((LEADER, 4, 5), Result.REFUSED)
+    world.set_session(5, 0)
+    world.run(30 * S)
+    assert {probe.via for probe in world.begun} == {DIRECT, TARGET, LEADER, 4}
+
+
 def test_a_removed_member_is_forgotten():
     world = World()
     world.cut()

@@ -201,6 +201,33 @@ async def restarts(network, clusters):
     await both(clusters, check)
 
 
+async def only_relay_restarts(network, clusters):
+    """A member that is cut off from the leader returns to its only relay after that one's restart.
+
+    It has seen the relay's session end, and can learn of the next one only through that relay.
+    """
+    relays = {}
+
+    async def all_but_one_voter(cluster):
+        members = await cluster.members()
+        far = next(each.name for each in members if each.role != "voter")
+        relays[cluster] = next(m.name for m in members if m.role == "voter" and not m.leader)
+        return cut(cluster, [far], sorted(set(cluster.hosts) - {far, relays[cluster]}))
+
+    await inject(network, clusters, all_but_one_voter)
+
+    async def check(cluster):
+        cluster.asked = await cluster.leader()
+        await until_healed(cluster, "the cut")
+        await cluster.until_spread()
+        await cluster.stop_sidecar(relays[cluster])
+        cluster.restart_sidecar(relays[cluster])
+        await until_healed(cluster, "the restart of the only relay")
+        await cluster.until_spread()
+
+    await both(clusters, check)
+
+
 async def transfers(network, clusters):
     """A partition's memory and a snapshot cross a cut between the leader and a follower."""
     (cluster,) = clusters

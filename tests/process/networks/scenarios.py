@@ -140,6 +140,9 @@ SCENARIOS = {
     "detour": Scenario(healing.a_detour_is_taken_and_reported, tls=True, awaits_return=False),
     "relay-killed": Scenario(healing.relay_killed, lease_ms=DEFAULT_LEASE_MS, hosts=4, tls=True),
     "restarts": Scenario(healing.restarts, hosts=4, tls=True),
+    "only-relay-restarts": Scenario(
+        healing.only_relay_restarts, lease_ms=DEFAULT_LEASE_MS, hosts=4, tls=True
+    ),
     "transfers": Scenario(
         healing.transfers, flags=("--snapshot-every-bytes=65536",), tls=True, kinds=(CacheCluster,)
     ),
