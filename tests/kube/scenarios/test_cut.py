@@ -9,9 +9,12 @@ from itertools import permutations
 import pytest
 
 from tests.kube.scenarios.objects import SIDECAR
+from tests.kube.testbed.api import STORAGE_LOCAL
 from tests.kube.testbed.layout import pod_network
 
 pytestmark = [pytest.mark.slow_on_kube, pytest.mark.timeout(900)]
+# Local volumes keep each pod on its node, so that the release cannot move a relay into the cut.
+SPEC = {"replicas": 4, "storage": {"className": STORAGE_LOCAL}}
 
 
 @contextmanager
@@ -28,7 +31,7 @@ def blocked(cluster, source, target):
 
 def test_a_release_fails_no_message_during_a_cut_between_two_nodes(cluster, harness):
     with harness.scenario("apply", graceful=True):
-        harness.apply(replicas=4)
+        harness.apply(**SPEC)
     names = [pod["metadata"]["name"] for pod in harness.pods()]
     # The third node has two pods, so that a relay is left while one of them is replaced.
     _, *ends = (node for node, _ in Counter(map(harness.node_of, names)).most_common())
@@ -44,7 +47,7 @@ def test_a_release_fails_no_message_during_a_cut_between_two_nodes(cluster, harn
                 stack.enter_context(blocked(cluster, source, target))
             harness.wait("detours in both directions", lambda: detours() >= 2)
         with harness.scenario("a release during the cut", graceful=True):
-            harness.apply(image=harness.images.app_next, replicas=4)
+            harness.apply(image=harness.images.app_next, **SPEC)
         images = {pod["spec"]["containers"][0]["image"] for pod in harness.pods()}
         assert images == {harness.images.app_next}
         assert detours() >= 2
