@@ -116,6 +116,30 @@ def test_an_undo_of_the_stateful_set_gets_a_warning_and_reports_no_roll(releases
     rig.play(script)
 
 
+@pytest.mark.slow
+def test_an_undo_that_adds_a_field_gets_a_warning_although_the_controller_interferes():
+    """The repair takes two writes, and the controller writes the status between them."""
+    rig = Rig()
+    apply = rig.kube.apply
+
+    async def apply_and_step(object_, **how):
+        live = await apply(object_, **how)
+        rig.harness.step()
+        return live
+
+    async def script():
+        await serving(rig)
+        before, rig.kube.apply = reasons(rig), apply_and_step
+        added = {**template("app:0")["spec"], "hostname": "added"}
+        rig.kube.edit(STATEFUL_SET, "shop", "orders", {"spec": {"template": {"spec": added}}})
+        rig.harness.step()
+        await asyncio.sleep(10)
+        assert set(reasons(rig)) - set(before) == {("Warning", "ChildRepaired")}
+        assert "added" not in str([each["spec"] for each in rig.kube.all(STATEFUL_SET)])
+
+    rig.play(script)
+
+
 @pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("selector", "target", "warns"),

@@ -58,6 +58,7 @@ from parti_operator.reconcile.observe import Observation
 ACTION_TIMEOUT_MS = 105_000  # an action has up to three writes, and each may wait for webhooks
 EVICTION_AGAIN_MS = 5_000
 REFUSED_AGAIN_MS = 10_000
+REPAIR_ATTEMPTS = 3
 _BUSY: Final = 429
 _LASTING: Final = frozenset({"CONFLICT", "INVALID_ARGUMENT", "STORE_FULL", "UNIMPLEMENTED"})
 
@@ -186,10 +187,31 @@ class Actor:
         if patch := strategy_patch(child, observation.observed.children.get(key)):
             await self._kube.merge(KINDS[key.kind], namespace, key.name, patch)
         live = await self._kube.apply(child, force=key in observation.observed.children)
-        version = {"resourceVersion": live["metadata"]["resourceVersion"]}
-        whole = {**child, "metadata": {**child["metadata"], **version}}
-        if must_be_written(whole, live):
-            await self._kube.merge(KINDS[key.kind], namespace, key.name, repaired(whole, live))
+        await self._remove_additions(key, namespace, child, live)
+
+    async def _remove_additions(
+        self, key: ChildKey, namespace: str, child: Object, live: Object
+    ) -> None:
+        """Remove what the apply has left, and retry a conflict unless the spec has changed.
+
+        A controller answers the apply with a status write, which conflicts with the patch. If the
+        pass ended there, the next one would take the half-restored template for a release.
+        """
+        for attempts_left in reversed(range(REPAIR_ATTEMPTS)):
+            version = {"resourceVersion": live["metadata"]["resourceVersion"]}
+            whole = {**child, "metadata": {**child["metadata"], **version}}
+            if not must_be_written(whole, live):
+                return
+            try:
+                await self._kube.merge(KINDS[key.kind], namespace, key.name, repaired(whole, live))
+            except KubeError as error:
+                if not (error.is_conflict and attempts_left):
+                    raise
+                before, live = live, await self._kube.get(KINDS[key.kind], namespace, key.name)
+                if _uid_and_spec(live) != _uid_and_spec(before):
+                    raise
+            else:
+                return
 
     async def _write_certificate(self, observation: Observation, action: WriteCertificate) -> None:
         assert self._certificates is not None, "certificates are planned only with TLS support"
@@ -296,3 +318,8 @@ def _retry_after_ms(action: Action, error: Exception) -> int:
     if isinstance(action, EvictPod) and isinstance(error, KubeError) and error.status == _BUSY:
         return max(error.retry_after_ms, EVICTION_AGAIN_MS)
     return 0
+
+
+def _uid_and_spec(child: Object) -> tuple[object, object]:
+    """Return the UID and the spec of a child; a status write changes neither."""
+    return child["metadata"]["uid"], child.get("spec")

@@ -37,7 +37,12 @@ from parti_operator.observed import (
     SidecarSeen,
     SidecarState,
 )
-from parti_operator.reconcile.act import EVICTION_AGAIN_MS, ActionFailedError, Actor
+from parti_operator.reconcile.act import (
+    EVICTION_AGAIN_MS,
+    REPAIR_ATTEMPTS,
+    ActionFailedError,
+    Actor,
+)
 from parti_operator.reconcile.failpoints import Failpoints
 from parti_operator.reconcile.observe import Observation
 from parti_operator.spec import parse
@@ -384,3 +389,44 @@ def test_a_repeat_of_a_removal_asks_whether_it_is_still_planned(action, monkeypa
         monkeypatch.setattr(fixture.kube, verb, late)
     fixture.do(action)
     fixture.is_planned.assert_awaited_once_with(action)
+
+
+@pytest.mark.parametrize(
+    ("change", "times", "patches", "is_repaired"),
+    [
+        ("status", 1, 2, True),
+        ("status", REPAIR_ATTEMPTS, REPAIR_ATTEMPTS, False),
+        ("spec", 1, 1, False),
+        ("uid", 1, 1, False),
+    ],
+)
+def test_a_repair_is_repeated_a_few_times_and_only_after_a_status_write(
+    change, times, patches, is_repaired
+) -> None:
+    fixture, tried = _Fixture(), []
+    kube, where = fixture.kube, (SERVICE, "shop", "orders")
+    metadata = {"name": "orders", "namespace": "shop"}
+    child = {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": {"type": "A"}}
+    fixture.do(ApplyChild(child))
+    kube.edit(*where, {"spec": {"added": "yes"}})
+    merge = kube.merge
+
+    async def merge_after_another_write(*arguments, **how):
+        tried.append(arguments)
+        if len(tried) <= times and change == "status":
+            kube.set_status(*where, {"writes": len(tried)})
+        elif len(tried) <= times and change == "spec":
+            kube.edit(*where, {"spec": {"type": "B"}})
+        elif len(tried) <= times:
+            spec = next(kube.all(SERVICE))["spec"]
+            kube.remove(*where)
+            kube.put({**child, "spec": spec})
+            kube.edit(*where, {"spec": {"added": "yes"}})
+        return await merge(*arguments, **how)
+
+    kube.merge = merge_after_another_write
+    if is_repaired:
+        fixture.do(ApplyChild(child))
+    else:
+        assert "409" in str(fixture.fails(ApplyChild(child)))
+    assert (len(tried), "added" not in next(kube.all(SERVICE))["spec"]) == (patches, is_repaired)
