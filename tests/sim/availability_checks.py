@@ -169,6 +169,8 @@ class SingleFault:
         """Return what remains of earlier faults and changes; empty if nothing does."""
         if not all(end.peer.open for process in self._sim.processes() for end in process.ends):
             return "a member has not noticed yet that a connection is lost"
+        if any(process.machine.client.end is None for process in self._sim.processes()):
+            return "a client has not reconnected yet"
         leader = self._sim.leader()
         if leader is None or leader.member.replica.raw.transferee:
             return "the leader changes"
