@@ -267,6 +267,16 @@ def test_a_member_without_a_path_to_the_leader_finds_a_relay_whose_session_it_la
     assert world.vias == [DIRECT, relay, DIRECT, relay]
 
 
+def test_relays_with_a_session_are_tried_first():
+    world = World(12, "abcccccccccb")
+    world.leader = TARGET
+    for each in range(3, 12):
+        world.set_session(each, 0)
+    world.cut()
+    world.until_served(2 * S)
+    assert world.via == 12
+
+
 def test_a_relay_without_a_session_does_not_replace_another():
     world = World()
     world.leader = TARGET

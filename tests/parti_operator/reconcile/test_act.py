@@ -398,6 +398,7 @@ def test_a_repeat_of_a_removal_asks_whether_it_is_still_planned(action, monkeypa
         ("status", REPAIR_ATTEMPTS, REPAIR_ATTEMPTS, False),
         ("spec", 1, 1, False),
         ("uid", 1, 1, False),
+        ("refusal", 1, 1, False),
     ],
 )
 def test_a_repair_is_repeated_a_few_times_and_only_after_a_status_write(
@@ -413,6 +414,8 @@ def test_a_repair_is_repeated_a_few_times_and_only_after_a_status_write(
 
     async def merge_after_another_write(*arguments, **how):
         tried.append(arguments)
+        if change == "refusal":
+            raise KubeError(409, "Denied", "by a webhook", about_object=False)
         if len(tried) <= times and change == "status":
             kube.set_status(*where, {"writes": len(tried)})
         elif len(tried) <= times and change == "spec":
