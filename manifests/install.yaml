@@ -13,7 +13,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.9.0.dev0
+    app.kubernetes.io/version: 0.10.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2397,7 +2397,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.9.0.dev0
+    app.kubernetes.io/version: 0.10.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 rules:
@@ -2560,7 +2560,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.9.0.dev0
+    app.kubernetes.io/version: 0.10.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
@@ -2585,7 +2585,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.9.0.dev0
+    app.kubernetes.io/version: 0.10.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
@@ -2616,7 +2616,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.9.0.dev0
+    app.kubernetes.io/version: 0.10.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
     rbac.authorization.k8s.io/aggregate-to-view: 'true'
@@ -2639,7 +2639,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.9.0.dev0
+    app.kubernetes.io/version: 0.10.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 roleRef:
@@ -2659,7 +2659,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.9.0.dev0
+    app.kubernetes.io/version: 0.10.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2673,7 +2673,7 @@ spec:
       labels:
         app.kubernetes.io/name: parti-operator
         app.kubernetes.io/instance: parti
-        app.kubernetes.io/version: 0.9.0.dev0
+        app.kubernetes.io/version: 0.10.0.dev0
         app.kubernetes.io/component: operator
         app.kubernetes.io/part-of: parti
     spec:
@@ -2689,7 +2689,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
       - name: operator
-        image: ghcr.io/parti-dev/parti-operator:0.9.0.dev0
+        image: ghcr.io/parti-dev/parti-operator:0.10.0.dev0
         imagePullPolicy: IfNotPresent
         env:
         - name: PARTI_OPERATOR_POD_NAME
@@ -2705,7 +2705,7 @@ spec:
         - name: PARTI_OPERATOR_LEASE_NAME
           value: parti-operator
         - name: PARTI_OPERATOR_SIDECAR_IMAGE
-          value: ghcr.io/parti-dev/parti-sidecar:0.9.0.dev0
+          value: ghcr.io/parti-dev/parti-sidecar:0.10.0.dev0
         - name: PARTI_OPERATOR_ROLLS_MAX
           value: '1'
         - name: PARTI_OPERATOR_HTTP_ADDRESS
@@ -2785,7 +2785,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.9.0.dev0
+    app.kubernetes.io/version: 0.10.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2804,7 +2804,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.9.0.dev0
+    app.kubernetes.io/version: 0.10.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 rules:
@@ -2847,7 +2847,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.9.0.dev0
+    app.kubernetes.io/version: 0.10.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 roleRef:
@@ -2867,7 +2867,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.9.0.dev0
+    app.kubernetes.io/version: 0.10.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2889,7 +2889,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.9.0.dev0
+    app.kubernetes.io/version: 0.10.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 automountServiceAccountToken: false

@@ -50,6 +50,7 @@ RELEASE_0_5: Final = "50788056461e5bda21708a16952fb74acacf0861"
 RELEASE_0_6: Final = "080da684a16194305b439ec5de614fd7efb8c014"
 RELEASE_0_7: Final = "cbba526fca27f93d23fe845e348d098ced4ff8e2"
 RELEASE_0_8: Final = "262263e1e1a5bb7f86e6381d3d254db8a6f5d6e8"
+RELEASE_0_9: Final = "d48c89e6472d5cba454e8833aaf001e1b4a8071d"
 RELEASES: Final[Mapping[str, str]] = {
     "0.1.0": BASELINE,
     "0.2.0": RELEASE_0_2,
@@ -59,6 +60,7 @@ RELEASES: Final[Mapping[str, str]] = {
     "0.6.0": RELEASE_0_6,
     "0.7.0": RELEASE_0_7,
     "0.8.0": RELEASE_0_8,
+    "0.9.0": RELEASE_0_9,
 }
 # Installed from the release's development requirements, where it has them.
 _EXTRAS: Final = re.compile(
