@@ -1,0 +1,171 @@
+"""The limits of entities and their host."""
+
+from __future__ import annotations
+
+from parti import _limits as sdk
+from parti.entities import _limits as entities
+from parti.entities._runtime.hello import HELLO_BYTES_MAX
+from parti_host import limits as host
+from tools.limit_tables.rows import (
+    ENTITY_TEST,
+    row,
+    size,
+    span,
+)
+
+_TURN_FAILS = "The turn fails."
+_RETRIED = "The SDK waits and tries again."
+
+ENTITIES = (
+    row("A key", size(sdk.KEY_BYTES_MAX), "The call is refused.", f"{ENTITY_TEST}[key]"),
+    row(
+        "The name of a kind, a method, a log or a reminder",
+        size(entities.NAME_BYTES_MAX),
+        "It is refused.",
+        f"{ENTITY_TEST}[reminder name]",
+    ),
+    row(
+        "The state, an answer, a tell, a reminder, or an entry of a log, each as it is encoded",
+        size(entities.VALUE_BYTES_MAX),
+        _TURN_FAILS,
+        *(f"{ENTITY_TEST}[{case}]" for case in ("state", "answer", "tell", "entry")),
+    ),
+    row(
+        "A Python state together with the exact forms that keep its values' classes",
+        size(entities.EXACT_BYTES_MAX),
+        _TURN_FAILS,
+        "parti/entities/test_boundaries.py::test_a_state_with_its_exact_forms_has_a_limit",
+    ),
+    row(
+        "The `version` of a class; one less if it has logs",
+        entities.VERSION_MAX,
+        "The class is refused.",
+        f"{ENTITY_TEST}[version]",
+    ),
+    row(
+        "The delay or the period of a reminder",
+        f"{entities.SPAN_S_MAX // (365 * 86_400):,} years",
+        _TURN_FAILS,
+        f"{ENTITY_TEST}[delay]",
+    ),
+    row(
+        "All chunks of one turn together",
+        size(entities.CHUNKS_BYTES_MAX),
+        _TURN_FAILS,
+        f"{ENTITY_TEST}[chunks]",
+    ),
+    row(
+        "The reminders and tells that one erasure deletes",
+        entities.ERASED_DUE_MAX,
+        "The call fails, and nothing is deleted.",
+        "parti/entities/test_erasure.py::test_an_impossible_erasure_changes_nothing",
+    ),
+    row(
+        f"The tells, reminders and entries of one turn, with {size(entities.ROW_BYTES)} for each",
+        size(entities.TURN_BYTES_MAX),
+        _TURN_FAILS,
+        f"{ENTITY_TEST}[turn]",
+    ),
+    row(
+        "One read of a log",
+        size(entities.LOG_READ_BYTES_MAX),
+        "The read raises an error.",
+        f"{ENTITY_TEST}[read]",
+    ),
+    row(
+        "Shared methods that call each other",
+        f"{entities.DEPTH_MAX} levels below the first",
+        "The call is refused.",
+        f"{ENTITY_TEST}[depth]",
+    ),
+    row(
+        "Calls that wait for one entity",
+        f"{entities.CALLS_PER_ENTITY_MAX:,}",
+        _RETRIED,
+        "parti/entities/test_calls.py::test_the_caller_retries_while_a_limit_is_exceeded",
+    ),
+    row(
+        "Shared methods that run at once",
+        f"{entities.SHARED_PER_ENTITY_MAX} for an entity and {entities.PLACES} for a worker; each "
+        "further level of calls allows as many more. An entity gets no more than remain free",
+        _RETRIED,
+        "parti/entities/test_backlogs.py::test_slow_shared_calls_of_one_entity_are_limited",
+        "parti/entities/test_calls.py::test_call_chains_finish_when_they_outnumber_the_credits",
+    ),
+    row(
+        "Subscriptions",
+        f"{entities.SUBSCRIPTIONS_PER_PARTITION_MAX} for a partition and "
+        f"{entities.SUBSCRIPTIONS_MAX:,} for a worker",
+        _RETRIED,
+        "parti/entities/test_generators.py::test_subscriptions_have_their_own_limit",
+    ),
+    row(
+        "Running resumable turns of one worker",
+        entities.RESUMABLE_TURNS_MAX,
+        _RETRIED,
+        "parti/entities/test_resumable.py::test_a_worker_runs_a_limited_number_of_resumable_turns",
+    ),
+    row(
+        "Remembered answers at one worker",
+        size(entities.RECEIPTS_BYTES_MAX),
+        _RETRIED,
+        "parti/entities/test_calls.py::test_the_caller_retries_while_a_limit_is_exceeded",
+    ),
+    row(
+        "Entities that run reminders or tells at once",
+        f"{entities.DUE_ENTITIES_PER_PARTITION_MAX} for a partition and "
+        f"{entities.DUE_ENTITIES_MAX:,} for a worker",
+        "The others wait.",
+        "parti/entities/test_boundaries.py::test_entities_beyond_the_limit_run_their_tells_later",
+    ),
+    row(
+        "Entities whose reminders and tells wait for a pod with a higher version",
+        f"{entities.DUE_WAITING_PER_PARTITION_MAX:,} for a partition",
+        "Further ones count as running, so they can delay those of other entities.",
+        "parti/entities/versions/test_tells.py::test_tells_above_the_limit_keep_their_order",
+    ),
+    row(
+        "The time for one call to the database",
+        span(entities.DATABASE_CALL_S_MAX * 1000),
+        "The worker logs a warning and tries again. A commit is still applied only once.",
+        "parti/entities/test_boundaries.py::test_a_database_call_that_hangs_is_repeated",
+    ),
+    row(
+        "The names of a worker's kinds and shared methods, together",
+        f"about {HELLO_BYTES_MAX:,} bytes",
+        "The worker logs a warning. Each release counts as raising a version, and some shared "
+        "methods can wait behind turns.",
+        "parti/entities/test_many_kinds.py::test_a_worker_with_many_kinds_serves",
+    ),
+)
+
+HOST = (
+    row(
+        "The manifest",
+        size(host.MANIFEST_BYTES_MAX),
+        "The host refuses the application.",
+        f"{ENTITY_TEST}[manifest]",
+    ),
+    row(
+        "An answer line",
+        size(host.LINE_BYTES_MAX),
+        _TURN_FAILS,
+        "parti_host/test_failures.py::test_a_wrong_line_fails_only_its_own_turn",
+    ),
+    row(
+        "The times that the connection to the application breaks during one call",
+        host.LOSSES_MAX,
+        "The call fails. If its partition has moved meanwhile, its outcome is unknown.",
+        "parti_host/test_failures.py::test_a_poison_call_fails_alone",
+    ),
+    row(
+        "The time for a probe of the application",
+        span(host.PROBE_TIMEOUT_S * 1000),
+        f"After {host.PROBE_FAILURES_MAX} failures in a row, the host detaches. It first waits for "
+        "`worker_silence_ms`, and for the timeout of a running turn.",
+        "parti_host/test_failures.py::"
+        "test_a_silent_application_is_given_up_after_the_sidecars_silence",
+        "parti_host/test_failures.py::"
+        "test_a_silent_application_is_given_up_when_its_turn_has_timed_out",
+    ),
+)
