@@ -94,8 +94,10 @@ class _Relay(asyncio.Protocol):
     def connection_lost(self, _error: Exception | None) -> None:
         if self._late is not None:
             self._late.cancel()
-        if self.other is not None:
-            self.other.leave()
+        # The halves must not stay in a reference cycle: TLS has a buffer of 256 KiB.
+        other, self.other, self._late = self.other, None, None
+        if other is not None:
+            other.leave()
 
     def leave(self) -> None:
         """Close after flushing the write buffer, or abort after LINGER_S."""
@@ -124,6 +126,7 @@ class _ClientRelay(_Relay):
     def connection_lost(self, error: Exception | None) -> None:
         if self._connecting is not None:
             self._connecting.cancel()
+            self._connecting = None
         self._callers.pop(self._name, None)
         super().connection_lost(error)
 
