@@ -228,8 +228,8 @@ class Client:
             HandlerFailed: the message ran and the handler raised.
         """
         link = self._link or self._open_link()
-        future = link.send(key, partition, payload, headers, timeout, idempotent)
-        return await future
+        # A variable for the future would form a cycle with its error, and keep the payload.
+        return await link.send(key, partition, payload, headers, timeout, idempotent)
 
     def stream(
         self,

@@ -69,3 +69,5 @@ def resume(
             waits_for = context.run(step, value)
         except StopIteration:
             return
+        finally:
+            value = None  # an error references this frame, and the cycle would keep the handler's

@@ -174,7 +174,10 @@ class Calls:
             return self._not_run(message, error)
         if not isinstance(error, GiveBack | ShedError):
             self.common.counts.call_failures += 1
-        raise error
+        try:
+            raise error
+        finally:
+            del error  # it references this frame, and the cycle would keep the call
 
     def _not_run(self, message: Message, error: Exception) -> bytes:
         """Return the answer to a call that did not run: "busy" if a repeat may, else "refused"."""

@@ -139,6 +139,8 @@ class Turns:
             if turn.cancelled and turn.task is not None:
                 turn.task.uncancel()
             turn.end()
+            # The contexts of these tasks reference the turn, and would keep its data in a cycle.
+            turn.task = turn.generator_task = turn.on_chunk = None
         effect.size_bytes += turn.size_bytes
         if turn.logs is not None:
             record_logs(effect, turn.logs, self._common.now_ms())
