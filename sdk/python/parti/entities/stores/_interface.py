@@ -7,6 +7,7 @@ A partition is identified together with its *modulus*: it holds the keys for whi
 from __future__ import annotations
 
 import hashlib
+import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Protocol
@@ -143,11 +144,19 @@ class FilteredWindow(Window):
     """A window with a filter. A store may ignore the filter; the worker then reads more rows."""
 
     filter = EntityFilter()
+    # A store may end the page after the row with which its calls exceed this size. `Page.later_ms`
+    # must then be the time of the next row, although that is due.
+    bytes_max = sys.maxsize
 
 
 def filter_of(window: Window) -> EntityFilter:
     """Return the filter of a window; that of a plain `Window` accepts every entity."""
     return window.filter if isinstance(window, FilteredWindow) else EntityFilter()
+
+
+def bytes_max_of(window: Window) -> int:
+    """Return the size at which a window's page may end; a plain `Window` has no such limit."""
+    return window.bytes_max if isinstance(window, FilteredWindow) else sys.maxsize
 
 
 class Page(NamedTuple):

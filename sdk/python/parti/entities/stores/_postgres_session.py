@@ -42,7 +42,7 @@ _SCHEMAS: Final = """
 SELECT quote_ident(name), to_regproc(quote_ident(name) || '.parti_commit') IS NOT NULL,
     to_regproc(quote_ident(name) || '.parti_pending') IS NOT NULL,
     (obj_description(to_regproc(quote_ident(name) || '.parti_run_commit'), 'pg_proc')
-        <> 'routines of parti 0.5') IS TRUE
+        NOT IN ('routines of parti 0.5', 'routines of parti 0.9')) IS TRUE
 FROM unnest(current_schemas(false)) AS name
 """
 # Whether the tables have their primary keys. A restore creates those after it has loaded the rows,
@@ -245,9 +245,9 @@ class Session:
         except asyncpg.PostgresError as error:
             await self.connection.execute("ROLLBACK")
             self.warnings.append(
-                f"schema {self.schema} has older routines, which may be slower, and can save a "
-                f"tell that a restore has undone ({error}): run {_ROUTINES} of {__package__} as "
-                "the schema's owner"
+                f"schema {self.schema} has older routines, which may be slower; those before 0.9 "
+                f"can save a tell that a restore has undone ({error}): run {_ROUTINES} of "
+                f"{__package__} as the schema's owner"
             )
 
     async def _run_script(self, sql: str) -> None:

@@ -18,6 +18,7 @@ from parti.entities.stores._interface import (
     Taken,
     Window,
     Write,
+    bytes_max_of,
     filter_of,
     tells_to_check,
     verbatim,
@@ -48,11 +49,16 @@ ELSE left(pg_walfile_name(pg_current_wal_lsn()), 8) END,
 has_function_privilege('pg_control_system()', 'EXECUTE')"""
 _SYSTEM: Final = "SELECT system_identifier FROM pg_control_system()"
 _OTHER_HOST_S_MAX: Final = 2.0  # for asking another host whether it is a primary too
-_DUE: Final = "SELECT * FROM {}.parti_due_rows($1, $2, $3, $4, $5, $6, $7, $8, $9)"
+# The call of a row is NULL if the row is not due, or lies beyond its window's limit of bytes.
+_DUE: Final = """SELECT r_window, r_kind, r_key, r_name, r_at,
+    CASE WHEN r_at <= $9 AND sum(length(r_call)) OVER (PARTITION BY r_window ORDER BY ordinality)
+        - length(r_call) <= ($10::bigint[])[r_window] THEN r_call END, r_bucket, r_high, r_low
+FROM {}.parti_due_rows($1, $2, $3, $4, $5, $6, $7, $8, $9) WITH ORDINALITY
+ORDER BY r_window, ordinality"""
 # A generic plan compares each row with each skipped entity. A custom plan hashes them, from
 # PostgreSQL 15 on. The setting is part of an argument, so that it precedes the call.
 _DUE_SKIPPING_MANY: Final = _DUE.replace(
-    "$1", "$1 || left(set_config('plan_cache_mode', 'force_custom_plan', true), 0)"
+    "$1,", "$1 || left(set_config('plan_cache_mode', 'force_custom_plan', true), 0),"
 )
 _SKIPPED_FEW_MAX: Final = 128
 
@@ -153,12 +159,13 @@ class PostgresStore:
         skipped = list({_as_text(entity) for one in filters for entity in one.skipped})
         pages = [Page([], None) for _ in windows]
         statement = _DUE if len(skipped) <= _SKIPPED_FEW_MAX else _DUE_SKIPPING_MANY
-        found = await self._fetch(statement, *_columns(windows, 5), chosen, skipped, now_ms)
+        sizes = [bytes_max_of(window) for window in windows]
+        found = await self._fetch(statement, *_columns(windows, 5), chosen, skipped, now_ms, sizes)
         for number, *values in found:
-            row, rows = Due(*values), pages[number - 1].rows
-            if row.at_ms <= now_ms:
+            row, (rows, later_ms) = Due(*values), pages[number - 1]
+            if values[4] is not None:
                 rows.append(row)
-            else:
+            elif later_ms is None:
                 pages[number - 1] = Page(rows, row.at_ms)
         return pages
 

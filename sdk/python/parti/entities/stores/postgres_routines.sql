@@ -89,9 +89,32 @@ RETURNS TABLE (
     r_window bigint, r_kind text, r_key text, r_name text, r_at bigint, r_call bytea,
     r_bucket int, r_high bigint, r_low bigint)
 LANGUAGE plpgsql AS $$
+DECLARE
+    one record;
 BEGIN
     PERFORM set_config('search_path', home, true);
     PERFORM parti_begin();
+    -- Find a late entity's rows by its key, unless it has too many to sort for each poll. A search
+    -- by time would read the backlog of all other entities to learn that there are no more.
+    FOR one IN SELECT n::int, b, m, p, from_ms, convert_from(substr(id, 1, size), 'UTF8') AS kind,
+            convert_from(substr(id, size + 1), 'UTF8') AS key
+        FROM unnest(buckets, moduli, partitions, froms, chosen)
+            WITH ORDINALITY AS u (b, m, p, from_ms, entity, n),
+        LATERAL (SELECT split_part(entity, ':', 1)::int AS size,
+            convert_to(substr(entity, strpos(entity, ':') + 1), 'UTF8') AS id) AS parts
+        WHERE entity NOTNULL AND from_ms < now_ms - 2000
+    LOOP
+        CONTINUE WHEN EXISTS (SELECT FROM parti_due WHERE kind = one.kind AND key = one.key
+            ORDER BY name OFFSET 4096);
+        -- OFFSET 0 keeps the other conditions, and so the index on time, out of the search.
+        RETURN QUERY SELECT one.n::bigint, kind, key, name, at_ms, call, bucket, hash_high, hash_low
+        FROM (SELECT * FROM parti_due WHERE kind = one.kind AND key = one.key
+            ORDER BY name OFFSET 0) AS own
+        WHERE bucket = one.b AND at_ms BETWEEN one.from_ms AND now_ms
+            AND (hash_high % one.m * 4294967296 + hash_low) % one.m = one.p
+        ORDER BY at_ms, name LIMIT limits[one.n];
+        limits[one.n] := 0;
+    END LOOP;
     RETURN QUERY SELECT n, hit.* FROM unnest(buckets, moduli, partitions, froms, limits, chosen)
         WITH ORDINALITY AS u (b, m, p, from_ms, rows_max, entity, n),
     LATERAL (VALUES (from_ms, now_ms, rows_max), (now_ms + 1, 1::bigint << 62, 1))
@@ -194,4 +217,4 @@ BEGIN
 END $$;
 
 -- A worker replaces routines that have an earlier comment, or none, as those of 0.3 and 0.4.
-COMMENT ON PROCEDURE parti_run_commit IS 'routines of parti 0.9';
+COMMENT ON PROCEDURE parti_run_commit IS 'routines of parti 0.10';

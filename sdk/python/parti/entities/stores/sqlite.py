@@ -14,6 +14,7 @@ import uuid
 import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from itertools import chain
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -29,6 +30,7 @@ from parti.entities.stores._interface import (
     Taken,
     Window,
     Write,
+    bytes_max_of,
     filter_of,
     revision_to_check,
     tells_to_check,
@@ -102,6 +104,16 @@ SELECT * FROM parti_due WHERE bucket = :bucket AND at_ms BETWEEN :from_ms AND :t
     AND (hash_high % :modulus * 4294967296 + hash_low) % :modulus = :partition {}
 ORDER BY at_ms, name LIMIT :rows_max
 """
+# Finds an entity's rows by its key. A search by time would read the backlog of all other entities
+# to learn that there are no more. The subquery sorts the rows without loading their calls.
+_DUE_BY_KEY: Final = """
+SELECT parti_due.* FROM (
+    SELECT rowid AS place FROM parti_due WHERE kind = :e0 AND key = :e1
+        AND at_ms BETWEEN :from_ms AND :to_ms ORDER BY at_ms, name LIMIT :rows_max)
+CROSS JOIN parti_due ON parti_due.rowid = place
+WHERE bucket = :bucket AND (hash_high % :modulus * 4294967296 + hash_low) % :modulus = :partition
+"""
+_TOO_MANY_TO_SORT: Final = "SELECT 1 FROM parti_due WHERE kind = ? AND key = ? LIMIT 1 OFFSET 4096"
 _KINDS: Final = """
 WITH RECURSIVE seen (name) AS (
     SELECT min(kind) FROM parti_entity UNION ALL
@@ -339,6 +351,14 @@ def _page(database: sqlite3.Connection, window: Window, now_ms: int) -> Page:
     pairs = ",".join(f"(:e{number}, :e{number + 1})" for number in range(0, len(names), 2))
     # The unary plus signs stop SQLite from choosing the index by key over the index by due time.
     condition = pairs and f"AND (+kind, +key) {'IN' if only else 'NOT IN'} (VALUES {pairs})"
-    rows = [Due(*row) for row in database.execute(_DUE.format(condition), until_now | names)]
+    by_key = only and not database.execute(_TOO_MANY_TO_SORT, only).fetchall()
+    query = _DUE_BY_KEY if by_key else _DUE.format(condition)
+    rows, free_bytes = list[Due](), bytes_max_of(window)
+    with closing(database.execute(query, until_now | names)) as found:
+        for row in map(Due._make, found):
+            if free_bytes < 0:
+                return Page(rows, row.at_ms)
+            rows.append(row)
+            free_bytes -= len(row.call)
     later = [Due(*row) for row in database.execute(_DUE.format(""), next_one)]
     return Page(rows, later[0].at_ms if later else None)
