@@ -185,12 +185,14 @@ class Operator:
         )
         watching = await self._watches.start(self._take_signals)
         async with asyncio.TaskGroup() as group:
-            group.create_task(_join(watching), name="watches")
             group.create_task(self._resync.run(self._config.resync_ms), name="resync")
             group.create_task(self._lead(), name="leader")
             if self._webhook is not None:
                 listening = listening_socket(self._config.http_host, self._config.webhook_port)
                 group.create_task(self._webhook.run(listening), name="webhook")
+            # When kopf fails, it cancels every task that is younger than its own. Only this task
+            # is left to raise the error. The shield lets `_end` stop the watches last.
+            await asyncio.shield(watching)
 
     async def _lead(self) -> None:
         """Wait to be elected, then reconcile clusters until the process exits."""
@@ -287,8 +289,3 @@ class Operator:
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self._stop.set)
-
-
-async def _join(task: asyncio.Task[None]) -> None:
-    """Wait for a task without cancelling it if this wait is cancelled."""
-    await asyncio.shield(task)
