@@ -76,7 +76,7 @@ log:
 # -- Additional environment variables of the operator, as in any container.
 extraEnv: []
 
-# -- CPU and memory of the operator. Memory grows by about 30 KB per PartiCluster.
+# -- CPU and memory of the operator. Memory grows by about 30 KB per PartiCluster. The limit fits `watch.nodes` with 5,000 nodes.
 resources:
   requests:
     cpu: 100m

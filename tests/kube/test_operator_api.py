@@ -6,6 +6,7 @@ These tests check that the in-memory API of the operator's tests behaves like th
 from __future__ import annotations
 
 import asyncio
+import json
 import sys
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -15,20 +16,23 @@ from typing import Any
 import pytest
 
 from parti_operator import names
-from parti_operator.kube import slow_writes
+from parti_operator.kube import client, slow_writes, watches
 from parti_operator.kube.api import (
     CONFIG_MAP,
     DISRUPTION_BUDGET,
     LEASE,
+    NODE,
     PARTI_CLUSTER,
     POD,
     SERVICE,
+    Kind,
     KubeError,
     Object,
 )
 from parti_operator.kube.cache import Cache, ClusterKey
 from parti_operator.kube.client import Kube, connect
 from parti_operator.kube.leader_election import Election, ElectionTimes
+from parti_operator.kube.parsing import node_seen
 from parti_operator.kube.resync import Resync
 from parti_operator.kube.watches import Watches
 from tests.kube.clusters import Cluster
@@ -344,15 +348,15 @@ async def _until(condition: Callable[[], bool], within_s: float) -> None:
 
 
 class _Watching:
-    """Watches of Services and ConfigMaps in one namespace, with the events that they delivered."""
+    """Watches of some kinds in one namespace, with the events that they delivered."""
 
-    def __init__(self, cluster: Cluster, namespace: Kubectl) -> None:
+    def __init__(self, cluster: Cluster, namespace: Kubectl, kinds: tuple[Kind, ...]) -> None:
         self.key = ClusterKey(namespace.namespace, "orders")
         self.cache = Cache(lambda _: None)
         self.heard: list[str] = []
         self.watches = Watches(
             self.cache,
-            kinds=(SERVICE, CONFIG_MAP),
+            kinds=kinds,
             namespaces=(namespace.namespace,),
             on_event=self.heard.append,
             environ={"KUBECONFIG": str(cluster.kubeconfig)},
@@ -367,11 +371,14 @@ class _Watching:
 
 @asynccontextmanager
 async def _watching(
-    cluster: Cluster, namespace: Kubectl, monkeypatch: pytest.MonkeyPatch
+    cluster: Cluster,
+    namespace: Kubectl,
+    monkeypatch: pytest.MonkeyPatch,
+    kinds: tuple[Kind, ...] = (SERVICE, CONFIG_MAP),
 ) -> AsyncIterator[_Watching]:
     monkeypatch.setenv("KUBECONFIG", str(cluster.kubeconfig))  # kopf reads it itself
     before = _sockets()
-    found = _Watching(cluster, namespace)
+    found = _Watching(cluster, namespace, kinds)
     await found.watches.start(lambda: None)
     try:
         yield found
@@ -404,6 +411,32 @@ async def test_watches_report_labelled_objects(
         assert set(seen.heard) == {"configmaps"}
         managed = namespace("get", "configmaps", "--show-managed-fields", "-o", "yaml")
         assert "kopf" not in managed
+
+
+async def test_nodes_are_listed_in_pages_and_then_watched(cluster, namespace, monkeypatch):
+    monkeypatch.setattr(client, "LIST_PAGE", 1)
+    monkeypatch.setattr(watches, "LIST_PAGE", 1)
+
+    def facts(nodes):
+        return {node["metadata"]["name"]: node_seen(node) for node in nodes}
+
+    async with (
+        _watching(cluster, namespace, monkeypatch, (NODE,)) as seen,
+        _connected(cluster) as kube,
+    ):
+
+        async def agreed():
+            whole = facts(json.loads(namespace("get", "nodes", "-o", "json"))["items"])
+            assert facts(await kube.list(NODE, None)) == whole
+            await _until(lambda: facts(seen.cache.nodes()) == whole, 10)
+            return whole
+
+        *_, last = await agreed()
+        namespace("taint", "node", last, "listed:PreferNoSchedule")
+        try:
+            assert "listed" in str((await agreed())[last])
+        finally:
+            namespace("taint", "node", last, "listed-")
 
 
 async def test_watches_outlive_the_api_server(

@@ -158,7 +158,10 @@ class KubeApi(Protocol):
     async def list(
         self, kind: Kind, namespace: str | None, labels: str = "", fields: str = ""
     ) -> list[Object]:
-        """List a kind in one namespace, or in all if None. Selectors use `kubectl` syntax."""
+        """List a kind in one namespace, or in all if None. Selectors use `kubectl` syntax.
+
+        Nodes may have only the fields that `part_of_node` keeps.
+        """
         ...
 
     async def apply(self, object_: Object, *, force: bool = True) -> Object:

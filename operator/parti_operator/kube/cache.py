@@ -32,6 +32,7 @@ from parti_operator.kube.api import (
     Kind,
     Object,
 )
+from parti_operator.kube.nodes import part_of_node
 from parti_operator.names import CLUSTER_LABEL, TLS_VOLUME
 
 _OF_POD_STATUS = (
@@ -249,13 +250,13 @@ def _cluster_of(kind: Kind, object_: Object) -> ClusterKey | None:
 
 
 def _trimmed(kind: Kind, object_: Object) -> Object:
+    if kind == NODE:
+        return part_of_node(object_)
     metadata = {key: value for key, value in object_["metadata"].items() if key != "managedFields"}
     if kind in _CHILDREN and (others := entries_of_others(object_["metadata"])):
         metadata["managedFields"] = others
     if kind == POD:
         return _part_of_pod(object_, metadata)
-    if kind == NODE:
-        return _part_of_node(object_, metadata)
     return {**object_, "metadata": metadata}
 
 
@@ -266,17 +267,4 @@ def _part_of_pod(pod: Object, metadata: dict[str, Any]) -> Object:
         "metadata": metadata,
         "spec": {"nodeName": spec.get("nodeName", ""), **({"volumes": tls} if tls else {})},
         "status": {key: status[key] for key in _OF_POD_STATUS if key in status},
-    }
-
-
-def _part_of_node(node: Object, metadata: dict[str, Any]) -> Object:
-    """Trim a node to its taints and condition states, so heartbeats do not count as changes."""
-    conditions = [
-        {"type": row["type"], "status": row["status"]}
-        for row in (node.get("status") or {}).get("conditions") or ()
-    ]
-    return {
-        "metadata": metadata,
-        "spec": {"taints": (node.get("spec") or {}).get("taints") or []},
-        "status": {"conditions": conditions},
     }

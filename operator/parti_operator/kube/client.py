@@ -19,8 +19,19 @@ import aiohttp
 from kubernetes.aio.client import ApiClient, ApiException, Configuration
 from kubernetes.aio.dynamic import DynamicClient
 
-from parti_operator.kube.api import EVENT, KINDS, POD, Kind, KubeError, MayRepeat, Object, timed_out
+from parti_operator.kube.api import (
+    EVENT,
+    KINDS,
+    NODE,
+    POD,
+    Kind,
+    KubeError,
+    MayRepeat,
+    Object,
+    timed_out,
+)
 from parti_operator.kube.credentials import load_access
+from parti_operator.kube.nodes import part_of_node
 from parti_operator.kube.slow_writes import SLOW_WRITES_MAX, SlowWrites
 from parti_operator.names import FIELD_MANAGER
 
@@ -78,7 +89,8 @@ class Kube:
         async with _deadline(LIST_TIMEOUT_MS):
             while True:
                 page = await self._request("list", kind, _path(kind, namespace), **query)
-                items += [_with_type(kind, item) for item in page.get("items") or ()]
+                # Remove the items from the page, so that they are freed before the next arrives.
+                items += [_listed(kind, item) for item in page.pop("items", None) or ()]
                 following = page["metadata"].get("continue")
                 if not following:
                     return items
@@ -238,9 +250,10 @@ def _path(kind: Kind, namespace: str | None, name: str = "") -> str:
     return "/" + "/".join(parts)
 
 
-def _with_type(kind: Kind, item: Object) -> Object:
-    """Add `apiVersion` and `kind`, which the API server omits from the items of a list."""
-    return {"apiVersion": kind.api_version, "kind": kind.name, **item}
+def _listed(kind: Kind, item: Object) -> Object:
+    """Trim a node, and add `apiVersion` and `kind`, which the items of a list lack."""
+    kept = part_of_node(item) if kind == NODE else item
+    return {"apiVersion": kind.api_version, "kind": kind.name, **kept}
 
 
 def _delete_options(uid: str) -> Object:

@@ -33,6 +33,10 @@ REQUEST_TIMEOUT_S = 30
 RETRY_S = 2.0
 RETRIES = 300
 START_TIMEOUT_S = 60.0
+# By default kopf lists a kind in one response, and an idle task keeps each whole object for five
+# seconds. Thousands of nodes would then exceed the memory limit.
+LIST_PAGE = 100
+IDLE_TASK_S = 0.05
 # kopf's peering identity. Peering is off, but by default kopf looks up the user name, and the image
 # has no user database.
 _IDENTITY: Any = "parti-operator"
@@ -168,6 +172,8 @@ class Watches:
         settings.posting.enabled = False
         settings.scanning.disabled = True
         settings.process.ultimate_exiting_timeout = None
+        settings.watching.chunk_size = LIST_PAGE
+        settings.queueing.idle_timeout = IDLE_TASK_S
         settings.watching.server_timeout = SERVER_TIMEOUT_S
         settings.watching.connect_timeout = CONNECT_TIMEOUT_S
         settings.networking.request_timeout = REQUEST_TIMEOUT_S
