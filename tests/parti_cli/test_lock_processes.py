@@ -9,10 +9,13 @@ import shutil
 import signal
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 
+from parti import Client
 from parti.testing import FakeSidecar
+from parti_cli.commands.lock import _stop_children
 from parti_cli.dev.launching import import_path_environment
 from parti_cli.dev.processes import identify, is_running
 from tests.support.waiting import until
@@ -104,6 +107,49 @@ async def test_a_child_that_ignores_sigterm_is_killed_before_the_release(rig):
     rig.process.terminate()
     await until(lambda: not rig.is_held)
     assert not is_running(child)
+
+
+@pytest.mark.parametrize(
+    "end", ["saved", "second signal", pytest.param("loss", marks=pytest.mark.long)]
+)
+async def test_a_child_that_shuts_down_may_finish_while_the_lock_is_held(rig, end):
+    """It ignores further signals, as many programs do once they are shutting down."""
+    (rig.folder / "server").write_text(
+        """trap 'trap "" TERM; ./child saving; touch saved; exit' TERM; ./child serving & wait"""
+    )
+    rig.start("sh server; true", ttl="9" if end == "loss" else "3600")
+    await rig.children("serving")
+    rig.process.terminate()
+    [saving] = await rig.children("saving")
+    await until(lambda: "another SIGTERM" in rig.log, "the end of the usual grace period")
+    assert rig.is_held
+    if end == "saved":
+        (rig.folder / "saving").unlink()
+    elif end == "loss":
+        rig.sidecar.store.expire_sessions()
+    else:
+        rig.process.terminate()
+    assert await rig.exit_code() == 128 + signal.SIGTERM
+    assert not is_running(saving)
+    assert (rig.folder / "saved").exists() == (end == "saved")
+    assert ("was lost" in rig.log) == (end == "loss")
+
+
+@pytest.mark.parametrize(("later_s", "waits"), [(0.5, True), (1.5, False)])
+async def test_a_signal_to_the_process_and_one_to_its_group_count_once(later_s, waits):
+    times, answers = [100.0], []
+
+    async def stop(_process, _grace_s, may_wait):
+        times.append(100.0 + later_s)
+        answers.append(may_wait())
+
+    async with (
+        FakeSidecar() as sidecar,
+        Client(sidecar.address) as client,
+        client.lock("l") as held,
+    ):
+        await _stop_children(held, None, SimpleNamespace(stop=stop), times)
+    assert answers == [waits]
 
 
 @pytest.mark.parametrize("cause", [pytest.param("loss", marks=pytest.mark.long), "SIGTERM"])

@@ -28,6 +28,10 @@ __all__ = ["lock"]
 RETRY_S = 0.2  # Interval between attempts to reach the sidecar, which may still be starting.
 HOLDER_LOOKUP_S = 1.0  # after a timeout, the extra time allowed for looking up the holder
 TERMINATE_S = 5.0  # grace period between SIGTERM and SIGKILL
+# Signals within this time count as one, because `timeout` and service managers signal first a
+# process and then its group.
+SAME_REQUEST_S = 1.0
+NOTICE_S = TERMINATE_S + 1.0  # a longer wait for the command's children is reported
 
 
 class _WithCommand(click.Command):
@@ -99,9 +103,12 @@ def lock(
     not acquired or was lost.
 
     If the lock is lost, the command and its child processes receive SIGTERM, and are killed 5 s
-    later. A SIGTERM to `parti lock` goes to the command. If the command does not handle it, its
-    children are stopped in the same way. Daemons that have detached keep running. If `parti lock`
-    is killed, so is the command, but its children live on, and the lock is free after its TTL.
+    later. Daemons that have detached keep running.
+
+    A SIGTERM to `parti lock` goes to the command. If the command does not handle it, its children
+    get it too, and the lock is held until they have ended. They are killed after 5 s if they all
+    ignore the signal, or if you repeat it more than a second later. If `parti lock` is killed, so
+    is the command, but its children live on, and the lock is free after its TTL.
     On other systems than Linux, only the command gets signals, and it survives a killed
     `parti lock`.
 
@@ -206,12 +213,13 @@ async def _run_while_held(held: parti.Lock, command: Sequence[str]) -> int:
     """
     environment = os.environ | {"PARTI_LOCK_NAME": held.name, "PARTI_LOCK_TOKEN": str(held.token)}
     wrapped = (sys.executable, "-I", "-S", exec_child.__file__, str(os.getpid()), *command)
-    descendants, received = Descendants(), set[int]()
+    descendants, terminated_at = Descendants(), list[float]()
     process = await asyncio.create_subprocess_exec(*wrapped, env=environment)
 
     def pass_on(number: int) -> None:
         descendants.spare_daemons(process.pid)
-        received.add(number)
+        if number == signal.SIGTERM:
+            terminated_at.append(time.monotonic())
         with contextlib.suppress(ProcessLookupError):  # it has just exited
             process.send_signal(number)
 
@@ -233,10 +241,35 @@ async def _run_while_held(held: parti.Lock, command: Sequence[str]) -> int:
         result = _still_running(left) if left else "the command was stopped"
         raise CliError(f"the lock {held.name} was lost, and {result}")
     code = await ending
-    was_stopped = signal.SIGTERM in received and code == -signal.SIGTERM
-    if was_stopped and (left := await descendants.stop(process, TERMINATE_S)):
-        output.note(f"parti: {_still_running(left)}")
+    if code == -signal.SIGTERM and terminated_at:
+        await _stop_children(held, process, descendants, terminated_at)
     return code if code >= 0 else 128 - code
+
+
+async def _stop_children(
+    held: parti.Lock,
+    process: asyncio.subprocess.Process,
+    descendants: Descendants,
+    terminated_at: Sequence[float],
+) -> None:
+    """Stop the children of a command that SIGTERM has killed, and let them finish under the lock.
+
+    The sender of the signal sets the deadline, as it does for a command that handles SIGTERM. Each
+    further SIGTERM appends its time to `terminated_at`.
+    """
+    loop, first = asyncio.get_running_loop(), terminated_at[-1]
+
+    def may_wait() -> bool:
+        return held.held and terminated_at[-1] - first <= SAME_REQUEST_S
+
+    text = f"parti: holding {held.name} until the command's children have ended"
+    notice = loop.call_later(NOTICE_S, output.note, f"{text}; another SIGTERM kills them")
+    left = await descendants.stop(process, TERMINATE_S, may_wait)
+    notice.cancel()
+    if held.lost.is_set():
+        output.note(f"parti: the lock {held.name} was lost while the command was stopping")
+    if left:
+        output.note(f"parti: {_still_running(left)}")
 
 
 def _still_running(pids: Sequence[int]) -> str:

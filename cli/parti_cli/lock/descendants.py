@@ -14,13 +14,14 @@ import signal
 import sys
 import time
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 POLL_S = 0.05
 KILLED_S = 1.0  # how long to wait for processes to exit after SIGKILL
 
 _PR_SET_CHILD_SUBREAPER = 36
+_IGNORED_SIGNALS = 30  # the index of that bit mask in /proc/PID/stat, behind the name
 
 
 class Descendants:
@@ -45,15 +46,27 @@ class Descendants:
                 if pid != command and os.getsid(pid) != os.getsid(0):
                     self._spared.add(pid)
 
-    async def stop(self, command: asyncio.subprocess.Process, grace_s: float) -> list[int]:
+    async def stop(
+        self,
+        command: asyncio.subprocess.Process,
+        grace_s: float,
+        may_wait: Callable[[], bool] = lambda: False,
+    ) -> list[int]:
         """Send all processes SIGTERM, and SIGKILL after `grace_s`; return those that survive.
+
+        While `may_wait` is true, processes that are shutting down postpone SIGKILL. One that has
+        always ignored SIGTERM does not, because it might never end.
 
         A process that starts meanwhile may be cleaning up, so it gets SIGTERM only as an orphan.
         """
         self._stopping = True
         kill_at, signalled = time.monotonic() + grace_s, set[int]()
+        shutting_down: set[int] = set()
         while True:
             children, running = self._running(command)
+            shutting_down = {p for p in running if p in shutting_down or _accepts_sigterm(p)}
+            if shutting_down and may_wait():
+                kill_at = time.monotonic() + grace_s
             if not running or time.monotonic() >= kill_at + KILLED_S:
                 return running
             if time.monotonic() >= kill_at:
@@ -99,6 +112,16 @@ def _children_by_parent() -> defaultdict[int, list[int]]:
             if state != b"Z":
                 tree[int(parent)].append(int(folder.name))
     return tree
+
+
+def _accepts_sigterm(pid: int) -> bool:
+    """Return whether this process can send SIGTERM to another, which does not ignore it."""
+    try:
+        os.kill(pid, 0)
+        fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+        return not int(fields[_IGNORED_SIGNALS]) & (1 << (signal.SIGTERM - 1))
+    except (OSError, IndexError):  # it has just exited, or belongs to another user
+        return False
 
 
 def _send(pids: Iterable[int], number: signal.Signals) -> None:
