@@ -119,8 +119,12 @@ class Process(Actor):
                     self.machine.crash(power=True)
                 then()
 
+        async def drain() -> None:
+            await self.driver.membership.leave()
+            await self.driver.membership.keep_quorum()
+
         self.stopping = self.stopping_soon = True
-        draining = self.spawn(self.driver.membership.leave())
+        draining = self.spawn(drain())
         draining.add_done_callback(lambda _: self.after(10 * MS, finish))
         self.after(DRAIN_US, finish)
 

@@ -12,33 +12,10 @@ from tests.sim.availability_checks import AvailabilityChecks
 from tests.sim.plan import OUTAGE_SEEDS_FROM, usual_plan
 from tests.sim.reports import report
 from tests.sim.run import run_seed, simulated
+from tests.sim.steps import run_for, stop, voters, wait
 from tests.sim.timeline import MS, S
 
 NO_LOAD_US = (900 * S, 901 * S)
-
-
-def run_for(sim, duration_us):
-    sim.timeline.run_until(sim.timeline.now_us + duration_us)
-
-
-def wait(sim, condition, within_us):
-    end_us = sim.timeline.now_us + within_us
-    while not condition():
-        assert sim.timeline.now_us < end_us, "\n".join(list(sim.event_log)[-40:])
-        run_for(sim, 20 * MS)
-
-
-def voters(sim):
-    """Return the running voters, the leader first."""
-    wait(sim, sim.leader, 3 * S)
-    leader = sim.leader()
-    return [leader, *(p for p in sim.processes() if p.me in leader.member.voters and p != leader)]
-
-
-def stop(sim, *processes, within_us=3 * S):
-    for process in processes:
-        process.stop_gracefully(lambda: None)
-    wait(sim, lambda: not any(process.alive for process in processes), within_us)
 
 
 def serves_everything(sim):

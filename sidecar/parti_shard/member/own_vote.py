@@ -1,4 +1,4 @@
-"""Tell a member that is shutting down whether its vote is worth waiting for.
+"""Tell a member that is shutting down whether to wait, because of its vote.
 
 The leader decides (`leader/voter_rules.py`). The member sees only its table, where a learner that
 lags or is shutting down looks like any other, so its wait needs a deadline.
@@ -12,6 +12,7 @@ from parti_shard.leader.voter_rules import VOTERS_DESPITE_DEATHS
 from parti_shard.senders import is_sender
 from parti_shard.state_machine.commands import Intent
 from parti_shard.state_machine.table import Table
+from parti_shard.state_machine.table_state import Phase
 
 
 def may_hand_over_vote(me: MemberId, conf: ConfState, table: Table) -> bool:
@@ -37,3 +38,17 @@ def may_hand_over_vote(me: MemberId, conf: ConfState, table: Table) -> bool:
     # that stay are one short of a majority.
     voters, staying = len(conf.voters), len(others.intersection(conf.voters))
     return voters != VOTERS_DESPITE_DEATHS and 0 < staying == voters // 2
+
+
+def is_vote_needed(me: MemberId, conf: ConfState, table: Table) -> bool:
+    """Return whether the other voters with a session are no majority without this member."""
+    others = set(table.sessions.values()) - {me}
+    return any(
+        me in voters and 2 * len(others.intersection(voters)) <= len(voters)
+        for voters in (conf.voters, conf.voters_outgoing)
+    )
+
+
+def has_handovers(table: Table) -> bool:
+    """Return whether any partition is being handed over, or is about to be."""
+    return bool(table.announced) or Phase.REVOKING in table.phase

@@ -7,8 +7,9 @@ then closes the session; if the transfer fails, the others elect a leader later.
 The leader moves the vote as soon as it hears of the drain. The member only waits for that, at most
 until VOTE_WAIT_MS after the drain began. It then stops as a voter, which is safe.
 
-When a whole cluster is stopped, the last members lose the quorum and cannot hand anything over. A
-member with no leader and no lease is "stranded": it waits STRANDED_MS and then gives up.
+When a whole cluster is stopped, idle voters would leave first and end the leases of the members
+that still hand over. So `keep_quorum` holds back the voters that are needed. If the quorum is lost
+anyway, a member with no leader and no lease is "stranded": it waits STRANDED_MS and then gives up.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from parti_common.logs import event
 from parti_shard.errors import PartiError
 from parti_shard.ids import NO_MEMBER
 from parti_shard.member.member import Member
-from parti_shard.member.own_vote import may_hand_over_vote
+from parti_shard.member.own_vote import has_handovers, is_vote_needed, may_hand_over_vote
 from parti_sidecar.membership.leader_transfer import TransferSidecar, transfer_leader
 from parti_sidecar.running.outcomes import Outcomes
 
@@ -31,6 +32,8 @@ HAND_OVER_AGAIN_S = 0.5
 # than an election takes.
 STRANDED_MS = 3_000
 VOTE_WAIT_MS = 5_000  # or half of `drain_ms`, if that is less
+# When several voters stop together, the other members' handovers get this long to reach the table.
+HANDOVERS_BEGIN_MS = 1_000
 
 _log = logging.getLogger(__name__)
 
@@ -55,6 +58,7 @@ class Leaving:
         self._is_stopping = False
         self._vote_wait_ms = min(VOTE_WAIT_MS, drain_ms // 2)
         self._vote_until_ms = 0
+        self._was_vote_needed = False  # when the drain began
 
     async def prepare(self) -> str:
         """Hand over partitions and leadership until done or until the quorum is lost; describe what
@@ -87,6 +91,21 @@ class Leaving:
             event(_log, "the vote was not handed over", level=logging.WARNING)
         return remaining(member)
 
+    async def keep_quorum(self) -> None:
+        """After `leave`, wait while other members hand over partitions and need this vote."""
+        # If the vote has become necessary during the drain, other voters are stopping too.
+        begun_ms = self._sidecar.now_ms() + (0 if self._was_vote_needed else HANDOVERS_BEGIN_MS)
+
+        def may_stop() -> bool:
+            table = self._member.table
+            if not self._is_vote_needed() or not any(table.owner):
+                return True
+            return self._sidecar.now_ms() >= begun_ms and not has_handovers(table)
+
+        if not may_stop():
+            event(_log, "keeping the quorum while other members hand over")
+            await self._until(may_stop)
+
     async def stranded(self) -> None:
         """Wait until this member has had neither a leader nor a lease for STRANDED_MS."""
         await self._outcomes.until(self._is_stranded)
@@ -103,6 +122,7 @@ class Leaving:
         if not member.session.draining:
             member.session.draining = True
             self._vote_until_ms = self._sidecar.now_ms() + self._vote_wait_ms
+            self._was_vote_needed = self._is_vote_needed()
             event(_log, "handing over partitions", owned=member.table.owner.count(member.me))
         self._sidecar.touch()
 
@@ -127,6 +147,10 @@ class Leaving:
 
         await self._until(lambda: is_settled() or self._sidecar.now_ms() >= self._vote_until_ms)
         return is_settled()
+
+    def _is_vote_needed(self) -> bool:
+        member = self._member
+        return is_vote_needed(member.me, member.replica.conf_state, member.table)
 
     async def _until(self, condition: Callable[[], bool]) -> None:
         await self._outcomes.until(lambda: condition() or self._is_stranded())

@@ -347,6 +347,11 @@ class LocalMembership:
         """Hand over everything, close the session and describe what remains. Has no timeout."""
         return "" if self._leaving is None else await self._leaving.leave()
 
+    async def keep_quorum(self) -> None:
+        """Wait while other members need this vote to hand over. Has no timeout."""
+        if self._leaving is not None:
+            await self._leaving.keep_quorum()
+
     async def stranded(self) -> None:
         """Wait until this member has lost both its leader and its lease for good."""
         if self._leaving is not None:

@@ -178,6 +178,7 @@ class Sidecar:
         leaving = [apis.leave_clients(), self._data_paths.leave(membership.stranded)]
         leaving.append(apis.tunnels_moved())  # other members move them once the session has ended
         await asyncio.gather(*leaving, *([self._gateway.leave(until_ms)] if self._gateway else []))
+        await membership.keep_quorum()
         return left
 
     async def stop(self) -> None:

@@ -8,11 +8,13 @@ import sys
 import time
 import urllib.error
 import urllib.request
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from parti_cli.dev.launching import import_path_environment
+from parti_proto import app_pb2
 from tests.process.harness import WAIT_S, Harness, running_cluster
 from tests.process.history import Outcome
 from tests.process.load import PARTITIONS, Load, settled
@@ -66,6 +68,20 @@ async def test_members_stop_gracefully_under_load(tmp_path: Path) -> None:
             await harness.wait_settled()
             await settled(senders[2], 50)
         expect_no_failure(harness)
+
+
+@pytest.mark.slow
+async def test_the_quorum_outlasts_a_slow_handover_when_all_members_stop(tmp_path: Path) -> None:
+    arguments = ["--handover-ms", "5000", "--move-patience-ms", "0"]
+    async with running_cluster(tmp_path, 3, arguments=arguments) as harness:
+        sender, (partition, *_) = await harness.sender("m3"), await harness.owned("m3", "m3")
+        await sender.send(partition=partition, order="keep")
+        stop = partial(asyncio.to_thread, harness.cluster.stop_gracefully)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(stop("m3"))
+            await harness.wait_phase(partition, app_pb2.PHASE_REVOKING, "m1")
+            await asyncio.gather(stop("m1"), stop("m2"))
+        await harness.wait_log("m3", "handing over partitions", "owned=0")
 
 
 async def test_a_rolling_restart_fails_nothing(tmp_path: Path) -> None:
