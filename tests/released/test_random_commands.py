@@ -47,6 +47,7 @@ PARTITIONS = 8
         ("0.6.0", 5),
         ("0.7.0", 5),
         ("0.8.0", 5),
+        ("0.9.0", 5),
     ],
 )
 @pytest.mark.parametrize("seed", range(2))

@@ -17,7 +17,7 @@ SCRIPT = Path(__file__).with_name("releases_in_turns.py")
 @pytest.fixture
 def step(tmp_path):
     """Run a step with a release's worker; return what its account and its journal then hold."""
-    names = ("0.3", "0.4", "0.5", "0.6", "0.7", "0.8")
+    names = ("0.3", "0.4", "0.5", "0.6", "0.7", "0.8", "0.9")
     pythons = {name: released(RELEASES[f"{name}.0"]).python for name in names}
 
     def run(release: str, classes: str, name: str) -> list[str]:
@@ -46,7 +46,11 @@ def test_each_release_reads_and_extends_the_unions_of_the_others(step):
 
 @pytest.mark.parametrize(
     ("writer", "reader"),
-    [pair for old in ("0.5", "0.6", "0.7", "0.8") for pair in ((old, "today"), ("today", old))],
+    [
+        pair
+        for old in ("0.5", "0.6", "0.7", "0.8", "0.9")
+        for pair in ((old, "today"), ("today", old))
+    ],
 )
 def test_union_tables_pass_between_releases_and_today(step, writer, reader):
     step(writer, "old", "book")
