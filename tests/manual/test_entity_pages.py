@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from pathlib import Path
 from types import ModuleType, SimpleNamespace
@@ -35,9 +36,13 @@ def test_the_shop_and_its_repair_print_what_is_shown(tmp_path: Path) -> None:
             assert not difference(pasted, type_in(tmp_path, pasted.command))
 
 
-async def test_the_test_of_the_guide_passes(monkeypatch: pytest.MonkeyPatch) -> None:
-    from_guide(monkeypatch, "shop")
-    await from_guide(monkeypatch, "test_shop").test_an_article_is_restocked_after_a_day()
+@pytest.mark.slow
+def test_the_test_of_the_guide_passes_with_the_option_shown(tmp_path: Path) -> None:
+    page = DOCS / "build/entities/index.md"
+    for code in blocks(page, "python"):
+        (tmp_path / code.split()[1]).write_text(code)
+    (option,) = re.findall(r"pytest the option `(.*?)`", written(page))
+    assert "1 passed" in type_in(tmp_path, f"pytest {option} test_shop.py")
 
 
 async def test_an_order_repeats_only_its_failed_step_under_one_key(monkeypatch) -> None:
