@@ -30,6 +30,6 @@ createServer(async (request, response) => {
   response.setHeader("Member", process.env.PARTI_MEMBER);
   if (request.url.startsWith("/files")) return tus.handle(request, response);
   if (id && !sessions.has(id)) return response.writeHead(404).end();
-  const generator = request.url === "/mcp" ? undefined : randomUUID;
+  const generator = { "/sessions": randomUUID, "/tools": () => request.headers["parti-key"] }[request.url];
   await (sessions.get(id) ?? (await newTransport(generator))).handleRequest(request, response);
 }).listen(Number(process.env.PORT), "127.0.0.1");

@@ -37,7 +37,7 @@ def test_the_first_server_prints_what_the_page_shows(tmp_path):
 
 
 def routes_for_created_ids() -> list[str]:
-    """Return the routes of the page's three configurations as options of `parti dev up`."""
+    """Return the routes of the page's configurations as options of `parti dev up`."""
     text = section(written(PAGE), "Ids that your server creates")
     excerpts = [yaml.safe_load(code) for _, code in fenced(text)]
     routes = [route for each in excerpts for route in each["spec"]["gateway"]["routes"]]
@@ -95,11 +95,20 @@ async def a_session_stays_with_its_user_until_a_move(harness) -> None:
     assert called_at(await mcp(harness, "m2", "/sessions", await new_session(), *CALL)) == successor
 
 
-async def test_the_three_configurations_for_created_ids_work(tmp_path):
+async def a_session_that_is_named_by_its_key_is_found_from_every_member(harness) -> None:
+    for _ in range(12):
+        opened = await mcp(harness, "m1", "/tools", "", *INITIALIZE)
+        session = f"Mcp-Session-Id: {opened.headers['mcp-session-id']}\r\n"
+        answers = [await mcp(harness, each, "/tools", session, *CALL) for each in ("m1", "m2")]
+        assert set(map(called_at, answers)) == {opened.headers["member"]}
+
+
+async def test_the_configurations_for_created_ids_work(tmp_path):
     (tmp_path / "node_modules").symlink_to(program("created-id-servers"))
     script = shutil.copy(Path(__file__).with_name("created_ids.mjs"), tmp_path)
     command, routes = ["node", str(script), str(tmp_path / "uploads")], routes_for_created_ids()
     async with gateway_cluster(tmp_path, 2, *PATIENT, command=command, routes=routes) as harness:
         await calls_without_a_session_reach_all_servers(harness)
+        await a_session_that_is_named_by_its_key_is_found_from_every_member(harness)
         await an_upload_survives_a_move(harness, tmp_path / "uploads")
         await a_session_stays_with_its_user_until_a_move(harness)
