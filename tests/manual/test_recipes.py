@@ -22,9 +22,11 @@ from tests.parti.entities.tapped import select
 from tests.support.postgres import running_postgres
 
 RECIPES = DOCS / "build/entities/recipes.md"
+READER = ROOT / "examples/accounts/accounts_csv.py"
 
 
 def recipe(monkeypatch, name):
+    module(monkeypatch, READER.stem, READER.read_text())
     (code,) = (x for x in blocks(RECIPES, "python") if x.startswith(f"# {name}.py"))
     return module(monkeypatch, name, code)
 
@@ -34,6 +36,7 @@ def recipe(monkeypatch, name):
 @pytest.mark.parametrize("page", [RECIPES, ROOT / "examples/shop/README.md"], ids=lambda x: x.name)
 def test_the_commands_print_what_is_shown(page, tmp_path):
     shutil.copytree(ROOT / "examples/shop/python", tmp_path, dirs_exist_ok=True)
+    shutil.copy(READER, tmp_path)
     with DevCluster(tmp_path / ".parti" / "dev"):  # stops the cluster if a step fails
         follow(page, tmp_path)
 
