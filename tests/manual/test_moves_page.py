@@ -18,7 +18,7 @@ RULES = DOCS / "reference/moves.md"
 
 @pytest.mark.process
 @pytest.mark.timeout(300)
-def test_no_call_fails_in_the_drain(tmp_path):
+def test_the_first_move_prints_what_is_shown(tmp_path):
     example = tmp_path / "example.md"
     example.write_text(written(PAGE).partition("## The steps of a move")[0])
     with DevCluster(tmp_path / ".parti" / "dev"):  # stops the cluster if a step fails
