@@ -1,4 +1,4 @@
-"""`python -m tests.chaos`: real processes under real faults; see docs/internals/chaos.md."""
+"""`python -m tests.chaos`: real processes under faults; see docs/internals/correctness.md."""
 
 from __future__ import annotations
 

@@ -46,7 +46,7 @@ def main() -> None:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m tests.chaos",
-        description="Real sidecars under real faults; docs/internals/chaos.md.",
+        description="Real sidecars under real faults; docs/internals/correctness.md.",
     )
     defaults = Settings(seed=1, seconds=120.0)
     parser.add_argument("--minutes", type=float, default=defaults.seconds / 60, metavar="M")
