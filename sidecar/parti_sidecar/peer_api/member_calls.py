@@ -23,7 +23,7 @@ CALLS_AT_ONCE: Final = 32
 _LOCATING_SHARE: Final = 0.7  # of a call's timeout
 # A busy member accepts connections late, for example in a burst of calls.
 PATIENT_CONNECT_MS: Final = 5_000
-_STATUS_METHOD: Final = "/parti.v1.Admin/GetStatus"
+STATUS_METHOD: Final = "/parti.v1.Admin/GetStatus"
 
 Reply = TypeVar("Reply", bound=Message)
 
@@ -82,7 +82,7 @@ async def status_at(
     request = admin_pb2.GetStatusRequest(explain_partition=explain_partition, health=health)
     try:
         status = await call_member(
-            sidecar, member, _STATUS_METHOD, request, admin_pb2.Status, ASK_TIMEOUT_S
+            sidecar, member, STATUS_METHOD, request, admin_pb2.Status, ASK_TIMEOUT_S
         )
     except PartiError:
         return None
