@@ -56,7 +56,7 @@ class Router:
         self._owner = Owner(self._core, self._gate, self._intake)
         self._origin = Origin(self._core)
         self.warm = self._owner.warm
-        self.health = HealthFailover(limits.unhealthy_failover_ms)
+        self.health = HealthFailover(limits.unhealthy_failover_ms, self._core.recent_calls)
         self.incidents = self._core.incidents
         self.recent_calls = self._core.recent_calls
         self._streams = OwnerStreams(self._core, self._intake)

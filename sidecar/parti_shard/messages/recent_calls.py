@@ -81,6 +81,12 @@ class RecentCalls:
         elif failure.reason is not Reason.CANCELLED:  # readers end healthy streams that way
             self.add_inconclusive(1)
 
+    def mostly_succeeded(self, since_ms: int) -> bool:
+        """Return whether most calls that were answered in or after that second have succeeded."""
+        seconds = [each for each in self._seconds if each.at_s >= since_ms // 1000]
+        others = sum(each.failed + each.inconclusive for each in seconds)
+        return sum(each.calls for each in seconds) > 2 * others
+
     def inconclusive(self) -> int:
         """Return the number of inconclusive calls in the window."""
         after_s = self._newest.at_s - WINDOW_S

@@ -16,6 +16,7 @@ from typing import Final
 import msgspec
 
 from parti_shard.ids import MemberId, WorkerId
+from parti_shard.messages.recent_calls import RecentCalls
 from parti_shard.state_machine.commands import Intent
 from parti_shard.state_machine.table_state import TableState
 
@@ -25,6 +26,7 @@ FAILOVER_MS_MIN: Final = 3 * CHECK_EVERY_MS
 REPORT_AGE_MS_MAX: Final = 2_500  # an older pass says nothing about the present
 QUICK_MS: Final = 500  # a member with slower checks may be about to fail them too
 STRAGGLER_MS: Final = 60_000  # after a common outage, a member gets this long to recover too
+BUSY_MS: Final = 12_000  # for a late health function; workers cancel it after 10 s
 ASKED_MAX: Final = 16
 ASK_PAUSE_MS_MAX: Final = 10_000
 FIRST_WAIT_MS: Final = 10_000  # of passed checks before a return; it doubles with each failover
@@ -50,6 +52,7 @@ class PeerHealth(msgspec.Struct, frozen=True):
     passing_ms: int = 0  # for how long all its checks have passed
     quick_ms: int = 0  # for how long they have also been quick
     unhealthy: bool = False
+    check: str = ""  # the one that makes it unhealthy
 
 
 def members_to_ask(table: TableState, me: MemberId) -> list[MemberId]:
@@ -70,12 +73,14 @@ def members_to_ask(table: TableState, me: MemberId) -> list[MemberId]:
 class HealthFailover:
     """Follows the checks of one member's worker. With a `failover_ms` of 0, it ignores them."""
 
-    def __init__(self, failover_ms: int) -> None:
+    def __init__(self, failover_ms: int, calls: RecentCalls | None = None) -> None:
         self.failover_ms = failover_ms
         self.has_checks = False  # whether the attached worker reports checks
         self.failure: Failure | None = None  # of the latest check
         self.given_up_for: Failure | None = None  # set while the member takes no partitions
         self.failovers = 0
+        self._calls = calls or RecentCalls()
+        self._took_ms = 0  # of the latest check
         self._is_untried = False  # no check has passed since the member's start
         self._worker: WorkerId | None = None  # a replaced worker's stream may still be open
         self._since_ms = 0  # when the checks began to pass, or to fail
@@ -120,7 +125,7 @@ class HealthFailover:
             self._since_ms = self._quick_since_ms = now_ms
         elif took_ms > QUICK_MS:
             self._quick_since_ms = now_ms
-        self.failure, self._reported_ms = failure, now_ms
+        self.failure, self._took_ms, self._reported_ms = failure, took_ms, now_ms
         self._is_untried = self._is_untried and failure is not None
 
     def tick(self, now_ms: int, *, unowned: bool) -> None:
@@ -143,6 +148,8 @@ class HealthFailover:
         if self.given_up_for is None:
             if 2 * sum(self._is_healthy(each, now_ms) for each in answers) > len(answers):
                 self._give_up(now_ms)
+            elif self._is_untried and self._is_common(answers, now_ms):
+                self._return(now_ms)  # or restarts would leave all partitions on the last member
         elif answers and all(each is not None and each.unhealthy for each in answers):
             self._return_early(now_ms)
 
@@ -154,8 +161,11 @@ class HealthFailover:
 
     def should_ask(self, now_ms: int) -> bool:
         """Return whether the health of the other members could now change this member's state."""
-        lasted_ms = self.passing_ms if self.given_up_for is not None else self.failing_ms
-        return now_ms >= self._ask_at_ms and 0 < self.failover_ms <= lasted_ms(now_ms)
+        if now_ms < self._ask_at_ms:
+            return False
+        if self.given_up_for is None:
+            return self._has_lasted(now_ms)
+        return self.passing_ms(now_ms) >= self.failover_ms
 
     def failing_ms(self, now_ms: int) -> int:
         return 0 if self.failure is None else now_ms - self._since_ms
@@ -165,7 +175,7 @@ class HealthFailover:
 
     def unhealthy_check(self, now_ms: int) -> str:
         """Return the check that made the member give up or has failed for long enough, or ""."""
-        lasting = self.failure if self.failing_ms(now_ms) >= self.failover_ms else None
+        lasting = self.failure if self._has_lasted(now_ms) else None
         failure = self.given_up_for or lasting
         return "" if failure is None else failure.check
 
@@ -177,13 +187,35 @@ class HealthFailover:
         """Return the answer for other members. `can_own` covers all but the worker's health."""
         if can_own and self.given_up_for is None and self._is_passing(now_ms):
             return PeerHealth(now_ms - self._since_ms, now_ms - self._quick_since_ms)
-        return PeerHealth(unhealthy=bool(self.unhealthy_check(now_ms)))
+        check = self.unhealthy_check(now_ms)
+        return PeerHealth(unhealthy=bool(check), check=check)
 
     # -- steps
 
     def _is_passing(self, now_ms: int) -> bool:
         is_fresh = now_ms - self._reported_ms <= REPORT_AGE_MS_MAX
         return self.has_checks and self.failure is None and is_fresh
+
+    def _has_lasted(self, now_ms: int) -> bool:
+        """Return whether the checks have failed for long enough to make the member unhealthy.
+
+        A late health function may be waiting behind a hot key, which a move would take along. So
+        it gets more time while calls succeed. The checks of the database and of feeds do not,
+        because calls that are answered from memory say nothing about those.
+        """
+        if self.failure is None or self.failing_ms(now_ms) < self.failover_ms:
+            return False
+        is_busy = (
+            self.failure.check == "health check"
+            and self._took_ms > QUICK_MS
+            and self._calls.mostly_succeeded(self._since_ms + CHECK_EVERY_MS)
+        )
+        return not is_busy or self.failing_ms(now_ms) >= BUSY_MS
+
+    def _is_common(self, answers: Sequence[PeerHealth | None], now_ms: int) -> bool:
+        """Return whether most other members are unhealthy because of the same check."""
+        checks = [each.check for each in answers if each is not None and each.unhealthy]
+        return 2 * checks.count(self.unhealthy_check(now_ms)) > len(answers)
 
     def _is_healthy(self, other: PeerHealth | None, now_ms: int) -> bool:
         needed_ms = min(self.failing_ms(now_ms), STRAGGLER_MS) + FAILOVER_MS_MIN

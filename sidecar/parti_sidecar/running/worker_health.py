@@ -56,7 +56,7 @@ def peer_health(status: admin_pb2.Status | None) -> PeerHealth | None:
     if status is None:
         return None
     health = status.worker_health
-    return PeerHealth(health.passing_ms, health.quick_ms, health.unhealthy)
+    return PeerHealth(health.passing_ms, health.quick_ms, health.unhealthy, health.check)
 
 
 def unhealthy_text(health: admin_pb2.WorkerHealth) -> str:

@@ -22,9 +22,10 @@ class Reports(asyncio.Queue):
         self.put_nowait(report)
 
 
-async def reports_of(function, count, every_s=1.0):
+async def reports_of(function, count, every_s=1.0, **others):
     checks, reports = HealthChecks(), Reports()
     checks.add_function(function)
+    checks.by_name |= others
     reporting = asyncio.create_task(checks.keep_reporting(reports, every_s))
     try:
         return [await reports.get() for _ in range(count)]
@@ -73,6 +74,15 @@ def test_a_check_that_hangs_fails_each_second_and_is_started_again_after_ten():
     assert [(each.problem, each.took_ms) for each in reports[-2:]] == [("", 250)] * 2
     assert round(starts[1] - starts[0]) in (10, 11)
     assert round(starts[2] - starts[1], 3) == 1
+
+
+@pytest.mark.parametrize(("database_s", "named"), [(0, "health check"), (60, "database")])
+def test_a_late_function_does_not_hide_another_failed_check(database_s, named):
+    async def late():
+        await asyncio.sleep(60)
+
+    (report,) = run_virtual(reports_of(late, 1, database=lambda: asyncio.sleep(database_s)))
+    assert report.check == named
 
 
 @pytest.mark.parametrize("loop_turns", range(8))

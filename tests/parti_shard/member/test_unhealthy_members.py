@@ -20,13 +20,18 @@ pytestmark = pytest.mark.slow
 STEP_MS = 250
 FAILOVER_MS = 4_000
 DOWN = Failure("database", "refused")
+LATE = Failure("health check", "no answer in time")
 
 
 class Cluster(Harness):
-    """Plays the workers' checks and the driver. A member in `failing` fails its checks."""
+    """Plays the workers' checks and the driver. A member in `failing` fails its checks.
+
+    The health function of a member in `late` does not answer. With `called`, calls arrive.
+    """
 
     def __init__(self, *members):
         self.failing, self.took_ms = set(), dict.fromkeys(members, 1)
+        self.late, self.called = set(), False
         self.unserved_ms = self.longest_unserved_ms = 0
         super().__init__(*members)
         self.play(10)
@@ -38,6 +43,7 @@ class Cluster(Harness):
         health = self.up(member).router.health
         health.failover_ms = FAILOVER_MS
         health.worker_attached(self.nodes[member].worker, self.clock(member), has_checks=True)
+        self.up(member).router.follow_health(self.clock(member))
 
     def play(self, seconds):
         for _ in range(round(seconds * 1000 / STEP_MS)):
@@ -52,7 +58,10 @@ class Cluster(Harness):
         health, table = node.up.router.health, node.up.table
         if (self.now_ms // STEP_MS + node.me) % 4 == 0:
             failure = DOWN if node.me in self.failing else None
-            health.reported(node.worker, failure, self.took_ms[node.me], now_ms)
+            report = (LATE, 1_000) if node.me in self.late else (failure, self.took_ms[node.me])
+            health.reported(node.worker, *report, now_ms)
+            if self.called and node.me in (owners := self.served_by()):
+                self.send(node.me, owners.index(node.me))
         health.tick(now_ms, unowned=table.count_free() > 0)
         if health.should_ask(now_ms):
             health.answered([self._answer(each) for each in members_to_ask(table, node.me)], now_ms)
@@ -60,6 +69,8 @@ class Cluster(Harness):
             self.poll(node)
 
     def _answer(self, member):
+        if self.nodes[member].worker is None:
+            return None
         health = worker_health(self.up(member), self.clock(member))
         return peer_health(admin_pb2.Status(worker_health=health))
 
@@ -115,6 +126,41 @@ def test_an_outage_for_all_moves_nothing_although_members_enter_and_leave_it_apa
 
 
 @pytest.mark.parametrize("seed", seeds_from("PARTI_HEALTH_SEEDS", 1))
+def test_a_hot_key_that_delays_checks_moves_nothing_but_a_check_that_hangs_does(seed):
+    rng = random.Random(seed)
+    cluster = Cluster(*(A, B, C, D, E)[: rng.choice((2, 3, 5))])
+    before, owner = cluster.epochs(), rng.choice(cluster.served_by())
+    cluster.called = True
+    for _ in range(3):
+        cluster.late = {owner}
+        cluster.play(rng.uniform(3, 10))
+        cluster.late = set()
+        cluster.play(rng.choice((1, 1, 5)))
+    assert cluster.epochs() == before
+    cluster.late, cluster.called = {owner}, rng.random() < 0.5
+    cluster.play(13 if cluster.called else 5.5)
+    assert cluster.all_served()
+    assert owner not in cluster.served_by()
+
+
+@pytest.mark.parametrize("seed", seeds_from("PARTI_HEALTH_SEEDS", 1))
+def test_members_that_restart_in_an_outage_for_all_get_their_shares(seed):
+    rng = random.Random(seed)
+    cluster = Cluster(*(A, B, C, D, E)[: rng.choice((3, 5))])
+    members = list(cluster.nodes)
+    cluster.failing = set(members)
+    for member in rng.sample(members, rng.randint(1, len(members))):
+        cluster.play(rng.choice((2, 8)))
+        cluster.crash(member)
+        cluster.play(rng.choice((0.5, 6)))
+        cluster.start(member)
+    cluster.play(20)
+    shares = [cluster.served_by().count(member) for member in members]
+    assert cluster.all_served()
+    assert max(shares) - min(shares) <= 1
+
+
+@pytest.mark.parametrize("seed", seeds_from("PARTI_HEALTH_SEEDS", 1))
 def test_any_history_keeps_every_partition_owned_and_makes_few_moves(seed):
     rng = random.Random(seed)
     cluster = Cluster(*(A, B, C, D, E)[: rng.choice((2, 3, 3, 5))])
@@ -124,6 +170,8 @@ def test_any_history_keeps_every_partition_owned_and_makes_few_moves(seed):
     while cluster.now_ms - began_ms < 100_000:
         cluster.failing = {member for member in members if rng.random() < chances[member]}
         cluster.took_ms = {member: 900 if rng.random() < 0.05 else 1 for member in members}
+        cluster.late = {member for member in members if rng.random() < 0.1}
+        cluster.called = rng.random() < 0.5
         for _ in range(rng.choice((1, 6, 6, 12, 20))):
             cluster.play(1)
             assert len(cluster.given_up()) <= len(members) // 2

@@ -9,6 +9,7 @@ import pytest
 from parti_shard.ids import WorkerId
 from parti_shard.limits import RouterLimits
 from parti_shard.messages.batches import WorkerInput
+from parti_shard.messages.recent_calls import RecentCalls
 from parti_shard.owner.health_failover import (
     ASKED_MAX,
     HANDOVER_MS,
@@ -22,7 +23,7 @@ from tests.parti_shard.router_fakes import ME, OTHER, WORKER, forward, serving
 
 FAILOVER_MS = 4_000
 DOWN = Failure("database", "refused")
-WELL, SICK = PeerHealth(10**9, 10**9), PeerHealth(unhealthy=True)
+WELL, SICK = PeerHealth(10**9, 10**9), PeerHealth(unhealthy=True, check="database")
 
 
 class Checked:
@@ -157,6 +158,49 @@ def test_a_member_that_has_just_started_takes_no_partitions_until(until):
     assert health.takes_partitions
     health.worker_attached(WorkerId(20), 3_000, has_checks=True)
     assert health.takes_partitions, "a restart of the worker alone moves nothing"
+
+
+@pytest.mark.parametrize(
+    ("answers", "takes"),
+    [
+        ([SICK], True),
+        ([SICK, SICK, WELL], True),
+        ([SICK, WELL], False),
+        ([SICK, None], False),
+        ([PeerHealth(check="database")], False),
+        ([PeerHealth(unhealthy=True, check="feed orders")], False),
+    ],
+)
+def test_a_new_member_takes_its_share_if_most_others_fail_the_same_check(answers, takes):
+    health = HealthFailover(FAILOVER_MS)
+    health.worker_attached(WORKER, 0, has_checks=True)
+    health.reported(WORKER, DOWN, 1, FAILOVER_MS)
+    health.answered(answers, FAILOVER_MS)
+    assert (health.takes_partitions, health.failovers) == (takes, 0)
+
+
+@pytest.mark.parametrize(
+    ("check", "took_ms", "outcomes", "seconds"),
+    [
+        ("health check", 1_000, (3, 1, 1), 12),
+        ("health check", 1_000, (2, 1, 1), 4),
+        ("health check", 1_000, (0, 0, 0), 4),
+        ("health check", 1, (3, 0, 0), 5),
+        ("database", 1_000, (3, 0, 0), 4),
+        ("feed orders", 1_000, (3, 0, 0), 4),
+    ],
+)
+def test_only_a_late_function_gets_more_time_while_calls_succeed(check, took_ms, outcomes, seconds):
+    """`outcomes` counts the successful, failed and inconclusive calls of each second."""
+    member = Checked(HealthFailover(FAILOVER_MS, calls := RecentCalls()))
+    calls.add_answers(1_000, member.now_ms)
+    for _ in range(seconds):
+        assert not member.health.unhealthy_check(member.now_ms)
+        calls.add_answers(sum(outcomes), member.now_ms + 1_000)
+        calls.add_failures(outcomes[1], [])
+        calls.add_inconclusive(outcomes[2])
+        member.run(1, Failure(check, "failed"), took_ms=took_ms)
+    assert member.has_given_up
 
 
 def test_without_the_setting_reports_are_ignored():

@@ -56,6 +56,24 @@ class Load:
             self.longest_pause_s = max(self.longest_pause_s, time.monotonic() - began_s)
             await asyncio.sleep(self.pause_s)
 
+    async def keep_reading(self, key, reads):
+        """Read a key that nothing changes, which needs no database, and append each time."""
+        while True:
+            with contextlib.suppress(parti.UnknownOutcome):
+                if self._mode == "entities":
+                    await self._client.entity(Counter, key, timeout=WAIT_S).read()
+                else:
+                    await self._client.send(key=key, payload=b"read", timeout=WAIT_S)
+                reads.append(time.monotonic())
+            await asyncio.sleep(0.02)
+
+    async def key_in(self, partitions):
+        """Return a further key in one of these partitions."""
+        for key in map("read-{}".format, range(1_000)):
+            if (await self._client.locate(key=key)).partition in partitions:
+                return key
+        raise AssertionError(partitions)
+
     async def _send_until_answered(self, key):
         while True:
             with contextlib.suppress(parti.PartiError):
@@ -173,6 +191,26 @@ async def test_a_member_that_alone_loses_the_database_gives_up_and_returns(
             await health_of(harness, "m3", lambda health: not health.unhealthy)
             await harness.wait_spread(len(MEMBERS), PARTITIONS)
             assert await harness.owned("m3", "m1") == share
+
+
+@long
+@pytest.mark.parametrize("mode", ["entities", "function"])
+async def test_a_member_that_still_answers_reads_from_memory_gives_up(mode, tmp_path):
+    with running_postgres() as postgres:
+        async with serving(tmp_path, mode, postgres.url, postgres.port) as (harness, load, routes):
+            key, reads = await load.key_in(await harness.owned("m3", "m1")), []
+            async with asyncio.TaskGroup() as group:
+                reader = group.create_task(load.keep_reading(key, reads))
+                await eventually(lambda: reads, "the first read")
+                await routes["m3"][0].fail("silent")
+                await health_of(harness, "m3", lambda health: health.check)
+                reads.clear()
+                await eventually(lambda: len(reads) > 2, "reads without the database")
+                assert not (await harness.status("m3")).worker_health.given_up
+                await load.all_keys_answer()
+                reader.cancel()
+            print(f"{mode}, with reads: the longest pause was {load.longest_pause_s:.1f} s")  # noqa: T201
+            assert not await harness.owned("m3", "m1")
 
 
 @long

@@ -27,6 +27,10 @@ class Counter(parti.Entity):
         self.count += 1
         return self.count
 
+    @parti.shared
+    async def read(self) -> int:
+        return self.count
+
 
 async def ask(url: str) -> None:
     reader, writer = await asyncio.open_connection(urlsplit(url).hostname, urlsplit(url).port)
@@ -39,13 +43,14 @@ def main(mode: str, urls: str) -> None:
     url = json.loads(Path(urls).read_text())[os.environ["PARTI_MEMBER"]]
 
     async def handle(message: parti.Message) -> bytes:
-        await ask(url)
+        if message.payload != b"read":
+            await ask(url)
         return message.payload
 
     if mode == "entities":
         parti.EntityWorker(Counter, store=url).run_forever()
     else:
-        parti.Worker(handle, health_check=lambda: ask(url)).run_forever()
+        parti.Worker(handle, concurrency="key", health_check=lambda: ask(url)).run_forever()
 
 
 if __name__ == "__main__":

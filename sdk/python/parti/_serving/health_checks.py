@@ -86,7 +86,9 @@ class HealthChecks:
                 problem = _NO_ANSWER
             else:
                 problem = "the check was cancelled" if task.cancelled() else task.result()
-            if problem and not report.problem:
+            # The sidecar gives a late function more time, so that must not hide another failure.
+            is_late_function = (report.check, report.problem) == ("health check", _NO_ANSWER)
+            if problem and (is_late_function or not report.problem):
                 report.check, report.problem = name, problem
         return report
 
