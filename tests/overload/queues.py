@@ -121,7 +121,7 @@ class Queue:
 
 
 class Lanes:
-    """The SDK's intake and runners for partition 0. `answered` gets an id and whether it ran."""
+    """The SDK's intake and runners for partition 0. `answered` gets an id and its outcome."""
 
     def __init__(self, handler, concurrency, answered):
         self._answered = answered
@@ -137,9 +137,12 @@ class Lanes:
 
     def _flush(self):
         while (frame := self._outbox.take()) is not None:
-            refused = {error.position for error in frame.results.errors}
+            failed = {
+                error.position: REFUSED if error.detail.executed == Executed.NO else UNKNOWN
+                for error in frame.results.errors
+            }
             for position, message_id in enumerate(frame.results.id):
-                self._answered(message_id, ran=position not in refused)
+                self._answered(message_id, failed.get(position, ANSWERED))
 
 
 class Lane(Queue):
@@ -152,8 +155,8 @@ class Lane(Queue):
     async def _handle(self, message):
         await self.handle(message.id)
 
-    def _answered(self, number, *, ran):
-        self.ends[number](ANSWERED if ran else REFUSED)
+    def _answered(self, number, outcome):
+        self.ends[number](outcome)
 
     def arrive(self, number, key, timeout_ms):
         self.lanes.deliver([number], [key], [], [timeout_ms])
@@ -316,7 +319,11 @@ class WholePath(Origin):
     slots, window, credits, kill = 1, 6, 3, None
 
     def __init__(self):
-        self._lanes = Lanes(self._handle, "partition", self.answer)
+        self._lanes = Lanes(
+            self._handle,
+            "partition",
+            lambda item, outcome: self.answer(item, ran=outcome == ANSWERED),
+        )
         super().__init__()
 
     async def _handle(self, message):

@@ -19,6 +19,7 @@ from parti._serving.handler import GiveBack, payload_of
 from parti._serving.lease import Lease
 from parti._serving.outbox import Outbox
 from parti._serving.threads.handler_threads import HandlerThreads, ThreadChunks
+from parti._serving.threads.step_slots import Steps
 from parti._values import Message
 from parti_proto import app_pb2
 
@@ -136,6 +137,7 @@ def as_async(
     if isinstance(result, Iterator):
         result = threads.iterate(result)
     if isinstance(result, ThreadChunks):
+        result.steps = result.steps or Steps(threads.slots, message)
         result.begin_when(partial(lease.may_continue, message), partial(lease.wait, message))
     return cast("AsyncIterator[object]", result)
 

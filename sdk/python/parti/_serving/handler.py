@@ -14,10 +14,13 @@ from typing import Any, Final, TypeVar, cast
 
 from parti._arguments import seconds
 from parti._errors import PartiError
+from parti._runtime.waiting import EXPIRED, ShedError, give_up_ms
 from parti._serving.lease import Lease
 from parti._serving.threads.handler_threads import HandlerThreads, ThreadChunks
 from parti._serving.threads.in_thread import in_thread
-from parti._values import Message
+from parti._serving.threads.step_slots import Steps, StepSlots
+from parti._values import Message, boottime_ms
+from parti_common.overload import REFUSAL
 
 HandlerResult = bytes | str | None
 HandlerOutput = HandlerResult | AsyncIterator[bytes | str] | Iterator[bytes | str]
@@ -30,6 +33,8 @@ OnRevoked = AsyncOnRevoked | Callable[[int, int], HandlerResult]
 
 T = TypeVar("T")
 _DEFERRED: Final = (CoroutineType, AsyncGeneratorType)  # results whose code has not run yet
+# A handler that has yet to return its generator keeps a slot for this share of a generator's time.
+_RESERVED_SHARE: Final = 0.1
 
 
 def is_async(function: Callable[..., object]) -> bool:
@@ -82,15 +87,10 @@ class _PlainHandler:
         self._function = function
         self._threads = threads
         self._lease = lease
-        # A decorator is not looked through: it may be slow, send, or answer without a generator.
-        self._yields = any(map(inspect.isgeneratorfunction, (function, type(function).__call__)))
 
     async def call(self, message: Message) -> HandlerOutput:
         """Return the function's result, or that of the coroutine that it returns."""
-        start = functools.partial(self._start, message)
-        result = await (self._call_with_slot if self._yields else self._threads.call)(
-            start, message
-        )
+        result = await self._threads.call(functools.partial(self._start, message), message)
         if isinstance(result, _DEFERRED):
             result = await self._continue(result, message)
         return cast("HandlerOutput", result)
@@ -99,22 +99,6 @@ class _PlainHandler:
         if not self._lease.may_start(message):
             raise NotStartedError
         return self._function(message)
-
-    async def _call_with_slot(self, start: Callable[[], object], message: Message) -> object:
-        """Call a generator function only once its first step can follow at once.
-
-        Until then none of its code has run, so a move can pass the message on.
-        """
-        await _take_slot(self._threads.steps, message)
-        result = None
-        try:
-            result = await self._threads.call(start, message)
-        finally:
-            if type(result) is ThreadChunks:
-                result.has_slot = True
-            else:
-                self._threads.steps.release()
-        return result
 
     async def _continue(self, deferred: object, message: Message) -> object:
         """Begin the `async def` function behind a plain decorator, once the lease holds."""
@@ -126,12 +110,64 @@ class _PlainHandler:
             return await deferred
 
 
-async def _take_slot(steps: asyncio.Semaphore, message: Message) -> None:
-    """Acquire a slot; raise NotStartedError if the message's epoch or deadline ends first."""
-    if not steps.locked():
-        await steps.acquire()
-        return
-    scope = asyncio.timeout(message.remaining if message.deadline_ms else None)
+class GeneratorHandler:
+    """Calls a handler whose results have all been plain generators, and refuses its surplus.
+
+    A generator function is called only once its first step can follow, so until then a move can
+    pass the message on. Any other handler waits like that only in an overload. At its first other
+    result, `replace` gets the handler without this class, because such answers need no slot.
+    """
+
+    def __init__(
+        self,
+        handler: Handler,
+        threads: HandlerThreads,
+        lease: Lease,
+        replace: Callable[[AsyncHandler], None],
+    ) -> None:
+        self._handler = async_handler(handler, threads, lease)
+        self._threads, self._lease, self._replace = threads, lease, replace
+        # A decorator is not looked through: it may be slow, send, or answer without a generator.
+        self._yields = any(map(inspect.isgeneratorfunction, (handler, type(handler).__call__)))
+
+    async def call(self, message: Message) -> HandlerOutput:
+        waits = self._yields or self._threads.slots.backlog.missed_ms
+        result = await (self._call_with_slot if waits else self._handler)(message)
+        if not isinstance(result, ThreadChunks | Iterator):
+            self._replace(self._handler)
+        return result
+
+    async def _call_with_slot(self, message: Message) -> HandlerOutput:
+        slots = self._threads.slots
+        steps, timer = Steps(slots, message), None
+        result: object = None
+        try:
+            if not await _take_slot(slots, steps, message):
+                raise ShedError(REFUSAL)
+            if not self._lease.may_start(message):
+                raise NotStartedError
+            if not self._yields:
+                reserved_s = _RESERVED_SHARE * slots.times_ms[-1] / 1000
+                timer = asyncio.get_running_loop().call_later(reserved_s, steps.release)
+            result = await self._handler(message)
+            if isinstance(result, Iterator):
+                result = self._threads.iterate(result)
+        finally:
+            if timer is not None:
+                timer.cancel()
+            if type(result) is ThreadChunks:
+                result.steps = steps
+            else:
+                steps.end(is_complete=False)
+        return cast("HandlerOutput", result)
+
+
+async def _take_slot(slots: StepSlots, steps: Steps, message: Message) -> bool:
+    """Acquire the first slot, but stop waiting at a move or shortly before the deadline."""
+    if slots.free_count:
+        return await steps.acquire(is_first=True)
+    wait_s = (give_up_ms(message) - boottime_ms()) / 1000
+    scope = asyncio.timeout(wait_s if message.deadline_ms else None)
 
     async def expire_at_move() -> None:
         await message.until_ending()
@@ -141,9 +177,9 @@ async def _take_slot(steps: asyncio.Semaphore, message: Message) -> None:
     watcher = asyncio.create_task(expire_at_move())
     try:
         async with scope:
-            await steps.acquire()
+            return await steps.acquire(is_first=True)
     except TimeoutError:
-        raise NotStartedError from None
+        raise (NotStartedError() if message.ending else ShedError(EXPIRED)) from None
     finally:
         watcher.cancel()
 

@@ -44,10 +44,11 @@ from parti._serving.assignment_state import SERVING, Assignment, Lane, Runner
 from parti._serving.crash import Crash
 from parti._serving.generators import StreamCancelledError, as_async, is_generator, run_generator
 from parti._serving.handler import (
+    AsyncHandler,
+    GeneratorHandler,
     GiveBack,
     Handler,
     NotStartedError,
-    async_handler,
     is_indirect,
     payload_of,
 )
@@ -81,7 +82,8 @@ class Runners:
         self.describe: Callable[[Message], str] | None = None  # names a failed message in the log
         # A default reply size limit, used until the sidecar reports its own.
         self.payload_bytes_max = limits.GRPC_MESSAGE_BYTES_MAX // 2
-        self._handler = async_handler(handler, threads, self._lease)
+        first = GeneratorHandler(handler, threads, self._lease, self._replace_handler)
+        self._handler: AsyncHandler = first.call
         self._threads = threads
         self.offer_ids = itertools.count(-1, -1)
         # The outcome callbacks of messages that feeds submitted, by message id.
@@ -229,6 +231,9 @@ class Runners:
         self.callers.running.pop(runner.task, None)
 
     # -- internals
+
+    def _replace_handler(self, handler: AsyncHandler) -> None:
+        self._handler = handler
 
     def _start_runner(self, lane: Lane | None) -> None:
         task = self._loop.create_task(run(self, lane), name="parti-worker-runner")

@@ -8,7 +8,6 @@ an iterator; then it leaves the pool and runs only that iterator's steps.
 
 from __future__ import annotations
 
-import asyncio
 import contextvars
 import functools
 import threading
@@ -21,8 +20,10 @@ from parti import _limits as limits
 from parti._context.blocking import THIS_THREAD
 from parti._runtime.threads import thread_pool
 from parti._serving.threads.in_thread import in_thread
+from parti._serving.threads.step_slots import Steps, StepSlots
 from parti._serving.threads.thread_jobs import Job, ThreadJobs
 from parti._values import Message, boottime_ms
+from parti_common.overload import REFUSAL
 
 _END: Final = object()
 _NOT_BEGUN: Final = object()
@@ -48,7 +49,7 @@ class HandlerThreads:
     """
 
     def __init__(self) -> None:
-        self.steps = asyncio.Semaphore(limits.HANDLER_THREADS)
+        self.slots = StepSlots()
         self._lock = threading.RLock()  # guards all of the following
         self._jobs = ThreadJobs()
         self._serving_max = limits.HANDLER_THREADS
@@ -203,7 +204,8 @@ class ThreadChunks:
         self._chunks, self._thread = begun
         self._threads = threads
         self._run = functools.partial(in_thread, self._thread.submit, context=context)
-        self.has_slot = False  # whether it holds one of `threads.steps`, for its next step
+        self.steps: Steps | None = None  # set before the first step
+        self._is_complete = False
         self._may_begin: Callable[[], bool] | None = None
         self._wait: Callable[[], Awaitable[None]] | None = None
 
@@ -217,21 +219,24 @@ class ThreadChunks:
         return self
 
     async def __anext__(self) -> object:
-        if not self.has_slot:
-            self.has_slot = await self._threads.steps.acquire()
+        assert self.steps is not None
         try:
+            if not await self.steps.acquire(is_first=self._may_begin is not None):
+                raise TimeoutError(REFUSAL)  # not a ShedError, because the handler has run
             while (chunk := await self._run(self._step, cancellable=True)) is _NOT_BEGUN:
                 assert self._wait is not None
                 await self._wait()
         finally:
-            self._release_slot()
+            self.steps.release()
         if chunk is _END:
+            self._is_complete = True
             raise StopAsyncIteration
         return chunk
 
     async def aclose(self) -> None:
         """Run the generator's `finally` blocks in its thread, and release that thread."""
-        self._release_slot()
+        assert self.steps is not None
+        self.steps.end(is_complete=self._is_complete)
         try:
             if hasattr(self._chunks, "close"):
                 await self._run(self._chunks.close, cancellable=False)
@@ -243,8 +248,3 @@ class ThreadChunks:
             return _NOT_BEGUN
         self._may_begin = None
         return next(self._chunks, _END)
-
-    def _release_slot(self) -> None:
-        if self.has_slot:
-            self.has_slot = False
-            self._threads.steps.release()

@@ -1,0 +1,114 @@
+"""The slots in which plain generators compute their chunks. Only the event loop uses them.
+
+Generators take turns step by step, so that more streams than slots can be open. In an overload,
+every call would then begin and none would end. So after a miss, begun calls keep their place in the
+queue, and a `Backlog` refuses the surplus before its first step (G8).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import bisect
+import itertools
+import math
+from collections import deque
+from typing import Final
+
+from parti import _limits as limits
+from parti._runtime.waiting import left_ms, timeout_of
+from parti._values import Message, boottime_ms
+from parti_common.overload import SAMPLES, Backlog
+
+# A generator counts as endless once it has computed this many times as long as any that has ended.
+# Its timeout is no miss, and it never goes first, because new calls would wait for ever.
+ENDLESS_FACTOR: Final = 2
+CANCEL_SHARE: Final = 0.1  # of its timeout: a stream may be cancelled this long before its deadline
+
+
+class StepSlots:
+    """A semaphore that serves the lowest ticket first. The worker's credits bound its queue."""
+
+    def __init__(self) -> None:
+        self.backlog = Backlog()
+        self.tickets = itertools.count()
+        self.times_ms = deque([0], maxlen=SAMPLES)  # of the generators that ran to their end
+        self.newest_deadline_ms = math.inf
+        self.free_count = limits.HANDLER_THREADS
+        self._waiting: list[tuple[int, asyncio.Event]] = []
+
+    async def acquire(self, ticket: int) -> None:
+        if self.free_count:
+            self.free_count -= 1
+            return
+        granted = asyncio.Event()
+        bisect.insort(self._waiting, (ticket, granted))
+        try:
+            await granted.wait()
+        except asyncio.CancelledError:
+            if granted.is_set():
+                self.release()
+            else:
+                self._waiting.remove((ticket, granted))
+            raise
+
+    def release(self) -> None:
+        if self._waiting:
+            self._waiting.pop(0)[1].set()
+        else:
+            self.free_count += 1
+            self.backlog.missed_ms = 0
+
+    def refuses(self, message: Message) -> bool:
+        """Return whether to refuse a message that could take its first step now."""
+        if not self.backlog.missed_ms:
+            return False
+        now_ms, rounds = boottime_ms(), len(self._waiting) / limits.HANDLER_THREADS
+        own_ms, newest_ms = left_ms(message, now_ms), self.newest_deadline_ms - now_ms
+        return self.backlog.refuses(own_ms, timeout_of(message), rounds, newest_ms)
+
+
+class Steps:
+    """One call's use of the slots."""
+
+    def __init__(self, slots: StepSlots, message: Message) -> None:
+        self._slots, self._message, self._ticket = slots, message, next(slots.tickets)
+        self._held_since_ms: int | None = None
+        self._worked_ms = self._waited_ms = 0
+        slots.newest_deadline_ms = left_ms(message, 0)
+
+    async def acquire(self, *, is_first: bool) -> bool:
+        """Take a slot unless the call holds one; return False if the call is surplus."""
+        if self._held_since_ms is not None:
+            return True
+        slots, asked_ms = self._slots, boottime_ms()
+        is_urgent = left_ms(self._message, asked_ms) < slots.backlog.missed_ms and self._may_end()
+        # The very first call keeps its place too, or a worker that starts overloaded sees none end.
+        keeps_place = is_urgent or self._ticket == 0
+        try:
+            await slots.acquire(self._ticket if keeps_place else next(slots.tickets))
+        finally:
+            self._waited_ms += boottime_ms() - asked_ms
+        self._held_since_ms = boottime_ms()
+        return not (is_first and slots.refuses(self._message))
+
+    def release(self) -> None:
+        """Release the call's slot, if it holds one."""
+        if self._held_since_ms is not None:
+            self._worked_ms += boottime_ms() - self._held_since_ms
+            self._held_since_ms = None
+            self._slots.release()
+
+    def end(self, *, is_complete: bool) -> None:
+        """Record the call's time, and a miss if waiting for slots has made it late."""
+        self.release()
+        slots, timeout_ms = self._slots, timeout_of(self._message)
+        if is_complete and not self._message.ending:  # endless generators return at a move
+            slots.times_ms.append(self._worked_ms)
+            slots.backlog.ended(self._worked_ms, math.inf, timeout_ms)
+        margin_ms = 0 if is_complete else CANCEL_SHARE * timeout_ms
+        is_late = left_ms(self._message, boottime_ms()) <= margin_ms
+        if is_late and 2 * self._waited_ms >= timeout_ms and self._may_end():
+            slots.backlog.missed(timeout_ms)
+
+    def _may_end(self) -> bool:
+        return self._worked_ms < ENDLESS_FACTOR * max(self._slots.times_ms)

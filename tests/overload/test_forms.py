@@ -1,0 +1,152 @@
+"""G8 for every form of a Python handler, with the worker's real threads in virtual time.
+
+`PARTI_HARM_SEEDS=7` replays one seed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from contextlib import asynccontextmanager
+from functools import partial
+
+import pytest
+
+from parti import _limits, _values
+from parti._serving.threads import handler_threads
+from tests.leases.forms import FORMS, Work, concurrency_of, waits_for_threads
+from tests.overload import harm, queues, virtual_threads
+from tests.overload.judge import assert_surplus_refused, summary, used_capacity
+from tests.overload.workloads import Caller, Job
+from tests.support.seeds import seeds_from
+
+pytestmark = pytest.mark.slow
+
+SLOTS, CHUNKS = 8, 4
+ENDLESS_S = 1_000
+YIELDING = ("generator", "decorated generator", "coroutine that returns a generator")
+
+
+class TimedWork(Work):
+    """Takes the time of its call. A generator divides it among its chunks."""
+
+    def __init__(self, queue):
+        super().__init__()
+        self._queue = queue
+
+    async def coroutine(self, message):
+        await self._queue.handle(message.id)
+
+    async def async_generator(self, message):
+        work_s = self._queue.start(message.id)
+        for _ in range(CHUNKS):
+            await asyncio.sleep(work_s / CHUNKS)
+            yield b""
+
+    def function(self, message):
+        virtual_threads.sleep(self._queue.start(message.id))
+
+    def generator(self, message):
+        work_s = self._queue.start(message.id)
+        chunks = ENDLESS_S * 5 if work_s == ENDLESS_S else CHUNKS
+        for _ in range(chunks):
+            virtual_threads.sleep(work_s / chunks)
+            yield b""
+
+    def caller_of(self, handler):
+        def call(message):
+            self._queue.start(message.id)  # so it must not be refused from now on
+            return handler(message)
+
+        return call
+
+
+def worker_of(form, make=None):
+    """Return the class of a queue whose handler has this form, or is what `make` returns."""
+
+    class Worker(queues.Lane):
+        slots = SLOTS if waits_for_threads(form) else 1
+        in_order_up_to = 0
+
+        def __init__(self):
+            queues.Queue.__init__(self)
+            handler = (make or FORMS[form])(TimedWork(self))
+            self.lanes = queues.Lanes(handler, concurrency_of(form), self._answered)
+
+        @classmethod
+        def patches(cls):
+            loop = asyncio.get_running_loop()
+            return [
+                (_limits, "HANDLER_THREADS", SLOTS),
+                (_values, "lease_clock_ns", lambda: round(loop.time() * 1000) * 1_000_000),
+                (handler_threads, "thread_pool", lambda *_: virtual_threads.VirtualThread(loop)),
+            ]
+
+        @asynccontextmanager
+        async def serving(self):
+            yield
+            await asyncio.sleep(ENDLESS_S)  # late handlers end
+            self.lanes.runners._threads.close()
+
+    return Worker
+
+
+def steady(per_s, timeout_s, work_s, until_s, from_s=0):
+    times_s = [from_s + n / per_s for n in range(round(per_s * (until_s - from_s)))]
+    return Caller("steady", [Job(str(at_s), round(at_s, 3), timeout_s, work_s) for at_s in times_s])
+
+
+def assert_mostly_useful(calls, slots, from_s=16, until_s=24):
+    used = used_capacity(calls, slots, from_s, until_s)
+    assert used >= 0.85, f"answers use {used:.0%} of the capacity: {summary(calls)}"
+
+
+@pytest.mark.parametrize(("form", "load"), [*((form, 1.5) for form in FORMS), ("generator", 8)])
+def test_an_overloaded_handler_stays_useful_and_refuses_its_surplus(form, load):
+    worker = worker_of(form)
+    caller = steady(load * worker.slots / 0.8, 4, 0.8, 28)
+    calls = queues.play(worker, [caller])
+    harm.Case(form, [caller]).check(worker)
+    assert_mostly_useful(calls, worker.slots)
+    assert_surplus_refused([call for call in calls if 16 < call.sent_s < 24])
+
+
+@pytest.mark.parametrize("seed", seeds_from("PARTI_HARM_SEEDS", 3))
+def test_the_protection_of_generators_does_no_harm(seed):
+    worker = worker_of(YIELDING[seed % len(YIELDING)])
+    check = harm.PROPERTIES[seed % len(harm.PROPERTIES)]
+    case = check(random.Random(seed), worker.slots, partial(queues.play, worker))
+    queues.play(worker, case.callers)
+    case.check(worker)
+
+
+def test_a_handler_s_other_answers_pass_its_overloaded_generators():
+    def mixed(work):
+        return lambda message: b"" if message.key == b"plain" else work.generator(message)
+
+    streams, plain = steady(20, 4, 0.8, 28), steady(2, 0.1, 0, 28).with_calls(key="plain")
+    queues.play(worker_of("generator", mixed), [streams, plain])
+    assert all(call.timely for call in plain.calls)
+    assert_mostly_useful(streams.calls, SLOTS)
+    assert "not executed" not in summary(streams.calls), "the handler has run"
+
+
+def test_a_handler_that_is_slow_to_return_its_generator_leaves_the_slots_to_others():
+    def slow(work):
+        async def handle(message):
+            await asyncio.sleep(0.8)
+            return work.generator(message)
+
+        return handle
+
+    calls = queues.play(worker_of("generator", slow), [steady(20, 6, 0.8, 36)])
+    assert used_capacity(calls, SLOTS, 20, 32) >= 0.7, summary(calls)
+
+
+@pytest.mark.parametrize("burst", [0, 100])
+def test_more_endless_streams_than_slots_keep_taking_turns(burst):
+    viewers, short = steady(3, 8, ENDLESS_S, 32), steady(1, 8, 0.1, 32)
+    surplus = Caller("burst", [Job("burst", 2, 8, 1) for _ in range(burst)])
+    queues.play(worker_of("generator"), [short, viewers, surplus])
+    assert all(call.ran for call in viewers.calls if call.sent_s > 16)
+    assert all(call.timely for call in short.calls if call.sent_s > 16)
