@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import threading
 
 import pytest
 
 import parti
 from parti import _limits as limits
+from parti._serving.lease import Lease
 from parti._values import boottime_ms
 from parti.testing import FakeSidecar
 from parti_proto import app_pb2
@@ -30,6 +32,19 @@ async def sidecar(monkeypatch):
 async def client(sidecar):
     async with parti.Client(sidecar.address) as opened:
         yield opened
+
+
+@pytest.fixture
+def lease_waits(monkeypatch):
+    """The messages whose tasks have begun to wait for the lease."""
+    messages, wait = [], Lease.wait
+
+    async def recorded(lease, message):
+        messages.append(message)
+        await wait(lease, message)
+
+    monkeypatch.setattr(Lease, "wait", recorded)
+    return messages
 
 
 def send_all(client, payloads=BACKLOG, partition=0):
@@ -78,14 +93,15 @@ async def test_a_generator_without_a_slot_leaves_at_a_move_or_its_deadline(sidec
 
 @pytest.mark.parametrize("then", ["renewal", "cut-off"])
 @pytest.mark.parametrize("form", DEFERRED)
-async def test_the_code_behind_a_decorator_waits_for_the_lease(sidecar, client, form, then):
+async def test_the_code_behind_a_decorator_waits_for_the_lease(
+    sidecar, client, lease_waits, form, then
+):
     """The lease ends while the decorator runs, so the message can no longer be given back."""
     work = Work(on_decorated=lambda: worker._attachment.runners.prolong(0))
     work.gate.set()
     async with parti.Worker(FORMS[form](work), sidecar.address) as worker:
         reply = send_all(client, [b"a"])
-        await until(lambda: work.decorated)
-        await asyncio.sleep(0.02)  # time for a mistake
+        await until(lambda: lease_waits or work.begun)
         assert not work.begun
         if then == "renewal":
             sidecar.set_lease(60_000)
@@ -98,6 +114,50 @@ async def test_the_code_behind_a_decorator_waits_for_the_lease(sidecar, client, 
             await sidecar.assign(0)
     assert work.begun == ([b"a"] if then == "renewal" else [])
     assert work.decorated == {b"a": 1}
+
+
+async def test_a_first_step_that_is_in_its_thread_does_not_begin_after_a_cut_off(
+    sidecar, client, monkeypatch
+):
+    """A cancellation no longer reaches that step, and the lease is valid."""
+    work, in_thread, may_continue = Work(), threading.Event(), Lease.may_continue
+
+    def paused(lease, message):
+        in_thread.set()
+        assert work.gate.wait(60)
+        return may_continue(lease, message)
+
+    monkeypatch.setattr(Lease, "may_continue", paused)
+    async with parti.Worker(work.generator, sidecar.address) as worker:
+        reply = send_all(client, [b"a"])
+        await until(in_thread.is_set)
+        assignment = worker._attachment.assignments.by_partition[0]
+        sidecar.cut_off(0)
+        await until(lambda: assignment.cut)
+        work.gate.set()
+        with pytest.raises(parti.UnknownOutcome):
+            await reply
+        await sidecar.assign(0)
+    assert not work.begun
+
+
+@pytest.mark.parametrize("form", RETURNED)
+async def test_a_handler_that_has_waited_in_an_overload_needs_the_lease(sidecar, client, form):
+    work = Work()
+    async with parti.Worker(FORMS[form](work), sidecar.address, concurrency="free") as worker:
+        others = send_all(client, BACKLOG[:THREADS])
+        await until(lambda: len(work.begun) == THREADS)
+        slots, runners = worker._threads.slots, worker._attachment.runners
+        slots.backlog.missed(1)
+        waiting = send_all(client, [b"waits"])
+        await until(lambda: slots._waiting)
+        runners.prolong(0)
+        work.gate.set()
+        await until(lambda: runners._unleased or b"waits" in work.decorated)
+        assert b"waits" not in work.decorated
+        sidecar.set_lease(60_000)
+        await asyncio.gather(others, waiting)
+    assert work.decorated[b"waits"] == 1
 
 
 @pytest.mark.parametrize("wraps", [False, True])

@@ -7,6 +7,8 @@ from typing import Final
 from tests.mutants.disks import DISKS
 from tests.mutants.entities import ENTITIES
 from tests.mutants.feeds import FEEDS
+from tests.mutants.handlers import HANDLERS
+from tests.mutants.health import HEALTH
 from tests.mutants.leases import LEASES
 from tests.mutants.levels import LEVELS
 from tests.mutants.memory import MEMORY
@@ -31,6 +33,8 @@ MUTANTS: Final = (
     *RAFT_GROUPS,
     *DISKS,
     *LEASES,
+    *HANDLERS,
+    *HEALTH,
     *OWNERSHIP,
     *LEVELS,
     *MESSAGES,
