@@ -40,6 +40,7 @@ from parti.entities._hosting import (
     within_limit,
 )
 from parti_common.formats.entity_calls import CONVERT
+from parti_host import limits
 from parti_host.application import AbandonedError, Application
 from parti_host.kinds import OK, RemoteKind, RemoteMethod, state_fields
 from parti_host.lines import Job, Line
@@ -219,6 +220,7 @@ class HostWorker(EntityWorker):
         self._application = application
         self._reads = LogReads()
         super().__init__(**options)
+        self._common.shared_bytes_max = limits.SHARED_BYTES_MAX
         application.has_lease = self._has_lease
         self._ownership.runs_application_code = False
         if not is_first:

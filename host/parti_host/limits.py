@@ -17,6 +17,10 @@ LINE_BYTES_MAX: Final = 20 << 20
 READ_S_MAX: Final = 20.0  # a read of a log waits this long for the commits of earlier turns
 EXCERPT_BYTES: Final = 200  # how much of a wrong answer an error quotes
 
+# For remembered calls and the states of idle entities together. Of the default container's 512 MiB,
+# the rest is for the process, the entities' records, due reminders and tells, and running calls.
+SHARED_BYTES_MAX: Final = 256 << 20
+
 LOSSES_MAX: Final = 2  # a job fails when the application has died this often with it
 # Lost jobs start one at a time, so that a job that kills the application fails alone. The next one
 # waits at most this long, less a quarter of the earlier waits. So all start within 2 s.

@@ -7,11 +7,13 @@ import sqlite3
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from contextlib import closing
+from types import SimpleNamespace
 from typing import Any
 
 import asyncpg
 
 from parti.entities.stores import Store
+from parti.entities.stores._receipt_rows import receipt_rows_of
 
 Real = Callable[[], Awaitable[Any]]
 
@@ -33,12 +35,21 @@ class Tapped:
         self.away = False
 
     def __getattr__(self, name: str) -> Any:
+        return self._tapped(name, lambda: self.real)
+
+    def _built_in_rows(self):
+        """Let the worker leave its answers in the database, as it does with the real store."""
+        rows = receipt_rows_of(self.real)
+        reads = {name: self._tapped(name, lambda: rows) for name in ("moduli", "page", "read")}
+        return rows and SimpleNamespace(number_of=rows.number_of, **reads)
+
+    def _tapped(self, name, owner):
         async def call(*args: Any, **kwargs: Any) -> Any:
             if self.away and name != "close":
                 raise ConnectionError("the database is away")
             self.calls[name].append(args)
             instead = self.once.pop(name, lambda real: real())
-            return await instead(lambda: getattr(self.real, name)(*args, **kwargs))
+            return await instead(lambda: getattr(owner(), name)(*args, **kwargs))
 
         return call
 

@@ -27,7 +27,7 @@ class RefusedError(ValueError):
 
 
 class InterruptedCallError(Exception):
-    """The method may have begun in a process that was lost. The caller repeats the call."""
+    """The method may have run, but its answer is not available. The caller repeats the call."""
 
 
 class NewerStateError(Exception):

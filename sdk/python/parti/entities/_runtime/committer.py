@@ -48,8 +48,7 @@ class Committer:
         effect.cell.unsaved = effect
         effect.revision, effect.cell.revision = effect.cell.revision, None
         if not holding.dropped:
-            for receipt in effect.receipts:
-                holding.receipts.add(*receipt)
+            holding.receipts.saving(effect.receipts)
         if effect.due:
             holding.agenda.changing(effect.due)
         self._queue.append(effect)
@@ -98,22 +97,24 @@ class Committer:
                 effect.settle(Outcome.NOT_SAVED, "an earlier turn of its partition was not saved")
             else:
                 groups.setdefault(effect.cell.holding, []).append(effect)
+        writes = [_merged(holding, group) for holding, group in groups.items()]
         try:
-            tokens, otherwise = await self._write(groups)
+            tokens, otherwise = await self._write(groups, writes)
         except StoreRefusedError as error:
             await self._isolate([one for group in groups.values() for one in group], str(error))
             return
-        for holding, group in groups.items():
+        for (holding, group), write in zip(groups.items(), writes, strict=True):
             if holding.fence.token in tokens:
-                self._saved(holding, group)
+                self._saved(holding, group, write)
             else:
                 self._common.counts.fenced += 1
                 why = "the database has a later owner or a newer state, or has lost a tell"
                 self._lost(group, otherwise, why)
 
-    async def _write(self, groups: dict[Holding, list[Effect]]) -> tuple[frozenset[int], Outcome]:
+    async def _write(
+        self, groups: dict[Holding, list[Effect]], writes: list[Write]
+    ) -> tuple[frozenset[int], Outcome]:
         """Commit with retries; return the saved writes' tokens and the outcome of all others."""
-        writes = [_merged(holding, group) for holding, group in groups.items()]
         tokens, otherwise = frozenset[int](), Outcome.NOT_SAVED
         backoff, accepts_empty = Backoff(), False
         while not all(holding.dropped for holding in groups):
@@ -158,7 +159,9 @@ class Committer:
             await self._commit(effects[: len(effects) // 2])
             await self._commit(effects[len(effects) // 2 :])
 
-    def _saved(self, holding: Holding, group: list[Effect]) -> None:
+    def _saved(self, holding: Holding, group: list[Effect], write: Write) -> None:
+        if write.receipts and not holding.dropped:
+            holding.receipts.saved(write, [one for effect in group for one in effect.receipts])
         holding.fence = holding.fence._replace(token=holding.fence.token + 1)
         for effect in group:
             if effect.is_turn:

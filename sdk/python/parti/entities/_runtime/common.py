@@ -33,7 +33,7 @@ class EntityCounts:
     store_failures: int = 0
     fenced: int = 0  # writes that the database rejected for a stale fence, revision or tell
     awake: int = 0  # entities that are in memory now
-    receipt_bytes: int = 0  # size of the remembered answers that are in memory now
+    receipt_bytes: int = 0  # memory that the remembered calls use now
     reused_ids: int = 0  # calls that reused an id with different arguments
     call_failures: int = 0  # calls whose method raised no `EntityError` but another, or timed out
     crashes: int = 0  # times that the code's process died again during one call, reminder or tell
@@ -60,6 +60,8 @@ class Common:
     clock: Callable[[], float]
     on_bug: Callable[[BaseException], None]
     counts: EntityCounts = field(default_factory=EntityCounts)
+    # The memory for receipts and idle entities together, or 0 if each has only its own limit.
+    shared_bytes_max: int = 0
     _tasks: set[asyncio.Task[None]] = field(default_factory=set)
     _quiet_until: dict[str, float] = field(default_factory=dict)
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import math
 import secrets
 from collections import deque
 from collections.abc import Callable
@@ -18,10 +17,13 @@ from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
 from parti.entities._runtime.common import Batcher, Common, DatabaseUnavailableError, logger
 from parti.entities._runtime.database_check import DatabaseCheck
+from parti.entities._runtime.indexed_receipts import IndexedReceipts
 from parti.entities._runtime.memory import Memory
 from parti.entities._runtime.receipts import Receipts
 from parti.entities._runtime.records import Holding
+from parti.entities._runtime.saved_rows import SavedRows
 from parti.entities.stores import Fence, Taken
+from parti.entities.stores._receipt_rows import receipt_rows_of
 from parti_common.net.backoff import Backoff
 
 _COMMITS_MAX: Final = 1 << 40  # tokens that are further apart come from different takes
@@ -53,6 +55,8 @@ class Holdings:
         self._checks = Batcher[bool, str](common, lambda x: database.conflict(record=any(x)))
         self._retaking: dict[int, asyncio.Task[None]] = {}
         self._unavailable: dict[int, str] = {}
+        rows = receipt_rows_of(common.database)
+        self._rows = None if rows is None else SavedRows(common, rows, memory.trim)
 
     def of(self, partition: int) -> Holding:
         """Return this worker's record of a partition; raise GiveBack while it does not hold it."""
@@ -96,7 +100,7 @@ class Holdings:
             retaking.cancel()
         if holding := self.held.pop(partition, None):
             holding.dropped = True
-            holding.receipts.forget(math.inf)
+            holding.receipts.clear()
             self._memory.drop(holding)
 
     def reload(self, holding: Holding, why: str) -> None:
@@ -112,6 +116,8 @@ class Holdings:
         """Evict idle entities, verify the fences, and delete expired receipts everywhere."""
         now_ms = self._common.now_ms()
         self._memory.tidy()
+        if self._rows is not None:
+            self._rows.forget(now_ms)
         for holding in self.held.values():
             holding.receipts.forget(now_ms)
         if self.held:
@@ -170,19 +176,14 @@ class Holdings:
         if self._database.unconfirmed:
             await self._check_database(record=True)
         now_ms = common.now_ms()
-        rows = await common.ask(common.database.receipts(fence, now_ms))
-        holding = Holding(fence, taken.buckets, Receipts(common.counts), now_ms)
+        rows = self._rows
+        receipts = Receipts(common, fence) if rows is None else IndexedReceipts(common, fence, rows)
         try:
-            for number, row in enumerate(rows, 1):
-                holding.receipts.restore(row, holding.holds, now_ms)
-                if number % limits.BATCH_ITEMS_MAX == 0:
-                    # Yield to the event loop, which loading millions of remembered answers would
-                    # block.
-                    await asyncio.sleep(0)
+            await receipts.load(now_ms)
         except BaseException:
-            holding.receipts.forget(math.inf)
+            receipts.clear()
             raise
-        self.held[fence.partition] = holding
+        self.held[fence.partition] = Holding(fence, taken.buckets, receipts, now_ms)
         self.changed.set()
 
     async def _check_database(self, *, record: bool) -> None:

@@ -65,7 +65,14 @@ class Memory:
             return
         self._idle[cell] = self._common.now_ms()
         self._idle_bytes += len(cell.state) + len(cell.unknown)
-        while len(self._idle) > self._awake_max or self._idle_bytes > limits.AWAKE_BYTES_MAX:
+        self.trim()
+
+    def trim(self) -> None:
+        """Evict idle entities above the limits. They yield to receipts, which cannot be evicted."""
+        common, bytes_max = self._common, limits.AWAKE_BYTES_MAX
+        if common.shared_bytes_max:
+            bytes_max = min(bytes_max, common.shared_bytes_max - common.counts.receipt_bytes)
+        while self._idle and (len(self._idle) > self._awake_max or self._idle_bytes > bytes_max):
             self._sleep(next(iter(self._idle)))
 
     async def load(self, cell: Cell, kind: ServedKind) -> Effect | None:

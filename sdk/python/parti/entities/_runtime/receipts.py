@@ -2,20 +2,32 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, NamedTuple
 
 from xxhash import xxh3_64_digest
 
+from parti.entities import _limits as limits
 from parti.entities._model.wire import Call, Reader, pack
-from parti.entities._runtime.common import EntityCounts
+from parti.entities._runtime.common import Common
+from parti.entities.stores import Fence, Write
 
 Receipt = tuple[bytes, bytes, int]  # id, answer, expiry in milliseconds
 
-_ROWS: Final = Reader(list[Receipt])
-_SLOT_MS: Final = 10_000
+ROWS: Final = Reader(list[Receipt])
+SLOT_MS: Final = 10_000  # the receipts that expire within one slot are forgotten together
 _OVERHEAD_BYTES: Final = 160
+
+
+class First(NamedTuple):
+    """The first call with an id: its answer and the hash of its arguments, or how to read them."""
+
+    answer: bytes = b""
+    digest: bytes = b""
+    # Gets the repeat's deadline. Returns None for a missing row, or raises like `Common.ask`.
+    read: Callable[[int], Awaitable[First | None]] | None = None
 
 
 def receipt_id(key: bytes, call: Call) -> bytes:
@@ -35,27 +47,59 @@ def arguments_id(name: bytes) -> bytes:
 
 
 class Receipts:
-    """The answers of recent calls, kept at least until they expire, so that retries get the
-    same.
-    """
+    """Keeps a partition's answers in memory until they expire, which works with any `Store`."""
 
-    def __init__(self, counts: EntityCounts) -> None:
+    def __init__(self, common: Common, fence: Fence) -> None:
         self.answers: dict[bytes, bytes] = {}
-        self._counts = counts
+        self._common = common
+        self._fence = fence
         self._slots: dict[int, list[bytes]] = {}
 
+    async def load(self, now_ms: int) -> None:
+        """Read the receipts of earlier owners, or raise DatabaseUnavailableError."""
+        rows = await self._common.ask(self._common.database.receipts(self._fence, now_ms))
+        for number, row in enumerate(rows, 1):
+            for name, answer, until_ms in ROWS.unpack(row):
+                if until_ms > now_ms and self._holds(name):
+                    self.add(name, answer, until_ms)
+            if number % limits.BATCH_ITEMS_MAX == 0:
+                await asyncio.sleep(0)  # millions of answers would block the event loop
+
+    def first(self, name: bytes) -> First | None:
+        """Return the turn that has run under this id, if any. It may not be saved yet."""
+        answer = self.answers.get(name)
+        return None if answer is None else First(answer, self.arguments(name))
+
+    def arguments(self, name: bytes) -> bytes:
+        """Return the hash of the arguments of a shared call with this id, or b""."""
+        return self.answers.get(arguments_id(name), b"")
+
     def add(self, name: bytes, answer: bytes, until_ms: int) -> None:
+        """Keep a receipt in memory, whether or not it gets saved."""
         if name not in self.answers:
             self.answers[name] = answer
-            self._slots.setdefault(until_ms // _SLOT_MS, []).append(name)
-            self._counts.receipt_bytes += len(answer) + _OVERHEAD_BYTES
+            self._slots.setdefault(until_ms // SLOT_MS, []).append(name)
+            self._common.counts.receipt_bytes += len(answer) + _OVERHEAD_BYTES
 
-    def restore(self, row: bytes, holds: Callable[[int], bool], now_ms: int) -> None:
-        for name, answer, until_ms in _ROWS.unpack(row):
-            if until_ms > now_ms and holds(int.from_bytes(name[:8])):
-                self.add(name, answer, until_ms)
+    def saving(self, receipts: Sequence[Receipt]) -> None:
+        """Add the receipts of an effect that waits for its commit."""
+        for receipt in receipts:
+            self.add(*receipt)
 
-    def forget(self, before_ms: float) -> None:
-        for slot in [slot for slot in self._slots if (slot + 1) * _SLOT_MS <= before_ms]:
+    def saved(self, write: Write, receipts: Sequence[Receipt]) -> None:
+        """Note that a write has saved these receipts."""
+
+    def forget(self, now_ms: int) -> None:
+        """Forget the receipts that have expired."""
+        self._drop([slot for slot in self._slots if slot < now_ms // SLOT_MS])
+
+    def clear(self) -> None:
+        self._drop([*self._slots])
+
+    def _drop(self, slots: list[int]) -> None:
+        for slot in slots:
             for name in self._slots.pop(slot):
-                self._counts.receipt_bytes -= len(self.answers.pop(name)) + _OVERHEAD_BYTES
+                self._common.counts.receipt_bytes -= len(self.answers.pop(name)) + _OVERHEAD_BYTES
+
+    def _holds(self, name: bytes) -> bool:
+        return int.from_bytes(name[:8]) % self._fence.modulus == self._fence.partition

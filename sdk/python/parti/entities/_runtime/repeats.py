@@ -8,9 +8,9 @@ from parti._limits import TIMEOUT_MS_MAX
 from parti.entities import _limits as limits
 from parti.entities._model.answers import as_asked
 from parti.entities._runtime.admission import BusyError
-from parti.entities._runtime.code import RefusedError
-from parti.entities._runtime.common import Common
-from parti.entities._runtime.receipts import Receipt, arguments_id
+from parti.entities._runtime.code import InterruptedCallError, RefusedError
+from parti.entities._runtime.common import Common, DatabaseUnavailableError
+from parti.entities._runtime.receipts import First, Receipt, arguments_id
 from parti.entities._runtime.records import until_saved
 from parti.entities._runtime.request import Request
 from parti_common.formats import entity_calls
@@ -23,20 +23,42 @@ class Repeats:
         self._common = common
         self._remember_ms = remember_ms
 
-    def first_answer(self, request: Request) -> bytes | None:
-        """Return the answer of an earlier call with this id, which may not be saved yet."""
-        return request.cell.holding.receipts.answers.get(request.name)
+    def first_answer(self, request: Request) -> First | None:
+        """Return the earlier call with this id, which may not be saved yet. It makes no query."""
+        return request.cell.holding.receipts.first(request.name)
 
     def first_arguments(self, request: Request) -> bytes:
-        """Return the hash of the arguments of an earlier call with this id, or b""."""
-        return request.cell.holding.receipts.answers.get(arguments_id(request.name), b"")
+        """Return the hash of the arguments of an earlier shared call with this id, or b""."""
+        return request.cell.holding.receipts.arguments(request.name)
 
-    async def answer_again(self, request: Request, first: bytes) -> bytes:
-        """Return the first answer once it is saved. Raises like `compare_arguments`."""
-        self.compare_arguments(request, self.first_arguments(request))
+    async def answer_again(self, request: Request, first: First) -> bytes:
+        """Return the first answer once it is saved. Raises like `read` and `compare_arguments`."""
+        found = await self.read(request, first)
+        self.compare_arguments(request, found.digest)
         self._common.counts.repeats += 1
-        await until_saved(request.cell)
-        return as_asked(first, msgpack=request.msgpack)
+        if first.read is None:
+            await until_saved(request.cell)
+        return as_asked(found.answer, msgpack=request.msgpack)
+
+    async def read(self, request: Request, first: First) -> First:
+        """Return an earlier call with its answer, from the database if necessary.
+
+        A failure raises InterruptedCallError, because a refusal would claim that it had not run.
+        """
+        if first.read is None:
+            return first
+        try:
+            found = await first.read(self._deadline_ms(request))
+        except DatabaseUnavailableError as error:
+            raise InterruptedCallError(f"{request.call.call} has run before, but {error}") from None
+        if found is None:
+            text = (
+                f"{request.call.call} has run before, but its answer is missing in the table "
+                "parti_receipt: was the database restored, or were rows deleted?"
+            )
+            self._common.warn("missing answer", text)
+            raise InterruptedCallError(text)
+        return found
 
     def compare_arguments(self, request: Request, first: bytes) -> None:
         """Count a repeated id with other arguments. The call route refuses it; others log it."""
@@ -57,7 +79,7 @@ class Repeats:
 
     def check_room(self) -> None:
         """Raise BusyError if the worker cannot remember another answer."""
-        if self._common.counts.receipt_bytes > limits.RECEIPTS_BYTES_MAX:
+        if self._common.counts.receipt_bytes > self._bytes_max():
             raise BusyError("the worker's memory for receipts is full: shorten remember_calls")
 
     def receipts(self, request: Request, reply: bytes) -> list[Receipt]:
@@ -76,13 +98,19 @@ class Repeats:
         Reads must not use up the memory that turns need for their answers.
         """
         has_arguments = request.digest and (request.call.args or request.call.kwargs)
-        has_room = 2 * self._common.counts.receipt_bytes < limits.RECEIPTS_BYTES_MAX
+        has_room = 2 * self._common.counts.receipt_bytes < self._bytes_max()
         if not (has_arguments and has_room) or self.first_arguments(request):
             return None
         return arguments_id(request.name), request.digest, self._until_ms(request)
 
+    def _bytes_max(self) -> int:
+        return self._common.shared_bytes_max or limits.RECEIPTS_BYTES_MAX
+
     def _until_ms(self, request: Request) -> int:
         call = request.call
-        left_ms = max(request.message.remaining * 1000, call.until_ms - time.time() * 1000)
         longer_ms = limits.RECEIPT_MS_MIN if call.generated else self._remember_ms
-        return self._common.now_ms() + int(min(left_ms, TIMEOUT_MS_MAX)) + longer_ms
+        return self._deadline_ms(request) + longer_ms
+
+    def _deadline_ms(self, request: Request) -> int:
+        left_ms = max(request.message.remaining * 1000, request.call.until_ms - time.time() * 1000)
+        return self._common.now_ms() + int(min(left_ms, TIMEOUT_MS_MAX))

@@ -112,8 +112,9 @@ class Turns:
         request.name = receipt_id(request.message.key, request.call)
         while cell.turn is not None and cell.turn.name == request.name:
             await _interrupt(cell.turn)
-        reply = self._repeats.first_answer(request)
-        if reply is None:
+        if first := self._repeats.first_answer(request):
+            reply = (await self._repeats.read(request, first)).answer
+        else:
             self._repeats.check_room()
             reply = error_answer(Cancelled(), msgpack=True)
             receipts = self._repeats.receipts(request, reply)

@@ -145,10 +145,11 @@ class Session:
         elif not up_to_date:
             await self._update_routines()
 
-    async def fetch(self, statement: str, values: Sequence[object]) -> Any:
+    async def fetch(self, statement: str, values: Sequence[object], *, replan: bool = False) -> Any:
         """Run a statement in which `{}` is the schema, which is also passed as `$1`."""
         try:
-            if self._pooled:  # a named statement would stay on a shared server connection
+            # A named statement would keep its plan, and stay on a shared server connection.
+            if replan or self._pooled:
                 text = statement.format(self.schema)
                 rows = await self.connection.fetch(text, self.schema, *values)
             else:

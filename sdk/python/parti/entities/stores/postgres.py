@@ -25,6 +25,7 @@ from parti.entities.stores._interface import (
 )
 from parti.entities.stores._postgres_abandoned import Abandoned
 from parti.entities.stores._postgres_pool import Pool
+from parti.entities.stores._postgres_receipts import PostgresRows
 from parti.entities.stores._postgres_session import Session, raise_if_aborted
 from parti.entities.stores._postgres_url import parse_url
 
@@ -191,9 +192,12 @@ class PostgresStore:
     async def close(self) -> None:
         await self._pool.close()
 
-    async def _fetch(self, statement: str, *values: object) -> Any:
+    def _built_in_rows(self) -> PostgresRows:
+        return PostgresRows(functools.partial(self._fetch, replan=True))
+
+    async def _fetch(self, statement: str, *values: object, replan: bool = False) -> Any:
         def run(session: Session) -> Awaitable[Any]:
-            fetch = functools.partial(session.fetch, statement, values)
+            fetch = functools.partial(session.fetch, statement, values, replan=replan)
             return self._abandoned.limited(session, statement, fetch)
 
         return await self._pool.run(run, is_commit=statement is _COMMIT)

@@ -71,12 +71,20 @@ END $$;
 
 CREATE OR REPLACE FUNCTION parti_receipts(home text, m int, p int, now_ms bigint)
 RETURNS SETOF bytea LANGUAGE plpgsql AS $$
+DECLARE
+    stored int := 0;
 BEGIN
     PERFORM set_config('search_path', home, true);
     PERFORM parti_begin();
-    RETURN QUERY SELECT data FROM parti_receipt
-    WHERE until_ms > now_ms AND (modulus = m AND partition = p
-        OR (modulus < m OR modulus > m) AND (partition - p) % gcd(modulus, m) = 0);
+    LOOP  -- over the stored moduli: there are several after a split or an adoption
+        SELECT modulus INTO stored FROM parti_receipt WHERE modulus > stored ORDER BY 1 LIMIT 1;
+        EXIT WHEN NOT FOUND;
+        FOR related IN p % gcd(stored, m) .. stored - 1 BY gcd(stored, m) LOOP
+            -- `+ 0` hides the index on time, through which all partitions' rows would be read.
+            RETURN QUERY SELECT data FROM parti_receipt
+            WHERE modulus = stored AND partition = related AND until_ms + 0 > now_ms;
+        END LOOP;
+    END LOOP;
 END $$;
 
 -- For each window, return its first due rows and the first row that is not due yet. Entities are

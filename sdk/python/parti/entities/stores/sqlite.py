@@ -7,6 +7,7 @@ from the event loop while other processes wait for the file lock.
 from __future__ import annotations
 
 import asyncio
+import functools
 import math
 import os
 import sqlite3
@@ -36,6 +37,7 @@ from parti.entities.stores._interface import (
     tells_to_check,
     verbatim,
 )
+from parti.entities.stores._sqlite_receipts import SqliteRows, all_receipts
 from parti.entities.stores._sqlite_tables import copy_changes, has_changes
 
 __all__ = ["MemoryStore", "SqliteStore"]
@@ -93,12 +95,6 @@ _DELETE_DUE: Final = """
 DELETE FROM parti_due WHERE rowid IN (SELECT parti_due.rowid FROM ({})
     CROSS JOIN parti_due ON kind = column1 AND key = column2 AND name = column3)
 """
-_RECEIPTS: Final = """
-SELECT data FROM parti_receipt WHERE +until_ms > :now AND rowid IN (
-    SELECT rowid FROM parti_receipt WHERE modulus = :modulus AND partition = :partition
-    UNION ALL SELECT rowid FROM parti_receipt WHERE (modulus < :modulus OR modulus > :modulus)
-        AND (partition - :partition) % gcd(modulus, :modulus) = 0)
-"""
 _DUE: Final = """
 SELECT * FROM parti_due WHERE bucket = :bucket AND at_ms BETWEEN :from_ms AND :to_ms
     AND (hash_high % :modulus * 4294967296 + hash_low) % :modulus = :partition {}
@@ -132,6 +128,11 @@ class _Tables(ABC):
     @abstractmethod
     async def _run(self, work: Callable[[sqlite3.Connection], T]) -> T: ...
 
+    @functools.cached_property
+    def _last_rows(self) -> dict[tuple[int, int], int]:
+        """The rowid of the receipts that this store has last written for each partition."""
+        return {}
+
     async def identity(self, cluster_id: str) -> str:  # noqa: ARG002 - a file has one schema
         stored = await self._column("SELECT id FROM parti_database", ())
         return str(stored[0]) if stored else await self._write(_create_identity)
@@ -140,7 +141,7 @@ class _Tables(ABC):
         return await self._write(lambda database: _take(database, cluster_id, fences))
 
     async def commit(self, writes: Sequence[Write]) -> frozenset[int]:
-        return await self._write(lambda database: _commit(database, writes))
+        return await self._write(lambda database: _commit(database, writes, self._last_rows))
 
     async def load(self, ids: Sequence[EntityId]) -> dict[EntityId, Saved]:
         return await self._run(lambda database: _load(database, ids))
@@ -156,7 +157,7 @@ class _Tables(ABC):
         return {(kind, key): size for kind, key, size in rows}
 
     async def receipts(self, fence: Fence, now_ms: int) -> list[bytes]:
-        return await self._column(_RECEIPTS, {**fence._asdict(), "now": now_ms})
+        return await self._run(lambda database: all_receipts(database, fence, now_ms))
 
     async def due(self, windows: Sequence[Window], now_ms: int) -> list[Page]:
         return await self._run(lambda database: [_page(database, one, now_ms) for one in windows])
@@ -226,6 +227,9 @@ class SqliteStore(_Tables):
 
         return await asyncio.wrap_future(self._thread.submit(connected))
 
+    def _built_in_rows(self) -> SqliteRows:
+        return SqliteRows(self._run, self._last_rows)
+
     def _disconnect(self) -> None:
         database, self._database = self._database, None
         if database is not None:
@@ -242,6 +246,9 @@ class MemoryStore(_Tables):
     async def close(self) -> None:
         """Do nothing, so that the next worker finds the data."""
 
+    def _built_in_rows(self) -> SqliteRows:
+        return SqliteRows(self._run, self._last_rows)
+
     async def _run(self, work: Callable[[sqlite3.Connection], T]) -> T:
         return work(self._database)
 
@@ -249,7 +256,6 @@ class MemoryStore(_Tables):
 def _connect(path: str) -> sqlite3.Connection:
     database = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
     try:
-        database.create_function("gcd", 2, math.gcd, deterministic=True)
         database.executescript(_SCHEMA)
     except BaseException:
         database.close()
@@ -304,7 +310,9 @@ def _take(database: sqlite3.Connection, cluster_id: str, fences: Sequence[Fence]
     return Taken(owner, buckets, frozenset(tokens))
 
 
-def _commit(database: sqlite3.Connection, writes: Sequence[Write]) -> frozenset[int]:
+def _commit(
+    database: sqlite3.Connection, writes: Sequence[Write], last_rows: dict[tuple[int, int], int]
+) -> frozenset[int]:
     lists = _with_values(database, _TOKENS, [one.fence[:2] for one in writes])
     stored = {int(token) for (text,) in lists if text for token in text.split(",")}
     stored -= _stale_tokens(database, [one for one in writes if one.fence.token in stored])
@@ -323,7 +331,10 @@ def _commit(database: sqlite3.Connection, writes: Sequence[Write]) -> frozenset[
         raise StoreRefusedError(str(error)) from error
     _with_values(database, "REPLACE INTO parti_due {}", [row for _, row in due if row])
     _with_values(database, _DELETE_DUE, [name for name, row in due if row is None])
-    _with_values(database, "INSERT INTO parti_receipt {}", [row for row in receipts if row[-1]])
+    if receipts := [row for row in receipts if row[-1]]:
+        _with_values(database, "INSERT INTO parti_receipt {}", receipts)
+        ((last,),) = database.execute("SELECT last_insert_rowid()")  # they are consecutive
+        last_rows.update({row[:2]: last - back for back, row in enumerate(reversed(receipts))})
     tokens = (one.fence.token for one in writes)
     return frozenset(token for token in tokens if token in stored or token + 1 in stored)
 

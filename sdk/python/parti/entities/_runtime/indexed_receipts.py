@@ -1,0 +1,146 @@
+"""Remembers a partition's calls by an index, and leaves their saved answers in the database.
+
+The index has the whole 128-bit hash that identifies a call. So a worker knows without a query
+whether a call has run, and only the answer of a repeat waits for the database. With a shorter
+fingerprint, a call would have to hold its entity's lock during that query, and reads would pass the
+turns behind it, against G4.
+"""
+
+from __future__ import annotations
+
+import functools
+import struct
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from parti.entities import _limits as limits
+from parti.entities._runtime.common import Common, DatabaseUnavailableError
+from parti.entities._runtime.packed_table import KEY_BYTES, VALUE_BYTES, PackedTable
+from parti.entities._runtime.receipts import ROWS, SLOT_MS, First, Receipt, Receipts, arguments_id
+from parti.entities._runtime.saved_rows import Page, SavedRows
+from parti.entities.stores import Fence, Write
+
+_ID_BYTES: Final = 8 + KEY_BYTES
+_KEY: Final = slice(8, _ID_BYTES)  # of an id; this hash covers the entity's key too
+_PLACE: Final = struct.Struct("<HHqB")  # a row's modulus less 1, partition, number and weight
+_DIGEST: Final = struct.Struct(f"{VALUE_BYTES}p")
+_WEIGHT_BYTES: Final = limits.COMMIT_BYTES_TARGET // limits.BATCH_ITEMS_MAX
+_RECORD_BYTES: Final = 40  # with its share of a bucket
+
+
+class IndexedReceipts(Receipts):
+    """The receipts of a partition in a built-in store.
+
+    Only those without an answer, with which the entity host counts crashes, stay in `answers`.
+    """
+
+    def __init__(self, common: Common, fence: Fence, rows: SavedRows) -> None:
+        super().__init__(common, fence)
+        self._rows = rows
+        # Begins the keys in the cache, whose rows from an earlier take a restore may have undone.
+        self._take = fence.token.to_bytes(8)
+        self._unsaved: dict[bytes, bytes] = {}
+        self._places = PackedTable()
+        # The hashes of shared calls' arguments. They are here in full, so that no read waits.
+        self._digests = PackedTable()
+        # The ids that are kept longer for a repeat whose read failed, with places and expiries.
+        self._awaited: dict[bytes, tuple[bytes, int]] = {}
+        self._index_bytes = 0
+
+    async def load(self, now_ms: int) -> None:
+        await self._rows.scan(self._fence, now_ms, functools.partial(self._restore_page, now_ms))
+
+    def first(self, name: bytes) -> First | None:
+        if answer := self._unsaved.get(name):
+            return First(answer, self._unsaved.get(arguments_id(name), b""))
+        if name and (found := self._places.get(name[_KEY]) or self._awaited.get(name)):
+            return First(read=functools.partial(self._read, name, *found))
+        return None
+
+    def arguments(self, name: bytes) -> bytes:
+        found = self._digests.get(name[_KEY]) if name else None
+        return bytes(_DIGEST.unpack(found[0])[0]) if found else b""
+
+    def add(self, name: bytes, answer: bytes, until_ms: int) -> None:
+        if not answer:
+            super().add(name, answer, until_ms)
+        elif not self.arguments(name):
+            self._digests.add(name[_KEY], _DIGEST.pack(answer), until_ms // SLOT_MS)
+            self._count()
+
+    def saving(self, receipts: Sequence[Receipt]) -> None:
+        for name, answer, until_ms in receipts:
+            if answer:
+                self._unsaved.setdefault(name, answer)
+            else:
+                self.add(name, answer, until_ms)
+
+    def saved(self, write: Write, receipts: Sequence[Receipt]) -> None:
+        fence, data = write.fence, write.receipts
+        place = _place(fence.modulus, fence.partition, self._rows.number_of(fence), data)
+        self._index(receipts, place)
+        for name, _, _ in receipts:
+            self._unsaved.pop(name, None)
+        self._rows.cache(self._take + place, data, write.receipts_until_ms)
+        self._count()
+
+    def forget(self, now_ms: int) -> None:
+        super().forget(now_ms)
+        slot = now_ms // SLOT_MS
+        self._places.expire(slot)
+        self._digests.expire(slot)
+        self._awaited = {name: one for name, one in self._awaited.items() if one[1] >= slot}
+        self._count()
+
+    def clear(self) -> None:
+        super().clear()
+        self._places, self._digests = PackedTable(), PackedTable()
+        self._unsaved.clear()
+        self._count()
+
+    def _restore_page(self, now_ms: int, modulus: int, partition: int, page: Page) -> None:
+        is_own = modulus == self._fence.modulus
+        for number, data in page:
+            receipts = [
+                one
+                for one in ROWS.unpack(data)
+                if one[2] > now_ms and (is_own or self._holds(one[0]))
+            ]
+            if receipts:
+                self._index(receipts, _place(modulus, partition, number, data))
+        self._count()
+
+    def _index(self, receipts: Iterable[Receipt], place: bytes) -> None:
+        turn = b""
+        for name, answer, until_ms in receipts:
+            if len(name) == _ID_BYTES:
+                turn = name
+                self._places.add(name[_KEY], place, until_ms // SLOT_MS)
+            elif name[:_ID_BYTES] != turn:  # a turn's arguments follow its answer in the row
+                self.add(name, answer, until_ms)
+
+    async def _read(self, name: bytes, place: bytes, expiry: int, deadline_ms: int) -> First | None:
+        modulus, partition, number, weight = _PLACE.unpack(place)
+        data = self._rows.cached(self._take + place)
+        if data is None:
+            try:
+                data = await self._rows.read((modulus + 1, partition, number), weight + 1)
+            except DatabaseUnavailableError:
+                # The caller tries again until its deadline, and must not find the id expired.
+                slot = (deadline_ms + limits.CLOCKS_APART_MS_MAX) // SLOT_MS
+                if slot > self._awaited.get(name, (place, expiry))[1]:
+                    self._awaited[name] = (place, slot)
+                raise
+        answers = {one[0]: one[1] for one in reversed(ROWS.unpack(data))} if data else {}
+        if name not in answers:
+            return None
+        return First(answers[name], answers.get(arguments_id(name), b""))
+
+    def _count(self) -> None:
+        size_bytes = (self._places.count + self._digests.count) * _RECORD_BYTES
+        self._common.counts.receipt_bytes += size_bytes - self._index_bytes
+        self._index_bytes = size_bytes
+
+
+def _place(modulus: int, partition: int, number: int, data: bytes) -> bytes:
+    return _PLACE.pack(modulus - 1, partition, number, min(len(data) // _WEIGHT_BYTES, 255))
