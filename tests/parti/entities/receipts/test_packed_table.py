@@ -1,0 +1,47 @@
+"""The packed table agrees with a dict, and stays small."""
+
+import random
+import sys
+
+import pytest
+
+from parti.entities._runtime import packed_table
+from parti.entities._runtime.packed_table import KEY_BYTES, VALUE_BYTES, PackedTable
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("hash_bits", [1, 4, 64])
+def test_it_agrees_with_a_dict_although_hashes_and_parts_of_records_collide(monkeypatch, hash_bits):
+    monkeypatch.setattr(packed_table, "hash", lambda key: hash(key) % 2**hash_bits, raising=False)
+    monkeypatch.setattr(packed_table, "_BUCKET_RECORDS", 2)
+    draw, table, model, now = random.Random(hash_bits), PackedTable(), {}, 0
+    for _ in range(2_000):
+        # Nearly all bytes are zero, so a key also occurs across the fields of other records.
+        key = (draw.randrange(8) << 8 * draw.randrange(KEY_BYTES)).to_bytes(KEY_BYTES)
+        assert table.get(key) == model.get(key)
+        if key not in model:
+            model[key] = (draw.randrange(8).to_bytes(VALUE_BYTES), now + draw.randrange(30))
+            table.add(key, *model[key])
+        if draw.random() < 0.1:
+            now += draw.choice([1] * 40 + [100])
+            table.expire(now)
+            model = {key: one for key, one in model.items() if one[1] >= now}
+
+
+@pytest.mark.parametrize("expiry", [-5, 1 << 40])
+def test_an_expiry_out_of_range_is_not_early(expiry):
+    table = PackedTable()
+    table.add(bytes(KEY_BYTES), b"", expiry)
+    table.expire(expiry)
+    assert table.get(bytes(KEY_BYTES))
+
+
+@pytest.mark.slow
+def test_a_steady_load_needs_less_than_64_bytes_for_each_live_record():
+    draw, table = random.Random(0), PackedTable()
+    for now in range(100):
+        for _ in range(500):
+            table.add(draw.randbytes(KEY_BYTES), b"", now + 19)
+        table.expire(now)
+    assert sum(map(sys.getsizeof, table._buckets)) < 50 * 20 * 500
+    assert max(map(len, table._buckets)) < 8_000

@@ -1,0 +1,92 @@
+"""The stores read only the receipts of a partition and its relatives, in bounded pages."""
+
+import re
+
+import pytest
+
+from parti.entities.stores import Fence, Write, store_at
+from parti.entities.stores._receipt_rows import BEFORE_ALL, receipt_rows_of
+from tests.parti.entities.databases import on_both, on_postgres
+from tests.parti.entities.tapped import execute
+
+
+@pytest.mark.slow
+@on_both
+async def test_a_partition_gets_exactly_the_rows_that_can_have_its_keys(store):
+    fences = [Fence(m, p, 1, 1000 * m + 10 * p) for m in (1, 2, 3, 4, 6) for p in range(m)]
+    for fence in fences:
+        await store.take("c", [fence])
+        await store.commit([Write(fence, receipts=bytes(fence[:2]), receipts_until_ms=1)])
+        await store.adopt("c")
+    for fence in fences:
+        hashes = range(fence.partition, 12, fence.modulus)
+        expected = [bytes((m, p)) for m, p, _, _ in fences if any(x % m == p for x in hashes)]
+        assert sorted(await store.receipts(fence, 0)) == expected
+
+
+@on_both
+async def test_a_page_ends_at_either_limit_and_omits_expired_rows(store):
+    rows, saved = receipt_rows_of(store), []
+    await store.take("c", [Fence(1, 0, 1, 0)])
+    for token in range(5):
+        fence, data = Fence(1, 0, 1, token), bytes([token]) * 10
+        await store.commit([Write(fence, receipts=data, receipts_until_ms=token)])
+        saved.append((rows.number_of(fence), data))
+    for rows_max, bytes_max, count in ((9, 99, 4), (2, 99, 2), (9, 1, 1), (9, 20, 2), (9, 21, 3)):
+        page = await rows.page((1, 0, BEFORE_ALL), 0, rows_max, bytes_max)
+        assert [*map(tuple, page)] == saved[1 : 1 + count]
+
+
+async def test_sqlite_does_not_visit_the_rows_of_other_partitions(store):
+    database, hundreds_of_steps = store.real._database, []
+    rows = [(number % 64,) for number in range(6_400)]
+    database.executemany("INSERT INTO parti_receipt VALUES (64, ?, 1, x'00')", rows)
+    database.set_progress_handler(lambda: hundreds_of_steps.append(1), 100)
+    assert len(await store.receipts(Fence(256, 70, 1, 1), 0)) == 100
+    assert len(hundreds_of_steps) < 20
+
+
+@on_postgres
+@pytest.mark.parametrize("analyzed", ["never", "empty", "full"])
+async def test_postgres_visits_only_the_rows_that_it_returns(postgres, url, analyzed):
+    plans = "&session_preload_libraries=auto_explain&auto_explain.log_min_duration=0"
+    plans += "&auto_explain.log_nested_statements=on&auto_explain.log_analyze=on"
+    store, log = store_at(url + plans), postgres.folder / "log"
+    rows = receipt_rows_of(store)
+    queries = [
+        (1, rows.moduli),
+        (1, lambda: rows.read([(16, 3, 3)])),
+        (100, lambda: rows.page((16, 3, BEFORE_ALL), 0, 100, 1 << 20)),
+        (1_000, lambda: store.receipts(Fence(64, 19, 1, 1), 0)),
+    ]
+    try:
+        await store.keys("K")
+        if analyzed == "empty":
+            await execute(url, "VACUUM ANALYZE parti_receipt")
+        for _, query in queries * 7:  # the server keeps a statement's plan from its sixth run on
+            await query()
+        fill = "SELECT 16, n % 16, n, n, 'answer' FROM generate_series(1, 16000) AS n"
+        await execute(url, f"INSERT INTO parti_receipt {fill}")
+        if analyzed == "full":
+            await execute(url, "ANALYZE parti_receipt")
+        for count, query in queries:
+            start = len(log.read_text())
+            assert len(await query()) == count
+            plan = log.read_text()[start:]
+            visited = re.findall(r"(?:on parti_receipt.*actual.* rows=|by Filter: )(\d+)", plan)
+            assert count <= max(map(int, visited)) <= count + 1, plan
+    finally:
+        await store.close()
+
+
+@on_postgres
+async def test_a_server_that_has_become_read_only_gives_no_rows(store):
+    rows = receipt_rows_of(store)
+    for query in (
+        rows.moduli,
+        lambda: rows.read([(1, 0, 0)]),
+        lambda: rows.page((1, 0, 0), 0, 1, 1),
+    ):
+        await store._fetch("SELECT set_config('default_transaction_read_only', 'on', $1 = '')")
+        with pytest.raises(Exception, match="standby or read-only"):
+            await query()

@@ -1,0 +1,246 @@
+"""A repeat whose answer only the database has gets that answer or fails, and never runs again."""
+
+import asyncio
+import dataclasses
+import json
+
+import pytest
+
+from parti.entities import _limits as limits
+from parti.entities.stores.sqlite import MemoryStore
+from parti.entities.testing import Sandbox
+from tests.parti.entities.databases import (
+    install_routines_of_0_9,
+    on_both,
+    on_postgres,
+    with_servers,
+)
+from tests.parti.entities.receipts.till import METHODS, Till, sale
+from tests.parti.entities.tapped import execute
+from tests.support.waiting import until
+
+
+@pytest.fixture
+async def box(store, monkeypatch):
+    monkeypatch.setattr(limits, "RECEIPT_CACHE_BYTES_MAX", 0)
+    async with Sandbox(Till, store=store, partitions=1) as sandbox:
+        yield sandbox
+
+
+async def attempt(box, name, method="sell"):
+    """Send a call once, and return the worker's answer."""
+    call = json.dumps({"call": f"Till.{method}", "args": [name], "id": name})
+    return json.loads((await box.client.send(key="a", payload=call, timeout=30)).payload)
+
+
+async def sold(box):
+    return [name for name, _ in await box.entity(Till, "a").read()]
+
+
+async def test_only_a_repeat_beyond_the_cache_makes_a_query(box, store, monkeypatch):
+    monkeypatch.setattr(limits, "RECEIPT_CACHE_BYTES_MAX", 25_000)
+    tills = [box.entity(Till, "a", call_id=str(number)) for number in range(10)]
+    answers = [await one.sell("x", 10_000) for one in tills]
+    assert box.worker.entity_counts.receipt_bytes <= 25_000 + 10 * 64
+    assert await tills[-1].sell("x", 10_000) == answers[-1]
+    assert not store.calls["read"]
+    assert await tills[0].sell("other arguments") == answers[0]
+    assert len(store.calls["read"]) == box.worker.entity_counts.reused_ids == 1
+
+
+@pytest.mark.parametrize("method", METHODS)
+async def test_a_failed_read_is_an_unknown_outcome(box, store, method):
+    first = await attempt(box, "1", method)
+    store.away = True
+    assert "the database is away" in (await attempt(box, "1", method))["unknown"]
+    store.away = False
+    assert await attempt(box, "1", method) == first
+
+
+async def test_an_id_does_not_expire_while_its_repeat_waits_for_the_database(box, store):
+    first = await attempt(box, "1")
+    await box.advance(325)
+    store.hold_answer("read", lose=True).open.set()
+    assert "unknown" in await attempt(box, "1")
+    await box.advance(25)
+    assert await attempt(box, "1") == first
+    await box.advance(60)
+    await attempt(box, "1")
+    assert await sold(box) == ["1", "1"]
+
+
+@on_both
+async def test_a_call_whose_row_was_deleted_does_not_run_again(box, url):
+    await attempt(box, "1")
+    await execute(url, "DELETE FROM parti_receipt")
+    assert "parti_receipt" in (await attempt(box, "1"))["unknown"]
+    await attempt(box, "2")  # SQLite gives its row the same number
+    assert "parti_receipt" in (await attempt(box, "1"))["unknown"]
+    assert await sold(box) == ["1", "2"]
+
+
+@on_both
+async def test_rows_are_found_after_a_vacuum(box, url):
+    await sale(box.client, "1")
+    await box.advance(200)
+    first = await attempt(box, "2")
+    await box.advance(200)
+    await execute(url, "VACUUM" if url.startswith("sqlite") else "VACUUM FULL parti_receipt")
+    assert await attempt(box, "2") == first
+
+
+async def test_a_row_that_was_cached_before_a_restore_is_not_used_after_it():
+    store = MemoryStore()
+    async with Sandbox(Till, store=store, partitions=1) as box:
+        await sale(box.client, "1")
+        await box.sidecar.revoke(0)
+        store._database.executescript("DELETE FROM parti_receipt; DELETE FROM parti_entity")
+        async with Sandbox(Till, store=store, partitions=1) as other:
+            second = await sale(other.client, "1")
+        await box.sidecar.assign(0)
+        assert await sale(box.client, "1") == second
+
+
+@pytest.mark.parametrize("method", METHODS)
+async def test_later_turns_and_reads_keep_their_order_while_a_repeat_waits(box, store, method):
+    first, gate = await sale(box.client, "1", method), store.hold_call("read")
+    repeats = asyncio.gather(*(sale(box.client, "1", method) for _ in range(5)))
+    await gate.reached.wait()
+    _, seen, _ = await asyncio.gather(sale(box.client, "2"), sold(box), sale(box.client, "3"))
+    assert seen == ["1", "2"]
+    gate.open.set()
+    assert await repeats == [first] * 5
+    assert len(store.calls["read"]) <= 2
+
+
+async def test_a_repeat_of_an_unsaved_turn_waits_for_its_commit(box, store):
+    gate = store.hold_call("commit")
+    calls = [asyncio.create_task(sale(box.client, "1")) for _ in range(2)]
+    await gate.reached.wait()
+    await box.entity(Till, "b").read()
+    assert not any(call.done() for call in calls)
+    gate.open.set()
+    assert await calls[0] == await calls[1]
+
+
+async def test_a_read_compares_its_arguments_without_a_query(box, store):
+    reader = box.entity(Till, "a", call_id="1")
+    await reader.read_other("b")
+    await sale(box.client, "saved after the receipt")
+    await box.move("a")
+    for key, reused in (("b", 0), ("c", 1)):
+        await reader.read_other(key)
+        assert box.worker.entity_counts.reused_ids == reused
+    assert not store.calls["read"]
+
+
+async def test_a_cancellation_reports_the_saved_answer(box):
+    await sale(box.client, "done", "resume")
+    for _ in range(2):
+        assert not await box.client.cancel(Till.resume, "a", "done")
+        assert await box.client.cancel(Till.resume, "a", "early")
+
+
+@pytest.mark.slow
+async def test_one_query_reads_few_large_rows(box, store):
+    tills = [box.entity(Till, "a", call_id=str(number)) for number in range(12)]
+    answers = [await one.sell("x", 1_000_000) for one in tills]
+    gate = store.hold_call("read")
+    repeats = asyncio.gather(*(one.sell("x", 1_000_000) for one in tills))
+    await gate.reached.wait()
+    await sold(box)
+    gate.open.set()
+    assert await repeats == answers
+    assert max(len(ids) for (ids,) in store.calls["read"]) == 4
+
+
+async def test_a_take_reads_all_pages_while_other_partitions_serve(box, store, monkeypatch):
+    monkeypatch.setattr(limits, "RECEIPT_PAGE_ROWS_MAX", 2)
+    answers = [await sale(box.client, name) for name in "12345"]
+    size_bytes = box.worker.entity_counts.receipt_bytes
+    await box.sidecar.split(2)
+    assert box.worker.entity_counts.receipt_bytes == size_bytes
+    other = next(x for x in "bcdef" if box.sidecar.partition_of(x) != box.sidecar.partition_of("a"))
+    monkeypatch.setattr(limits, "RECEIPT_PAGE_BYTES", 1)
+    gate = store.hold_call("page")
+    move = asyncio.create_task(box.move("a"))
+    await gate.reached.wait()
+    await box.move(other)
+    await box.entity(Till, other).read()
+    store.hold_answer("page", lose=True).open.set()  # the take fails halfway, and starts over
+    gate.open.set()
+    await move
+    assert [await sale(box.client, name) for name in "12345"] == answers
+    assert box.worker.entity_counts.receipt_bytes == size_bytes
+
+
+async def test_a_commit_that_ends_after_its_partition_has_left_keeps_no_memory(box, store):
+    gate, counts = store.hold_answer("commit"), box.worker.entity_counts
+    call = asyncio.create_task(sale(box.client, "1"))
+    await gate.reached.wait()
+    box.sidecar.cut_off(0)
+    await until(lambda: not box.worker._calls.holdings.held)
+    gate.open.set()
+    await until(lambda: counts.commits)
+    assert counts.receipt_bytes == 0
+    await box.sidecar.assign(0)
+    await call
+
+
+@with_servers
+@on_postgres
+async def test_a_role_that_may_not_replace_routines_leaves_answers_in_the_database(store, url):
+    role = url.rpartition("=")[2]
+    await store.keys("Till")
+    await install_routines_of_0_9(url)
+    await execute(
+        url,
+        f"""CREATE ROLE {role} LOGIN; GRANT USAGE ON SCHEMA {role} TO {role};
+        GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA {role} TO {role}""",
+    )
+    async with Sandbox(Till, store=url.replace("parti@", f"{role}@")) as box:
+        first = await sale(box.client, "1")
+        await box.restart()
+        assert await sale(box.client, "1") == first
+        assert box.worker.entity_counts.receipt_bytes <= 64
+
+
+class Wrapper:
+    """Saves receipts backwards, as if it encrypted them, and forwards everything else."""
+
+    def __init__(self, real=None):
+        self.real = real or MemoryStore()
+
+    def __getattr__(self, name):
+        return getattr(self.real, name)
+
+    async def commit(self, writes):
+        changed = [dataclasses.replace(one, receipts=one.receipts[::-1]) for one in writes]
+        return await MemoryStore.commit(self.real, changed)
+
+    async def receipts(self, fence, now_ms):
+        return [row[::-1] for row in await MemoryStore.receipts(self.real, fence, now_ms)]
+
+
+class Subclass(MemoryStore):
+    real = property(lambda self: self)
+    commit, receipts = Wrapper.commit, Wrapper.receipts
+
+
+def patched():
+    store = MemoryStore()
+    store.commit, store.receipts = Wrapper(store).commit, Wrapper(store).receipts
+    return store
+
+
+@pytest.mark.parametrize("make", [Wrapper, Subclass, patched])
+async def test_the_answers_of_any_other_store_stay_in_memory(make, monkeypatch):
+    monkeypatch.setattr(limits, "RECEIPT_CACHE_BYTES_MAX", 0)
+    async with Sandbox(Till, store=make()) as box:
+        first = await attempt(box, "1")
+        assert await attempt(box, "1") == first
+        await box.sidecar.split(8)
+        await box.advance(320)
+        assert await attempt(box, "1") == first
+        await box.advance(30)
+        assert box.worker.entity_counts.receipt_bytes == 0
