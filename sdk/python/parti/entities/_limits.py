@@ -63,7 +63,7 @@ REMEMBER_PAUSE_S: Final = 0.05  # receipts for which no call waits are collected
 RECEIPTS_BYTES_MAX: Final = 512 << 20
 RECEIPT_CACHE_BYTES_MAX: Final = 16 << 20  # of the newest saved answers; older ones need a query
 # A new owner reads receipts in pages, each of which ends with the row that reaches either limit.
-RECEIPT_PAGE_ROWS_MAX: Final = 4_096
+RECEIPT_PAGE_ROWS_MAX: Final = 8_192
 RECEIPT_PAGE_BYTES: Final = 1 << 20
 RECEIPT_PAGES_MAX: Final = 2  # at once, so that the worker's other queries wait behind few
 AWAKE_BYTES_MAX: Final = 256 << 20

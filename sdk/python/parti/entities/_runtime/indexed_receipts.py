@@ -24,7 +24,9 @@ _ID_BYTES: Final = 8 + KEY_BYTES
 _KEY: Final = slice(8, _ID_BYTES)  # of an id; this hash covers the entity's key too
 _PLACE: Final = struct.Struct("<HHqB")  # a row's modulus less 1, partition, number and weight
 _DIGEST: Final = struct.Struct(f"{VALUE_BYTES}p")
+# A row's weight is its size in these units, so one query reads about as much as one commit writes.
 _WEIGHT_BYTES: Final = limits.COMMIT_BYTES_TARGET // limits.BATCH_ITEMS_MAX
+_WEIGHT_MAX: Final = 255
 _RECORD_BYTES: Final = 40  # with its share of a bucket
 
 
@@ -99,20 +101,19 @@ class IndexedReceipts(Receipts):
         self._count()
 
     def _restore_page(self, now_ms: int, modulus: int, partition: int, page: Page) -> None:
-        is_own = modulus == self._fence.modulus
+        if is_own := modulus == self._fence.modulus:
+            self._places.reserve(len(page))
         for number, data in page:
-            receipts = [
-                one
-                for one in ROWS.unpack(data)
-                if one[2] > now_ms and (is_own or self._holds(one[0]))
-            ]
-            if receipts:
-                self._index(receipts, _place(modulus, partition, number, data))
+            receipts = ROWS.unpack(data)
+            if is_own or (receipts := [one for one in receipts if self._holds(one[0])]):
+                self._index(receipts, _place(modulus, partition, number, data), now_ms)
         self._count()
 
-    def _index(self, receipts: Iterable[Receipt], place: bytes) -> None:
+    def _index(self, receipts: Iterable[Receipt], place: bytes, now_ms: int | None = None) -> None:
         turn = b""
         for name, answer, until_ms in receipts:
+            if now_ms is not None and until_ms <= now_ms:
+                continue
             if len(name) == _ID_BYTES:
                 turn = name
                 self._places.add(name[_KEY], place, until_ms // SLOT_MS)
@@ -143,4 +144,5 @@ class IndexedReceipts(Receipts):
 
 
 def _place(modulus: int, partition: int, number: int, data: bytes) -> bytes:
-    return _PLACE.pack(modulus - 1, partition, number, min(len(data) // _WEIGHT_BYTES, 255))
+    weight = len(data) // _WEIGHT_BYTES
+    return _PLACE.pack(modulus - 1, partition, number, min(_WEIGHT_MAX, weight))

@@ -32,6 +32,14 @@ class PackedTable:
         self._now = 0
         self._clear()
 
+    def _clear(self) -> None:
+        self.count = 0  # includes the expired records that are not freed yet
+        self._buckets = [bytearray()]
+        self._mask = 0  # the bits of a hash that choose its bucket
+        self._latest = 0  # expiry
+        self._swept = 0  # the bucket at which the last sweep ended
+        self._swept_count = sys.maxsize  # so that filling the table causes no long sweep
+
     def get(self, key: bytes) -> tuple[bytes, int] | None:
         """Return the value and expiry of a key's first record that has not expired."""
         bucket = self._bucket(key)
@@ -53,6 +61,11 @@ class PackedTable:
         if self.count > len(self._buckets) * _BUCKET_RECORDS:
             self._split()
 
+    def reserve(self, count: int) -> None:
+        """Grow for so many further records, so that they need not be moved afterwards."""
+        while self.count + count > len(self._buckets) * _BUCKET_RECORDS:
+            self._split()
+
     def expire(self, now: int) -> None:
         """Hide the records whose expiry is before this time, and free some of them."""
         self._now = min(now, _EXPIRY_MAX)
@@ -65,14 +78,6 @@ class PackedTable:
             self._swept = (self._swept + 1) % size
             self._sweep(self._swept)
         self._swept_count = self.count
-
-    def _clear(self) -> None:
-        self.count = 0  # includes the expired records that are not freed yet
-        self._buckets = [bytearray()]
-        self._mask = 0  # the bits of a hash that choose its bucket
-        self._latest = 0  # expiry
-        self._swept = 0  # the bucket at which the last sweep ended
-        self._swept_count = sys.maxsize  # so that filling the table causes no long sweep
 
     def _bucket(self, key: bytes) -> bytearray:
         number = hash(key) & self._mask

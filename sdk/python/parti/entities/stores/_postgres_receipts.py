@@ -21,16 +21,15 @@ SELECT number FROM seen
 WHERE number NOTNULL AND (SELECT coalesce({0}.parti_identity($1), '')) NOTNULL
 """
 # `+ 0` hides the index on time. With a limit that it cannot see, the planner reads the primary key
-# in order, and does not sort the rest of the partition for each page.
+# in order, and does not sort the rest of the partition for each page. Arrays cost less than rows.
 _PAGE: Final = """
-SELECT token, data FROM (
+SELECT array_agg(token), array_agg(data) FROM (
     SELECT token, data,
         sum(octet_length(data)) OVER (ORDER BY token ROWS UNBOUNDED PRECEDING) AS total
     FROM {0}.parti_receipt
     WHERE modulus = $2 AND partition = $3 AND token > $4 AND until_ms + 0 > $5
     ORDER BY token LIMIT (SELECT $6::int)) AS page
 WHERE total - octet_length(data) < $7 AND (SELECT coalesce({0}.parti_identity($1), '')) NOTNULL
-ORDER BY token
 """
 _READ: Final = """
 SELECT m, p, t, data FROM unnest($2::int[], $3::int[], $4::bigint[]) AS u (m, p, t), LATERAL (
@@ -57,7 +56,8 @@ class PostgresRows:
     async def page(
         self, after: RowId, now_ms: int, rows_max: int, bytes_max: int
     ) -> Sequence[tuple[int, bytes]]:
-        return list(await self._fetch(_PAGE, *after, now_ms, rows_max, bytes_max))
+        ((tokens, rows),) = await self._fetch(_PAGE, *after, now_ms, rows_max, bytes_max)
+        return [*zip(tokens or (), rows or (), strict=True)]
 
     async def read(self, ids: Sequence[RowId]) -> dict[RowId, bytes]:
         return {row[:3]: row[3] for row in await self._fetch(_READ, *zip(*ids, strict=True))}
