@@ -21,6 +21,7 @@ from tests.mutants.raft_elections import RAFT_ELECTIONS
 from tests.mutants.raft_groups import RAFT_GROUPS
 from tests.mutants.raft_log import RAFT_LOG
 from tests.mutants.reads import READS
+from tests.mutants.receipts import RECEIPTS
 from tests.mutants.releases import RELEASES
 from tests.mutants.slow_writes import SLOW_WRITES
 from tests.mutants.splits import SPLITS
@@ -45,6 +46,7 @@ MUTANTS: Final = (
     *MEMORY,
     *STORES,
     *ENTITIES,
+    *RECEIPTS,
     *FEEDS,
     *OPERATING,
     *SLOW_WRITES,

@@ -52,7 +52,7 @@ async def test_only_a_repeat_beyond_the_cache_makes_a_query(box, store, monkeypa
 async def test_a_failed_read_is_an_unknown_outcome(box, store, method):
     first = await attempt(box, "1", method)
     store.away = True
-    assert "the database is away" in (await attempt(box, "1", method))["unknown"]
+    assert "the database is away" in (await attempt(box, "1", method)).get("unknown", "")
     store.away = False
     assert await attempt(box, "1", method) == first
 
@@ -73,9 +73,9 @@ async def test_an_id_does_not_expire_while_its_repeat_waits_for_the_database(box
 async def test_a_call_whose_row_was_deleted_does_not_run_again(box, url):
     await attempt(box, "1")
     await execute(url, "DELETE FROM parti_receipt")
-    assert "parti_receipt" in (await attempt(box, "1"))["unknown"]
+    assert "parti_receipt" in (await attempt(box, "1")).get("unknown", "")
     await attempt(box, "2")  # SQLite gives its row the same number
-    assert "parti_receipt" in (await attempt(box, "1"))["unknown"]
+    assert "parti_receipt" in (await attempt(box, "1")).get("unknown", "")
     assert await sold(box) == ["1", "2"]
 
 
