@@ -106,8 +106,8 @@ ENTITIES = (
         "parti/entities/test_resumable.py::test_a_worker_runs_a_limited_number_of_resumable_turns",
     ),
     row(
-        "Remembered answers at one worker",
-        size(entities.RECEIPTS_BYTES_MAX),
+        "Memory for remembered calls at one worker",
+        f"{size(entities.RECEIPTS_BYTES_MAX)}; {size(host.SHARED_BYTES_MAX)} at an entity host",
         _RETRIED,
         "parti/entities/test_calls.py::test_the_caller_retries_while_a_limit_is_exceeded",
     ),

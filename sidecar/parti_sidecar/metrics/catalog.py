@@ -602,7 +602,7 @@ ENTITIES = (
     gauge("parti_entity_awake", "Entities in the worker's memory.", _reported("awake")),
     gauge(
         "parti_entity_receipt_bytes",
-        "Size of the answers that the worker remembers; calls wait above 512 MiB.",
+        "Memory of the worker's remembered calls; calls wait above 512 MiB, or 256 at a host.",
         _reported("receipt_bytes"),
     ),
 )
