@@ -10,7 +10,7 @@ detour. A detour ends when it fails itself, or when the direct path has passed f
 
 A crash must cost next to nothing, although it breaks many links at once. So only the leader looks
 for a member without a session, unless there is a sign that this member is alive, and failed
-searches back off.
+searches back off. `search_budget.py` limits their rate, however many members have died.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from typing import Final
 import msgspec
 
 from parti_shard.ids import NO_MEMBER, NO_SESSION, MemberId, SessionId
+from parti_shard.search_budget import SearchBudget, has_turn
 from parti_shard.state_machine.commands import MemberRecord
 
 DIRECT: Final = NO_MEMBER  # in place of a relay; the target in its place means small packets
@@ -93,10 +94,16 @@ class _Search:
     untried: list[MemberId] = field(default_factory=list)
     found: MemberId = DIRECT  # the way that waits for the last direct probe
     replaced: MemberId = DIRECT  # the way of the detour that this attempt replaces
+    tries_last_relay: bool = False  # this attempt includes a relay that another search has found
+
+    @property
+    def seems_dead(self) -> bool:
+        """Whether the member has neither a session nor called. A proxy accepts TCP for the dead."""
+        return not self.session and (self.has_stalled or not self.is_alive)
 
     def start_over(self) -> None:
         self.step, self.direct_timeout_ms = Purpose.VERIFY, DIRECT_TIMEOUT_MS
-        self.untried, self.replaced = [], DIRECT
+        self.untried, self.replaced, self.tries_last_relay = [], DIRECT, False
 
 
 @dataclass(slots=True)
@@ -110,9 +117,8 @@ class _Detour:
     passes: int = 0  # direct probes in a row
 
     def replacement(self) -> _Search:
-        """Return a search for another way. It begins with the direct path if that may work."""
-        step = Purpose.VERIFY if self.passes else Purpose.SEARCH
-        return _Search(step=step, has_paused=True, replaced=self.via)
+        """Return a search for another way."""
+        return _Search(step=Purpose.SEARCH, has_paused=True, replaced=self.via)
 
 
 _OF_SEARCH: Final = (Purpose.VERIFY, Purpose.SEARCH, Purpose.CONFIRM)
@@ -127,6 +133,8 @@ class DetourPlanner:
         self._searches: dict[MemberId, _Search] = {}
         self._detours: dict[MemberId, _Detour] = {}
         self._probes: dict[MemberId, list[Probe]] = {}
+        self._budget = SearchBudget()
+        self._last_relay = DIRECT  # of the last search that has found a way, if it has a relay
 
     @property
     def probes(self) -> list[Probe]:
@@ -168,9 +176,11 @@ class DetourPlanner:
             self._searches.setdefault(target, _Search()).is_wanted = True
         search = self._searches.get(target)
         if search is not None and search.is_wanted:
-            search.is_alive = True
             if not self._running(target, *_OF_SEARCH):
                 search.due_ms = 0
+                if not (on_detour or search.is_alive or search.session or search.untried):
+                    search.start_over()  # it may have restarted while the search had to wait
+            search.is_alive = True
 
     def probed(self, probe: Probe, result: Result, now_ms: int) -> None:
         """Handle the result of a probe. One that is no longer wanted is ignored."""
@@ -185,8 +195,7 @@ class DetourPlanner:
         elif probe.purpose is Purpose.SEARCH:
             self._on_search(probe, now_ms, passed=passed)
         elif passed:
-            self._forget(target)
-            self._searches[target] = _Search(now_ms + REST_MS, is_wanted=False)
+            self._take(target, DIRECT, now_ms)
         elif probe.purpose is Purpose.CONFIRM:
             self._take(target, self._searches[target].found, now_ms)
         else:
@@ -199,7 +208,11 @@ class DetourPlanner:
                 self._forget(target)
         for target, detour in self._detours.items():
             self._poll_detour(target, detour, now_ms, members)
-        for target, search in list(self._searches.items()):
+        # The budget goes to the leader first, because this member's lease depends on that path.
+        for target, search in sorted(
+            self._searches.items(),
+            key=lambda each: (each[0] != leader, each[1].failures, not each[1].is_alive),
+        ):
             self._poll_search(target, search, now_ms, members, leader)
 
     # -- searches
@@ -216,48 +229,73 @@ class DetourPlanner:
             search.due_ms = search.failures = 0  # the member has come back
         search.session = record.session
         search.has_paused |= leader == self._me  # it searches for a crashed member in any case
-        if now_ms < search.due_ms or (self._running(target, *_OF_SEARCH) and not search.untried):
+        if now_ms < search.due_ms:
+            return
+        if self._budget.has_succeeded(now_ms) and target not in self._detours:
+            self._add_last_relay(target, search)
+        if self._running(target, *_OF_SEARCH) and not search.untried:
             return
         if not search.is_wanted:
             del self._searches[target]
         elif not (search.is_alive or self._is_needed(record, leader)):
             self._cancel(target, *_OF_SEARCH)
             search.start_over()  # once the member is back
-        elif search.step is Purpose.SEARCH:
-            search.untried = search.untried or self._ways(target, search, members, leader)
-            self._try_next_way(target, search, now_ms)
-        else:
+        elif search.step is not Purpose.SEARCH:
             self._begin(Probe(search.step, target, DIRECT, now_ms, search.direct_timeout_ms))
+        elif search.untried or self._budget.take(now_ms, seems_dead=search.seems_dead):
+            search.untried = search.untried or self._ways(target, search, now_ms, members, leader)
+            self._try_next_way(target, search, now_ms)
+
+    def _open_ways(self, target: MemberId) -> list[MemberId]:
+        """Return the ways that the search for this member is probing, or has still to try."""
+        probes = self._probes.get(target, ())
+        running = [probe.via for probe in probes if probe.purpose is Purpose.SEARCH]
+        return running + self._searches[target].untried
+
+    def _add_last_relay(self, target: MemberId, search: _Search) -> None:
+        """Let a running search try the relay that another has found, which may be the only one."""
+        ways, relay = self._open_ways(target), self._last_relay
+        if ways and not search.tries_last_relay and relay not in (DIRECT, target, *ways):
+            search.tries_last_relay = True
+            search.untried.insert(0, relay)
 
     def _ways(
-        self, target: MemberId, search: _Search, members: Records, leader: MemberId
+        self, target: MemberId, search: _Search, now_ms: int, members: Records, leader: MemberId
     ) -> list[MemberId]:
         """Return the ways to try, in order: some relays, and small packets.
 
         A member of a third zone is likely to reach both ends, and so is the leader. But the leader
         comes late, because a relay's crash should not need an election as well. Each pair of
         members has its own order, which spreads the load, and another one after each failure.
+        A search that replaces a detour begins with the direct path, which may have been repaired.
 
         Without a path to the leader, the table may be old. So members that have no session in it
         are then tried too, because the only relay may have restarted since. They never replace a
         detour that still works, or two of them would keep replacing each other.
         """
         zones = {members[each].zone for each in (self._me, target) if each in members}
-
-        def rank(each: MemberId) -> tuple[bool, bool, bool, bool, int]:
-            record, shuffled = members[each], hash((self._me, target, each, search.failures))
-            if search.failures % 2:  # the preferred members may be the ones that cannot relay
-                return False, False, False, False, shuffled
-            is_down, is_near = not record.session, record.zone in zones
-            return is_down, is_near, each == leader, record.router_only, shuffled
-
         unfit = {self._me, target, search.replaced, *self._detours}
         tries_all = leader in (target, NO_MEMBER) and target not in self._detours
         fit = [m for m in members if (members[m].session or tries_all) and m not in unfit]
+        in_use = {way for each in self._searches for way in self._open_ways(each)}
+
+        def must_wait(each: MemberId) -> bool:
+            if each != leader and self._budget.has_succeeded(now_ms):
+                return False
+            return not has_turn(self._me, each, len(fit), now_ms, is_in_use=each in in_use)
+
+        def rank(each: MemberId) -> tuple[int, ...]:
+            record, shuffled = members[each], hash((self._me, target, each, search.failures))
+            if search.failures % 2:  # the preferred members may be the ones that cannot relay
+                return must_wait(each), shuffled
+            is_down, is_near = not record.session or self.seeks(each), record.zone in zones
+            return is_down, must_wait(each), is_near, each == leader, record.router_only, shuffled
+
         relays = sorted(fit, key=rank)[:RELAYS_TRIED]
-        if leader in fit and leader not in relays:
+        if leader in fit and leader not in relays and not must_wait(leader):
             relays[-1] = leader
-        return [target, *relays] if search.has_stalled else [*relays, target]
+        ways = [target, *relays] if search.has_stalled else [*relays, target]
+        return [DIRECT, *ways] if search.replaced else ways
 
     def _try_next_way(self, target: MemberId, search: _Search, now_ms: int) -> None:
         via = search.untried.pop(0)
@@ -274,7 +312,10 @@ class DetourPlanner:
 
     def _on_search(self, probe: Probe, now_ms: int, *, passed: bool) -> None:
         target, search = probe.target, self._searches[probe.target]
-        if passed and search.replaced:  # the direct path is known to fail
+        if passed:
+            self._budget.note_success(now_ms)
+            self._last_relay = DIRECT if probe.via == target else probe.via
+        if passed and search.replaced:  # the direct path was tried first
             self._take(target, probe.via, now_ms)
         elif passed:
             self._cancel(target, Purpose.SEARCH)
@@ -292,8 +333,11 @@ class DetourPlanner:
 
     def _take(self, target: MemberId, via: MemberId, now_ms: int) -> None:
         self._forget(target)
-        due_ms = now_ms + RETURN_PROBE_EVERY_MS
-        self._detours[target] = _Detour(via, due_ms, now_ms + CHECK_AGAIN_MS)
+        if via == DIRECT:
+            self._searches[target] = _Search(now_ms + REST_MS, is_wanted=False)
+        else:
+            due_ms = now_ms + RETURN_PROBE_EVERY_MS
+            self._detours[target] = _Detour(via, due_ms, now_ms + CHECK_AGAIN_MS)
 
     def _poll_detour(
         self, target: MemberId, detour: _Detour, now_ms: int, members: Records

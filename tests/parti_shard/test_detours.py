@@ -52,14 +52,22 @@ class World:
     def _hop(self, a, b):
         return self.down.get(b) or self.faults.get(frozenset((a, b)), Result.PASSED)
 
-    def result(self, via):
+    def lose(self, members, how=Result.SILENT, *, sessions_end=True):
+        """Let further members die, to which the planner's member has links."""
+        for each in members:
+            self.down[each] = how
+            self.planner.link_failed(each, self.members, self.leader)
+            if sessions_end:
+                self.set_session(each, 0)
+
+    def result(self, via, target=TARGET):
         if via == DIRECT:
-            return self._hop(ME, TARGET)
-        if via == TARGET:
-            is_mtu = TARGET not in self.down and self._hop(ME, TARGET) is Result.STALLED
-            return Result.PASSED if is_mtu else self._hop(ME, TARGET)
+            return self._hop(ME, target)
+        if via == target:
+            is_mtu = target not in self.down and self._hop(ME, target) is Result.STALLED
+            return Result.PASSED if is_mtu else self._hop(ME, target)
         first = self._hop(ME, via)
-        return self._hop(via, TARGET) if first is Result.PASSED else first
+        return self._hop(via, target) if first is Result.PASSED else first
 
     def _step(self):
         self.now_ms += STEP_MS
@@ -67,7 +75,7 @@ class World:
         if is_retry and self.result(self.via) is not Result.PASSED:
             self.planner.link_failed(TARGET, self.members, self.leader)
         for probe in self.planner.probes:
-            result = self.result(probe.via)
+            result = self.result(probe.via, probe.target)
             silent_ms = CONNECT_MS if probe.via == DIRECT else probe.timeout_ms
             takes_ms = {Result.SILENT: silent_ms, Result.STALLED: probe.timeout_ms}.get(result, 0)
             if result is Result.PASSED and self.latency_ms > probe.timeout_ms:
@@ -295,6 +303,70 @@ def test_a_member_with_a_current_table_tries_no_relay_without_a_session():
     world.set_session(5, 0)
     world.run(30 * S)
     assert {probe.via for probe in world.begun} == {DIRECT, TARGET, LEADER, 4}
+
+
+def test_a_member_that_needs_a_detour_itself_is_not_tried_as_a_relay():
+    world = World(5, "abaca")
+    world.cut(ME, 4)
+    world.planner.link_failed(4, world.members, LEADER)
+    world.until(lambda: 4 in world.planner.vias, 2 * S)
+    world.cut()
+    world.until_served(4 * S)
+    assert 4 not in {probe.via for probe in world.begun if probe.target == TARGET}
+
+
+def test_a_failed_detour_gives_way_to_a_direct_path_that_was_just_repaired():
+    world = World()
+    world.cut()
+    world.until_served(2 * S)
+    relay = world.via
+    world.faults.clear()
+    world.down[relay] = Result.REFUSED
+    world.run(10 * S)
+    assert (world.vias, world.planner.is_idle) == ([DIRECT, relay, DIRECT], True)
+
+
+def leader_of_dead_members(how=Result.SILENT):
+    world = World(35)
+    world.leader = ME
+    world.lose(range(6, 36), how)
+    world.run(20 * S)
+    return world
+
+
+@pytest.mark.parametrize("how", [Result.SILENT, Result.REFUSED, Result.STALLED])
+def test_the_leader_searches_for_dead_members_slowly_and_in_turn(how):
+    world = leader_of_dead_members(how)
+    assert world.purposes()[Purpose.SEARCH] <= 8 * (detours.RELAYS_TRIED + 1)
+    assert len({probe.target for probe in world.begun if probe.via != DIRECT}) == 7
+
+
+@pytest.mark.parametrize("sign", ["session", "connection"])
+def test_dead_members_do_not_delay_the_search_for_one_with_a_sign_of_life(sign):
+    world = leader_of_dead_members()
+    world.cut()
+    if sign == "connection":
+        world.set_session(TARGET, 0)
+        world.planner.heard(TARGET, on_detour=True)
+    world.until_served(2 * S)
+
+
+def test_the_search_for_the_leader_goes_first_and_avoids_unreachable_relays():
+    world = World(30)
+    world.leader = TARGET
+    world.lose(range(4, 31), sessions_end=False)
+    world.cut()
+    world.until_served(2 * S)
+
+
+def test_members_that_restart_while_their_searches_wait_cause_no_tunnel():
+    world = leader_of_dead_members()
+    world.down.clear()
+    world.begun.clear()
+    for each in range(20, 36):
+        world.planner.heard(each)
+    world.run(1 * S)
+    assert {probe.via for probe in world.begun if probe.target >= 20} == {DIRECT}
 
 
 def test_a_removed_member_is_forgotten():
