@@ -75,16 +75,26 @@ class StreamPortReply(_message.Message):
     def __init__(self, port: _Optional[int] = ..., level: _Optional[int] = ..., grpc_streams: _Optional[bool] = ..., run: _Optional[int] = ..., gateway_port: _Optional[int] = ..., wanted_ip: _Optional[str] = ..., padding: _Optional[bytes] = ...) -> None: ...
 
 class StreamHello(_message.Message):
-    __slots__ = ("handshake", "kind", "target", "to_gateway")
+    __slots__ = ("handshake", "kind", "target", "to_gateway", "movable", "continues")
     HANDSHAKE_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     TARGET_FIELD_NUMBER: _ClassVar[int]
     TO_GATEWAY_FIELD_NUMBER: _ClassVar[int]
+    MOVABLE_FIELD_NUMBER: _ClassVar[int]
+    CONTINUES_FIELD_NUMBER: _ClassVar[int]
     handshake: Handshake
     kind: StreamKind
     target: int
     to_gateway: bool
-    def __init__(self, handshake: _Optional[_Union[Handshake, _Mapping]] = ..., kind: _Optional[_Union[StreamKind, str]] = ..., target: _Optional[int] = ..., to_gateway: _Optional[bool] = ...) -> None: ...
+    movable: bool
+    continues: bytes
+    def __init__(self, handshake: _Optional[_Union[Handshake, _Mapping]] = ..., kind: _Optional[_Union[StreamKind, str]] = ..., target: _Optional[int] = ..., to_gateway: _Optional[bool] = ..., movable: _Optional[bool] = ..., continues: _Optional[bytes] = ...) -> None: ...
+
+class StreamMove(_message.Message):
+    __slots__ = ("frames_sent",)
+    FRAMES_SENT_FIELD_NUMBER: _ClassVar[int]
+    frames_sent: int
+    def __init__(self, frames_sent: _Optional[int] = ...) -> None: ...
 
 class TunnelBytes(_message.Message):
     __slots__ = ("data",)

@@ -324,7 +324,7 @@ class PeerStreamsStub:
 
     The request metadata `parti-hello-bin` holds a StreamHello; the method determines its kind. The
     receiver accepts the stream by sending its response headers, or refuses it with a status. A newer
-    stream of the same member and kind replaces the older one.
+    stream of the same member and kind replaces the older one, unless it continues that one.
     """
 
     def __init__(self, channel):
@@ -356,7 +356,7 @@ class PeerStreamsServicer:
 
     The request metadata `parti-hello-bin` holds a StreamHello; the method determines its kind. The
     receiver accepts the stream by sending its response headers, or refuses it with a status. A newer
-    stream of the same member and kind replaces the older one.
+    stream of the same member and kind replaces the older one, unless it continues that one.
     """
 
     def Raft(self, request_iterator, context):
@@ -410,7 +410,7 @@ class PeerStreams:
 
     The request metadata `parti-hello-bin` holds a StreamHello; the method determines its kind. The
     receiver accepts the stream by sending its response headers, or refuses it with a status. A newer
-    stream of the same member and kind replaces the older one.
+    stream of the same member and kind replaces the older one, unless it continues that one.
     """
 
     @staticmethod

@@ -1,12 +1,13 @@
 """The incoming streams of other members, on either transport.
 
 A new stream replaces an older one of the same member and kind, whose connection may have died
-unnoticed.
+unnoticed. A connection that brings the token of a Forward stream continues that stream instead.
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -17,6 +18,7 @@ from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiErro
 from parti_shard.ids import MemberId
 from parti_shard.messages.outboxes import INBOUND, Destination
 from parti_sidecar.peer_api.handshake import accept_handshake
+from parti_sidecar.peer_api.movable_stream import MovableStream
 from parti_sidecar.rpc.frame_codec import (
     forward_batch,
     forward_results,
@@ -40,6 +42,7 @@ RPC_OF_KIND: dict[int, str] = {
     peer_pb2.STREAM_KIND_TUNNEL: "Peer.Tunnel",
 }
 ANSWERS_READ_S = 5.0
+_TOKEN_BYTES = 16
 _REPLACED = Failure(
     Reason.CONFLICT,
     Executed.UNKNOWN,
@@ -56,6 +59,7 @@ class Members:
         self.sidecar = sidecar
         self.meter = meter
         self._newest: dict[tuple[int, MemberId], Duplex] = {}
+        self._movable: dict[tuple[MemberId, bytes], tuple[MovableStream, InboundForward]] = {}
 
     def parse_hello(self, hello: bytes) -> MemberHello:
         """Decode a HELLO frame. Raises MalformedFrameError."""
@@ -68,6 +72,20 @@ class Members:
             older.end(PartiError(_REPLACED))
         self._newest[kind, member] = stream
         stream.closed.add_done_callback(lambda _: self._forget(kind, member, stream))
+
+    def accept_movable(self, origin: MemberId, token: bytes, connection: Duplex) -> InboundStream:
+        """Continue the origin's Forward stream that has this token, or else begin a new one."""
+        known = self._movable.get((origin, token))
+        if known is not None and not known[0].closed.done():
+            stream, handler = known
+            stream.move_to(connection)
+        else:
+            stream = MovableStream(connection, os.urandom(_TOKEN_BYTES))
+            self.prefer(peer_pb2.STREAM_KIND_FORWARD, origin, stream)
+            handler = InboundForward(self.sidecar, self.meter, origin, stream.wake)
+            self._movable[origin, stream.token] = stream, handler
+            stream.closed.add_done_callback(lambda _: self._movable.pop((origin, stream.token)))
+        return ForwardConnection(connection, stream, handler)
 
     async def answers_read(self) -> None:
         """Wait up to ANSWERS_READ_S until origins have read all results sent to them."""
@@ -99,6 +117,8 @@ class MemberHello:
         """Check the handshake and open the stream. Raises PartiError if it is refused."""
         members, kind = self.members, self.hello.kind
         sender = accept_handshake(members.sidecar, self.hello).from_member
+        if kind == peer_pb2.STREAM_KIND_FORWARD and self.hello.movable:
+            return members.accept_movable(sender, self.hello.continues, stream)
         members.prefer(kind, sender, stream)
         return open_inbound(kind, members.sidecar, members.meter, sender, stream.wake)
 
@@ -184,6 +204,39 @@ class InboundForward(MemberStream):
         self._sidecar.remove_writer(self._destination)
         self._router.close_inbound(self._stream, self._sidecar.now_ms())
         self._sidecar.settle()
+
+
+class ForwardConnection(MemberStream):
+    """One connection of a Forward stream that can move."""
+
+    executes = True
+
+    def __init__(self, own: Duplex, stream: MovableStream, handler: InboundForward) -> None:
+        self._open: tuple[Duplex, MovableStream] | None = own, stream
+        self._token = stream.token
+        self._handler = handler
+
+    def greeting(self) -> bytes:
+        """Return the token with which another connection can continue the stream."""
+        return self._token
+
+    def received(self, body: bytes) -> None:
+        own, stream = self._parts()
+        stream.received(own, body, self._handler)
+
+    def take(self) -> bytes | None:
+        own, stream = self._parts()
+        return stream.take(own, self._handler)
+
+    def close(self) -> None:
+        own, stream = self._parts()
+        self._open = None  # a reference cycle would keep the connection's buffers
+        if stream.ends_with(own):
+            self._handler.close()
+
+    def _parts(self) -> tuple[Duplex, MovableStream]:
+        assert self._open is not None, "the connection has ended"
+        return self._open
 
 
 def open_inbound(

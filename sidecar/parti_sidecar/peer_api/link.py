@@ -25,6 +25,7 @@ from parti_shard.ids import MemberId
 from parti_sidecar.peer_api.dialling import HANDSHAKE_MS, Route, run_stream
 from parti_sidecar.peer_api.duplicate_identity import is_refusal_of_copy
 from parti_sidecar.peer_api.handshake import LocalPeer
+from parti_sidecar.rpc.dialled_call import CallOwner
 from parti_sidecar.rpc.message_stream import Duplex
 from parti_sidecar.running.peers import PeerSidecar
 
@@ -255,13 +256,16 @@ class MemberLink(ABC):
         self.sidecar.peer_answered(self.member, level)
 
     async def _open_and_serve(self) -> None:
+        await self._dial(self, peer_pb2.StreamHello(kind=self.kind))
+
+    async def _dial(self, owner: CallOwner, hello: peer_pb2.StreamHello) -> None:
+        """Open a connection on the current path, and raise the reason of its end."""
         self._dialling = self.sidecar.credentials, self.sidecar.locator.detours.address(self.member)
         self._route.tried = self.sidecar.address_of(self.member)
-        handshake = self._local.handshake(self.member)
-        hello = peer_pb2.StreamHello(handshake=handshake, kind=self.kind)
+        hello.handshake.CopyFrom(self._local.handshake(self.member))
         blocked = self._route.blocked if self._health.is_unreachable else ""
         await run_stream(
-            self,
+            owner,
             hello,
             self.sidecar.locator,
             self._route,

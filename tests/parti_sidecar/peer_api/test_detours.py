@@ -8,17 +8,18 @@ import random
 import socket
 from types import SimpleNamespace
 
+import grpc.aio
 import pytest
 
 from parti_common.net.addresses import join_address
 from parti_common.net.credentials import load_credentials
 from parti_common.net.grpc_transport import Purpose, open_channel
-from parti_proto import peer_pb2, peer_pb2_grpc
+from parti_proto import app_pb2, peer_pb2, peer_pb2_grpc
 from parti_shard import detours
 from parti_shard.errors import PartiError, Reason
 from parti_shard.ids import MemberId
 from parti_sidecar.config.connections import Connections
-from parti_sidecar.peer_api import detour_driver, entrances, raft_link, relay
+from parti_sidecar.peer_api import detour_driver, entrances, forward_link, raft_link, relay
 from parti_sidecar.peer_api.detour_driver import keep_detours
 from parti_sidecar.peer_api.dialling import HELLO_KEY, ask_port
 from parti_sidecar.peer_api.handshake import LocalPeer
@@ -28,7 +29,7 @@ from parti_sidecar.tls.listeners import TlsListeners
 from parti_sidecar.tls.reloading import Tls
 from parti_sidecar.tls.stats import ListenerStats
 from tests.parti_common.streams.stream_harness import on_uvloop
-from tests.parti_sidecar.api_clients import LIMIT_S, ends_with
+from tests.parti_sidecar.api_clients import LIMIT_S, Client, EchoWorker, ends_with
 from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster
 from tests.support.certificates import authority, folder
 from tests.support.waiting import until
@@ -300,6 +301,89 @@ async def test_the_raft_link_keeps_its_stream_while_the_new_path_fails():
         links.send(TARGET, [b"second"], [])
         await until(lambda: len(rig.target.peer_frames) == 2)
         assert (links.stats.opened, rig.origin.unreachable) == (1, [])
+
+
+async def with_a_running_call(rig):
+    """Return the target's worker, which holds its replies, a function that calls it, and a call."""
+    enter = rig.stack.enter_async_context
+    near, far = [await enter(Client(node.bound.app)) for node in rig.cluster.nodes[:2]]
+    worker = EchoWorker(far, answers=False)
+    rig.stack.push_async_callback(worker.stop)
+    await until(lambda: worker.welcome)
+    rig.cluster.grant(0, rig.target)
+
+    async def call(payload):
+        request = app_pb2.SendRequest(partition=0, payload=payload)
+        return (await near.open("Router.Send", request)).payload
+
+    running = asyncio.create_task(call(b"slow"))
+    await until(lambda: worker.delivered)
+    return worker, call, running
+
+
+@pytest.mark.slow
+@on_uvloop
+async def test_the_forward_link_moves_to_a_detour_and_back_while_a_call_runs():
+    async with started() as rig, asyncio.timeout(LIMIT_S):
+        worker, call, running = await with_a_running_call(rig)
+        worker.answers, sent, stats = True, [b"slow"], rig.origin.links.stats
+        tunnels = rig.cluster.nodes[2].servers._relay._targets
+
+        async def call_until(condition):
+            while not condition():
+                sent.append(b"%d" % len(sent))
+                assert await call(sent[-1]) == sent[-1]
+
+        await asyncio.gather(rig.cut(), call_until(lambda: stats.opened == 2))
+        assert tunnels
+        rig.origin.addresses[TARGET] = rig.addresses[TARGET]
+        await call_until(lambda: stats.opened == 3 and not tunnels)
+        await worker.answer_all()
+        assert (await running, worker.delivered, stats.failed) == (b"slow", sent, 0)
+
+
+@pytest.mark.slow
+async def test_the_forward_link_stays_while_the_new_path_fails_and_moves_later(monkeypatch):
+    monkeypatch.setattr(forward_link, "RETRY_LAST_MS", 10)
+    async with started() as rig:
+        entrance, stats = await rig.cut(), rig.origin.links.stats
+        worker, call, running = await with_a_running_call(rig)
+        rig.detours.planner = None  # so that the failure starts no search
+        entrance.address = rig.refusing
+        rig.detours.changed(TARGET)
+        await until(lambda: stats.failed)
+        worker.answers = True
+        assert (await call(b"meanwhile"), stats.opened) == (b"meanwhile", 1)
+        entrance.address = rig.addresses[TARGET]
+        await until(lambda: stats.opened == 2)
+        await worker.answer_all()
+        assert await running == b"slow"
+
+
+@pytest.mark.slow
+async def test_a_stream_that_the_owner_has_forgotten_is_not_continued():
+    async with started() as rig:
+        worker, call, running = await with_a_running_call(rig)
+        rig.origin.links._forwards[TARGET]._stream.token = b"of an earlier process"
+        rig.cluster.nodes[1].servers._members._newest.clear()  # its connection stays open
+        await rig.cut()
+        with pytest.raises(grpc.aio.AioRpcError, match="the stream to the owner broke"):
+            await running
+        await worker.answer_all()
+        assert await call(b"next") == b"next"
+
+
+@pytest.mark.slow
+async def test_with_an_older_owner_the_forward_link_is_redialled_after_its_answers():
+    async with started() as rig:
+        worker, call, running = await with_a_running_call(rig)
+        link = rig.origin.links._forwards[TARGET]
+        link._stream.token = b""  # the greeting of 0.9
+        await rig.cut()
+        await worker.answer_all()
+        assert await running == b"slow"
+        await until(lambda: link._stream is None)
+        assert (await call(b"next"), link.stats.failed) == (b"next", 0)
 
 
 @pytest.mark.parametrize("iterations", range(12))
