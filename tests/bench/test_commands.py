@@ -39,6 +39,7 @@ SHORT_RUNS = [
 RUN_BY = {
     "__main__": "process/selftest/test_bench.py",
     "batching": "manual/test_protocol_page.py",
+    "dead_members": "process/networks/test_networks.py",
     "http_entry": "process/http_workers/test_bench.py",
     "items": "process/features/test_items.py",
     "long_calls": "process/partitions/test_long_calls.py",

@@ -15,6 +15,7 @@ from functools import cached_property
 import grpc.aio
 import h11
 
+import parti
 from parti_common.net.addresses import join_address
 from parti_common.net.credentials import load_credentials
 from parti_common.net.grpc_transport import Purpose, open_channel
@@ -26,7 +27,7 @@ from tests.process.harness import eventually
 from tests.process.history import Outcome, Sent, judge
 from tests.process.load import Sender
 from tests.process.networks.namespaces import ALL_HOSTS, HOSTS, ipv6
-from tests.process.networks.server import WORK_MS
+from tests.process.networks.server import LONG_KINDS
 from tests.process.recorder import boottime_ns, read_executions
 from tests.released.programs import TODAY
 from tests.support import certificates
@@ -41,6 +42,8 @@ class Cluster:
 
     name: str
     base_port: int
+    long_kinds = LONG_KINDS
+    _numbers = itertools.count()
 
     def __init__(self, network, folder, stack: AsyncExitStack, *, tls=False):
         self.network, self.folder, self.stack = network, folder / self.name, stack
@@ -94,6 +97,9 @@ class Cluster:
     def _start_sidecar(self, host, *arguments):
         self._run(host, [*self.programs[host].sidecar, *arguments])
         self._sidecars[host] = self._processes[-1], arguments
+
+    def pid(self, host):
+        return self._sidecars[host][0].pid
 
     async def stop_sidecar(self, host, how=signal.SIGTERM):
         process, _ = self._sidecars[host]
@@ -150,6 +156,18 @@ class Cluster:
                 assert f'parti_link_failing{{peer="{peer}"}} 1' in metrics
                 found[host, peer] = via
         return found
+
+    async def open_tunnels(self):
+        pages = "".join([await self.page(host, "/metrics") for host in self.hosts])
+        begun, ended = (
+            sum(map(float, re.findall(rf'parti_rpc_{name}{{rpc="Peer.Tunnel"}} (\S+)', pages)))
+            for name in ("requests_total", "seconds_count")
+        )
+        return begun - ended
+
+    def new_key(self, partition):
+        keys = (f"k{number}" for number in self._numbers)
+        return next(key for key in keys if partition_of(key.encode(), self.partitions) == partition)
 
     async def members(self):
         return (await self.ask("ListMembers", admin_pb2.ListMembersRequest())).members
@@ -222,7 +240,7 @@ class SdkCluster(Cluster):
 
     def start_application(self, host):
         variables = {"PARTI_MEMBER": host, "PARTI_ADDRESS": f"127.0.0.1:{self.base_port}"}
-        self.spawn(host, "tests.process.worker", self.notes, **variables)
+        self.spawn(host, "tests.process.networks.worker", self.notes, **variables)
 
     async def start(self, lease_ms, flags_of):
         await super().start(lease_ms, flags_of)
@@ -230,9 +248,20 @@ class SdkCluster(Cluster):
         self._senders = {
             each: await enter(Sender(each, f"unix:{self.socket(each)}")) for each in self.hosts
         }
+        self._clients = {
+            each: await enter(parti.Client(f"unix:{self.socket(each)}", retry=False))
+            for each in self.hosts
+        }
+
+    async def long_call(self, host, partition, kind):
+        client, message = self._clients[host], {"key": self.new_key(partition), "payload": kind}
+        if kind == "slow":
+            return (await client.send(**message, timeout=START_S)).payload
+        async with client.stream(**message, timeout=START_S) as chunks:
+            return b"".join([chunk async for chunk in chunks])
 
     async def call(self, host, partition, timeout_s, padding):
-        order = f"sleep {WORK_MS}" + " " * padding
+        order = "work" + " " * padding
         return await self._senders[host].send(partition=partition, order=order, timeout_s=timeout_s)
 
 
@@ -240,7 +269,6 @@ class GatewayCluster(Cluster):
     """HTTP servers behind gateways. Each request is a POST, which a gateway never repeats."""
 
     name, base_port = "gateway", 5200
-    _numbers = itertools.count()
 
     @cached_property
     def _keys(self):
@@ -253,6 +281,9 @@ class GatewayCluster(Cluster):
     def start_application(self, host):
         module = "tests.process.networks.server"
         self.spawn(host, module, self.notes, self.base_port + 8, PARTI_MEMBER=host)
+
+    async def long_call(self, host, partition, kind):
+        return (await self.request(host, 6, f"/docs/{self.new_key(partition)}/{kind}", "POST")).body
 
     async def call(self, host, partition, timeout_s, padding):
         number = next(self._numbers)
@@ -272,7 +303,7 @@ class GatewayCluster(Cluster):
 class CacheCluster(SdkCluster):
     """Workers that are caches, and hand their memory over in a move. They record nothing."""
 
-    name = "cache"
+    name, long_kinds = "cache", ()
 
     def start_application(self, host):
         variables = {"PARTI_MEMBER": host, "PARTI_ADDRESS": f"127.0.0.1:{self.base_port}"}

@@ -15,7 +15,15 @@ from parti_proto import admin_pb2
 from parti_shard.keys import partition_of
 from tests.process.harness import eventually
 from tests.process.networks.clusters import START_S
-from tests.process.networks.traffic import LARGE_BYTES, both, calling, dialling, say, steadily
+from tests.process.networks.traffic import (
+    LARGE_BYTES,
+    both,
+    calling,
+    calling_at_length,
+    dialling,
+    say,
+    steadily,
+)
 from tests.released.programs import TODAY
 
 VERDICTS = {"drop": "drop", "reset": "reject with tcp reset", "icmp": "reject"}
@@ -121,14 +129,34 @@ async def heals(make, verdict, network, clusters):
 
 
 async def returns(cluster):
-    """No call fails while the members return to the direct paths and stop reporting problems."""
+    """No call or stream fails while the members return to the direct paths."""
+
+    async def is_direct():
+        return not await cluster.open_tunnels()
+
     await cluster.until_spread()
-    async with calling(cluster, timeout_s=PATIENT_S) as rounds:
+    async with calling(cluster, timeout_s=PATIENT_S) as rounds, calling_at_length(cluster) as long:
         await cluster.until_reported(set())
+        await eventually(is_direct, "every tunnel has closed", START_S)
         await steadily(cluster, 5, timeout_s=PATIENT_S)
     assert not rounds.failures(), rounds.failures()
     longest_s = max(end_s - start_s for start_s, end_s, _ in rounds.done)
     say(f"{cluster.name}: {len(rounds.done)} rounds until all is direct, longest {longest_s:.2f} s")
+    say(f"{cluster.name}: long calls that were served meanwhile: {dict(long)}")
+    assert long.keys() == set(cluster.long_kinds)
+
+
+async def detours_between_releases(network, clusters):
+    """Only the first host reaches the others, so each link between those has to return later."""
+    relay, *ends = network.hosts
+    network.drop(*(match for each in clusters for match in dialling(each, ends, ends)))
+
+    async def check(cluster):
+        await cluster.until_served()
+        assert await cluster.detours() == dict.fromkeys(permutations(ends, 2), relay)
+        assert await cluster.open_tunnels()
+
+    await both(clusters, check)
 
 
 async def a_detour_is_taken_and_reported(network, clusters):

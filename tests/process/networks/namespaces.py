@@ -24,11 +24,11 @@ def run(*command, given=None):
 
 
 def ipv4(host, last=2):
-    return f"10.0.{host[1]}.{last}"
+    return f"10.0.{host[1:]}.{last}"
 
 
 def ipv6(host, last=2):
-    return f"fd00:{host[1]}::{last}"
+    return f"fd00:{host[1:]}::{last}"
 
 
 @dataclass(frozen=True)

@@ -23,7 +23,7 @@ from tests.process.networks import healing
 from tests.process.networks.clusters import CacheCluster, GatewayCluster, SdkCluster
 from tests.process.networks.namespaces import HOSTS, Network, ipv4, ipv6
 from tests.process.networks.traffic import LARGE_BYTES, both, dialling, say, steadily
-from tests.released.programs import RELEASE_0_8, released
+from tests.released.programs import RELEASE_0_8, RELEASE_0_9, released
 
 PATIENT_LEASE_MS = 30_000  # where no lease is meant to end, also on a busy machine
 DEFAULT_LEASE_MS = 2_000
@@ -110,6 +110,7 @@ class Scenario:
     kinds: tuple[type, ...] = (SdkCluster, GatewayCluster)
     awaits_return: bool = True  # to the direct paths, which takes 35 s after a detour
     release: str = ""  # the commit whose sidecars start, instead of today's
+    upgraded: tuple[str, ...] = ()  # the hosts that start today's sidecars nevertheless
 
     def flags_of(self, host):
         return [*self.flags, *([f"--zone={self.zones[host]}"] if self.zones else [])]
@@ -147,6 +148,13 @@ SCENARIOS = {
         healing.transfers, flags=("--snapshot-every-bytes=65536",), tls=True, kinds=(CacheCluster,)
     ),
     "roll-from-0.8": Scenario(healing.roll_forward, tls=True, release=RELEASE_0_8),
+    "return-beside-0.9": Scenario(
+        healing.detours_between_releases,
+        hosts=4,
+        tls=True,
+        release=RELEASE_0_9,
+        upgraded=("m3", "m4"),
+    ),
 }
 
 
@@ -160,7 +168,8 @@ async def main(name, folder, ip, nft):
     async with AsyncExitStack() as stack:
         clusters = [kind(network, Path(folder), stack, tls=scenario.tls) for kind in scenario.kinds]
         for cluster in clusters if scenario.release else ():
-            cluster.programs = dict.fromkeys(hosts, released(scenario.release))
+            old = set(hosts) - set(scenario.upgraded)
+            cluster.programs |= dict.fromkeys(old, released(scenario.release))
         await both(clusters, lambda cluster: cluster.start(scenario.lease_ms, scenario.flags_of))
         await both(clusters, lambda cluster: cluster.until_served())
         await scenario.run(network, clusters)

@@ -7,8 +7,11 @@ import sys
 from collections import Counter
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from itertools import permutations
 
 from tests.process.networks.namespaces import ipv4, ipv6
+from tests.process.networks.server import LONG_ANSWER, LONG_S
+from tests.released.programs import TODAY
 
 ROUND_EVERY_S = 0.2
 LARGE_BYTES = 4_000
@@ -83,4 +86,31 @@ async def calling(cluster, hosts=(), **options):
     async with asyncio.TaskGroup() as group:
         pacing = group.create_task(pace())
         yield rounds
+        pacing.cancel()
+
+
+@asynccontextmanager
+async def calling_at_length(cluster):
+    """Keep slow calls and streams running on every link, and yield how many were served.
+
+    A link of a released member gets no streams, because 0.9 ends them when its path changes.
+    """
+    owners, served = await cluster.owners(), Counter()
+
+    async def one(host, owner, kind):
+        answer = await cluster.long_call(host, owners.index(owner), kind)
+        assert answer == LONG_ANSWER, (cluster.name, host, owner, kind, answer)
+        served[kind] += 1
+
+    async def pace():
+        while True:
+            for ends in permutations(cluster.hosts, 2):
+                is_current = all(cluster.programs[each] is TODAY for each in ends)
+                for kind in cluster.long_kinds if is_current else ("slow",):
+                    group.create_task(one(*ends, kind))
+            await asyncio.sleep(LONG_S / 2)
+
+    async with asyncio.TaskGroup() as group:
+        pacing = group.create_task(pace())
+        yield served
         pacing.cancel()
