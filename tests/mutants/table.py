@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from tests.mutants.detours import DETOURS
 from tests.mutants.disks import DISKS
 from tests.mutants.entities import ENTITIES
 from tests.mutants.feeds import FEEDS
@@ -42,6 +43,7 @@ MUTANTS: Final = (
     *READS,
     *MOVES,
     *OUTAGES,
+    *DETOURS,
     *SPLITS,
     *MEMORY,
     *STORES,
