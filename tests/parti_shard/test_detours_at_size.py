@@ -24,7 +24,7 @@ STEP_MS = 100  # the time of a probe that passes or is refused
 CONNECT_MS = 600
 SILENT_TUNNEL_MS = 2_500
 S = 1_000
-OPENED_MAX, RELAYED_MAX = 16, 40  # by one member in one second, as the manual says
+OPENED_MAX, RELAYED_MAX = 16, 40  # by one member in one second
 
 
 @pytest.fixture

@@ -7,6 +7,7 @@ checks that they exist.
 
 from __future__ import annotations
 
+from tools.limit_tables.detours import DETOURS
 from tools.limit_tables.entities import ENTITIES, HOST
 from tools.limit_tables.feeds import FEEDS
 from tools.limit_tables.gateway import GATEWAY
@@ -18,6 +19,7 @@ from tools.limit_tables.store import ITEMS, STORE
 __all__ = ["TABLES", "Limit"]
 
 TABLES = {
+    "detour-limits": DETOURS,
     "message-limits": MESSAGES,
     "worker-limits": WORKERS,
     "protocol-limits": PROTOCOL,
