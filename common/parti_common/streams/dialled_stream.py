@@ -72,6 +72,7 @@ class DialledStream:
             if self._stream is not None:
                 self._stream.close()
                 await self._stream.closed
+                self._stream = None  # in a reference cycle, it would keep its buffers
 
     async def _open(self, dial: Dial, handshake_ms: int) -> None:
         self._handshake = asyncio.timeout(handshake_ms / 1000)

@@ -226,6 +226,7 @@ class Connection(asyncio.Protocol):
         self._callers.unread.pop(self, None)
         if self._streaming is not None:
             self._streaming.cancel()
+            self._streaming = None  # its error references this connection, and keeps the request
         self._count(0)
 
     # -- requests and responses

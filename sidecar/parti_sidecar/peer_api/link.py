@@ -13,6 +13,7 @@ import logging
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
 
+from parti_common.garbage import drop_cancellation
 from parti_common.logs import event
 from parti_common.net.addresses import host_of, is_ip
 from parti_common.net.backoff import Backoff, Schedule
@@ -135,6 +136,7 @@ class MemberLink(ABC):
         ending = {self._task, *((self._renewal,) if self._renewal is not None else ())}
         for task in ending:
             task.cancel()
+            task.add_done_callback(drop_cancellation)
         await asyncio.wait(ending)
 
     @abstractmethod

@@ -26,6 +26,10 @@ GREETING_KEY = "parti-accepted-bin"  # optional response metadata: the server's 
 CallOwner = StreamOwner[Duplex]
 
 
+def _ignore(*_arguments: object) -> None:
+    pass
+
+
 class _Socket(Http2Protocol):
     """The connection of one call."""
 
@@ -47,6 +51,11 @@ class _Socket(Http2Protocol):
         tune(self.transport, limits.silence_ms_max - limits.ping_after_ms)
         self.loop.call_later(TICK_S, self._tick)
         self.flush()
+
+    def detach(self) -> None:
+        """Forget the ended call. In a reference cycle, both would keep the buffers of TLS."""
+        self._handle_event = _ignore
+        self._wake = _ignore
 
     def _tick(self) -> None:
         if not self._closing and not self.transport.is_closing():

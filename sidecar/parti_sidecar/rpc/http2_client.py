@@ -36,7 +36,11 @@ async def run_call(
             raise StreamBrokenError(f"cannot connect: {error}") from error
         raise await asyncio.shield(call.outcome)
     finally:
-        await _disconnect(call)
+        try:
+            await _disconnect(call)
+        finally:
+            call.socket.detach()
+            del call  # its outcome references this frame
 
 
 async def _connect(call: DialledCall, dial: Dial) -> None:

@@ -163,6 +163,7 @@ class AcceptedStream:
 
     def connected(self, stream: FrameStream) -> None:
         self._stream = stream
+        stream.closed.add_done_callback(self._forget)
         self._listener.add(stream)
         loop = asyncio.get_running_loop()
         self._late = loop.call_later(FIRST_FRAME_MS / 1000, self._too_late)
@@ -217,6 +218,10 @@ class AcceptedStream:
         stream.send_frame(FrameKind.ACCEPTED, inbound.greeting())
         self._inbound = inbound
         stream.wake()  # send any output produced during the acceptance
+
+    def _forget(self, _closed: object) -> None:
+        """Break the reference cycles with the stream, which would keep its buffers."""
+        self._stream = self._inbound = None
 
     def _too_late(self) -> None:
         assert self._stream is not None
