@@ -90,7 +90,10 @@ class RemoteCode:
         if target.method.streams:
             job.on_chunk = functools.partial(_pass_chunk, job, turn)
             job.resumable = target.method.resumable
-        line = await self._run(job, cell, turn.title, name, turn.logs)
+        try:
+            line = await self._run(job, cell, turn.title, name, turn.logs)
+        finally:
+            job.on_chunk = None  # it references the job, and the cycle would keep the state
         if line.erased and line.error is None:
             await turn.prepare_erasure(cell)
         try:

@@ -46,6 +46,7 @@ from parti._kv.watches import Start, WatchStarts, follow
 from parti._runtime.loop import check_loop, running_loop
 from parti._transport import calls as transport
 from parti._transport.connection import Sidecar
+from parti_common.garbage import drop_cancellation
 from parti_proto import kv_pb2
 
 if TYPE_CHECKING:
@@ -108,7 +109,10 @@ class Kv:
         future: asyncio.Future[Entry | None] = link.loop.create_future()
         link.pending.reads.append(Read(checked_key(key), deadline, future))
         link.wake()
-        return await future
+        try:
+            return await future
+        finally:
+            del future  # its error references this frame, and the cycle would keep the caller's
 
     async def page(
         self,
@@ -269,7 +273,10 @@ class Kv:
         future = link.offer(writes, op, key, value, expect, seconds(timeout_s))
         if not writes.session and self._keeper is None:
             self._keeper = link.loop.create_task(self._keep_session(), name="parti-kv-keeper")
-        return await future
+        try:
+            return await future
+        finally:
+            del future  # its error references this frame, and the cycle would keep the caller's
 
     # --- the link and the session ----------------------------------------------------------------
 
@@ -326,6 +333,7 @@ class Kv:
             if keeper is not None:
                 keeper.cancel()
                 await asyncio.wait({keeper})
+                drop_cancellation(keeper)
 
     async def _keep_session(self) -> None:
         """Keep a session open for the writes, and open a new one when it expires."""

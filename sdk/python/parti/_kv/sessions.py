@@ -18,6 +18,7 @@ from parti import _limits as limits
 from parti._errors import NotExecuted, Reason
 from parti._transport import calls as transport
 from parti._values import boottime_ms
+from parti_common.garbage import drop_cancellation
 from parti_proto import kv_pb2
 
 CALL_TIMEOUT_S = 2.0
@@ -63,6 +64,7 @@ class Session:
         self._stopping = True
         self._task.cancel()
         await asyncio.wait({self._task})
+        drop_cancellation(self._task)
 
     async def _run(self) -> None:
         try:

@@ -17,6 +17,7 @@ from parti._kv.pending import Answer, Pending, Write, Writes
 from parti._runtime.loop import as_coroutine
 from parti._transport.connection import Sidecar, decoded
 from parti._transport.reconnect import StreamKeeper
+from parti_common.garbage import drop_cancellation
 from parti_proto import kv_pb2, stream_pb2
 
 
@@ -55,6 +56,7 @@ class KvLink(StreamKeeper):
         self._sweep.cancel()
         await super().close()
         await asyncio.wait({self._sweep})
+        drop_cancellation(self._sweep)
         if self._resume is not None:
             self._resume.cancel()
 

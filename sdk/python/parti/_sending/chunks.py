@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 from collections import deque
 from typing import Self
 
@@ -48,7 +49,8 @@ class ChunkBuffer:
         self.start()
         while not self.chunks:
             if isinstance(self.outcome, PartiError):
-                raise self.outcome
+                # The traceback references this buffer, which therefore must not keep it.
+                raise copy.copy(self.outcome)
             if self.outcome is not None:
                 return False
             self._changed.clear()

@@ -122,6 +122,7 @@ class FanOut:
             broadcast.readers -= 1
             if not broadcast.readers:
                 broadcast.task.cancel()
+                del broadcast.task  # its error references the broadcast, which would form a cycle
                 if self._by_name.get(name) is broadcast:
                     del self._by_name[name]
 

@@ -91,6 +91,9 @@ class Attachment:
             await asyncio.wait(tasks)
             self.assignments.cut_all()
             self.runners.close()
+            # Drop the unsent replies, because only the garbage collector frees an attachment.
+            while self.outbox.take() is not None:
+                pass
         for task in done:
             self._conclude(task)
 

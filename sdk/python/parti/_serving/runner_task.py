@@ -60,14 +60,15 @@ def resume(
     A task would keep its context variables from leaking as well, at ten times the cost.
     """
     step: Callable[[Any], Any]
-    while True:
-        try:
-            step, value = steps.send, (yield waits_for)
-        except BaseException as error:  # noqa: BLE001  # forwarded, also a cancellation
-            step, value = steps.throw, error
-        try:
+    try:
+        while True:
+            try:
+                step, value = steps.send, (yield waits_for)
+            except BaseException as error:  # noqa: BLE001  # forwarded, also a cancellation
+                step, value = steps.throw, error
             waits_for = context.run(step, value)
-        except StopIteration:
-            return
-        finally:
-            value = None  # an error references this frame, and the cycle would keep the handler's
+    except StopIteration:
+        return
+    finally:
+        # Both can hold an error that references this frame. The cycle would keep the handler's.
+        value = waits_for = None

@@ -49,7 +49,10 @@ class Job(Generic[T]):
                 self._loop.call_soon_threadsafe(self._cancel)
             raise
         assert self._task is not None
-        return self._task.result()
+        try:
+            return self._task.result()
+        finally:
+            self._task = None  # its error references this job, and the cycle would keep the payload
 
     def _begin(self, chain: str) -> None:
         CALLER.set(lambda: chain)

@@ -18,6 +18,7 @@ from parti._errors import NotExecuted, PartiError, Reason, UnknownOutcome
 from parti._runtime.loop import as_coroutine, check_loop
 from parti._transport.calls import Backoff, lasting
 from parti._transport.connection import Sidecar
+from parti_common.garbage import drop_cancellation
 from parti_common.streams.frame_stream import FrameStream
 from parti_proto import stream_pb2
 
@@ -158,6 +159,7 @@ class StreamKeeper(ABC):
         if task.cancelled():
             # Fail the requeued operations too, even if `close` was cancelled.
             self._refuse_closed()
+            drop_cancellation(task)
             return
         error = task.exception()
         self.logger.critical("the stream to the sidecar died of a bug", exc_info=error)

@@ -167,6 +167,7 @@ class HandlerThreads:
                 result = function()
             except BaseException as error:  # noqa: BLE001 - passed to the handler's task
                 future.set_exception(error)
+                del future  # its error references this frame, and the cycle would keep the message
                 continue
             if isinstance(result, Iterator):
                 with self._lock:

@@ -47,7 +47,10 @@ async def in_thread(
             raise
         if cancellable:
             raise
-    return job.result()
+    try:
+        return job.result()
+    finally:
+        del job  # its error references this frame, and the cycle would keep the message
 
 
 def _report_end(ended: asyncio.Future[None], job: Future[Any]) -> None:

@@ -10,7 +10,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from parti._errors import PartiError
+from parti._errors import Executed
 from parti._values import Message
 from parti.entities import _limits as limits
 from parti.entities._model import inner_calls
@@ -108,7 +108,7 @@ class SharedCall:
     given_headers: Mapping[str, str] | None = None
     logs: Logs | None = None  # as they were saved with the state that the call reads
     message: Message | None = None  # nested calls inherit its deadline; a subscription has none
-    cut_off: PartiError | None = None  # the error of a nested call for which that was too early
+    cut_off: Executed | None = None  # the outcome of a nested call for which that was too early
     running: bool = True
     # How many nested calls this call has made, by target method and entity key.
     call_counts: dict[tuple[str, str], int] = field(default_factory=dict)

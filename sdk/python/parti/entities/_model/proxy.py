@@ -172,7 +172,7 @@ class Proxy:
         is_late = error.reason is Reason.DEADLINE_EXCEEDED or error.retryable
         is_shortened = caller.timeout_s < self._caller.timeout_s
         if is_late and is_shortened and isinstance(outer, activity.SharedCall):
-            outer.cut_off = error
+            outer.cut_off = error.executed
 
     def _place(self, method: Method, call: Call) -> Place | None:
         """Return the place of a turn whose id is derived, or None for any other call."""

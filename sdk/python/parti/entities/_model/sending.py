@@ -126,6 +126,7 @@ class Caller:
                     if (failure := _interruption(error)) is None:
                         raise
                     text = f"{call.call} was interrupted, repeat it under its id: {failure.message}"
+                    del failure  # it references this frame, and the cycle would keep the call
                     raise UnknownOutcome(text, Reason.WORKER_LOST) from None
                 if last_id and not attempts.doubt:
                     attempts.doubt = "the reply was interrupted"
@@ -226,7 +227,10 @@ def _for_one_reader(event: Event[Received]) -> Event[Received]:
 def _raise_unless_renewable(attempts: Attempts, error: Exception) -> None:
     """Raise the outcome of a confirmed subscription, unless the error has only interrupted it."""
     if (failure := _interruption(error)) is None:
-        raise error
+        try:
+            raise error
+        finally:
+            del error  # it references this frame, and the cycle would keep the call
     attempts.count_death(failure, time.monotonic())
     if attempts.fatal:
         raise UnknownOutcome(attempts.outcome(failure).message, Reason.HANDLER_FAILED) from None
@@ -293,7 +297,10 @@ async def _pause(attempts: Attempts, error: Exception) -> float:
         closed = Failure(Reason.CONNECTION_LOST, Executed.NO, str(error))
         failure = error if isinstance(error, PartiError) else closed
         if attempts.outcome(failure) is failure:
-            raise error
+            try:
+                raise error
+            finally:
+                del error, failure  # it references this frame, and the cycle would keep the call
     elif (pause_s := attempts.pause_after(failure, time.monotonic())) is not None:
         await asyncio.sleep(pause_s)
         return attempts.left_s(time.monotonic())

@@ -122,7 +122,7 @@ async def _held_if_cut_off(shared: SharedCall, run: Awaitable[bytes]) -> bytes:
     except Exception as error:
         if shared.cut_off is None or isinstance(error, GiveBack):
             raise
-        if shared.cut_off.executed is Executed.NO and sum(shared.call_counts.values()) == 1:
+        if shared.cut_off is Executed.NO and sum(shared.call_counts.values()) == 1:
             raise
         warn_once(
             f"{shared.call.call} raised {type(error).__name__} after its deadline had cut off one "

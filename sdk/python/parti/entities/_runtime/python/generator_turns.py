@@ -43,7 +43,10 @@ async def pass_chunks(
             stopped = True
             task.cancel()
     if not stopped:
-        return task.result()
+        try:
+            return task.result()
+        finally:
+            del task  # its error references this frame, and the cycle would keep the turn's data
     if not task.cancelled() and (error := task.exception()) is not None:
         logger.warning("%s raised while it was being stopped", method.title, exc_info=error)
     raise asyncio.CancelledError

@@ -24,9 +24,12 @@ async def within(timeout_s: float, work: Coroutine[Any, Any, Any], title: str) -
         if limit.expired():
             raise _too_long(title, timeout_s) from error
         raise
-    if limit.expired():  # the work has caught its cancellation, so it is not complete
-        raise _too_long(title, timeout_s)
-    return result
+    else:
+        if limit.expired():  # the work has caught its cancellation, so it is not complete
+            raise _too_long(title, timeout_s)
+        return result
+    finally:
+        del limit, waits_for  # both lead to an error that references this frame
 
 
 def _too_long(title: str, timeout_s: float) -> TimeoutError:
@@ -45,3 +48,5 @@ def _rest(work: Coroutine[Any, Any, Any], waits_for: Any) -> Generator[Any, Any,
                 waits_for = work.send(None)
     except StopIteration as end:
         return end.value
+    finally:
+        del waits_for  # its error references this frame, and the cycle would keep the turn's data

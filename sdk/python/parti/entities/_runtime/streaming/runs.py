@@ -33,7 +33,8 @@ class Run:
         self.request = request
         self.chunks: list[bytes] = []  # each is an encoded answer
         self.callers = 0
-        self.task: asyncio.Task[bytes] | None = None  # None while it waits for the entity's lock
+        # None while it waits for the entity's lock, and once no caller can read it any more.
+        self.task: asyncio.Task[bytes] | None = None
         self.changed = asyncio.Event()
         self._size_bytes = 0
 
@@ -51,6 +52,12 @@ class Run:
     def notify(self, _task: object = None) -> None:
         self.changed.set()
         self.changed.clear()
+
+    def take_task(self) -> asyncio.Task[bytes]:
+        """Remove and return the task. Its error references this run, which would form a cycle."""
+        task, self.task = self.task, None
+        assert task is not None
+        return task
 
     async def reply(self) -> bytes:
         """Wait until the turn is saved and return its answer, or raise its failure."""
@@ -105,9 +112,9 @@ class Runs:
             yield run
         finally:
             run.callers -= 1
-            if not (run.callers or request.target.method.resumable):
+            if not run.callers and (run.task.done() or not request.target.method.resumable):
                 self._forget(run)
-                await _stop(run.task)
+                await _stop(run.take_task())
 
     async def _start(self, run: Run) -> Run:
         request, resumable = run.request, bool(run.request.target.method.resumable)
@@ -149,6 +156,8 @@ class Runs:
         if error is not None and not run.callers:
             names = (run.request.call.call, run.request.cell.id[1])
             logger.error("%s of %r failed after its readers had left", *names, exc_info=error)
+        if not run.callers:
+            run.task = None
 
     def _forget(self, run: Run) -> None:
         name = (run.request.cell, run.request.name)
