@@ -15,6 +15,7 @@ _VALUES: Final = "tests/parti/entities/test_values.py::test_"
 _HOST: Final = "tests/parti_host/test_failures.py::test_"
 _LOGS: Final = "tests/parti/entities/test_logs.py::test_"
 _REPAIRS: Final = "tests/parti_host/test_repairs.py::test_"
+_LOST: Final = "tests/parti/entities/test_lost_commits.py::test_"
 _MODEL: Final = "tests/model/test_counterexamples.py::test_"
 
 ENTITIES: Final = (
@@ -71,6 +72,15 @@ ENTITIES: Final = (
         "self._changed[name] = self._turns",
         "pass",
         (_TRAPS + "a_scan_that_overlaps_a_deletion_does_not_run_the_reminder[sqlite]",),
+    ),
+    Mutant(
+        "lost-tell-saved",
+        "a tell takes effect although a restore has undone the turn that sent it",
+        "parti/entities/_runtime/committer.py",
+        "_merged",
+        "stored = filter(None, (effect.source, *effect.attempts))",
+        "stored = filter(None, effect.attempts)",
+        (_LOST + "a_running_tell_that_the_database_has_lost_is_not_saved[100-sqlite]",),
     ),
     Mutant(
         "waiting-turns-run",
