@@ -119,6 +119,12 @@ ENTITIES = (
         "parti/entities/test_boundaries.py::test_entities_beyond_the_limit_run_their_tells_later",
     ),
     row(
+        "Due reminders and tells in a worker's memory",
+        f"{size(entities.DUE_BYTES_MAX)}, and one more for each running entity",
+        "The others stay in the database.",
+        "parti/entities/database/test_draining.py::test_a_backlog_stays_within_its_budget",
+    ),
+    row(
         "Entities whose reminders and tells wait for a pod with a higher version",
         f"{entities.DUE_WAITING_PER_PARTITION_MAX:,} for a partition",
         "Further ones count as running, so they can delay those of other entities.",

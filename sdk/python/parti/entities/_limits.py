@@ -90,8 +90,14 @@ DUE_ENTITIES_MAX: Final = 1_024  # entities that are running reminders and tells
 DUE_ENTITIES_PER_PARTITION_MAX: Final = 128
 # Most reminders and tells of one entity that are queued in memory; the rest stay in the database.
 DUE_PER_ENTITY_MAX: Final = 256
-# Above this size of queued reminders and tells, each entity loads only one more at a time.
+# Size of a worker's queued reminders and tells. Each entity may exceed its share by one of them.
 DUE_BYTES_MAX: Final = 64 << 20
+DUE_STARTS_MAX: Final = 4  # reminders and tells that start in one iteration of the event loop
+# While their unsaved writes reach one of these sizes, the next ones wait, at most for this time.
+DUE_UNSAVED_ROWS_MAX: Final = 1_024
+DUE_UNSAVED_BYTES_MAX: Final = 2 * COMMIT_BYTES_TARGET
+DUE_PACING_S_MAX: Final = 1.0
+BACKLOG_POLLS_MAX: Final = 32  # entities whose backlogs one query continues to load
 # An entity with this many queued reminders and tells is polled with a query of its own.
 BACKLOG_ROWS_MIN: Final = 8
 # Most entities of a partition that polls skip because their rows wait for newer code. Further ones

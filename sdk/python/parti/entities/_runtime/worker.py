@@ -162,7 +162,7 @@ class EntityWorker(Worker):
             turns,
             SharedCalls(common, code, admission, repeats, cleanups),
             Generators(common, turns, admission, repeats, cleanups),
-            DueTurns(common, turns, admission, committer),
+            DueTurns(common, turns, admission, committer, scheduler.pacer),
             Repairs(common, admission, repeats),
             Conversions(common, code, admission),
             AwaitingTurns(code.kinds, self._report_awaiting),

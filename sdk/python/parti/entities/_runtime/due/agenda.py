@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import dataclasses
 import math
+import sys
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -48,6 +49,14 @@ class Cursor:
         self.next_ms, self.polled_ms, self.full = math.inf, now_ms, False
         return int(from_ms)
 
+    def end_poll(self, page: Page, rows_max: int) -> None:
+        """Note where the rows after a page begin."""
+        if page.later_ms is not None:
+            self.expect(page.later_ms)
+            self.full |= page.later_ms <= self.polled_ms  # the page has reached its limit of bytes
+        if len(page.rows) >= rows_max:
+            self.resume_at(page.rows[-1])
+
 
 @dataclass(slots=True, eq=False)
 class Queue:
@@ -66,6 +75,10 @@ class Queue:
         self.size = len(self.rows)
         self.size_bytes = sum(len(row.call) for row in self.rows.values())
 
+    def is_full(self, room: Room) -> bool:
+        """Return whether the queue has used its share of the worker's memory."""
+        return self.size >= room.rows_per_queue or self.size_bytes > room.bytes_per_queue
+
 
 class Poll(NamedTuple):
     """One query for a partition's due reminders and tells."""
@@ -74,6 +87,7 @@ class Poll(NamedTuple):
     from_ms: int
     rows_max: int
     filter: EntityFilter
+    bytes_max: int = sys.maxsize
 
 
 class Room(NamedTuple):
@@ -81,6 +95,9 @@ class Room(NamedTuple):
 
     new_queues: int
     rows_per_queue: int
+    bytes_per_queue: int = limits.COMMIT_BYTES_TARGET
+    new_bytes: int = limits.COMMIT_BYTES_TARGET  # for the poll of the whole partition
+    backlog_polls: int = limits.BACKLOG_POLLS_MAX
 
 
 class _Wait(NamedTuple):
@@ -100,6 +117,9 @@ class Agenda:
         self._backlogs: dict[EntityId, Cursor] = {}
         self._waiting: dict[EntityId, _Wait] = {}  # in the order in which their waits end
         self._cursor = Cursor()
+        # The size of the rows that the partition's last poll read again. The next one gets extra
+        # room for them, so that it passes them even if they all have the same time.
+        self._reread_bytes = 0
         # Rows that turns have changed, each with the number of the last turn that changed it.
         self._changed: dict[DueId, int] = {}
         self._turns = self._saved_turns = 0
@@ -167,36 +187,42 @@ class Agenda:
 
     def begin_polls(self, now_ms: int, room: Room) -> list[Poll]:
         """Return the queries to run now. The caller must pass each result page to `claim`."""
-        polls = []
-        for entity, cursor in self._with_room(room):
+        polls, backlog_polls = [], 0
+        for entity, cursor in sorted(self._with_room(room), key=lambda pair: pair[1].polled_ms):
             if cursor.next_ms > now_ms:
                 continue
             if entity is None:
                 claimed = sum(q.size for e, q in self.queues.items() if e not in self._backlogs)
                 rows_max = claimed + self._new_queues_max(room)
                 selected = EntityFilter(skipped=frozenset((*self._backlogs, *self._waiting)))
+                bytes_max, self._reread_bytes = room.new_bytes + 2 * self._reread_bytes, 0
+            elif cursor.full and backlog_polls >= room.backlog_polls:
+                continue
             else:
+                backlog_polls += cursor.full
                 rows_max, selected = room.rows_per_queue, EntityFilter(only=entity)
-            polls.append(Poll(cursor, cursor.begin_poll(now_ms), rows_max, selected))
+                bytes_max = room.bytes_per_queue
+            polls.append(Poll(cursor, cursor.begin_poll(now_ms), rows_max, selected, bytes_max))
         return polls
 
     def claim(self, poll: Poll, page: Page, room: Room) -> list[Queue]:
         """Queue the rows of a page that fit, and return the queues that must start running."""
-        if page.later_ms is not None:
-            poll.cursor.expect(page.later_ms)
-        if len(page.rows) >= poll.rows_max:
-            poll.cursor.resume_at(page.rows[-1])
+        poll.cursor.end_poll(page, poll.rows_max)
+        if poll.filter.only:  # a store that ignores `bytes_max` would only read the surplus again
+            room = room._replace(bytes_per_queue=sys.maxsize)
         queues_max = len(self.queues) + self._new_queues_max(room)
         grown: dict[EntityId, Queue] = {}
+        reread_bytes = 0
         for row in page.rows:
             queue = self.queues.get(row[:2])
             if row[:3] in self._changed or (queue and row.name in queue.rows):
+                reread_bytes += len(row.call)
                 continue
             if row[:2] in self._waiting:  # since this poll began
                 continue
             if queue is None and len(self.queues) < queues_max:
                 queue = self.queues[row[:2]] = Queue(row[:2])
-            if queue is None or queue.size >= room.rows_per_queue:
+            if queue is None or queue.is_full(room):
                 poll.cursor.resume_at(row)
             else:
                 queue.rows[row.name] = row
@@ -205,13 +231,14 @@ class Agenda:
             if queue is not None:
                 grown[queue.entity] = queue
         if poll.filter.only is None:
+            self._reread_bytes += reread_bytes
             self._begin_backlogs(poll, room, grown.values())
         return [queue for queue in grown.values() if queue.rows and not queue.running]
 
     def _begin_backlogs(self, poll: Poll, room: Room, queues: Iterable[Queue]) -> None:
         """Poll each entity with many queued rows separately, until its queue is empty."""
         for queue in queues:
-            if queue.size >= min(limits.BACKLOG_ROWS_MIN, room.rows_per_queue):
+            if queue.size >= limits.BACKLOG_ROWS_MIN or queue.is_full(room):
                 self._backlogs[queue.entity] = dataclasses.replace(poll.cursor)
 
     def _end_backlog(self, entity: EntityId) -> None:
@@ -230,6 +257,7 @@ class Agenda:
             (entity, cursor)
             for entity, cursor in self._backlogs.items()
             if 2 * self.queues[entity].size <= room.rows_per_queue
+            and 2 * self.queues[entity].size_bytes <= room.bytes_per_queue
         ]
         if room.new_queues and 4 * len(self.queues) <= 3 * limits.DUE_ENTITIES_PER_PARTITION_MAX:
             found.append((None, self._cursor))

@@ -28,6 +28,7 @@ from parti.entities._runtime.code import NewerStateError, target_of
 from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.due.agenda import Queue
+from parti.entities._runtime.due.pacer import Pacer
 from parti.entities._runtime.logs import DELETE_ENTRIES, delete_entries
 from parti.entities._runtime.records import Cell, Effect, Outcome
 from parti.entities._runtime.turns import Turns
@@ -45,6 +46,7 @@ class DueTurns:
     turns: Turns
     admission: Admission
     committer: Committer
+    pacer: Pacer
     # For each reminder or tell whose result the database rejected, the reason for the rejection.
     _refused: dict[DueId, str] = field(default_factory=dict)
 
@@ -136,6 +138,7 @@ class _QueueRun:
 
     async def _run_first(self, queue: Queue) -> None:
         assert self.cell.lock is not None
+        await self.due.pacer.wait()  # before the lock, which the entity's calls need
         async with self.cell.lock:
             row = next(iter(queue.rows.values()), None)
             if row is None:
@@ -150,6 +153,7 @@ class _QueueRun:
                     await self._count_first_attempts(queue)
                 effect = await self.due.run_row(self.message, self.cell, row)
             self._unsaved_bytes += effect.size_bytes
+            self.due.pacer.track(effect)
             self._started.append((row, effect, self.due.committer.add(effect)))
 
     async def _count_first_attempts(self, queue: Queue) -> None:
@@ -188,6 +192,7 @@ class _QueueRun:
         """Overwrite queued reminders and tells in the database; raise GiveBack if that fails."""
         size_bytes = sum(len(row.call) + limits.ROW_BYTES for row in rows)
         effect = Effect(self.cell, attempts=rows, size_bytes=size_bytes, is_turn=False)
+        self.due.pacer.track(effect)
         if await self.due.committer.add(effect) is not Outcome.SAVED:
             raise GiveBack(effect.why)
 

@@ -19,6 +19,7 @@ from parti.entities._model.sending import Send
 from parti.entities._model.wire import Call, pack
 from parti.entities._runtime.common import Common, DatabaseUnavailableError
 from parti.entities._runtime.due.agenda import Cursor, Poll, Queue, Room
+from parti.entities._runtime.due.pacer import Pacer
 from parti.entities._runtime.holdings import Holdings
 from parti.entities._runtime.records import Effect, Holding
 from parti.entities.stores import Due, EntityFilter, FilteredWindow, Page, Window
@@ -29,6 +30,7 @@ class Scheduler:
     """Polls the database for all partitions of a worker, one query at a time."""
 
     def __init__(self, common: Common, holdings: Holdings, send: Send) -> None:
+        self.pacer = Pacer()
         self._common = common
         self._held = holdings.held
         self._wake = holdings.changed
@@ -103,14 +105,16 @@ class Scheduler:
         while True:
             self._wake.clear()
             self._send_hints()
-            now_ms, room = self._common.now_ms(), self._room()
+            now_ms = self._common.now_ms()
             for holding in self._held.values():
                 holding.agenda.between_polls()
                 holding.agenda.end_waits(now_ms)
+            room = self._room()
             times = {holding: holding.agenda.next_poll_ms(room) for holding in self._held.values()}
             if due := sorted((one for one in times if times[one] <= now_ms), key=times.__getitem__):
                 await self._poll(due[: limits.BATCH_ITEMS_MAX], now_ms, room)
                 await asyncio.sleep(limits.POLL_PAUSE_S)
+                await self.pacer.wait()  # so that rows are not loaded faster than they can start
                 continue
             self._sleeps_until_ms = min(times.values(), default=math.inf)
             sleep_s = min((self._sleeps_until_ms - now_ms) / 1000, limits.TIDY_EVERY_S)
@@ -122,15 +126,21 @@ class Scheduler:
         """Return how many more due rows the worker may load. Further entities are admitted only
         when enough fit to justify a query.
         """
-        free = limits.DUE_ENTITIES_MAX - len(self._running)
-        claimed_bytes = sum(queue.size_bytes for queue in self._running)
+        queues = self._running.union(*(x.agenda.queues.values() for x in self._held.values()))
+        free = limits.DUE_ENTITIES_MAX - len(queues)
+        free_bytes = max(0, limits.DUE_BYTES_MAX - sum(queue.size_bytes for queue in queues))
         return Room(
             new_queues=free if 4 * free >= limits.DUE_ENTITIES_MAX else 0,
-            rows_per_queue=limits.DUE_PER_ENTITY_MAX if claimed_bytes < limits.DUE_BYTES_MAX else 1,
+            rows_per_queue=limits.DUE_PER_ENTITY_MAX if free_bytes else 1,
+            bytes_per_queue=min(free_bytes // max(1, len(queues)), limits.COMMIT_BYTES_TARGET),
         )
 
     async def _poll(self, holdings: list[Holding], now_ms: int, room: Room) -> None:
-        share = room._replace(new_queues=math.ceil(room.new_queues / len(holdings)))
+        share = room._replace(
+            new_queues=math.ceil(room.new_queues / len(holdings)),
+            new_bytes=limits.COMMIT_BYTES_TARGET // len(holdings),
+            backlog_polls=math.ceil(room.backlog_polls / len(holdings)),
+        )
         queries = [
             (holding, poll, bucket)
             for holding in holdings
@@ -211,5 +221,5 @@ def _buckets(holding: Holding) -> range:
 
 def _window(holding: Holding, poll: Poll, bucket: int) -> FilteredWindow:
     window = FilteredWindow(bucket, *holding.fence[:2], poll.from_ms, poll.rows_max)
-    window.filter = poll.filter
+    window.filter, window.bytes_max = poll.filter, poll.bytes_max
     return window

@@ -1,0 +1,55 @@
+"""Paces reminders and tells, so that a backlog leaves the event loop and the commits to calls too.
+
+A worker starts one message in each iteration of its loop, and saves turns in order. Without pacing,
+a call would wait for a turn of every late entity at each of its steps, and then for their commits.
+
+Only the start of a turn is paced. A running turn holds nothing, so slow ones delay no others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from parti.entities import _limits as limits
+from parti.entities._runtime.records import Effect
+
+
+class Pacer:
+    """Admits a few tasks in each iteration of the loop, in order, while commits keep up."""
+
+    def __init__(self) -> None:
+        self._starts = asyncio.Semaphore(limits.DUE_STARTS_MAX)
+        self._unsaved_rows = self._unsaved_bytes = 0
+        self._has_room = asyncio.Event()
+        self._has_room.set()
+
+    async def wait(self) -> None:
+        """Wait until a turn or a poll may start. Without a backlog, this does not suspend."""
+        loop = asyncio.get_running_loop()
+        await self._starts.acquire()
+        try:
+            if not self._has_room.is_set():
+                async with asyncio.timeout(limits.DUE_PACING_S_MAX):
+                    await self._has_room.wait()
+        except TimeoutError:
+            # The database may have failed. Waiting messages must notice that, or they delay moves.
+            self._has_room.set()
+        finally:
+            loop.call_soon(self._starts.release)
+
+    def track(self, effect: Effect) -> None:
+        """Count the writes of a reminder or tell until their commit has ended."""
+        rows, size_bytes = len(effect.due) + len(effect.attempts), effect.size_bytes
+        self._count(rows, size_bytes)
+        effect.outcome().add_done_callback(lambda _: self._count(-rows, -size_bytes))
+
+    def _count(self, rows: int, size_bytes: int) -> None:
+        self._unsaved_rows += rows
+        self._unsaved_bytes += size_bytes
+        if (
+            self._unsaved_rows < limits.DUE_UNSAVED_ROWS_MAX
+            and self._unsaved_bytes < limits.DUE_UNSAVED_BYTES_MAX
+        ):
+            self._has_room.set()
+        else:
+            self._has_room.clear()
