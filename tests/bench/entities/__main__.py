@@ -8,6 +8,7 @@ import click
 import uvloop
 
 from tests.bench.entities import (
+    backlog,
     faults,
     hosted,
     logs,
@@ -15,6 +16,7 @@ from tests.bench.entities import (
     primary,
     reminders,
     speed,
+    steady,
     tables,
     viewers,
 )
@@ -22,7 +24,7 @@ from tests.released.programs import RELEASES
 from tests.support.postgres import running_postgres, running_replicated
 
 PARTS = ("speed", "memory", "reminders", "logs", "primary", "faults", "host-cost", "host-faults")
-PARTS += ("tables", "table-cost", "viewers")
+PARTS += ("tables", "table-cost", "viewers", "steady", "backlog")
 
 
 @click.command()
@@ -31,21 +33,42 @@ PARTS += ("tables", "table-cost", "viewers")
 @click.option("--pgbouncer", is_flag=True, help="faults: use pgbouncer in transaction mode.")
 @click.option("--failover", is_flag=True, help="faults, host-faults: fail over to a standby.")
 @click.option(
-    "--against", type=click.Choice(list(RELEASES)[1:]), help="speed: compare with this release."
+    "--against",
+    type=click.Choice(list(RELEASES)[1:]),
+    help="speed, steady, backlog: compare with this release.",
 )
 @click.option("--entries", default=1_000_000, help="logs: the length of the long log.")
 @click.option("--entities", default=1_000_000, help="tables: the number of entities.")
+@click.option("--answers", default=300_000, help="steady: the number of remembered answers.")
+@click.option("--tells", default=250_000, help="backlog: the size of the larger backlog.")
+@click.option("--per-entity", default=10, help="backlog: the number of tells for each entity.")
 @click.option("--readers", default=10_000, help="viewers: the number of readers.")
 @click.option(
-    "--seconds", default=2.0, help="speed, primary, table-cost, viewers: time for each figure."
+    "--seconds",
+    default=2.0,
+    help="speed, steady, primary, table-cost, viewers: time for each figure.",
 )
 def main(
-    parts, *, calls, pgbouncer, failover, against, entries, entities, readers, seconds
+    parts,
+    *,
+    calls,
+    pgbouncer,
+    failover,
+    against,
+    entries,
+    entities,
+    answers,
+    tells,
+    per_entity,
+    readers,
+    seconds,
 ) -> None:
     """Measure entities on real clusters and databases; by default, run all parts."""
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
     known = {
         "speed": lambda postgres: speed.compare(postgres, seconds, release=against),
+        "steady": lambda postgres: steady.compare(postgres, answers, seconds, against),
+        "backlog": lambda postgres: backlog.small_and_large(postgres, tells, per_entity, against),
         "memory": lambda postgres: memory.asleep_and_awake(postgres, 100_000),
         "reminders": lambda postgres: reminders.late_and_overdue(postgres, 1_000_000),
         "logs": lambda postgres: logs.short_and_long(postgres, entries),

@@ -73,10 +73,10 @@ async def _measure(postgres: Postgres, count: int, seconds: float) -> list[str]:
         for _ in range(8):  # creates the rows, and lets the connection cache its plans
             await owner.commit(KEYS_PER_STORE // 8)
     for turns in TURNS_PER_COMMIT:
-        cpu_s, began_s = _cpu_s(postgres), time.monotonic()
+        cpu_s, began_s = server_cpu_s(postgres), time.monotonic()
         totals = await asyncio.gather(*(x.commit_until(turns, began_s + seconds) for x in owners))
         await owners[0].store.prune(1)  # deleting receipts is part of a turn's cost
-        cpu_s, wall_s = _cpu_s(postgres) - cpu_s, time.monotonic() - began_s
+        cpu_s, wall_s = server_cpu_s(postgres) - cpu_s, time.monotonic() - began_s
         lines.append(
             f"{count} stores, {turns} turns in a commit: {sum(totals) / cpu_s:,.0f} turns/s for "
             f"each core ({sum(totals) / wall_s:,.0f}/s on {cpu_s / wall_s:.2f} cores); "
@@ -88,7 +88,7 @@ async def _measure(postgres: Postgres, count: int, seconds: float) -> list[str]:
     return lines
 
 
-def _cpu_s(postgres: Postgres) -> float:
+def server_cpu_s(postgres: Postgres) -> float:
     """Return the CPU time of the server's processes, including those that have ended."""
     server = (postgres.folder / "data" / "postmaster.pid").read_text().split()[0]
     ticks = 0

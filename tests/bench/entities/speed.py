@@ -77,16 +77,16 @@ async def _measure(
             rates = {in_flight: dict.fromkeys(calls, 0.0) for in_flight in IN_FLIGHT}
             costs_s = {in_flight: dict.fromkeys(calls, 0.0) for in_flight in IN_FLIGHT}
             for in_flight, _, side in itertools.product(IN_FLIGHT, range(ROUNDS), calls):
-                pids = _pids(one if side == "entities" else other)
+                pids = pids_of(one if side == "entities" else other)
                 before_s, begun = cpu_s(pids), time.monotonic()
-                rate = await _rate(calls[side], in_flight, seconds / ROUNDS)
+                rate = await rate_of(calls[side], in_flight, seconds / ROUNDS)
                 rates[in_flight][side] += rate / ROUNDS
                 count = rate * (time.monotonic() - begun)
                 costs_s[in_flight][side] += (cpu_s(pids) - before_s) / count / ROUNDS
             return rates, costs_s
 
 
-def _pids(cluster: DevCluster) -> list[int]:
+def pids_of(cluster: DevCluster) -> list[int]:
     return [each.pid for member in cluster.members() for each in (member.sidecar, member.worker)]
 
 
@@ -102,7 +102,7 @@ def _plain_calls(client: parti.Client, url: str) -> dict[str, Call]:
     return calls
 
 
-async def _rate(call: Call, in_flight: int, seconds: float) -> float:
+async def rate_of(call: Call, in_flight: int, seconds: float) -> float:
     numbers, begun = itertools.count(), time.monotonic()
 
     async def caller() -> None:
