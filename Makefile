@@ -168,8 +168,8 @@ networks: test-deps ## The scenarios of `make long` that need root, because they
 	$(PYTEST) -m long tests/process/networks
 
 MINUTES ?= 60
-soak: compiled ## Move, replace and write for MINUTES, and check that the memory of each process levels off
-	PYTHONPATH=$(COMPILED) $(BIN)/python -m tests.bench.soak --minutes $(MINUTES)
+soak: compiled test-deps ## A week of production in an hour, or MINUTES of it; SOAK=--help lists the options
+	PYTHONPATH=$(COMPILED) $(BIN)/python -m tests.bench.soak --minutes $(MINUTES) $(SOAK)
 
 # The nodes' watches and proxies stall for a minute after this test, so only `make scenarios` runs it.
 OUTAGE := tests/kube/scenarios/test_outage.py

@@ -83,6 +83,7 @@ GROUPS: Final = {
     ),
     "trials of the benchmarks": Group(
         (
+            "bench/soak/test_command.py",
             "bench/test_commands.py",
             "process/http_workers/test_bench.py",
             "process/selftest/test_bench.py",

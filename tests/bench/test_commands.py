@@ -33,7 +33,6 @@ SHORT_RUNS = [
     ("members", "idle --members 3 --seconds 1", "PARTITIONS=16, SETTLE_S=0", "mean member"),
     ("overload.__main__", "python --only overload --brief", "", "0 targets missed"),
     ("since_release", "--rounds 1 --limit 0", "HOST_CALLS=256", "host"),
-    ("soak", "--minutes 0.1", "SAMPLE_S=0.2, REPLACEMENTS_MAX=2, GROWTH_MAX_MIB=64", "m3 worker"),
     ("streams", "", "STREAMS=5, ROUNDS=1, PAUSE_S=0.001", "cancellation"),
     ("warm", "cache pauses", "KEYS=100, MOVES=2", "pause with 16 MB"),
 ]
@@ -47,6 +46,7 @@ RUN_BY = {
     "long_calls": "process/partitions/test_long_calls.py",
     "pekko/__main__": "bench/pekko/test_command.py",
     "scaling": "kube/scenarios/test_scaling_bench.py",
+    "soak/__main__": "bench/soak/test_command.py",
     "tracing": "process/watching/test_cost.py",
 }
 # The programs of each benchmark, so that a missing program skips its test.
