@@ -103,7 +103,7 @@ def _field_as_msgpack(raw: Raw, codec: Codec | None) -> bytes:
         return pack(_from_json(raw))
     value = from_json(raw, codec.hint)
     # Prefer the literal conversion, which keeps nested data that the annotation does not describe.
-    with contextlib.suppress(*VALUE_ERRORS):
+    with contextlib.suppress(Exception):  # a validator may raise anything
         codec.unpack(data := pack(value))
         return data
     try:

@@ -19,6 +19,7 @@ from parti.entities._model.methods import Declared, Method, is_generator
 from parti.entities._model.previous import Step
 from parti.entities._model.saved_fields import json_entry
 from parti.entities._model.state import StateCodec, Values
+from parti.entities._model.typed_keys import Report, TypedKeys
 from parti.entities._model.values.annotations import AS_0_8, Spelled, as_release_0_8, of_entity
 from parti.entities._model.values.codec import warn_once
 from parti.entities._model.values.hints import options
@@ -62,6 +63,9 @@ class Kind:
             self._add_log(name, Spelled(*(entry_hint(x) or Any for x in hints[name])))
         self.state = StateCodec(self.name, self.fields, {x: self._default(x) for x in self.fields})
         self.loader = Loader(self.state, "`upgrade`")
+        self.keys = TypedKeys(self.state, (x.value_codec for x in self._entries.values()))
+        for field in self._entries.values():
+            field.keys = self.keys
         for method in self.methods.values():
             method.version = self.version
         lineage: Lineage = getattr(cls, LINEAGE_ATTRIBUTE)
@@ -129,7 +133,7 @@ class Kind:
 
     def initial(self) -> bytes:
         """Return the encoded state of an entity that has not been saved."""
-        return self.state.encode(self.state.defaults())
+        return self.keys.encode(self.state.defaults())
 
     def values_of(self, entity: object) -> Values:
         """Return an entity's fields; raise AttributeError if it has another public attribute."""
@@ -147,15 +151,20 @@ class Kind:
         With `holder`, its kept copy spares decoding its unchanged parts.
         """
         # fast path: the entity has no attribute besides its fields
-        if [*vars(entity)] == self._names:
+        if [*vars(entity)] == self._names and not self.keys.classes:
             return self.state.encode(vars(entity), holder)
         values = self.values_of(entity)
-        state = self.state.encode(values, holder)
+        state = self.keys.encode(values, holder, getattr(entity, "key", ""))
         vars(entity).update(values)
         return state
 
-    def restored(self, version: int, data: bytes, key: str = "") -> tuple[bytes, bytes]:
+    def restored(
+        self, version: int, data: bytes, key: str = "", report: Report | None = None
+    ) -> tuple[bytes, bytes]:
         """Return saved state in this version's form, and the data that this code does not know."""
+        return self.keys.loaded(*self._loaded(version, data, key), key, report)
+
+    def _loaded(self, version: int, data: bytes, key: str) -> tuple[bytes, bytes]:
         if version == self.version:
             return self.loader.load(data, None)
         if self.step is not None:

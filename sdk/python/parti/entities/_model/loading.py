@@ -20,6 +20,7 @@ from parti.entities._model.values import exact, records, unknown
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms, warn_once
 from parti.entities._model.values.compare import same
 from parti.entities._model.values.conform import Conformer
+from parti.entities._model.values.lenient import Lenient, unconverted
 from parti.entities._model.values.plain import pack, unpack
 from parti.entities._model.values.unions import UnknownMemberError
 from parti.entities._model.versions import origins
@@ -31,11 +32,13 @@ Stored = dict[str, Forms]
 class Loader:
     """Loads saved data for one codec; raises TypeError. `hook` names the method that upgrades."""
 
-    def __init__(self, state: StateCodec, hook: str) -> None:
+    def __init__(self, state: StateCodec, hook: str, *, converts: bool = True) -> None:
         self._state = state
         self._name = state.name
-        self._codecs = state.codecs
+        self._codecs = {x: y if converts else unconverted(y) for x, y in state.codecs.items()}
         self._hook = hook
+        # The types that release 0.8 did not see add defaults and names of classes to its states.
+        self._may_grow = converts and any(isinstance(x, Lenient) for x in state.codecs.values())
 
     def load(self, data: bytes, upgrade: Upgrade | None) -> tuple[bytes, bytes]:
         """Return saved data as this code encodes it, and its fields that have unknown data.
@@ -45,13 +48,27 @@ class Loader:
         if is_json := is_json_state(data):  # such as a repair's value, which no validator has seen
             data = state_as_msgpack(data, self._codecs)
         if upgrade is None and (found := self._as_saved(data)):
-            return found[0], b""
+            with contextlib.suppress(*VALUE_ERRORS):
+                if self._may_grow:  # the next turn must be able to save it
+                    self._state.encode(msgspec.structs.asdict(found[1]), loaded=True)
+                return found[0], b""
+        return self._by_field(data, upgrade, is_json=is_json)
+
+    def _by_field(
+        self, data: bytes, upgrade: Upgrade | None, *, is_json: bool
+    ) -> tuple[bytes, bytes]:
         stored = saved_fields.split(data, self._name)
         if upgrade is None:
             values = {name: self._field(name, stored.get(name)) for name in self._codecs}
         else:
             values, stored = self._upgraded(stored, upgrade)
-        state = self._state.encode(values, loaded=not is_json)
+        try:
+            state = self._state.encode(values, loaded=not is_json)
+        except VALUE_ERRORS:
+            if not self._may_grow:
+                raise
+            older = Loader(self._state, self._hook, converts=False)
+            return older._by_field(data, upgrade, is_json=is_json)
         known = saved_fields.split(state, self._name)
         kept = {name: one for name, one in stored.items() if self._has_unknown(name, one, known)}
         return state, saved_fields.joined(kept) if kept else b""
@@ -76,7 +93,7 @@ class Loader:
         state, tables = saved_fields.without_tables(data)
         if any(x not in self._codecs or self._codecs[x].unions.written(tables[x]) for x in tables):
             return None
-        with contextlib.suppress(msgspec.DecodeError):
+        with contextlib.suppress(Exception):  # reading field by field reports it
             if pack(struct := self._state.struct.unpack(state)) == state:
                 return state, struct
         return None

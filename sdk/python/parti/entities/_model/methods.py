@@ -247,8 +247,8 @@ class Method:
         def decode(name: int | str, data: Raw) -> Any:
             codec, forms = self.codec(name), _forms(call, name, data)
             try:
-                if msgpack and isinstance(call, Plan):
-                    value = codec.receive_saved(forms)
+                if isinstance(call, Plan):
+                    value = codec.receive_saved(forms) if msgpack else codec.read_json(data)
                 else:
                     value = codec.receive(*forms, msgpack=msgpack)
             except msgspec.DecodeError as error:

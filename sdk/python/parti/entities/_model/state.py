@@ -101,7 +101,7 @@ class StateCodec:
                             for x, value, codec in named
                         }
                     )
-        except VALUE_ERRORS:
+        except Exception:  # noqa: BLE001, S110 - a validator may raise anything
             pass  # encoding is repeated field by field below, so that the error names the field
         conformer = Conformer()
         accepted = None if loaded else holder.state if holder else b""
@@ -150,7 +150,7 @@ class StateCodec:
 
     def _decoded(self, state: bytes) -> Values:
         if not saved_fields.may_have_exact(state):
-            with contextlib.suppress(msgspec.DecodeError):
+            with contextlib.suppress(Exception):  # decoding field by field reports it
                 values = msgspec.structs.asdict(self.struct.unpack(state))
                 if not self._has_hooks or pack(values) == state:
                     return values
@@ -230,7 +230,7 @@ class StateCodec:
             ours = [values[name] for name in decoded]
             if not comparison.same(ours, [*decoded.values()]) or comparison.aliased:
                 return None
-        except VALUE_ERRORS:
+        except Exception:  # noqa: BLE001 - the full procedure reports it
             return None
         state = saved_fields.joined({name: forms[name] for name in decoded})
         KEPT.keep(holder, state, decoded)

@@ -74,7 +74,7 @@ class Conformer:
         """Return the value as annotated; raise ValidationError if it cannot be converted."""
         if self._to_builtins:
             value = builtin_for(value, hint)
-        option = _matching(value, hint)
+        option = matching(value, hint)
         if option is None:
             return self._converted(value, hint)
         if is_mutable(value):
@@ -147,19 +147,24 @@ class Conformer:
         if len(entries) < len(mapping):
             raise ValidationError("two keys are equal after conversion to the annotated type")
         if not all(map(is_, [*entries, *entries.values()], [*mapping, *mapping.values()])):
-            mapping.clear()
-            for key, value in entries.items():
-                mapping[key] = value  # noqa: PERF403 - in place, and `Counter.update` adds
+            refill(mapping, entries)
 
     def _sequence(self, sequence: Any, option: Option) -> Any:
         items = [self.conform(*pair) for pair in zip(sequence, item_hints(option), strict=False)]
-        if all(map(is_, items, sequence)):
-            return sequence
-        if isinstance(sequence, tuple | frozenset):
-            return getattr(sequence, "_make", type(sequence))(items)
-        sequence.clear()
-        (sequence.update if isinstance(sequence, set) else sequence.extend)(items)
-        return sequence
+        return sequence if all(map(is_, items, sequence)) else refill(sequence, items)
+
+
+def refill(container: Any, content: Any) -> Any:
+    """Return a container with other content. A mutable one is changed in place."""
+    if isinstance(container, tuple | frozenset):
+        return getattr(container, "_make", type(container))(content)
+    container.clear()
+    if isinstance(container, dict):
+        for key, value in content.items():
+            container[key] = value  # `Counter.update` would add
+    else:
+        (container.update if isinstance(container, set) else container.extend)(content)
+    return container
 
 
 def builtin_for(value: Any, hint: Any) -> Any:
@@ -196,7 +201,7 @@ def _with_arguments(value: Any, hint: Any) -> Any:
     return None
 
 
-def _matching(value: object, hint: Any) -> Option | None:
+def matching(value: object, hint: Any) -> Option | None:
     """Return the member of the annotation of which the value is an instance, if there is one."""
     matches = [option for option in options(hint) if isinstance(value, option.cls)]
     if len(matches) > 1 and not all(records.fields(x.cls) and not x.args for x in matches):

@@ -3,12 +3,14 @@
 Its workers cannot decode such a part from its plain form, so they need an exact form. And it kept
 any value there as it was, so one that does not fit the annotation only causes a warning. A value
 gets its annotated type only from a plain form, which names no type, and only if nothing is lost.
+That release ran no validator of a class that it did not see, so any error keeps a saved value, too.
 """
 
 from __future__ import annotations
 
 import contextlib
 import copy
+import functools
 from collections import Counter
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
@@ -45,12 +47,21 @@ def codec_for(hint: Spelled, title: str) -> Codec:
     return Codec(hint, title) if older is None else Lenient(hint, older, {*hidden} - _UNTYPED)
 
 
+def unconverted(codec: Codec) -> Codec:
+    """Return a codec that reads plain forms only as release 0.8 did."""
+    if isinstance(codec, Lenient):
+        codec = copy.copy(codec)
+        codec.converts = False
+    return codec
+
+
 class Lenient(Codec):
     """The codec of such an annotation. `hidden` has the classes that release 0.8 did not see."""
 
     def __init__(self, hint: Spelled, older: Codec, hidden: set[type]) -> None:
         super().__init__(hint, older.title)
         self.older = older
+        self.converts = True
         older.is_ordinary = None  # it would pass values that msgspec then refuses
         self._has_models = any("[" in cls.__name__ for cls in hidden)
         self._is_unreadable = bool(hidden) and not self._is_read_by_msgspec()
@@ -59,14 +70,14 @@ class Lenient(Codec):
 
     def conformed(self, value: Any, conformer: Conformer) -> Any:
         """Convert only the parts of a value that release 0.8 has converted, if it could."""
-        with contextlib.suppress(*VALUE_ERRORS):
+        with contextlib.suppress(Exception):
             return conformer.attempt(value, self.hint, keep_types=True)
         try:
             with as_release_0_8():
                 value = self.older.conformed(value, conformer)
         except (*VALUE_ERRORS, NameError):
             return super().conformed(value, conformer)
-        with contextlib.suppress(*VALUE_ERRORS):
+        with contextlib.suppress(Exception):
             return Conformer().attempt(value, self.hint, keep_types=True)
         return self._kept(value)
 
@@ -98,9 +109,12 @@ class Lenient(Codec):
         self, data: bytes | Raw, exact_data: bytes, members: bytes = b"", *, msgpack: bool
     ) -> Any:
         """Decode an argument or a result without losing what release 0.8 delivered."""
+        if not msgpack:  # with an error of its own, a validator may refuse a new value
+            read = functools.partial(Codec.read_json, data=data)
+            return self._either(read, data, msgpack=False, errors=VALUE_ERRORS)
         return self._either(
-            lambda x: Codec.receive(x, data, exact_data, members, msgpack=msgpack),
-            data if msgpack and not exact_data else b"",
+            lambda x: Codec.receive(x, data, exact_data, members, msgpack=True),
+            b"" if exact_data else data,
         )
 
     def naming_form(self, value: Any) -> bytes:
@@ -130,12 +144,20 @@ class Lenient(Codec):
         return self.conformed(value, Conformer(keep_classes=True)) if self._has_models else value
 
     def _either(
-        self, call: Callable[[Codec], T], given: bytes | Raw = b"", *, msgpack: bool = True
+        self,
+        call: Callable[[Codec], T],
+        given: bytes | Raw = b"",
+        *,
+        msgpack: bool = True,
+        errors: tuple[type[Exception], ...] = (Exception,),
     ) -> T:
         """Call this codec, or the older one if only that succeeds or keeps a part of `given`."""
+        if given and not self.converts:
+            with as_release_0_8():
+                return call(self.older)
         try:
             result = call(self)
-        except VALUE_ERRORS:
+        except errors:
             with contextlib.suppress(*VALUE_ERRORS, NameError), as_release_0_8():
                 return self._kept(call(self.older))
             raise
@@ -152,7 +174,7 @@ class Lenient(Codec):
     def _is_plain(self, value: Any) -> bool:
         if self.is_ordinary is not None and self.is_ordinary((value,)):
             return True
-        with contextlib.suppress(*VALUE_ERRORS):
+        with contextlib.suppress(Exception):
             return same(value, self.unpack(pack(value)))
         return False
 
@@ -167,7 +189,7 @@ class Lenient(Codec):
         classes = {x.cls for x in records.parts_outside_models(self.hint)}
         if self.unions.table or any(x.__module__ == "collections" for x in classes):
             return False
-        with contextlib.suppress(TypeError):
+        with contextlib.suppress(*FAILURES):
             views = {repr(msgspec.inspect.type_info(x.hint)) for x in (self, self.older)}
             return self.is_native and self.older.is_native and len(views) == 1
         return False

@@ -13,7 +13,7 @@ from parti.entities._model.activity import ACTIVITY, SharedCall, Turn
 from parti.entities._model.answers import EntityError, answer, error_answer
 from parti.entities._model.entity import Entity, Surroundings, new_entity
 from parti.entities._model.kinds import Kind, kind_for
-from parti.entities._model.methods import Method
+from parti.entities._model.methods import Arguments, Method
 from parti.entities._model.unknown_fields import UnknownFields
 from parti.entities._model.values.codec import warn_once
 from parti.entities._model.wire import within_limit
@@ -49,7 +49,7 @@ class PythonCode:
         """Run a turn and return its answer. If it raises, neither effect nor state has changed."""
         kind: Kind = target.kind
         method: Method = target.method
-        cell, arguments = effect.cell, target.arguments
+        cell, arguments = effect.cell, _arguments(target)
         entity = instances.acquire(cell, kind, self._surroundings)
         if cell.instance is not None:
             self._indexes[kind].note(entity)
@@ -110,7 +110,7 @@ class PythonCode:
         method: Method = target.method
         if method.streams:
             return await self._first_chunk(cell, state, target, call, msgpack=msgpack)
-        arguments = target.arguments
+        arguments = _arguments(target)
         if cell.instance is None and kind.has_init:
             instances.acquire(cell, kind, self._surroundings)
         if cell.is_new and cell.unsaved is None:
@@ -194,7 +194,7 @@ class PythonCode:
                 check()
                 await refresh()
 
-        call.changes, (args, kwargs) = changes, target.arguments
+        call.changes, (args, kwargs) = changes, _arguments(target)
         await refresh()
         ACTIVITY.set(call)
         try:
@@ -233,6 +233,15 @@ class PythonCode:
         if len(state) > limits.STATE_BYTES_WARNING and kind not in self._large:
             self._large.add(kind)
             logger.warning("%s %r has %d bytes, which each turn encodes", *cell.id, len(state))
+
+
+def _arguments(target: Target) -> Arguments:
+    """Return the arguments of a call, in which keys have the same types as in the state."""
+    keys, method, (args, kwargs) = target.kind.keys, target.method, target.arguments
+    if keys.classes:
+        args = [keys.typed(x, method.codec(at)) for at, x in enumerate(args)]
+        kwargs = {name: keys.typed(x, method.codec(name)) for name, x in kwargs.items()}
+    return args, kwargs
 
 
 def _is_idle(turn: Turn, kind: Kind, state: bytes, before: bytes) -> bool:

@@ -25,7 +25,7 @@ from parti.entities._model.logs import Bounds, Entry
 from parti.entities._model.methods import Arguments
 from parti.entities._model.saved_fields import SavedFields, take_lists
 from parti.entities._model.state import Values
-from parti.entities._model.values.codec import VALUE_ERRORS, Codec, Forms
+from parti.entities._model.values.codec import Codec, Forms
 from parti.entities._model.values.decoding import Builder
 from parti.entities._model.values.plain import pack, unpack
 from parti.entities._model.versions.recorded import Recorded
@@ -154,7 +154,8 @@ class DryRun:
                 self._entry(kind, log, Entry(saved.version, entry), f"{name}, item {position}")
         old = SavedFields(data)
         with _reader(kind, lambda one: saved.version < one.version) as reader:
-            state, unknown = reader.restored(saved.version, data, key)
+            report = functools.partial(self._keys, name)
+            state, unknown = reader.restored(saved.version, data, key, report)
             values, codecs = reader.state.decode(state), reader.state.codecs
             unread = SavedFields(unknown).forms if unknown else {}
             for field, forms in unread.items():
@@ -177,6 +178,9 @@ class DryRun:
             self._converted_classes(kind.name, values, converted, name)
             values = converted
         self._fields(kind, reader, before, values, name, converted=saved.version < kind.version)
+
+    def _keys(self, name: str, text: str, *, hides_rows: bool) -> None:
+        self._note(_AMBIGUOUS if hides_rows else _CHANGES, text, "" if hides_rows else name)
 
     def _fields(
         self,
@@ -301,7 +305,7 @@ class DryRun:
         if not codec.unions.table or forms.exact or forms.members:
             return
         found: list[list[str]] = []
-        with contextlib.suppress(*VALUE_ERRORS):  # it may fit only after `upgrade`
+        with contextlib.suppress(Exception):  # it may fit only after `upgrade`, or not be valid
             Builder(saved=True, ambiguous=found).build(unpack(forms.plain), codec.hint)
         for names in dict.fromkeys(map(tuple, found)):
             text = f"{codec.title} has a value that fits {' and '.join(names)}"

@@ -1,0 +1,165 @@
+"""Gives one type to a key wherever it occurs, if release 0.8 took its annotation for `Any`.
+
+That release saved the `UUID` of a JSON caller as a text, which no `UUID` finds. So the texts and
+numbers that stand for such a class are converted, although `lenient.py` keeps other values. That
+includes arguments and the values beside the keys, because a program looks rows up with them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import functools
+from collections import Counter, abc, deque
+from collections.abc import Callable, Iterable
+from operator import is_
+from types import GenericAlias, NoneType
+from typing import Any, Final
+
+from parti.entities._model.values import records
+from parti.entities._model.values.annotations import as_release_0_8
+from parti.entities._model.values.codec import Codec
+from parti.entities._model.values.conform import matching, refill
+from parti.entities._model.values.decoding import Reader
+from parti.entities._model.values.hints import (
+    Option,
+    cached,
+    entry_hints,
+    generic_parts,
+    item_hints,
+    options,
+)
+from parti.entities._model.values.lenient import Lenient
+from parti.entities._model.values.ordinary import check_of
+from parti.entities._model.values.plain import to_json
+
+_SEQUENCES: Final = (list, tuple, set, frozenset, deque)
+_ordinary_check: Final = cached(lambda hint: check_of([hint]))
+
+
+def hidden_key_classes(codecs: Iterable[Codec]) -> frozenset[type]:
+    """Return the classes in dicts' keys and sets' members that release 0.8 did not see."""
+    found: set[type] = set()
+    for codec in (x for x in codecs if isinstance(x, Lenient)):
+        with as_release_0_8():
+            seen = _key_classes(codec.older.hint)
+        found.update(_key_classes(codec.hint) - seen)
+    return frozenset(found - {str, object, NoneType, *_SEQUENCES})
+
+
+class KeyConversion:
+    """One conversion to the classes of keys. It changes mutable objects in place."""
+
+    def __init__(self, classes: frozenset[type]) -> None:
+        self._classes = classes
+        self._undo: list[Callable[[], None]] = []
+        self.has_doubles = False  # a dict has a key in two forms, and keeps both rows
+
+    @property
+    def has_edited(self) -> bool:
+        """Whether an object was changed in place."""
+        return bool(self._undo)
+
+    def convert(self, value: Any, codec: Codec) -> Any:
+        """Return a field, an entry or an argument with its keys converted."""
+        is_ordinary = _ordinary_check(codec.hint)
+        if not isinstance(codec, Lenient) or (is_ordinary and is_ordinary((value,))):
+            return value
+        return self._typed(value, codec.hint)
+
+    def undo(self) -> None:
+        """Restore the objects that were changed in place."""
+        while self._undo:
+            self._undo.pop()()
+
+    def _typed(self, value: Any, hint: Any, *, is_key: bool = False) -> Any:
+        if type(value) in (str, int, float):
+            if type(value) is hint or matching(value, hint):
+                return value
+            has_key_class = any(x.cls in self._classes for x in options(hint))
+            return _as_argument(value, hint) if has_key_class else value
+        if self._classes.isdisjoint(_classes_within(hint)):
+            return value
+        if option := matching(value, hint) or _intended(value, hint):
+            if isinstance(value, dict):
+                self._mapping(value, option)
+            elif isinstance(value, _SEQUENCES):
+                return self._sequence(value, option, is_key=is_key or isinstance(value, abc.Set))
+            elif records.fields(option.cls):
+                return self._record(value, option, is_key=is_key)
+        return value
+
+    def _mapping(self, mapping: dict[Any, Any], option: Option) -> None:
+        key_hint, hint, named = entry_hints(option)
+        if declared := records.fields(option.cls):
+            named = {x.key: records.field_hints(option)[name] for name, x in declared.items()}
+        entries: dict[Any, Any] = {}
+        for key, row in mapping.items():
+            typed = self._typed(key, key_hint, is_key=True)
+            if typed is not key and typed != key and (typed in mapping or typed in entries):
+                typed, self.has_doubles = key, True
+            entries[typed] = self._typed(row, named.get(key, hint))
+        if not all(map(is_, [*entries, *entries.values()], [*mapping, *mapping.values()])):
+            self._undo.append(functools.partial(refill, mapping, {**mapping}))
+            refill(mapping, entries)
+
+    def _sequence(self, sequence: Any, option: Option, *, is_key: bool) -> Any:
+        pairs = zip(sequence, item_hints(option), strict=False)
+        items = [self._typed(item, hint, is_key=is_key) for item, hint in pairs]
+        if all(map(is_, items, sequence)):
+            return sequence
+        if not isinstance(sequence, tuple | frozenset):
+            self._undo.append(functools.partial(refill, sequence, [*sequence]))
+        return refill(sequence, items)
+
+    def _record(self, record: Any, option: Option, *, is_key: bool) -> Any:
+        if getattr(record, "model_config", {}).get("use_enum_values"):
+            return record
+        for name in records.fields(option.cls) or ():
+            part = getattr(record, name)
+            typed = self._typed(part, records.field_hints(option)[name], is_key=is_key)
+            if typed is not part:
+                if is_key:  # its hash must not change while a dict or set holds it
+                    record = copy.copy(record)
+                else:
+                    self._undo.append(functools.partial(records.assign, record, name, part))
+                records.assign(record, name, typed)
+        return record
+
+
+def _as_argument(value: Any, hint: Any) -> Any:
+    """Return what JSON gives for a value, or for a key, where even a number is a text."""
+    of_values, of_keys = _readers(hint)
+    with contextlib.suppress(Exception):  # the application's class may raise anything
+        return of_values.read_json(to_json(value))
+    with contextlib.suppress(Exception):
+        if type(value) is str:
+            return next(iter(of_keys.read_json(to_json({value: None}))))
+    return value
+
+
+def _intended(value: Any, hint: Any) -> Option | None:
+    """Return the only member of an annotation that a kept dict, sequence or model stands for."""
+    if isinstance(value, dict):
+        found = [x for x in options(hint) if issubclass(x.cls, dict) or records.fields(x.cls)]
+    elif isinstance(value, _SEQUENCES):
+        found = [x for x in options(hint) if issubclass(x.cls, (*_SEQUENCES, abc.Set))]
+    else:
+        found = [x for x in options(hint) if isinstance(value, generic_parts(x.cls)[0])]
+    return found[0] if len(found) == 1 else None
+
+
+@cached
+def _readers(hint: Any) -> tuple[Reader, Reader]:
+    return Reader(hint), Reader(GenericAlias(dict, (hint, None)))
+
+
+@cached
+def _classes_within(hint: Any) -> frozenset[type]:
+    return frozenset(x.cls for _, choices in records.places(hint) for x in choices)
+
+
+def _key_classes(hint: Any) -> Counter[type]:
+    parts = (x for _, choices in records.places(hint) for x in choices if x.args)
+    keyed = (x for x in parts if issubclass(x.cls, abc.Mapping | abc.Set))
+    return Counter(cls for x in keyed for cls in _classes_within(entry_hints(x)[0]))
