@@ -1,11 +1,20 @@
-"""Release 0.8 and today's code read each other's values, and its files of shapes still pass."""
+"""Today's code serves the programs, the values and the files of shapes of releases 0.8 and 0.9."""
 
 import json
+import os
+import shutil
 import subprocess
 
 import pytest
 
-from tests.released.programs import RELEASE_0_8, ROOT, TODAY, released
+from tests.released.programs import RELEASE_0_8, RELEASE_0_9, ROOT, TODAY, released
+
+
+def run(release, module, *words):
+    command = release.with_sdk(f"tests.parti.entities.spellings.{module}", *map(str, words))
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr[-5_000:]
+    return json.loads(done.stdout)
 
 
 @pytest.mark.external
@@ -16,10 +25,27 @@ def test_both_releases_read_what_the_other_has_written(count, tmp_path):
     found = {}
     for action in ("write", "read"):
         for own, other in (("0.8", "main"), ("main", "0.8")):
-            words = (action, own, other, str(tmp_path), str(count))
-            command = releases[own].with_sdk("tests.parti.entities.spellings.places", *words)
-            done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-            assert done.returncode == 0, done.stderr[-5_000:]
-            found[action, own] = json.loads(done.stdout)
+            found[action, own] = run(releases[own], "places", action, own, other, tmp_path, count)
     assert count * 0.6 < found["write", "0.8"]["classes"] < count  # it cannot start the others
     assert found["read", "main"] == found["read", "0.8"] == found["write", "0.8"]
+
+
+@pytest.mark.external
+@pytest.mark.timeout(1_800)
+@pytest.mark.parametrize("count", [13, pytest.param(91, marks=pytest.mark.long)])
+def test_rows_are_found_added_and_removed_after_an_upgrade(count, tmp_path):
+    """13 seeds have each key, row and field, and 91 each field with each key and row."""
+    replayed = os.environ.get("PARTI_REGISTRY_SEED")
+    seeds = (int(replayed), int(replayed) + 1) if replayed else (0, count)
+    folders = [tmp_path / name for name in ("0.8", "0.9", "0.8-then-0.9")]
+    filled = []
+    for release, folder in zip((RELEASE_0_8, RELEASE_0_9), folders, strict=False):
+        folder.mkdir()
+        filled += run(released(release), "usage", "fill", *seeds, folder)
+    shutil.copytree(folders[0], folders[2])
+    run(released(RELEASE_0_9), "usage", "extend", *seeds, folders[2])
+    *direct, in_two_steps = run(TODAY, "usage", "verify", *seeds, *folders)
+    assert direct == filled
+    if not replayed:
+        assert all(one["entities"] > count * 2 for one in (*direct, in_two_steps))
+        assert in_two_steps["doubles"] > 0
