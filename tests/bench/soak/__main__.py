@@ -40,7 +40,6 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.bench.soak", description=__doc__)
     parser.add_argument("--minutes", type=float, default=60)
     parser.add_argument("--release", choices=RELEASES, help="run this version; 0.9.0 or later")
-    parser.add_argument("--value-bytes", type=int, default=256, help="the store's largest value")
     parser.add_argument("--out", type=Path, help="a new folder; default: one in bench-results")
     parser.add_argument("--judge", type=Path, metavar="OUT", help="only judge an earlier run")
     given = parser.parse_args()
@@ -53,7 +52,7 @@ def main() -> int:
     folder.mkdir(parents=True)
     print(f"parti {programs.version} for {given.minutes:g} minutes, in {folder}", flush=True)
     with suppress(KeyboardInterrupt, asyncio.CancelledError):  # the verdict reports the early end
-        uvloop.run(soak(folder, programs, given.minutes * 60, given.value_bytes))
+        uvloop.run(soak(folder, programs, given.minutes * 60))
     return report(folder)
 
 

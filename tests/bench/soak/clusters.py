@@ -29,6 +29,7 @@ LASTING: Final = ("m1", "m2")
 RESTARTED: Final = "m3"
 SENDER: Final = "sender"
 PARTITIONS: Final = 128
+SNAPSHOT_EVERY_BYTES: Final = 1 << 20  # with the default, the log would grow for the whole hour
 
 
 @dataclass(frozen=True)
@@ -100,6 +101,7 @@ class Cluster:
     async def _add_containers(self, pod: Pod) -> None:
         flags = ["--advertise-address", pod.peer.replace(HOST, VIA)]
         flags += ["--unhealthy-failover-ms", "4000"]
+        flags += ["--snapshot-every-bytes", str(SNAPSHOT_EVERY_BYTES)]
         await self.network.add(pod.name, [int(pod.peer.rpartition(":")[2])])
         add = {PYTHON: self._add_python, HOSTED: self._add_hosted, GATEWAY: self._add_gateway}
         await add[self.name](pod, self._sidecar(pod, *flags))

@@ -18,6 +18,7 @@ import aiohttp
 import parti
 from parti_cli.dev.launching import import_path_environment
 from parti_common.net.credentials import load_credentials
+from parti_kv.limits import HISTORY_EVENTS_MAX
 from parti_operator.admin_client import GrpcSidecars
 from parti_proto import admin_pb2
 from tests.bench.soak.callers import SdkCaller
@@ -32,18 +33,17 @@ RECONNECT_S: Final = 3  # after a fault, for links that wait before they dial ag
 CUTS: Final = ([("m1", "m2")], [("m1", "m3"), ("m2", "m3")], [("m1", "m2"), ("m2", "m3")])
 WRITES: Final = 50  # that are sent together
 STORED_KEYS: Final = 2_000
+VALUE_BYTES_MAX: Final = 256
 
 
 class Events:
-    def __init__(
-        self, cluster: Cluster, traffic: Traffic, recorder: Recorder, value_bytes: int
-    ) -> None:
+    def __init__(self, cluster: Cluster, traffic: Traffic, recorder: Recorder) -> None:
         self._cluster, self._traffic, self._recorder = cluster, traffic, recorder
-        self._value_bytes = value_bytes
         self._first = cluster.pods[LASTING[0]]
         identity = load_credentials(cluster.folder / "operator")
         self._operator = GrpcSidecars(lambda *_: None, lambda _: identity)
         self._random = Random(2)
+        self._keys = itertools.count()
         self._alone = asyncio.Lock()  # faults and maintenance take turns
 
     async def poll(self, _: int) -> None:
@@ -57,11 +57,16 @@ class Events:
                 async with session.get(f"http://{self._cluster.pods[name].http}/metrics") as page:
                     await page.read()
 
-    async def store_writes(self, number: int) -> None:
+    async def fill_store(self) -> None:
+        """Fill the history for watches and the retained log, which would look like a leak."""
+        for number in range((HISTORY_EVENTS_MAX + STORED_KEYS) // (2 * WRITES)):
+            await self.store_writes(number)
+
+    async def store_writes(self, _: int) -> None:
         """Replace the store's oldest keys by new ones, through a new client."""
         async with parti.Client(self._first.app) as client, asyncio.TaskGroup() as group:
-            for key in range(number * WRITES, (number + 1) * WRITES):
-                value = self._random.randbytes(self._random.randint(0, self._value_bytes))
+            for key in itertools.islice(self._keys, WRITES):
+                value = self._random.randbytes(self._random.randint(0, VALUE_BYTES_MAX))
                 group.create_task(client.kv.put(f"soak/{key}", value))
                 group.create_task(client.kv.delete(f"soak/{key - STORED_KEYS}"))
 

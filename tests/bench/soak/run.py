@@ -21,7 +21,7 @@ from tests.bench.soak.records import End, Recorder, Run
 from tests.bench.soak.sampling import SAMPLES_PER_MINUTE, Sampler
 from tests.bench.soak.schedule import Schedule, rounds_per_hour
 from tests.bench.soak.traffic import Traffic
-from tests.bench.soak.verdict import is_exact
+from tests.bench.soak.verdict import TREND_S_MIN, is_exact
 from tests.released.programs import Programs
 from tests.support.postgres import Postgres, running_postgres
 
@@ -29,7 +29,7 @@ DUMPS_PER_HOUR: Final = 7
 LAST_TELLS_S: Final = 90  # a tell whose worker was killed waits for up to 30 s
 
 
-async def soak(folder: Path, programs: Programs, seconds: float, value_bytes: int) -> None:
+async def soak(folder: Path, programs: Programs, seconds: float) -> None:
     """Run the soak, and write its records into the folder."""
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, asyncio.current_task().cancel)
     recorder, began = Recorder(folder), os.times()
@@ -46,8 +46,7 @@ async def soak(folder: Path, programs: Programs, seconds: float, value_bytes: in
             loads[cluster] = Traffic(name, [await _caller(cluster, x, stack) for x in LASTING])
             await loads[cluster].write_documents()
             print(f"the cluster {name} serves", flush=True)
-        recorder.reset_clock()
-        await _run_steps(Schedule(recorder, seconds), loads, postgres, value_bytes)
+        await _run_steps(Schedule(recorder, seconds), loads, postgres)
         await asyncio.gather(*(_record_balances(traffic, recorder) for traffic in loads.values()))
     ended = os.times()
     recorder.add(End((sum(ended[:4]) - sum(began[:4])) / (ended.elapsed - began.elapsed)))
@@ -60,20 +59,22 @@ async def _caller(cluster: Cluster, pod: str, stack: AsyncExitStack) -> Caller:
     return (RouteCaller if cluster.name == HOSTED else GatewayCaller)(session, cluster.entries[pod])
 
 
-async def _run_steps(
-    schedule: Schedule, loads: dict[Cluster, Traffic], postgres: Postgres, value_bytes: int
-) -> None:
+async def _run_steps(schedule: Schedule, loads: dict[Cluster, Traffic], postgres: Postgres) -> None:
     async def dump(_: int) -> None:
         await asyncio.to_thread(postgres.run, "pg_dump", "--file=dump.sql", postgres.url)
 
+    events = {x.name: Events(x, traffic, schedule.recorder) for x, traffic in loads.items()}
+    if schedule.seconds >= TREND_S_MIN:
+        await events[PYTHON].fill_store()
+    schedule.recorder.reset_clock()
     async with asyncpg.create_pool(postgres.url, min_size=1, max_size=1) as pool:
         sampler = Sampler(list(loads), pool, schedule.recorder)
         async with asyncio.TaskGroup() as group:
             group.create_task(schedule.repeat("all", sampler.sample, 60 * SAMPLES_PER_MINUTE))
             group.create_task(schedule.repeat("all", dump, DUMPS_PER_HOUR))
             for cluster, traffic in loads.items():
-                events = Events(cluster, traffic, schedule.recorder, value_bytes)
-                for step, count in rounds_per_hour(cluster.name, traffic, events).items():
+                steps = rounds_per_hour(cluster.name, traffic, events[cluster.name])
+                for step, count in steps.items():
                     group.create_task(schedule.repeat(cluster.name, step, count))
         await sampler.sample(0)  # for the peaks and exits of the last rounds
 
