@@ -143,10 +143,19 @@ def test_a_handler_that_is_slow_to_return_its_generator_leaves_the_slots_to_othe
     assert used_capacity(calls, SLOTS, 20, 32) >= 0.7, summary(calls)
 
 
-@pytest.mark.parametrize("burst", [0, 100])
+@pytest.mark.parametrize("burst", [0, 200])
 def test_more_endless_streams_than_slots_keep_taking_turns(burst):
-    viewers, short = steady(3, 8, ENDLESS_S, 32), steady(1, 8, 0.1, 32)
-    surplus = Caller("burst", [Job("burst", 2, 8, 1) for _ in range(burst)])
+    viewers, short = steady(3, 8, ENDLESS_S, 32), steady(1, 8, 0.4, 32)
+    surplus = Caller("burst", [Job("burst", 2, 8, 0.4) for _ in range(burst)])
     queues.play(worker_of("generator"), [short, viewers, surplus])
     assert all(call.ran for call in viewers.calls if call.sent_s > 16)
-    assert all(call.timely for call in short.calls if call.sent_s > 16)
+    assert all(call.timely and call.took_s < 4 for call in short.calls if call.sent_s > 16)
+
+
+def test_an_impatient_caller_does_not_stop_patient_generators_from_taking_turns():
+    first = Caller("first", [Job("first", 0, 60, 8)])
+    long = Caller("long", [Job("long", 10, 60, 8) for _ in range(3 * SLOTS)])
+    impatient, newcomer = steady(2, 0.1, 0, 20, from_s=10), steady(1, 10, 0, 14, from_s=13)
+    queues.play(worker_of("generator"), [first, long, impatient, newcomer])
+    assert all(call.timely for call in long.calls)
+    assert all(call.ran for call in newcomer.calls)

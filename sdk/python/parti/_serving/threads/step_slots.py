@@ -15,7 +15,7 @@ from collections import deque
 from typing import Final
 
 from parti import _limits as limits
-from parti._runtime.waiting import left_ms, timeout_of
+from parti._runtime.waiting import left_ms, notice_ms, timeout_of
 from parti._values import Message, boottime_ms
 from parti_common.overload import SAMPLES, Backlog
 
@@ -105,7 +105,7 @@ class Steps:
         if is_complete and not self._message.ending:  # endless generators return at a move
             slots.times_ms.append(self._worked_ms)
             slots.backlog.ended(self._worked_ms, math.inf, timeout_ms)
-        margin_ms = 0 if is_complete else CANCEL_SHARE * timeout_ms
+        margin_ms = 0 if is_complete else CANCEL_SHARE * timeout_ms + notice_ms(timeout_ms)
         is_late = left_ms(self._message, boottime_ms()) <= margin_ms
         if is_late and 2 * self._waited_ms >= timeout_ms and self._may_end():
             slots.backlog.missed(timeout_ms)
