@@ -69,6 +69,28 @@ async def test_a_subscription_that_keeps_being_interrupted_is_logged(monkeypatch
     await asyncio.wait({reading})
 
 
+@pytest.mark.parametrize("reason", [parti.Reason.DEADLINE_EXCEEDED, parti.Reason.CANCELLED])
+@pytest.mark.parametrize(("lasts_s", "warnings"), [(5, 1), (3_600, 0)])
+async def test_a_quiet_subscription_is_renewed_without_a_warning(
+    monkeypatch, caplog, reason, lasts_s, warnings
+):
+    lasted_s = []
+
+    async def quiet(*_):
+        yield b""
+        if len(lasted_s) < 24:
+            lasted_s.append(lasts_s)
+            raise parti.UnknownOutcome("its time is over, or its partition moves", reason)
+
+    clock = SimpleNamespace(time=time.time, monotonic=lambda: sum(lasted_s))
+    monkeypatch.setattr(sending, "time", clock)
+    monkeypatch.setattr(sending, "PAUSES", Schedule(0, 0))
+    monkeypatch.setattr(sending.Caller, "_open", quiet)
+    events = sending.Caller(None, "a", 60, {}).subscribe(Call("Log.follow"), "")
+    assert await anext(events, None) is None
+    assert (len(lasted_s), len(caplog.records)) == (24, warnings)
+
+
 # Whether the worker confirms the subscription, whether it dies, and after how many seconds.
 CRASH, SLOW_CRASH, RARE_CRASH = (True, True, 1), (True, True, 590), (True, True, 610)
 INSTANT_CRASH, MOVE = (False, True, 0), (True, False, 1)

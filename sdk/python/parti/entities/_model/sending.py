@@ -70,6 +70,7 @@ class _InterruptedError(Exception):
 
 # What ends an attempt without a verdict on the call. A closed client raises RuntimeError.
 _FAILURES: Final = (_InterruptedError, NotExecuted, UnknownOutcome, RuntimeError)
+_STABLE_S: Final = 60.0  # a subscription that has lasted this long works, even without a result
 
 
 @dataclass(slots=True)
@@ -148,6 +149,7 @@ class Caller:
         last_failure = ""
         while True:
             ids, confirmed = EventIds[Received](after, subscription=True), False
+            opened_s = time.monotonic()
             try:
                 async with aclosing(self._open(call, TIMEOUT_MS_MAX / 1000)) as chunks:
                     chunk = await _first(chunks, attempts.left_s(time.monotonic()), last_failure)
@@ -170,9 +172,7 @@ class Caller:
                     await _pause(attempts, error)
                     continue
                 _raise_unless_renewable(attempts, error)
-                if backoff.failures == QUIET_FAILURES_MAX:
-                    text = "the subscription %s of %r keeps being interrupted without a result: %s"
-                    logger.warning(text, call.call, self.key, error)
+                self._note_interruption(call, error, backoff, time.monotonic() - opened_s)
             await asyncio.sleep(backoff.next_s(PAUSES))
             attempts = Attempts(time.monotonic() + extra_s, self.timeout_s, attempts.died_s)
             call.until_ms = 0 if shared else self.deadline_ms()
@@ -195,6 +195,16 @@ class Caller:
                         after = ""
             except TimeoutError:
                 raise _unconfirmed(shared.failure) from None
+
+    def _note_interruption(
+        self, call: Call, error: Exception, backoff: Backoff, lasted_s: float
+    ) -> None:
+        """Reset the backoff after a long subscription, and warn once of several brief ones."""
+        if lasted_s >= _STABLE_S:
+            backoff.reset()
+        elif backoff.failures == QUIET_FAILURES_MAX:
+            text = "the subscription %s of %r keeps being interrupted without a result: %s"
+            logger.warning(text, call.call, self.key, error)
 
     def _open(self, call: Call, timeout_s: float) -> Any:
         return self.transport.stream(
