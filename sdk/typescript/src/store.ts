@@ -148,9 +148,12 @@ export class Store {
   ): Promise<AsyncGenerator<Change, void>> {
     const request = { ...read("/v1/watch", options), query: { prefix, after } };
     const events = follow(this.#transport, request);
-    await events.next(); // the event `start`
-    return (async function* () {
+    const watch = (async function* () {
+      let hasStarted = false;
       for await (const { data } of events) {
+        // A generator that has not begun runs no code when it is closed, and would keep the socket.
+        if (!hasStarted) yield; // for the event `start`
+        hasStarted = true;
         const { changes = [] } = data as { changes?: { deleted?: true; revision: number }[] };
         for (const change of changes) {
           const value = change.deleted ? undefined : bytesField(change, "value");
@@ -158,6 +161,8 @@ export class Store {
         }
       }
     })();
+    await watch.next();
+    return watch as AsyncGenerator<Change, void>;
   }
 
   async #write(method: "PUT" | "DELETE", key: Bytes, body: Bytes, options: WriteOptions) {

@@ -91,6 +91,25 @@ test("a watch that keeps being interrupted backs off and warns once", async (t) 
   assert.equal(warn.mock.callCount(), 1);
 });
 
+for (const how of ["return", "throw", "abort"])
+  test(
+    `a watch frees its socket at ${how} before its first read`,
+    { timeout: 30_000 },
+    async (t) => {
+      const closed: Promise<unknown>[] = [];
+      const { client } = await scripted(t, (response) => {
+        closed.push(once(response, "close"));
+        response.write("id: h:1\nevent: start\ndata: {}\n\n");
+      });
+      const stop = new AbortController();
+      const watch = await client.store.watch("", { signal: stop.signal });
+      if (how === "return") await watch.return();
+      else if (how === "throw") await assert.rejects(watch.throw(new Error("left")), /left/);
+      else stop.abort();
+      assert.equal((await Promise.all(closed)).length, 1);
+    },
+  );
+
 test("a watch resumes behind its last event", async (t) => {
   const changes = (n: number) => `id: h:${n}\ndata: {"changes":[{"key":"k","value":"${n}"}]}\n\n`;
   const start = "id: h:1\nevent: start\ndata: {}\n\n";
