@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+import parti
 from parti.entities import _limits as limits
 from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
@@ -28,9 +29,12 @@ async def box(store, monkeypatch):
 
 
 async def attempt(box, name, method="sell"):
-    """Send a call once, and return the worker's answer."""
+    """Send a call once, and return the worker's answer or failure."""
     call = json.dumps({"call": f"Till.{method}", "args": [name], "id": name})
-    return json.loads((await box.client.send(key="a", payload=call, timeout=30)).payload)
+    try:
+        return json.loads((await box.client.send(key="a", payload=call, timeout=30)).payload)
+    except parti.HandlerFailed as error:
+        return {"failed": error}
 
 
 async def sold(box):
