@@ -18,13 +18,14 @@ from tests.bench.entities import (
     speed,
     steady,
     tables,
+    takeover,
     viewers,
 )
 from tests.released.programs import RELEASES
 from tests.support.postgres import running_postgres, running_replicated
 
 PARTS = ("speed", "memory", "reminders", "logs", "primary", "faults", "host-cost", "host-faults")
-PARTS += ("tables", "table-cost", "viewers", "steady", "backlog")
+PARTS += ("tables", "table-cost", "viewers", "steady", "backlog", "takeover")
 
 
 @click.command()
@@ -69,6 +70,7 @@ def main(
         "speed": lambda postgres: speed.compare(postgres, seconds, release=against),
         "steady": lambda postgres: steady.compare(postgres, answers, seconds, against),
         "backlog": lambda postgres: backlog.small_and_large(postgres, tells, per_entity, against),
+        "takeover": lambda postgres: takeover.after_a_crash(postgres, 3_000_000),
         "memory": lambda postgres: memory.asleep_and_awake(postgres, 100_000),
         "reminders": lambda postgres: reminders.late_and_overdue(postgres, 1_000_000),
         "logs": lambda postgres: logs.short_and_long(postgres, entries),

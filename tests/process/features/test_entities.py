@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.bench.entities import faults, hosted, logs, memory, reminders, speed
+from tests.bench.entities import faults, hosted, logs, memory, reminders, speed, takeover
 from tests.support.postgres import Postgres, running_postgres
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
@@ -40,6 +40,12 @@ async def test_speed_is_compared_on_both_databases(
 
 async def test_short_and_long_logs_are_compared_on_both_databases(postgres: Postgres) -> None:
     assert (await logs.short_and_long(postgres, 500, turns=5)).count("CPU ratio") == 2
+
+
+@pytest.mark.long
+@pytest.mark.external
+async def test_a_host_takes_over_the_calls_of_a_crashed_one(postgres: Postgres) -> None:
+    await takeover.after_a_crash(postgres, 10_000)
 
 
 @pytest.mark.long
