@@ -6,8 +6,35 @@ The garbage collector counts objects, not bytes, so a few cycles can keep many l
 from __future__ import annotations
 
 import asyncio
+import gc
+import time
 from contextlib import suppress
 from typing import Any
+
+COLLECT_EVERY_S = 10.0
+# After a full collection, this multiple of its processor time passes before the next one.
+REST_FACTOR = 1_000
+
+
+def collect_regularly() -> None:
+    """Collect garbage for as long as the running loop lasts, unless the collector is disabled.
+
+    A process that raises the collector's thresholds must call this, because libraries and users'
+    code make cycles too. A full collection pauses a large heap for long, so it runs more rarely
+    there, and in between only the young objects are searched.
+    """
+    loop = asyncio.get_running_loop()
+
+    def collect(full_due_s: float) -> None:
+        if gc.isenabled() and loop.time() < full_due_s:
+            gc.collect(1)
+        elif gc.isenabled():
+            began_s = time.thread_time()
+            gc.collect()
+            full_due_s = loop.time() + REST_FACTOR * (time.thread_time() - began_s)
+        loop.call_later(COLLECT_EVERY_S, collect, full_due_s)
+
+    loop.call_later(COLLECT_EVERY_S, collect, 0.0)
 
 
 def drop_cancellation(task: asyncio.Task[Any]) -> None:

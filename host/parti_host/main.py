@@ -16,6 +16,7 @@ from parti.entities._hosting import (
     run_with_best_loop,
 )
 from parti_common.extras import why_not_imported
+from parti_common.garbage import collect_regularly
 from parti_common.logs import LogLevel, set_up_logs
 from parti_common.version import VERSION
 from parti_host.settings import SETTINGS, read_settings
@@ -65,6 +66,7 @@ async def _run() -> int:
     set_up_logs(settings.log_format, LogLevel.INFO, context={})
     logging.getLogger().handlers[0].addFilter(without_traceback)
     raise_limit()  # an application without batches needs a connection for each running turn
+    collect_regularly()
     on_stop_signals(host.stop)
     try:
         await host.run()

@@ -15,6 +15,7 @@ import msgspec
 import uvloop
 
 from parti_common.clocks import lease_clock_ms
+from parti_common.garbage import collect_regularly
 from parti_common.logs import LogFormat, set_up_logs
 from parti_gateway.access_log import AccessLog
 from parti_gateway.limits import CLIENTS_MAX
@@ -50,6 +51,7 @@ def main() -> None:
 
 
 async def _run(launch: Launch, access_log: AccessLog | None) -> bool:
+    collect_regularly()
     tls = Tls(Path(launch.tls_dir)) if launch.tls_dir else None
     reloading = asyncio.create_task(tls.run()) if tls else None
     control, clients, *links = (socket.socket(fileno=file) for file in launch.files)

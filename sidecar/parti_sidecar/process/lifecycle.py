@@ -16,6 +16,7 @@ import signal
 from collections.abc import Callable, Coroutine
 from typing import Any, Protocol, TypeVar
 
+from parti_common.garbage import collect_regularly
 from parti_common.logs import event
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.process.address_file import BoundAddresses, forget_addresses, publish_addresses
@@ -56,6 +57,7 @@ async def live(config: SidecarConfig, make: Callable[[Supervisor], Process]) -> 
         if addresses is not None:
             _announce(config, addresses)
             settle_memory()
+            collect_regularly()
             await _run_until_stopped(supervisor.failed, asked, _for_ever())
             await _drain(config, supervisor, process)
     finally:
