@@ -90,6 +90,7 @@ def url(tmp_path):
         ("dict[date, int]", "{TEXT: 1, 'soon': 2}", "{DAY: 1, 'soon': 2}"),
         ("dict[date | None, int]", "{TEXT: 1, None: 2}", "{DAY: 1, None: 2}"),
         ("dict[int, int]", "{'7': 1, 2.5: 2}", "{7: 1, 2.5: 2}"),
+        ("dict[Decimal, int]", "{7: 1}", "{Decimal(7): 1}"),
         ("dict[tuple[date, int], int]", "{(TEXT, 1): 1}", "{(DAY, 1): 1}"),
         ("Counter[date]", "Counter({TEXT: 2})", "Counter({DAY: 2})"),
         ("defaultdict[date, int]", "defaultdict(int, {TEXT: 2})", "defaultdict(int, {DAY: 2})"),
