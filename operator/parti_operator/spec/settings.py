@@ -19,6 +19,7 @@ _PORT_MAX: Final = 65_535
 _CONCURRENCY_MAX: Final = 4_096
 _TIMEOUT_MS_MAX: Final = 3_600_000
 _FAILOVER_MS_MIN: Final = 3_000
+_FAILOVER_VARIABLE: Final = "PARTI_UNHEALTHY_FAILOVER_MS"
 _HTTP_TEXTS: Final = {
     "healthPath": "PARTI_WORKER_HEALTH_PATH",
     "partitionsPath": "PARTI_WORKER_PARTITIONS_PATH",
@@ -48,7 +49,12 @@ def read_settings(spec: Section) -> Iterator[tuple[str, str]]:
     if spec.has("tracing"):
         yield from _of_tracing(spec.section("tracing"))
     if (timeouts := spec.section("timeouts")).has("unhealthyFailover"):
-        yield "PARTI_UNHEALTHY_FAILOVER_MS", str(_unhealthy_failover_ms(timeouts))
+        yield _FAILOVER_VARIABLE, str(_unhealthy_failover_ms(timeouts))
+
+
+def unhealthy_after_ms(cluster: ClusterSpec) -> int:
+    """Return `timeouts.unhealthyFailover`, or 0 if it is not set."""
+    return int(dict(cluster.settings).get(_FAILOVER_VARIABLE, 0))
 
 
 def derived_settings(cluster: ClusterSpec) -> dict[str, str]:

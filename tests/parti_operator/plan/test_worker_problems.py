@@ -6,7 +6,7 @@ import pytest
 
 from parti_operator.actions import DeletePod, EvictPod
 from parti_operator.plan.planner import plan
-from tests.parti_operator.plan.observations import NOW_MS, member, observed, pod
+from tests.parti_operator.plan.observations import NOW_MS, ago, member, observed, pod
 from tests.parti_operator.plan.roll_observations import OLD, drained, phase, roll
 from tests.parti_operator.plan.worker_observations import NO_DATABASE, sidecars
 
@@ -74,6 +74,26 @@ def test_a_check_that_has_not_passed_yet_delays_the_roll_without_stopping_it() -
     made = roll([0, 1], [member(0), member(1), drained(2)], at=2, sidecars=unchecked)
     assert (phase(made), made.replace, made.stalled) == (("Restarting", "orders-2"), None, "")
     assert "first check" in made.status["reason"]
+
+
+@pytest.mark.parametrize(
+    ("old", "min_ready_s", "failover", "ready_s", "waits"),
+    [
+        ([0, 1, 2], 0, "4s", 0, False),
+        ([0, 1], 0, "4s", 13, True),
+        ([0, 1], 0, "4s", 14, False),
+        ([0, 1], 30, "60s", 89, True),
+        ([0, 1], 30, "60s", 90, False),
+    ],
+)
+def test_one_late_check_of_a_serving_pod_counts_only_while_that_pod_is_new(
+    old, min_ready_s, failover, ready_s, waits
+) -> None:
+    late = sidecars(pod2={"failed_check": "health check: no answer in time"})
+    spec = {"minReadySeconds": min_ready_s, "timeouts": {"unhealthyFailover": failover}}
+    new = {} if 2 in old else {2: pod(2, ready_since=ago(1000 * ready_s))}
+    made = roll(old, at=1, pods=new, sidecars=late, spec=spec)
+    assert (made.status["phase"], made.stalled) == ("Waiting" if waits else "Draining", "")
 
 
 def test_an_unhealthy_pod_degrades_the_cluster_after_it_has_given_up_its_partitions() -> None:

@@ -3,6 +3,9 @@
 - *Healthy*: it is ready, and its member has joined and has a worker that can serve.
 - *Available*: it is healthy, and has been ready for `minReadySeconds`.
 - *Failing*: it is unhealthy, and not merely starting, terminating or briefly silent.
+
+Slow health checks are late now and then on every pod, so a roll cannot wait until all pods pass at
+once. A single unpassed check therefore counts only for a pod that has just got the newest revision.
 """
 
 from __future__ import annotations
@@ -11,6 +14,9 @@ from parti_operator.observed import Intent, MemberSeen, PodSeen
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_problems import is_awaited, lasting_problem
 from parti_operator.plan.model.worker_problems import unpassed_check, worker_problem
+from parti_operator.spec.settings import unhealthy_after_ms
+
+_FIRST_CALLS_MS = 10_000  # the time for a ready pod to get its partitions, and calls for them
 
 
 def is_outdated(state: ClusterState, pod: PodSeen) -> bool:
@@ -37,7 +43,9 @@ def health_problem(state: ClusterState, ordinal: int) -> str:
         return "its member does not answer"
     if not member.caught_up:
         return "its member is catching up"
-    if problem := worker_problem(state, ordinal) or unpassed_check(state, ordinal):
+    is_starting = ordinal in state.roll.ordinals and not is_outdated(state, pod)
+    unpassed = unpassed_check(state, ordinal) if is_starting else ""
+    if problem := worker_problem(state, ordinal) or unpassed:
         return problem
     if not pod.ready:
         return "its pod is not ready"
@@ -56,9 +64,18 @@ def why_unavailable(state: ClusterState, ordinal: int) -> str:
     if problem := health_problem(state, ordinal):
         return problem
     pod, wanted_ms = state.pods[ordinal], state.spec.min_ready_ms
-    if not wanted_ms or is_outdated(state, pod) or state.since_ms(pod.ready_since) >= wanted_ms:
+    if is_outdated(state, pod):
         return ""
-    return f"it has to stay ready for {wanted_ms // 1000} s (minReadySeconds)"
+    if wanted_ms and state.since_ms(pod.ready_since) < wanted_ms:
+        return f"it has to stay ready for {wanted_ms // 1000} s (minReadySeconds)"
+    unpassed = unpassed_check(state, ordinal)
+    return unpassed if unpassed and _may_yet_turn_unhealthy(state, pod) else ""
+
+
+def _may_yet_turn_unhealthy(state: ClusterState, pod: PodSeen) -> bool:
+    """Return whether checks that began to fail while the pod was new may not count as lasting."""
+    new_for_ms = max(state.spec.min_ready_ms, _FIRST_CALLS_MS)
+    return state.since_ms(pod.ready_since) < new_for_ms + unhealthy_after_ms(state.spec)
 
 
 def failure(state: ClusterState, ordinal: int, *, starting: bool, overdue: bool) -> str:
