@@ -12,7 +12,7 @@ from parti_operator.plan.rollout.rolling import plan_rolling
 from parti_operator.plan.rollout.stopping import RECOVERY_MS
 from tests.parti_operator.plan.model_cluster import TICK_MS
 from tests.parti_operator.plan.model_harness import Harness
-from tests.parti_operator.plan.model_kubernetes import STATEFUL_SET
+from tests.parti_operator.plan.model_kubernetes import GRACE_TICKS, STATEFUL_SET
 from tests.parti_operator.plan.model_operator import run, settle
 from tests.parti_operator.plan.model_scheduler import Scheduler
 from tests.parti_operator.plan.observations import ago, member, pod, state
@@ -97,7 +97,7 @@ def test_a_new_pod_that_terminates_on_a_dead_node_holds_only_an_unproven_revisio
     work(harness, 4)
     assert dying.ending is not None
     harness.pods[1].broken = True
-    work(harness)
+    work(harness, 12 + GRACE_TICKS)  # within its grace period, the dying pod may yet be recreated
     assert updated(harness) == expected
 
     work(harness, after_ms=150_000)
@@ -106,6 +106,15 @@ def test_a_new_pod_that_terminates_on_a_dead_node_holds_only_an_unproven_revisio
     harness.set_image("app:3")
     work(harness, 40)
     assert updated(harness) == sorted(harness.pods.keys() - {dying.ordinal})
+
+
+@pytest.mark.parametrize(
+    ("other", "stops"), [({}, False), ({"ready": False}, True), ({"revision": "old"}, True)]
+)
+def test_a_lost_node_stops_only_a_revision_that_is_healthy_on_no_other_pod(other, stops):
+    pods = (pod(0, revision="old"), pod(1, **other), pod(2, ready=False, node_is_silent=True))
+    made = plan_rolling(state(pods=pods, nodes=None))
+    assert (made.status["phase"], bool(made.stalled)) == ("Waiting", stops)
 
 
 @pytest.mark.slow
