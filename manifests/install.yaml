@@ -2205,6 +2205,11 @@ spec:
                         type: integer
                         format: int32
                         description: The hold lasts while the pod fails for this many keys or more.
+                      callsMin:
+                        type: integer
+                        format: int32
+                        description: It also lasts with fewer calls in 30 s. Below twice as many, keysLimit
+                          falls in proportion.
                       feeds:
                         type: array
                         description: The hold also lasts until these feeds reach their broker.

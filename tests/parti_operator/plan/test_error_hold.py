@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -14,8 +16,8 @@ from parti_operator.plan.model.rollout_order import RolloutState
 from parti_operator.plan.rollout import waits
 from parti_operator.plan.rollout.rolling import plan_rolling
 from tests.parti_operator.kstatus import verdict
-from tests.parti_operator.plan.model_limits import Limited
 from tests.parti_operator.plan.model_operator import run, settle
+from tests.parti_operator.plan.model_workload import Loaded
 from tests.parti_operator.plan.observations import UID, member, pod, sidecar, state
 from tests.parti_operator.plan.release_checks import FREEZE, FROZEN
 
@@ -91,6 +93,7 @@ def test_a_new_pod_that_does_not_answer_delays_the_roll_but_begins_no_hold():
 
 
 ALL_FAIL = {"failing_keys": 40, "calls": 100, "failed_calls": 100}
+BUSY = {"calls": 1_000, "failed_calls": 900}
 NONE_YET = {"calls": 0}
 SKIPPED = {"annotations": {names.SKIP_DRAIN_CHECK_ANNOTATION: "true"}}
 
@@ -99,7 +102,23 @@ def as_0_8_wrote_it(roll):
     return {name: value for name, value in roll.items() if name != "errorHold"}
 
 
-@pytest.mark.parametrize("stored", [dict, as_0_8_wrote_it])
+def as_0_9_wrote_it(roll):
+    hold = {name: value for name, value in roll["errorHold"].items() if name != "callsMin"}
+    return {**roll, "errorHold": hold}
+
+
+def failing(keys, of):
+    return {"calls": of, "failed_calls": keys, "failing_keys": keys}
+
+
+def after(roll, new, old):
+    return status_with(new, old, status={"clusterID": UID, "roll": roll})
+
+
+STORED = pytest.mark.parametrize("stored", [dict, as_0_9_wrote_it, as_0_8_wrote_it])
+
+
+@STORED
 @pytest.mark.parametrize(
     ("began", "new", "old", "changes", "lasts"),
     [
@@ -108,13 +127,16 @@ def as_0_8_wrote_it(roll):
         ((BAD, {}), NONE_YET, NONE_YET, {}, True),
         ((BAD, {}), {"calls": 2, "failed_calls": 2, "failing_keys": 2}, {}, {}, True),
         ((BAD, {}), None, ALL_FAIL, {}, True),
-        ((BAD, {}), {"inconclusive_calls": 50}, {}, {}, True),
-        ((BAD, {}), {"inconclusive_calls": 49}, {}, {}, False),
+        ((BAD, {}), {"calls": 200, "inconclusive_calls": 100}, {}, {}, True),
+        ((BAD, {}), {"calls": 200, "inconclusive_calls": 99}, {}, {}, False),
+        ((BAD, {}), {"calls": 60, "inconclusive_calls": 20}, {}, {}, True),
+        ((BAD, {}), failing(1, of=3), {"calls": 3}, {}, True),
+        ((BAD, {}), {"calls": 3}, {"calls": 3}, {}, True),
         ((BAD, {}), {}, ALL_FAIL, {}, False),
         ((BAD, {}), {}, {}, {"spec": HOLD | {"minReadySeconds": 86_400}}, True),
         ((BAD, {}), BAD | {"failing_keys": 1}, {}, {}, False),
-        ((BAD, {"failing_keys": 10}), BAD | {"failing_keys": 22}, ALL_FAIL, {}, False),
-        ((BAD, {"failing_keys": 10}), BAD | {"failing_keys": 23}, ALL_FAIL, {}, True),
+        ((BAD, {"failing_keys": 10}), BUSY | {"failing_keys": 22}, ALL_FAIL, {}, False),
+        ((BAD, {"failing_keys": 10}), BUSY | {"failing_keys": 23}, ALL_FAIL, {}, True),
         ((BAD, {}), BAD | versions(Cart=2), versions(Cart=1), {}, False),
         ((BAD, {}), BAD, {}, {"spec": {}}, False),
         ((BAD, {}), BAD, {}, SKIPPED, False),
@@ -131,6 +153,39 @@ def test_only_the_new_pods_success_or_a_user_ends_a_hold(began, new, old, change
     assert (later.get("cause") == "Errors", "errorHold" in later) == (lasts, lasts)
 
 
+@pytest.mark.parametrize(
+    ("new", "old_calls", "needed"),
+    [(failing(3, of=4), 10_000, 60), (failing(3, of=4), 40, 20), (failing(5, of=14), 0, 7)],
+)
+def test_a_hold_names_the_calls_that_end_it_which_the_same_traffic_reaches(new, old_calls, needed):
+    held = status_with(new, {"calls": old_calls})
+    assert held["errorHold"]["callsMin"] == needed
+    assert f" {needed} " in held["reason"]
+    assert after(held, {"calls": needed - 1}, {}) == held
+    assert "errorHold" not in after(held, {"calls": needed}, {})
+
+
+@pytest.mark.parametrize(("usual_percent", "bad_percent"), [(0, 10), (0, 33), (10, 30), (30, 70)])
+def test_the_same_share_of_failures_ends_no_hold_at_any_traffic(usual_percent, bad_percent):
+    held = status_with(failing(bad_percent, of=100), failing(usual_percent, of=100))
+    for calls in range(0, 120, 5):
+        usual, bad = (failing(calls * p // 100, of=calls) for p in (usual_percent, bad_percent))
+        assert "errorHold" in after(held, bad, usual), calls
+        assert ("errorHold" in after(held, usual, usual)) == (calls < 50), calls
+
+
+@pytest.mark.parametrize("began", [(DOWN, UP), (NONE_YET, {}, RESTARTED["last_exit"])])
+def test_calls_that_fail_during_a_hold_for_another_cause_also_outlast_a_quiet_time(began):
+    held = after(status_with(*began), BAD | UP, UP)
+    assert "errorHold" in after(held, failing(1, of=3) | UP, UP)
+
+
+@STORED
+def test_the_status_of_a_hold_settles_although_an_older_crd_drops_fields(stored):
+    held = after(stored(status_with(BAD, {})), BAD, {})
+    assert after(stored(held), BAD, {}) == held
+
+
 def test_a_hold_lasts_although_no_old_pod_reports_its_versions():
     status = {"clusterID": UID, "roll": status_with(BAD | versions(Cart=2), versions(Cart=2))}
     pods = (pod(0, revision="old"), pod(1, revision="old"), pod(2))
@@ -141,7 +196,7 @@ def test_a_hold_lasts_although_no_old_pod_reports_its_versions():
 
 def serving(**spec):
     template = {"spec": {"containers": [{"name": "app", "image": "app:1"}]}}
-    harness = Limited(replicas=5, partitions=10, template=template, **spec)
+    harness = Loaded(replicas=5, partitions=10, template=template, **spec)
     settle(harness)
     return harness
 
@@ -232,6 +287,24 @@ def test_an_operator_upgrade_waits_for_a_held_release_and_lets_other_clusters_go
     harness.set_image("app:1")
     settle(harness)
     assert harness.status["template"]["sidecarImage"] == "parti-sidecar:next"
+
+
+@pytest.mark.slow
+def test_a_release_that_0_9_has_held_stays_held_until_its_calls_succeed():
+    """The file has `status.roll` as the operator of 0.9 wrote it for this model's 25 passes."""
+    written = json.loads((Path(__file__).parent / "rolls/held-by-0.9.json").read_text())
+    harness = serving(minReadySeconds=6, **HOLD)
+    harness.set_image("raising")
+    work(harness, 25)
+    hashes = {name: harness.status["roll"][name] for name in ("revision", "fallback")}
+    harness.resource["status"]["roll"] = written | hashes
+    harness.upgrade("parti-sidecar:next")
+    harness.pods[4].raising, harness.traffic = False, 3  # too few calls to meet the fault
+    assert work(harness, 10) == (1, ["Failed"] * 10)
+    assert harness.status["roll"]["errorHold"] == written["errorHold"] | {"callsMin": 60}
+    harness.traffic = 60
+    work(harness, 2)
+    assert "errorHold" not in harness.status["roll"]
 
 
 @pytest.mark.slow

@@ -7,7 +7,8 @@ dependency counts on both sides.
 The hold is then recorded in `status.roll.errorHold`, with the limit that the pod has exceeded. The
 old pods no longer matter, since their failures do not make the release any better. It ends when:
 
-- The new pod is available, its calls succeed, and its failures are below the recorded limit.
+- The new pod is available, its calls succeed, and its failures are below the recorded limit. Fewer
+  keys also fail when there is less traffic, so the record includes how many calls that takes.
 - The template changes. An operator upgrade does not change it meanwhile (see `release`).
 - A user turns `holdOnErrors` off, or sets the annotation `skip-drain-check`.
 
@@ -17,6 +18,7 @@ ones, and a pipeline must not roll it back.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from math import ceil
 
 from parti_operator import names
@@ -31,10 +33,9 @@ from parti_operator.plan.model.pod_health import (
     updated_members,
     why_unavailable,
 )
-from parti_operator.plan.model.roll_record import ErrorHold
+from parti_operator.plan.model.roll_record import FAILED_PERCENT_MIN, ErrorHold, calls_to_reach
 from parti_operator.plan.rollout.stopping import is_on_trial
 
-FAILED_PERCENT_MIN = 5
 FAILING_KEYS_MIN = 3  # beyond twice those of the worst old pod
 
 _Reports = list[tuple[SidecarSeen, int]]  # each with its member's weight
@@ -43,11 +44,13 @@ _Reports = list[tuple[SidecarSeen, int]]  # each with its member's weight
 def plan_hold(state: ClusterState) -> ErrorHold | None:
     """Return `status.roll.errorHold`, or None if errors do not hold the roll."""
     before = recorded_hold(state)
-    if before is not None and not _is_over(state, before):
-        return before
     old = _reports_to_compare(state)
     holds = (_new_hold(state, member, old) for member in updated_members(state) if old)
-    return next(filter(None, holds), None)
+    found = next(filter(None, holds), None)
+    if before is None or _is_over(state, before):
+        return found
+    # A pod that is held for a restart or a feed may show only later that its calls fail.
+    return replace(before, calls_min=found.calls_min) if found and not before.calls_min else before
 
 
 def recorded_hold(state: ClusterState) -> ErrorHold | None:
@@ -58,12 +61,16 @@ def recorded_hold(state: ClusterState) -> ErrorHold | None:
 
 
 def held_by_errors(state: ClusterState, _going: tuple[int, ...]) -> str:
-    """Return the reason of the hold, or "".
+    """Return the reason of the hold and what it waits for, or "".
 
     Only a pod of the revision can end a hold. So if none is left, one pod may get it again.
     """
     hold = plan_hold(state)
-    return hold.reason if hold and (state.view is None or _updated(state)) else ""
+    if hold is None or (state.view is not None and not _updated(state)):
+        return ""
+    if not hold.calls_min:
+        return hold.reason
+    return f"{hold.reason}; waits for {hold.calls_min} or more calls in 30 s with few failures"
 
 
 def unreported_errors(state: ClusterState, _going: tuple[int, ...]) -> str:
@@ -114,10 +121,20 @@ def _new_hold(state: ClusterState, member: MemberSeen, old: _Reports) -> ErrorHo
         text = "has restarted, and has no successful call yet"
     else:
         return None
-    return ErrorHold(member.name, f"holdOnErrors: {member.name} {text}", limit, feeds)
+    calls_min = _calls_min(own, old, limit) if _fails(own, limit) else 0
+    return ErrorHold(member.name, f"holdOnErrors: {member.name} {text}", limit, feeds, calls_min)
 
 
-def _fails(own: SidecarSeen, keys_limit: int) -> bool:
+def _calls_min(own: SidecarSeen, old: _Reports, keys_limit: int) -> int:
+    """Return enough calls for a fault to show, but no more than half of a pod's present traffic.
+
+    The new pod may have served for only a moment, so the old pods' average counts too.
+    """
+    usual = max(own.calls, sum(seen.calls for seen, _ in old) // len(old))
+    return min(calls_to_reach(keys_limit), usual // 2)
+
+
+def _fails(own: SidecarSeen, keys_limit: float) -> bool:
     is_frequent = own.failed_calls * 100 >= own.calls * FAILED_PERCENT_MIN
     return is_frequent and (own.failing_keys or 0) >= keys_limit
 
@@ -149,10 +166,20 @@ def _is_over(state: ClusterState, hold: ErrorHold) -> bool:
 
 def _has_recovered(state: ClusterState, pod: PodSeen, hold: ErrorHold) -> bool:
     own = state.sidecar(pod)
-    if own is None or why_unavailable(state, pod.ordinal) or _fails(own, hold.keys_limit):
+    if own is None or why_unavailable(state, pod.ordinal) or _may_still_fail(own, hold):
         return False
     # While a dependency is down, calls may time out before they reach the release's fault.
     succeeded = own.calls - own.failed_calls - own.inconclusive_calls
     is_quiet_feed = bool(hold.feeds) and not own.calls
     works = succeeded > own.inconclusive_calls or is_quiet_feed
     return works and own.feeds_connected >= set(hold.feeds)
+
+
+def _may_still_fail(own: SidecarSeen, hold: ErrorHold) -> bool:
+    """Return whether the pod has too few calls to tell, or exceeds the limit for its traffic.
+
+    The limit falls with the traffic, to half of the recorded one at `calls_min`.
+    """
+    calls = own.calls - own.inconclusive_calls
+    share = min(1, calls / (2 * hold.calls_min)) if hold.calls_min else 1
+    return calls < hold.calls_min or _fails(own, share * hold.keys_limit)
