@@ -6,9 +6,11 @@ from typing import Final
 
 from tests.mutants.mutant import Mutant
 
+_FALLBACK: Final = "tests/parti_operator/plan/test_fallback.py::test_"
 _HOLD: Final = "tests/parti_operator/plan/test_error_hold.py::test_"
 _ROOM: Final = "tests/parti_operator/plan/test_room.py::test_"
 _STOPPING: Final = "tests/parti_operator/plan/test_stopping.py::test_"
+_WORKERS: Final = "tests/parti_operator/plan/test_worker_problems.py::test_"
 
 RELEASES: Final = (
     Mutant(
@@ -91,5 +93,41 @@ RELEASES: Final = (
         "if state.observed.slot.granted and recorded_hold(state) is None:",
         "if state.observed.slot.granted:",
         (_HOLD + "an_operator_upgrade_waits_for_a_held_release_and_lets_other_clusters_go_first",),
+    ),
+    Mutant(
+        "quiet-time-ends-hold",
+        "a failed release gets all pods when few calls arrive",
+        "parti_operator/plan/rollout/error_hold.py",
+        "_may_still_fail",
+        "return calls < hold.calls_min or _fails(own, share * hold.keys_limit)",
+        "return _fails(own, share * hold.keys_limit)",
+        (_HOLD + "a_hold_names_the_calls_that_end_it_which_the_same_traffic_reaches",),
+    ),
+    Mutant(
+        "scale-up-gets-release",
+        "the pods of a scale-up get a release that may be bad",
+        "parti_operator/plan/rollout/rolling.py",
+        "_creates_pod",
+        "return has_successor and not _creates_other_pod(state, step)",
+        "return has_successor",
+        (_FALLBACK + "the_pods_of_a_scale_up_get_the_fallback",),
+    ),
+    Mutant(
+        "lost-node-stops-release",
+        "a lost node fails a release that works on other pods",
+        "parti_operator/plan/rollout/stopping.py",
+        "_failure",
+        "is_lost = ordinal in state.pods and on_lost_node(state, state.pods[ordinal])",
+        "is_lost = False",
+        (_STOPPING + "a_lost_node_stops_only_a_revision_that_is_healthy_on_no_other_pod",),
+    ),
+    Mutant(
+        "late-check-blocks-release",
+        "pods with slow health checks block every release",
+        "parti_operator/plan/model/pod_health.py",
+        "health_problem",
+        "is_starting = ordinal in state.roll.ordinals and not is_outdated(state, pod)",
+        "is_starting = True",
+        (_WORKERS + "one_late_check_of_a_serving_pod_counts_only_while_that_pod_is_new",),
     ),
 )

@@ -9,6 +9,7 @@ from parti_operator.plan.rollout.waits import Pods, Wait
 from tests.parti_operator.kstatus import verdict
 from tests.parti_operator.network_policies import admits
 
+KEYS_LIMIT = 5  # of a hold, if an old pod has a poison key
 # A row that the product lacks. It shows whether every way to a pod asks the table of waits.
 FREEZE = "example.com/freeze"
 FROZEN = Wait(
@@ -113,7 +114,7 @@ def check_hold(harness, seen, made):
     if any(pod.raising or pod.failing_keys > 1 for pod in old):
         return False
     if all(pod.raising for pod in serving) or not any(
-        p.raising and p.failing_keys for p in serving
+        p.raising and p.failing_keys >= KEYS_LIMIT for p in serving
     ):
         return False
     ended = [each.pod for each in made.actions if isinstance(each, DeletePod | EvictPod)]

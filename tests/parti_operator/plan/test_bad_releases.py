@@ -5,8 +5,11 @@ every pass by what happens to the model's pods, not by what the operator reports
 guards the quorum, and `release_checks` what clients and pipelines see. Releases also change ports,
 the gateway and the service account, or are refused. Some clusters lack room for their last pods.
 Some releases start slowly, and some only raise errors, which `holdOnErrors` must keep to one pod.
-Then the faults stop, and the cluster must reach its spec. Some clusters then see the maintenance or
-the slow death of a node. The operator may read nodes in three of five seeds.
+Traffic rises, falls and stops, and health checks become slow. Then the faults stop, and the cluster
+must reach its spec. Some clusters then see the maintenance or the slow death of a node. The
+operator may read nodes in three of five seeds.
+
+A second test has one release for each seed, and the stricter checks of `ordinary_day`.
 
 `PARTI_ROLL_SEEDS=0-9999` runs a range of seeds, and `PARTI_ROLL_SEEDS=7` replays one.
 """
@@ -31,21 +34,19 @@ from parti_operator.plan.status.refused_action import with_refused_action
 from tests.parti_operator.kstatus import verdict
 from tests.parti_operator.plan import node_checks, release_checks
 from tests.parti_operator.plan.model_cluster import RefusedError
-from tests.parti_operator.plan.model_harness import Harness
 from tests.parti_operator.plan.model_kubernetes import GRACE_TICKS, SLOW_START_MS, Pod
 from tests.parti_operator.plan.model_limits import INVALID_PORT, InvalidError, Limited
 from tests.parti_operator.plan.model_operator import Pass, run, settle
 from tests.parti_operator.plan.model_scheduler import Scheduler
+from tests.parti_operator.plan.model_workload import BUSY, QUIET, Loaded
+from tests.parti_operator.plan.ordinary_day import OrdinaryDay
+from tests.parti_operator.plan.release_guarantee import SERVED, Guarantee
 
 FIRST, _, LAST = os.environ.get("PARTI_ROLL_SEEDS", "0-119").partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
-SERVED = "app:served"
+DAYS = SEEDS if "PARTI_ROLL_SEEDS" in os.environ else SEEDS[:50]
 # Pods of these images have no worker, fail their probe, and crash after becoming ready.
 BAD_IMAGES = ("bad", "mute", "fragile")
-RECOVERY_MS = 30_000  # as the manual promises
-PASSES_TO_LIFT = 3  # to record a stop, and to lift its drains and cordons
-UNEVEN_TICKS_MAX = 2  # the time in which the model moves most of its partitions
-DRAIN_MS_MAX, DRAIN_PASSES_MAX = 40_000, 12
 
 
 def deploy(harness, image, *, port=8080, port_name="web", has_gateway=False):
@@ -65,7 +66,7 @@ def deploy(harness, image, *, port=8080, port_name="web", has_gateway=False):
 def _settled(replicas: int, *, of_release_0_4: bool, has_gateway: bool) -> bytes:
     backup = {"schedule": "0 3 * * *", "claimName": "backups"}
     policy = {"enabled": True}
-    harness = Limited(replicas=replicas, partitions=40, backup=backup, networkPolicy=policy)
+    harness = Loaded(replicas=replicas, partitions=40, backup=backup, networkPolicy=policy)
     settle(harness)
     harness.cluster.moves_per_tick = 15
     first = harness.current_revision
@@ -82,167 +83,6 @@ def _settled(replicas: int, *, of_release_0_4: bool, has_gateway: bool) -> bytes
     return pickle.dumps(harness)
 
 
-def is_bad(pod: Pod) -> bool:
-    return pod.broken or pod.mute or pod.fragile
-
-
-class Guarantee:
-    """Checks what must hold once a pass could see a pod of the newest revision fail."""
-
-    def __init__(self, harness: Harness) -> None:
-        self.harness = harness
-        self.served = harness.revision  # the last revision with which all pods were ready
-        self.revision = ""  # the failing revision
-        self.pods_max = 0
-        self.failed_ms = 0  # when a pass last saw one of its pods fail
-        self.stopped_passes = 0
-        self.drained: dict[int, tuple[int, int]] = {}  # by member: since when, and overdue passes
-        self.seen: Counter[str] = Counter()
-        self.accounts = {SERVED.replace(":", "-")}  # of the releases that have reached all pods
-        self.short_passes = 0  # in a row, with fewer replicas than requested
-        self.lacked_room = False
-        self.uneven = Counter()  # the ticks in a row with too much load, by the members that serve
-        self.held = ""  # the revision whose errors a pass could see
-        self.held_uids: set[str] = set()  # of its pods; empty while one may get it again
-
-    def _updated(self) -> list[Pod]:
-        return [pod for pod in self.harness.pods.values() if pod.revision == self.harness.revision]
-
-    def _has_fallback(self) -> bool:
-        harness = self.harness
-        is_kept = any(pod.revision == self.served for pod in harness.pods.values())
-        return is_kept and self.served != harness.revision
-
-    def _healthy_members(self):
-        harness = self.harness
-        for pod in harness.pods.values():
-            stays = pod.ordinal < harness.spec.replicas and pod.ending is None
-            member = harness.cluster.members.get(pod.disk.member_id)
-            if stays and harness.is_ready(pod) and not is_bad(pod):
-                yield member
-
-    def after_tick(self) -> None:
-        harness, updated = self.harness, self._updated()
-        if sum(map(harness.is_ready, updated)) == len(harness.pods) == harness.replicas:
-            self.served = harness.revision
-        placed = sum(bool(pod.node) for pod in harness.pods.values())
-        self.lacked_room |= placed < harness.replicas
-        self._check_shares()
-        self._check_held()
-        is_recovered = not any(pod.broken or pod.mute for pod in updated) and (
-            harness.now_ms - self.failed_ms >= RECOVERY_MS
-        )
-        # Without a quorum no pod is ready, so a revision that has not been judged may be the cure.
-        is_unjudged = not harness.cluster.leader and "stopped" not in harness.status.get("roll", {})
-        is_everywhere = len(updated) == harness.replicas <= self.pods_max
-        if (
-            self.revision != harness.revision
-            or is_recovered
-            or is_unjudged
-            or is_everywhere
-            or not updated
-        ):
-            self.revision = ""
-        else:
-            # A pod that was scaled away on a dead node stays listed, but is none of the cluster's.
-            wanted = min(harness.replicas, harness.spec.replicas)
-            count = sum(p.ordinal < wanted or harness.is_running(p) for p in updated)
-            assert count <= self.pods_max, f"{count} pods have the failing revision"
-            self.seen["ticks with a failing revision"] += 1
-
-    def after_pass(self, *, is_whole: bool) -> None:
-        """Check a pass. One that `is_whole` knew the leader and the revision, and did not crash."""
-        harness = self.harness
-        recorded = {int(row["memberID"], 16) for row in harness.status.get("intents", ())}
-        for member in harness.cluster.members.values():
-            is_set = member.intent in (Intent.CORDON, Intent.DRAIN)
-            assert member.member_id in recorded or not is_set, f"{member.name} is not recorded"
-        if len(revisions := {p.revision for p in harness.pods.values()}) == 1:
-            self.accounts.add(harness.templates[revisions.pop()]["spec"]["serviceAccountName"])
-        release_checks.check_clients(harness, self.served)
-        release_checks.check_backups(harness, self.accounts)
-        self.seen[release_checks.check_conditions(harness)] += 1
-        if is_whole:
-            self._check_scaling()
-            self._note_failure()
-            self._check_stop()
-            self._check_drains()
-            self._note_held()
-
-    def _held_pods(self) -> list[Pod]:
-        """Return the pods of the held revision; [] if none of them stays, or the hold is over."""
-        harness, updated = self.harness, self._updated()
-        if self.held != harness.revision or len(updated) == len(harness.pods) == harness.replicas:
-            self.held = ""
-        wanted = min(harness.replicas, harness.spec.replicas)
-        return updated if self.held and any(pod.ordinal < wanted for pod in updated) else []
-
-    def _note_held(self) -> None:
-        is_protected = self._has_fallback() and self.harness.current_revision == self.served
-        self.held_uids = {pod.uid for pod in self._held_pods() if is_protected}
-
-    def _check_held(self) -> None:
-        """Check that no further pod gets a held revision, by whichever way."""
-        if not (pods := self._held_pods()):
-            self.held_uids = set()
-        further = [pod.name for pod in pods if self.held_uids and pod.uid not in self.held_uids]
-        assert not further, f"{further} got the held revision"
-        self.seen["held ticks in an outage"] += bool(self.held_uids) and self.harness.has_outage
-
-    def _check_shares(self) -> None:
-        """Check that no pod stays above 110 % of an even share, plus one partition."""
-        cluster = self.harness.cluster
-        able = release_checks.able_to_serve(self.harness)
-        owned = [cluster.owned(member_id) for member_id in able]
-        is_uneven = able and max(owned) > 1.1 * len(cluster.owners) / len(able) + 1
-        self.uneven = Counter({able: self.uneven[able] + 1} if is_uneven else {})
-        assert self.uneven[able] <= UNEVEN_TICKS_MAX, f"the pods that can serve own {owned}"
-
-    def _check_scaling(self) -> None:
-        """Check that only a roll beside pods without room delays a scale-up."""
-        harness, roll = self.harness, self.harness.status.get("roll")
-        is_postponed = self.lacked_room and roll and "stopped" not in roll
-        is_short = harness.replicas < harness.spec.replicas and not is_postponed
-        self.short_passes = self.short_passes + 1 if is_short else 0
-        assert self.short_passes <= 2, f"{harness.replicas} of {harness.spec.replicas} replicas"
-
-    def _note_failure(self) -> None:
-        harness, updated = self.harness, self._updated()
-        staying = [p for p in updated if p.ending is None and p.ordinal < harness.spec.replicas]
-        staying = [pod for pod in staying if pod.node]
-        starting = harness.status.get("roll", {}).get("pod")
-        crashed = [pod for pod in staying if pod.crashed and pod.name != starting]
-        if (crashed or any(pod.broken or pod.mute for pod in staying)) and self._has_fallback():
-            self.failed_ms = harness.now_ms
-            if not self.revision:
-                self.revision, self.pods_max = harness.revision, len(updated)
-            assert not crashed or "stopped" in harness.status.get("roll", {}), (
-                "a crash stops no roll"
-            )
-
-    def _check_stop(self) -> None:
-        roll = self.harness.status.get("roll", {})
-        self.stopped_passes = self.stopped_passes + 1 if "stopped" in roll else 0
-        if self.stopped_passes < PASSES_TO_LIFT:
-            return
-        self.seen["passes of a stopped roll"] += 1
-        held = [each.name for each in self._healthy_members() if each.intent is not Intent.NONE]
-        assert not held or self.harness.status.get("scaling"), f"{held} cannot carry their share"
-        [degraded] = (row for row in self.harness.status["conditions"] if row["type"] == "Degraded")
-        assert verdict(self.harness.resource) == "Failed"
-        for named in (self.harness.revision, *map(roll["stopped"].get, ("pod", "cause"))):
-            assert named in degraded["message"]
-
-    def _check_drains(self) -> None:
-        now_ms, before, self.drained = self.harness.now_ms, self.drained, {}
-        for member in self._healthy_members():
-            if member.intent is Intent.DRAIN:
-                since_ms, passes = before.get(member.member_id, (now_ms, 0))
-                passes += now_ms - since_ms > DRAIN_MS_MAX
-                assert passes <= DRAIN_PASSES_MAX, f"the healthy {member.name} stays drained"
-                self.drained[member.member_id] = (since_ms, passes)
-
-
 class Trial:
     """One seed's cluster, and the events that can happen to it."""
 
@@ -254,7 +94,7 @@ class Trial:
         replicas, self.replicas_max = (7, 8) if is_large else (replicas, 5)
         of_0_4, self.has_gateway = self.random.random() < 0.2, self.random.random() < 0.3
         stored = _settled(replicas, of_release_0_4=of_0_4, has_gateway=self.has_gateway)
-        self.harness: Limited = pickle.loads(stored)
+        self.harness: Loaded = pickle.loads(stored)
         self.harness.chance = self.random
         self.harness.scheduler = Scheduler.drawn(seed)
         for member in self.harness.cluster.members.values():
@@ -272,7 +112,7 @@ class Trial:
             pace = self.harness.resource["spec"].get("rollingUpdate", {})
             self.harness.edit(rollingUpdate={**pace, "holdOnErrors": True})
             self.harness.has_poison_key = self.random.random() < 0.5
-            self.bad_images += ("raising",) * 3
+            self.bad_images += ("raising", "raising", "patchy", "patchy")
         self.guarantee = Guarantee(self.harness)
         self.releases = 0
 
@@ -286,7 +126,9 @@ class Trial:
         events += 2 * [self.crash_application, self.lose_dependency, self.delete_pod, self.wait]
         events += [self.crash_sidecar, self.heal, self.release_refused]
         events += [self.drain_node, self.fail_node_slowly, self.freeze, self.lose_quorum]
-        events += [self.begin_or_end_outage] * (5 if "raising" in self.bad_images else 1)
+        events += [self.slow_down_checks]
+        of_calls = [self.begin_or_end_outage, self.change_traffic]
+        events += of_calls * (5 if "raising" in self.bad_images else 1)
         for _ in range(self.random.randint(2, 6)):
             event = self.random.choice(events)
             self.harness.log.append(f"-- {event.__name__}")
@@ -448,6 +290,14 @@ class Trial:
         self.harness.has_outage = not self.harness.has_outage
         self.operate(6)
 
+    def change_traffic(self) -> None:
+        self.harness.traffic = self.random.choice(BUSY + QUIET)
+        self.operate(6)
+
+    def slow_down_checks(self) -> None:
+        """Make the health checks of all revisions so far slow, for good."""
+        self.harness.slow_revisions = frozenset(self.harness.templates)
+
     def fail_node_slowly(self, node: str = "") -> None:
         """Let the probes of a node's pods fail before its kubelet falls silent."""
         if node := node or self._some_pod().node:
@@ -463,6 +313,7 @@ class Trial:
     def heal(self) -> None:
         self.harness.nodes = dict.fromkeys(self.harness.nodes, NodeState.READY)
         self.harness.scheduler.cordoned, self.harness.has_outage = "", False
+        self.harness.traffic = Loaded.traffic
         self.harness.annotate(release_checks.FREEZE, None)
         for pod in self.harness.pods.values():
             pod.down, pod.crashed, pod.sick = 0, min(pod.crashed, int(pod.fragile)), False
@@ -536,19 +387,34 @@ class Trial:
         self.guarantee.seen["releases beside a dead node"] += 1
 
 
-@pytest.mark.slow
-@pytest.mark.timeout(600 + 3 * len(SEEDS))
-def test_a_failing_revision_gets_no_further_pod_and_the_others_share_the_load(monkeypatch):
-    monkeypatch.setattr(waits, "WAITS", (*waits.WAITS, release_checks.FROZEN))
+def run_seeds(seeds, play):
+    """Play each seed's trial, and return how often the trials have met each situation."""
     seen: Counter[str] = Counter()
-    for seed in SEEDS:
+    for seed in seeds:
         trial = Trial(seed)
         try:
-            trial.run()
+            play(trial)
         except BaseException as error:
             error.add_note("\n".join([*trial.harness.log[-80:], f"PARTI_ROLL_SEEDS={seed}"]))
             raise
         seen += trial.guarantee.seen
+    return seen
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600 + 3 * len(DAYS))
+def test_on_an_ordinary_day_a_bad_release_gets_one_pod_and_a_good_one_never_fails():
+    seen = run_seeds(DAYS, lambda trial: OrdinaryDay(trial).run())
+    if len(DAYS) >= 50:
+        assert min(seen["days that end Current"], seen["days that end Failed"]) > len(DAYS) / 5
+        assert min(seen["quiet times of a hold"], seen["lost pods of a good release"]) > 0
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600 + 3 * len(SEEDS))
+def test_a_failing_revision_gets_no_further_pod_and_the_others_share_the_load(monkeypatch):
+    monkeypatch.setattr(waits, "WAITS", (*waits.WAITS, release_checks.FROZEN))
+    seen = run_seeds(SEEDS, Trial.run)
     if len(SEEDS) >= 100:
         assert seen["ticks with a failing revision"] > 2 * len(SEEDS)
         assert seen["passes of a stopped roll"] > len(SEEDS) / 2
