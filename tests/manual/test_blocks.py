@@ -42,6 +42,7 @@ RUN: dict[str, dict[str, str]] = {
     "docs/build/entities/web.md": dict.fromkeys(
         ("python", "console", "sh"), "manual/test_web_page.py"
     ),
+    "docs/on-call/recovery.md": {"bash": "parti_operator/test_restore.py"},
     "docs/on-call/repairs.md": {"console": "manual/test_entity_pages.py"},
     "docs/build/entities/versions.md": dict.fromkeys(
         ("python", "console"), "manual/test_entity_pages.py"

@@ -11,7 +11,6 @@ from parti_operator import names
 from parti_operator.kube.api import (
     CLAIM,
     CONFIG_MAP,
-    DISRUPTION_BUDGET,
     EVENT,
     NETWORK_POLICY,
     PARTI_CLUSTER,
@@ -24,14 +23,12 @@ from parti_operator.kube.api import (
 )
 from parti_operator.plan import plan
 from tests.parti_operator.defaults import particluster
+from tests.parti_operator.namespace_backups import BACKED_UP, Backup, destroy, restore
 from tests.parti_operator.plan.observations import NOW_MS, member, quiet
 from tests.parti_operator.rig import Rig
 from tests.parti_operator.tls_harness import TlsRig
 
-BACKED_UP = (CLAIM, SECRET, CONFIG_MAP, POD, SERVICE, DISRUPTION_BUDGET, STATEFUL_SET)
 EXCLUDE = "velero.io/exclude-from-backup"
-
-Backup = list[tuple[Kind, Object]]
 
 
 def guarded(rig: Rig) -> Rig:
@@ -61,26 +58,6 @@ async def backup_of(rig: Rig, namespace: str) -> Backup:
     await asyncio.sleep(10)
     kinds = (*BACKED_UP, PARTI_CLUSTER)
     return [(kind, each) for kind in kinds for each in rig.kube.all(kind, namespace)]
-
-
-async def destroy(rig: Rig, namespace: str) -> None:
-    for kind in (PARTI_CLUSTER, CLAIM):
-        for each in rig.kube.all(kind, namespace):
-            rig.kube.remove(kind, namespace, each["metadata"]["name"])
-    await asyncio.sleep(5)
-
-
-def restore(rig: Rig, backup: Backup, *, volumes: bool = True) -> None:
-    """Create the objects in `shop` without UIDs, owners and status, as Velero does."""
-    for kind, saved in backup:
-        kept = ("name", "labels", "annotations")
-        metadata = {key: saved["metadata"][key] for key in kept if key in saved["metadata"]}
-        status = {"phase": "Pending"} if kind == POD else {}
-        bare = {**saved, "metadata": {**metadata, "namespace": "shop"}, "status": status}
-        if kind != CLAIM:
-            rig.kube.put(bare)
-        elif volumes:
-            rig.harness.copy_disk(saved, rig.kube.put(bare))
 
 
 def condition(rig: Rig, kind: str) -> dict[str, str]:

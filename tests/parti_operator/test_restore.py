@@ -11,10 +11,12 @@ import pytest
 from parti_operator import names
 from parti_operator.admin_client import SidecarError
 from parti_operator.children import pod_template, stateful_set
-from parti_operator.kube.api import EVENT, PARTI_CLUSTER, POD
+from parti_operator.kube.api import CLAIM, EVENT, PARTI_CLUSTER, POD, STATEFUL_SET
 from parti_operator.plan import plan
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.spec import InvalidSpecError
+from tests.manual.pages import DOCS, blocks
+from tests.parti_operator import namespace_backups
 from tests.parti_operator.backup_helpers import play, pod_uids
 from tests.parti_operator.defaults import cluster_spec
 from tests.parti_operator.kubernetes_schemas import validate
@@ -173,6 +175,48 @@ def test_kept_volumes_continue_their_cluster_with_a_warning(replicas):
         await rig.until(lambda: rig.is_settled(replicas), "continued")
         assert (rig.status()["clusterID"], rig.mounting) == (cluster_id, set())
         assert "spec.restore is not used" in str(list(rig.kube.all(EVENT)))
+
+    play(rig, script)
+
+
+def delete_as_the_manual_says(rig):
+    kinds = {"particluster": PARTI_CLUSTER, "statefulset": STATEFUL_SET, "pvc": CLAIM}
+    [steps] = blocks(DOCS / "on-call/recovery.md", "bash")
+    for line in steps.splitlines():
+        kind, *named = line.removeprefix("kubectl delete ").split()
+        for name in named:
+            if rig.kube.find(kinds[kind], "shop", name):
+                rig.kube.remove(kinds[kind], "shop", name)
+            else:
+                assert "--ignore-not-found" in named, f"{kind} {name} does not exist"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("delay_s", [0, 30], ids=["together", "pods first"])
+def test_a_namespace_without_its_volumes_starts_from_its_backup_after_the_manuals_steps(delay_s):
+    rig = RestoreRig()
+    rig.sidecars.version = "0.9.0"
+
+    async def script(_):
+        rig.create(restore=FROM_URL)
+        await rig.until(rig.is_done, "ready")
+        # The model creates claims only for the pods that it creates itself.
+        kinds = (kind for kind in namespace_backups.BACKED_UP if kind is not POD)
+        children = [(kind, one) for kind in kinds for one in rig.kube.all(kind, "shop")]
+        cluster = rig.cluster()
+        await namespace_backups.destroy(rig, "shop")
+        rig.sidecars.clusters.clear()
+        namespace_backups.restore(rig, children, volumes=False)
+        await asyncio.sleep(delay_s)
+        namespace_backups.restore(rig, [(PARTI_CLUSTER, cluster)])
+        await rig.until(lambda: rig.reports("BootstrapRefused"), "refused")
+        assert rig.restored == [FROM_URL["url"]]
+
+        delete_as_the_manual_says(rig)
+        await rig.until(lambda: not list(rig.kube.all(CLAIM, "shop")), "without claims")
+        rig.create(restore=FROM_URL)
+        await rig.until(rig.is_done, "restored")
+        assert rig.restored == [FROM_URL["url"]] * 2
 
     play(rig, script)
 

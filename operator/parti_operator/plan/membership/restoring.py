@@ -22,8 +22,9 @@ def restore_refusal(state: ClusterState) -> str:
     if state.spec.restore is None or state.restore is not None:
         return ""
     return (
-        "spec.restore needs a cluster without earlier volume claims: delete this PartiCluster and"
-        f" its claims ({names.data_claim(state.ref.name, 0)} and so on), then create it again"
+        "spec.restore needs a cluster without earlier volume claims: delete this PartiCluster, its"
+        f" StatefulSet and its claims ({names.data_claim(state.ref.name, 0)} and so on), then"
+        " create it again"
     )
 
 
