@@ -17,7 +17,7 @@ from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.progress import hold
 from parti_operator.plan.model.values import Plan
 from parti_operator.plan.planner import STEP_MS, UNSETTLED_MS
-from parti_operator.plan.rollout.encryption import plan_renewals
+from parti_operator.plan.rollout.certificates import plan_renewals
 
 
 def with_upkeep(refusal: Plan, observed: Observed, now_ms: int) -> Plan:

@@ -1,4 +1,4 @@
-"""Plan the members' TLS mode and the content of their certificate Secrets. Pure.
+"""Plan the members' TLS mode, and the Secret that their pods mount. Pure.
 
 A running cluster moves one mode at a time, in either direction. `accept` accepts TLS and plaintext
 and dials in plaintext, `prefer` accepts both and dials with TLS, and `require` allows only TLS.
@@ -6,7 +6,7 @@ Adjacent modes can communicate, so the next mode is written once every pod repor
 A new cluster starts at `require`. Pods read the mode from a ConfigMap at run time.
 
 Pods switch to another Secret, or to none, only while all of them dial in plaintext. A CA rotation
-does not need that (see `plan_certificates`).
+does not need that (see `certificates`).
 """
 
 from __future__ import annotations
@@ -17,18 +17,12 @@ from typing import Final
 from parti_operator import names
 from parti_operator.actions import WriteCertificate
 from parti_operator.children import written_mode
-from parti_operator.observed import (
-    CertificateRole,
-    ChildKey,
-    PodSeen,
-    SecretSeen,
-    TlsMode,
-    TlsSeen,
-)
+from parti_operator.observed import ChildKey, PodSeen, SecretSeen, TlsMode, TlsSeen
 from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.rollout.certificates import plan_certificates, sees_all_pods
 
 _CHANGING: Final = "Changing"
-_ENCRYPTED: Final = ("Encrypted", "members require mutual TLS")
+_ENCRYPTED: Final = "Encrypted"
 # The first cluster level that excludes sidecars without TLS support.
 _LEVEL_MIN: Final = 2
 _NAMED_MAX: Final = 3  # pods to name in one message
@@ -53,126 +47,54 @@ class Encryption:
 NOTHING: Final = Encryption()
 
 
+@dataclass(frozen=True, slots=True)
+class _Choice:
+    """The Secret and the mode for this pass, and those that the cluster is moving to."""
+
+    secret: str
+    mode: str
+    wanted: str  # the Secret that pods should mount in the end
+    goal: str  # the mode to reach with `secret`
+
+
 def plan_encryption(state: ClusterState) -> Encryption:
     """Return the Secret to mount, the next TLS mode, certificate writes and the condition."""
     tls = state.observed.tls
     if tls is None:
         return NOTHING
-    wanted = _wanted(state, tls, _presumed(state, tls) if tls.mounted is None else tls.mounted)
-    mounted = wanted if tls.mounted is None else tls.mounted
-    pods_stay = mounted not in ("", wanted) and not _dial_plain(state)
-    secret = mounted if pods_stay else wanted
-    if not secret:
+    if (choice := _choose(state, tls)) is None:
         reason, message = _why_not(state, tls)
         return Encryption(reason=reason, message=message)
-    changing = mounted not in ("", wanted) and state.exists
-    goal = TlsMode.ACCEPT if changing else _goal(state, tls, secret)
+    reason, message = _condition(state, tls, choice)
+    pods_stay, is_own = choice.secret != choice.wanted, choice.secret == tls.member.name
+    changes_ca = is_own and len(tls.member.authorities) > 1
+    return Encryption(
+        secret=choice.secret,
+        mode=choice.mode,
+        pods_stay=pods_stay,
+        certificates=plan_certificates(state, tls) if is_own else (),
+        reason=reason,
+        message=message,
+        complete=reason == _ENCRYPTED,
+        waits=reason == _CHANGING or changes_ca,
+        behind_spec=pods_stay or (reason == _CHANGING and _is_behind_spec(state, choice.goal)),
+    )
+
+
+def _choose(state: ClusterState, tls: TlsSeen) -> _Choice | None:
+    """Return the Secret and the mode, or None if pods are to mount no Secret."""
+    wanted = _wanted(state, tls, _presumed(state, tls) if tls.mounted is None else tls.mounted)
+    mounted = wanted if tls.mounted is None else tls.mounted
+    changes_secret = mounted not in ("", wanted) and state.exists
+    secret = mounted if changes_secret and not _dial_plain(state) else wanted
+    if not secret:
+        return None
+    goal = TlsMode.ACCEPT if changes_secret else _goal(state, tls, secret)
     # A new cluster can start in the goal mode, unless pods without certificates already exist.
     begins = not state.exists and (bool(mounted) or state.observed.stateful_set is None)
     # A mode written before the members had certificates does not count.
     written = _next_mode(state, goal) if mounted else TlsMode.ACCEPT
-    mode = goal if begins else written
-    complete = mode == TlsMode.REQUIRE and state.exists and _all_require_tls(state)
-    reason, message = _ENCRYPTED if complete else _progress_reason(state, mode, goal)
-    if secret == tls.member.name and not tls.authorities:
-        complete, reason, message = False, "NoRights", f"no certificate is renewed: {_NO_RIGHTS}"
-    elif secret != tls.member.name and tls.mounted_fault and goal != TlsMode.PREFER:
-        complete, (reason, message) = False, _unusable(tls.mounted_fault, "that pods mount")
-    elif tls.given and tls.given.problem and tls.given.name != wanted and wanted:
-        message += f"; pods keep the Secret {secret}, because {_unusable(tls.given)[1]}"
-    changes_ca = secret == tls.member.name and len(tls.member.authorities) > 1
-    return Encryption(
-        secret=secret,
-        mode=mode,
-        pods_stay=pods_stay,
-        certificates=plan_certificates(state, tls) if secret == tls.member.name else (),
-        reason=reason,
-        message=message,
-        complete=complete,
-        waits=reason == _CHANGING or changes_ca,
-        behind_spec=pods_stay or (reason == _CHANGING and _is_behind_spec(state, goal)),
-    )
-
-
-# --- certificates
-
-
-def plan_certificates(state: ClusterState, tls: TlsSeen) -> tuple[WriteCertificate, ...]:
-    """Return the next write of a certificate Secret, if any.
-
-    Missing and expiring certificates are written at once. Before a new CA signs, or an old one is
-    distrusted, all members must have loaded the current files.
-    """
-    if not tls.authorities:
-        return ()
-    member = _member_certificate(state, tls)
-    if member is not None:
-        return (member,)
-    signs = tls.member.issuer if tls.member.issuer in tls.authorities else tls.authorities[0]
-    trusted = tls.member.authorities
-    admin = tls.admin
-    if admin.taken or (
-        not (admin.problem or admin.due) and (admin.issuer, admin.authorities) == (signs, trusted)
-    ):
-        return ()
-    return (_write(admin, CertificateRole.ADMIN, signs, trusted),)
-
-
-def plan_renewals(state: ClusterState) -> tuple[WriteCertificate, ...]:
-    """Return only the renewals of expiring certificates, with the same issuer and trusted CAs."""
-    tls = state.observed.tls
-    if tls is None or tls.mounted != tls.member.name:
-        return ()
-    secrets = {CertificateRole.MEMBER: tls.member, CertificateRole.ADMIN: tls.admin}
-    return tuple(
-        _write(seen, role, seen.issuer, seen.authorities)
-        for role, seen in secrets.items()
-        if seen.due and not seen.taken and seen.issuer in tls.authorities
-    )
-
-
-def _member_certificate(state: ClusterState, tls: TlsSeen) -> WriteCertificate | None:
-    seen, newest = tls.member, tls.authorities[0]
-    role = CertificateRole.MEMBER
-    if seen.problem:
-        # Running pods trust the previous CA, unless the admin Secret shows that it was retired.
-        running = bool(state.observed.pods) or tls.has_orphans
-        if running and tls.admin.authorities != (newest,):
-            return _write(seen, role, tls.authorities[-1], tls.authorities)
-        return _write(seen, role, newest, (newest,))
-    both = tuple(dict.fromkeys((*seen.authorities, newest)))
-    if seen.due:
-        return _write(seen, role, seen.issuer if seen.issuer in tls.authorities else newest, both)
-    if newest not in seen.authorities:
-        return _write(seen, role, "", both)
-    if seen.issuer != newest:
-        return _write(seen, role, newest, both) if _all_have_loaded(state, seen) else None
-    if seen.authorities != (newest,) and _all_have_loaded(state, seen):
-        return _write(seen, role, "", (newest,))
-    return None
-
-
-def _write(
-    seen: SecretSeen, role: CertificateRole, signs: str, trusted: tuple[str, ...]
-) -> WriteCertificate:
-    return WriteCertificate(seen.name, role, signs, trusted, seen.version)
-
-
-def _all_have_loaded(state: ClusterState, seen: SecretSeen) -> bool:
-    """Return whether every pod answers, and those with TLS have loaded this Secret's files."""
-    for pod in state.observed.pods:
-        sidecar = state.sidecar(pod)
-        if sidecar is None:
-            return False
-        reported = sidecar.tls
-        wanted = (seen.certificate, seen.trusted)
-        if reported is not None and (reported.certificate, reported.trusted) != wanted:
-            return False
-    return _sees_all_pods(state)
-
-
-def _sees_all_pods(state: ClusterState) -> bool:
-    return state.observed.tls is None or not state.observed.tls.has_orphans
+    return _Choice(secret, goal if begins else written, wanted, goal)
 
 
 # --- modes
@@ -228,7 +150,7 @@ def _all_are_at(state: ClusterState, mode: str, *, ready: bool = False) -> bool:
     reported = [
         state.sidecar(pod) for pod in pods if not ready or pod.ready or _has_tls(state, pod)
     ]
-    return _sees_all_pods(state) and all(s and s.tls and s.tls.mode == mode for s in reported)
+    return sees_all_pods(state) and all(s and s.tls and s.tls.mode == mode for s in reported)
 
 
 def _all_require_tls(state: ClusterState) -> bool:
@@ -244,7 +166,7 @@ def _all_require_tls(state: ClusterState) -> bool:
                 return False
         elif not was_complete and pod.node and pod.sidecar_exit_code is None:
             return False
-    return _sees_all_pods(state)
+    return sees_all_pods(state)
 
 
 def _was_encrypted(state: ClusterState) -> bool:
@@ -269,7 +191,7 @@ def _dial_plain(state: ClusterState) -> bool:
     Unready pods are not waited for, since a bad certificate may be what keeps them unready.
     """
     is_written = _written(state) == TlsMode.ACCEPT
-    return not state.exists or (is_written and _all_are_at(state, TlsMode.ACCEPT, ready=True))
+    return is_written and _all_are_at(state, TlsMode.ACCEPT, ready=True)
 
 
 def _may_roll_back(state: ClusterState) -> bool:
@@ -350,6 +272,22 @@ _IMAGE_NAMED: Final = (
     "spec.sidecar.image is set and may be too old for TLS: if it is 0.2 or later,"
     " set spec.tls.enabled to true"
 )
+
+
+def _condition(state: ClusterState, tls: TlsSeen, choice: _Choice) -> tuple[str, str]:
+    """Return the reason and message of the Encrypted condition if pods mount a Secret."""
+    is_own = choice.secret == tls.member.name
+    if is_own and not tls.authorities:
+        return "NoRights", f"no certificate is renewed: {_NO_RIGHTS}"
+    if not is_own and tls.mounted_fault and choice.goal != TlsMode.PREFER:
+        return _unusable(tls.mounted_fault, "that pods mount")
+    if choice.mode == TlsMode.REQUIRE and state.exists and _all_require_tls(state):
+        reason, message = _ENCRYPTED, "members require mutual TLS"
+    else:
+        reason, message = _progress_reason(state, choice.mode, choice.goal)
+    if tls.given and tls.given.problem and choice.wanted not in ("", tls.given.name):
+        message += f"; pods keep the Secret {choice.secret}, because {_unusable(tls.given)[1]}"
+    return reason, message
 
 
 def _why_not(state: ClusterState, tls: TlsSeen) -> tuple[str, str]:

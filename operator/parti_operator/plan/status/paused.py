@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from parti_operator.actions import ApplyChild
 from parti_operator.plan.model.cluster_state import ClusterState
-from parti_operator.plan.rollout.encryption import plan_renewals
+from parti_operator.plan.rollout.certificates import plan_renewals
 from parti_operator.plan.rollout.objects import plan_children, plan_claims
 from parti_operator.plan.settings.member_facts import plan_descriptions, plan_policy
 from parti_operator.plan.status.findings import Findings
