@@ -154,3 +154,34 @@ def test_backlogs_take_turns_in_polls_of_limited_size():
         assert [poll.filter.only[1] for poll in polls] == [*expected]
         for poll in polls:
             agenda.claim(poll, Page([], 2), room)
+
+
+def test_a_queue_that_is_full_of_bytes_is_polled_again_when_half_is_free():
+    agenda, room = Agenda(), Room(100, 256, bytes_per_queue=150)
+    rows = [due_row(("K", "a", str(n)), 1, bytes(100), 1) for n in range(6)]
+    (queue,) = agenda.claim(*agenda.begin_polls(10, room), Page(rows, None), room)
+    assert [*queue.rows] == ["0", "1"]
+    assert [poll.filter for poll in agenda.begin_polls(11, room)] == [(None, {("K", "a")})]
+    agenda.changing(row[:3] for row in rows[:2])
+    queue.recount()
+    (poll,) = agenda.begin_polls(12, room)
+    assert poll.bytes_max == 150
+    agenda.claim(poll, Page(rows[2:], None), room)
+    assert queue.size == 4, "a store that ignores the limit would have to read the rows again"
+
+
+async def test_nothing_more_is_loaded_while_tells_wait_for_a_commit(box, store, monkeypatch):
+    monkeypatch.setattr(limits, "DUE_UNSAVED_ROWS_MAX", 1)
+    monkeypatch.setattr(limits, "DUE_PACING_S_MAX", 600)
+    monkeypatch.setattr(limits, "COMMIT_BYTES_TARGET", 1)
+    monkeypatch.setattr(limits, "POLL_PAUSE_S", 0)
+    commit = store.hold_call("commit")
+    plant(box, store, [("a", 1)])
+    await commit.reached.wait()
+    plant(box, store, [(str(n), 1) for n in range(50)])
+    for _ in range(200):
+        await asyncio.sleep(0)
+    loaded = len(box.worker._calls.holdings.of(0).agenda.queues)
+    commit.open.set()
+    assert loaded < 10
+    await until(lambda: len(BEGUN) == 51)
