@@ -199,8 +199,10 @@ async def tells_in(store):
 @pytest.mark.parametrize("outcome", [100, KeyError("a bug, after which the tell is saved again")])
 async def test_a_running_tell_that_the_database_has_lost_is_not_saved(bank, url, store, outcome):
     await execute(url, "DELETE FROM parti_due")
+    commits = bank.worker.entity_counts.commits
     CREDITS.end_with(outcome)
-    await until(lambda: bank.worker.entity_counts.fenced)
+    await until(lambda: bank.worker.entity_counts.commits > commits)
+    assert bank.worker.entity_counts.fenced
     assert await bank.entity(Account, RECEIVER).read() == 0
     assert await tells_in(store) == []
     CREDITS.end_with(100)
