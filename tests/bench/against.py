@@ -17,7 +17,7 @@ import tempfile
 import time
 import tomllib
 from collections.abc import Awaitable, Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
 
@@ -26,6 +26,7 @@ import uvloop
 import parti
 from parti_cli.dev.cluster import START_TIMEOUT_S, DevCluster
 from parti_common.streams import framing
+from tests.bench.usage import cpu_s
 
 ROOT = Path(__file__).resolve().parents[2]
 COMPILE = not str(framing.__file__).endswith(".py")  # the other version, if this one is compiled
@@ -40,15 +41,6 @@ CALLS: dict[str, Call] = {
     "put": lambda client, n: client.kv.put(b"key-%d" % n, PAYLOAD[:64]),
 }
 CASES = (("message", 1), ("message", 64), ("message", 512), ("traced", 64), ("put", 1))
-
-
-def cpu_s(pids: list[int]) -> float:
-    threads = (path for pid in pids for path in Path(f"/proc/{pid}/task").glob("*/schedstat"))
-    used_ns = 0
-    for path in threads:
-        with suppress(FileNotFoundError, ProcessLookupError):  # the thread has just ended
-            used_ns += int(path.read_text().split()[0])
-    return used_ns / 1e9
 
 
 async def measure(address: str, pids: list[int], case: int, seconds: float) -> list[float]:
@@ -78,7 +70,7 @@ def serve(seconds: float) -> None:
             [sys.executable, "-m", "tests.bench.echo_worker"], env=environment
         )
         try:
-            # The other commit's `tests` package is on the path, and may lack `wait_settled`.
+            # `wait_settled` may need more than the other commit's `DevCluster` has.
             deadline = time.monotonic() + START_TIMEOUT_S
             while not all(row.owner for row in cluster.partitions("m1")):
                 assert time.monotonic() < deadline, "some partitions have no owner"
@@ -100,7 +92,7 @@ def checked_out(commit: str, folder: Path) -> dict[str, str]:
     subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
     project = tomllib.loads((folder / "pyproject.toml").read_text())
     packages = project["tool"]["hatch"]["build"]["targets"]["wheel"]["packages"]
-    paths = [folder, *{(folder / package).parent for package in packages}]
+    paths = [ROOT, *{(folder / package).parent for package in packages}]
     if COMPILE:
         paths.insert(0, folder / "compiled")
         compiling = [sys.executable, "tools/compile_modules.py", "compiled"]

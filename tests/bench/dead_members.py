@@ -19,7 +19,7 @@ from pathlib import Path
 import grpc.aio
 
 from parti_cli.dev.launching import import_path_environment
-from tests.bench.against import cpu_s
+from tests.bench.usage import cpu_s
 from tests.process.harness import eventually
 from tests.process.networks.clusters import VOTERS, Cluster
 from tests.process.networks.namespaces import UNSHARE, Network

@@ -11,17 +11,16 @@ from __future__ import annotations
 
 import argparse
 import os
-import resource
 import statistics
 import subprocess
 import sys
-from collections.abc import Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from parti_cli.dev.cluster import DevCluster, Part
 from parti_cli.dev.gateway import gateway_flags
 from parti_gateway import gateway
+from tests.bench.usage import cpu_s, resident_mib
 from tests.programs import program
 from tests.support.clusters import wait_settled
 from tests.support.nginx import running_nginx
@@ -56,16 +55,6 @@ upstream a {{
 }}
 server {{ listen 127.0.0.1:{port} LISTEN; location / {{ grpc_pass SCHEME://a; }} }}
 """
-
-
-def cpu_s(pids: Sequence[int]) -> float:
-    files = (file for pid in pids for file in Path(f"/proc/{pid}/task").glob("*/schedstat"))
-    return sum(int(file.read_text().split()[0]) for file in files) / 1e9
-
-
-def resident_kb(pids: Sequence[int]) -> float:
-    pages = sum(int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in pids)
-    return pages * resource.getpagesize() / 1024
 
 
 def processes(cluster: DevCluster, *members: str) -> list[int]:
@@ -152,11 +141,11 @@ def grpc_calls(cluster: DevCluster, folder: Path, rounds: int, seconds: float) -
 def sockets(cluster: DevCluster, count: int, busy: int, seconds: float) -> bool:
     """Print the cost of WebSockets; return whether they are small and change no epoch."""
     pids, epochs = processes(cluster, "m1", "m2"), [row.epoch for row in cluster.partitions("m1")]
-    before_kb, address = resident_kb(pids), cluster.addresses("m2").gateway
+    before_kb, address = 1024 * sum(map(resident_mib, pids)), cluster.addresses("m2").gateway
     command = [program("gateway_go"), "sockets", address, str(count), str(busy), str(seconds)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as load:
         assert load.stdout.readline() == b"open\n", "not all WebSockets opened"
-        idle_kb, before_s = (resident_kb(pids) - before_kb) / count, cpu_s(pids)
+        idle_kb, before_s = (1024 * sum(map(resident_mib, pids)) - before_kb) / count, cpu_s(pids)
         printed, _ = load.communicate(b"\n", timeout=seconds + 120)
     assert not load.returncode, "a WebSocket was closed"
     messages = int(printed) + count

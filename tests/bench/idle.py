@@ -14,6 +14,7 @@ from parti_cli.dev.launching import SIDECAR_COMMAND
 from parti_shard.ids import NO_MEMBER, MemberId, PartitionId
 from parti_shard.placement.strategies import Problem, place
 from parti_shard.state_machine.policy import Strategy
+from tests.bench.usage import resident_mib
 
 MEMBERS = 100
 PARTITIONS = 10_000
@@ -55,14 +56,8 @@ def idle_memory_mb(
         time.sleep(_SETTLE_S)
         leader = cluster.members()[0]
         assert leader.sidecar is not None
-        before = resident_mb(leader.sidecar.pid)
+        before = resident_mib(leader.sidecar.pid)
         with closing(HTTPConnection(cluster.addresses(leader.name).http, timeout=30)) as http:
             http.request("GET", "/metrics")
             assert b"parti_" in http.getresponse().read()
-        return before, resident_mb(leader.sidecar.pid)
-
-
-def resident_mb(pid: int) -> float:
-    status = Path(f"/proc/{pid}/status").read_text()
-    resident = next(line for line in status.splitlines() if line.startswith("VmRSS"))
-    return int(resident.split()[1]) / 1024
+        return before, resident_mib(leader.sidecar.pid)

@@ -23,7 +23,7 @@ import uvloop
 
 import parti
 from parti_cli.dev.cluster import DevCluster
-from tests.bench.against import cpu_s
+from tests.bench.usage import cpu_s
 from tests.released.programs import RELEASE_0_4, TODAY, Programs, released
 from tests.support.clusters import wait_settled
 

@@ -20,7 +20,6 @@ import uvloop
 import parti
 from parti_cli.dev import entity_host
 from parti_cli.dev.cluster import DevCluster
-from tests.bench.against import cpu_s
 from tests.bench.entities.cluster import WAIT_S, cluster_on, each
 from tests.bench.entities.hosted import HERE
 from tests.bench.entities.workers import Counter
@@ -29,6 +28,7 @@ from tests.bench.report import Report
 from tests.bench.rounds import Plan, Run, alternate
 from tests.bench.sides import Side
 from tests.bench.stats import ROUNDS_MIN, Load
+from tests.bench.usage import cpu_s
 from tests.programs import program
 from tests.released.programs import RELEASE_0_4, TODAY, Programs, released
 from tests.support.postgres import running_postgres

@@ -19,6 +19,7 @@ import uvloop
 
 import parti
 from parti_cli.dev.cluster import DevCluster
+from tests.bench.usage import cpu_s
 from tests.support.clusters import wait_settled
 
 STREAMS = 500
@@ -46,12 +47,6 @@ async def handle(message: parti.Message) -> bytes | AsyncIterator[bytes]:
         return repr(_cancelled_at[0]).encode()
     count, pause_s = message.payload.split()
     return produce(int(count), float(pause_s))
-
-
-def cpu_s(pids: list[int]) -> float:
-    """Return the processor time of these processes, to the nanosecond (Linux only)."""
-    tasks = (task for pid in pids for task in Path(f"/proc/{pid}/task").iterdir())
-    return sum(int((task / "schedstat").read_text().split()[0]) for task in tasks) / 1e9
 
 
 async def cost_us(pids: list[int], count: int, run: Callable[[str], Awaitable[None]]) -> float:

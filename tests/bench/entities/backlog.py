@@ -12,12 +12,12 @@ import msgspec
 import parti
 from parti.entities._model.wire import Plan, pack
 from parti.entities._runtime.records import due_row
-from tests.bench.against import cpu_s
 from tests.bench.entities.cluster import PARTITIONS, WAIT_S, cluster_on, sides
 from tests.bench.entities.primary import server_cpu_s
 from tests.bench.entities.speed import pids_of
 from tests.bench.entities.workers import Counter
 from tests.bench.stats import quantile
+from tests.bench.usage import cpu_s
 from tests.released.programs import Programs
 from tests.support.postgres import Postgres
 

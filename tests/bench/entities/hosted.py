@@ -29,8 +29,8 @@ from tests.bench.entities.faults import (
     check_journals,
     until_nothing_is_due,
 )
-from tests.bench.entities.memory import resident_mb
 from tests.bench.entities.workers import Counter
+from tests.bench.usage import cpu_with_ended_s, resident_mb
 from tests.support.postgres import Postgres, Replicated
 from tests.support.sdks import go_app, typescript_app
 
@@ -54,7 +54,7 @@ async def cost(postgres: Postgres, calls: int) -> str:
             name: stack.enter_context(cluster_on(postgres.fresh_url(), members=1, hosted=command))
             for name, command in {"Python": [], **applications()}.items()
         }
-        idle_mb = resident_mb(clusters["Go"].member("m1").host)
+        idle_mb = resident_mb(clusters["Go"].member("m1").host.pid)
         clients = {
             name: await stack.enter_async_context(parti.Client(cluster.addresses("m1").app))
             for name, cluster in clusters.items()
@@ -79,19 +79,15 @@ async def cost(postgres: Postgres, calls: int) -> str:
                 spent[name] += await spent_us(name, in_flight) / ROUNDS
             figures = (f"{x} {us:.0f} µs ({us / spent['Python']:.2f}x)" for x, us in spent.items())
             lines.append(f"{in_flight} in flight, CPU per call: {', '.join(figures)}")
-        busy_mb = resident_mb(clusters["Go"].member("m1").host)
+        busy_mb = resident_mb(clusters["Go"].member("m1").host.pid)
     lines.append(f"a host takes {idle_mb:.0f} MB when idle, {busy_mb:.0f} MB after these calls")
     return "\n".join([*lines, f"load average {os.getloadavg()[0]:.1f}"])
 
 
 def _cpu_s(cluster: DevCluster) -> float:
     """Return the CPU time of the first member's processes, apart from its sidecar."""
-    ticks = 0
-    for part, process in processes_of(cluster.member("m1"), Part.ALL):
-        if part is not Part.SIDECAR:
-            fields = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
-            ticks += int(fields[11]) + int(fields[12])
-    return ticks / os.sysconf("SC_CLK_TCK")
+    parts = processes_of(cluster.member("m1"), Part.ALL)
+    return cpu_with_ended_s(process.pid for part, process in parts if part is not Part.SIDECAR)
 
 
 class HostFaults(Faults):

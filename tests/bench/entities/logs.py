@@ -6,14 +6,12 @@ import collections
 import itertools
 import tempfile
 import time
-from pathlib import Path
 from typing import Final
 
 import parti
-from parti_cli.dev.processes import Process
 from tests.bench.entities.cluster import WAIT_S, cluster_on
 from tests.bench.entities.journals import History
-from tests.bench.entities.memory import resident_mb
+from tests.bench.usage import cpu_s, resident_mb
 from tests.support.postgres import Postgres
 
 SHORT: Final = 10
@@ -47,22 +45,16 @@ async def _measure(url: str, entries: int, turns: int) -> str:
             for _ in range(turns):  # warms up
                 await history(next(numbers) // TURNS_PER_KEY).reply()
             for _, length in itertools.product(range(ROUNDS), (SHORT, entries)):
-                cpu_s, began_s = _cpu_s(worker), time.perf_counter()
+                before_s, began_s = cpu_s([worker.pid]), time.perf_counter()
                 for _ in range(turns):
                     key = next(numbers) // TURNS_PER_KEY if length == SHORT else "long"
                     assert await history(key).reply() >= SHORT
-                cpu_ms[length] += (_cpu_s(worker) - cpu_s) * 1000 / turns / ROUNDS
+                cpu_ms[length] += (cpu_s([worker.pid]) - before_s) * 1000 / turns / ROUNDS
                 wall_ms[length] += (time.perf_counter() - began_s) * 1000 / turns / ROUNDS
-                memory_mb.setdefault(length, resident_mb(worker))
+                memory_mb.setdefault(length, resident_mb(worker.pid))
     figures = (
         f"at {length:,} entries {cpu_ms[length]:.2f} ms of CPU, {wall_ms[length]:.2f} ms in all, "
         f"{memory_mb[length]:.1f} MB"
         for length in (SHORT, entries)
     )
     return f"a turn takes {'; '.join(figures)}; CPU ratio {cpu_ms[entries] / cpu_ms[SHORT]:.2f}"
-
-
-def _cpu_s(process: Process) -> float:
-    """Return the CPU time of all threads of a process, more exactly than in clock ticks."""
-    threads = Path(f"/proc/{process.pid}/task").glob("*/schedstat")
-    return sum(int(thread.read_text().split()[0]) for thread in threads) / 1e9

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import statistics
 import time
-from pathlib import Path
 
 import parti
-from parti_cli.dev.processes import Process
 from tests.bench.entities.cluster import cluster_on, each
 from tests.bench.entities.workers import Basket
+from tests.bench.usage import resident_mb
 from tests.support.postgres import Postgres
 
 
@@ -24,24 +22,18 @@ async def asleep_and_awake(postgres: Postgres, count: int) -> str:
                 return (time.perf_counter() - begun) * 1000
 
             await client.entity(Basket, "0").fill()
-            empty = resident_mb(cluster.member("m1").worker)
+            empty = resident_mb(cluster.member("m1").worker.pid)
             fill = '{"call": "Basket.fill"}'  # without an id, so that no receipts are counted
             await each(count, lambda key: client.send(key=str(key), payload=fill, idempotent=True))
             cluster.reload_workers()
             await read_ms(0)
-            asleep = resident_mb(cluster.member("m1").worker)
+            asleep = resident_mb(cluster.member("m1").worker.pid)
             pairs = [(await read_ms(key), await read_ms(key)) for key in range(1, count // 100)]
             first, second = map(statistics.median, zip(*pairs, strict=True))
             await each(count, read_ms)
-            awake = resident_mb(cluster.member("m1").worker)
+            awake = resident_mb(cluster.member("m1").worker.pid)
     return (
         f"a worker takes {empty:.0f} MB with one entity, {asleep:.0f} MB when it starts with "
         f"{count:,} asleep, {awake:.0f} MB with all awake; first read {first:.2f} ms, second "
         f"{second:.2f} ms (medians)"
     )
-
-
-def resident_mb(process: Process | None) -> float:
-    assert process is not None
-    pages = int(Path(f"/proc/{process.pid}/statm").read_text().split()[1])
-    return pages * os.sysconf("SC_PAGE_SIZE") / 1e6

@@ -6,14 +6,13 @@ The stores commit directly, without workers, so that the database does most of t
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import itertools
 import os
 import time
-from pathlib import Path
 from typing import Final
 
 from parti.entities.stores import Fence, Saved, Store, Write, store_at
+from tests.bench.usage import cpu_with_ended_s, descendants
 from tests.support.postgres import Postgres
 
 STORES: Final = (10, 90)
@@ -91,10 +90,4 @@ async def _measure(postgres: Postgres, count: int, seconds: float) -> list[str]:
 def server_cpu_s(postgres: Postgres) -> float:
     """Return the CPU time of the server's processes, including those that have ended."""
     server = (postgres.folder / "data" / "postmaster.pid").read_text().split()[0]
-    ticks = 0
-    for path in Path("/proc").glob("[0-9]*/stat"):
-        with contextlib.suppress(OSError):
-            fields = path.read_text().rpartition(")")[2].split()
-            if server in (path.parent.name, fields[1]):
-                ticks += sum(map(int, fields[11:15]))
-    return ticks / os.sysconf("SC_CLK_TCK")
+    return cpu_with_ended_s([int(server), *descendants(int(server))])

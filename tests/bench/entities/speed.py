@@ -15,9 +15,9 @@ from typing import Final
 
 import parti
 from parti_cli.dev.cluster import DevCluster
-from tests.bench.against import cpu_s
 from tests.bench.entities.cluster import WAIT_S, cluster_on, each
 from tests.bench.entities.workers import Counter
+from tests.bench.usage import cpu_s
 from tests.released.programs import RELEASES, TODAY, released
 from tests.support.postgres import Postgres
 

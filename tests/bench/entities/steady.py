@@ -18,13 +18,12 @@ from typing import Final
 import parti
 from parti_cli.dev.cluster import DevCluster
 from parti_proto import admin_pb2
-from tests.bench.against import cpu_s
 from tests.bench.entities.cluster import PARTITIONS, WAIT_S, cluster_on, each, sides
-from tests.bench.entities.memory import resident_mb
 from tests.bench.entities.primary import server_cpu_s
 from tests.bench.entities.speed import KEYS, pids_of, rate_of
 from tests.bench.entities.workers import Counter
 from tests.bench.stats import Ratio, Spread
+from tests.bench.usage import cpu_s, resident_mb
 from tests.support.postgres import Postgres
 
 IN_FLIGHT: Final = 64
@@ -56,7 +55,7 @@ class Side:
 
     def note_memory(self, when: str) -> None:
         workers = (self.cluster.member(name).worker for name in self.cluster.running())
-        self.note(f"MB of the largest worker {when}", max(map(resident_mb, workers)))
+        self.note(f"MB of the largest worker {when}", max(resident_mb(x.pid) for x in workers))
 
     async def measure_calls(self, postgres: Postgres, seconds: float) -> None:
         pids = pids_of(self.cluster)

@@ -14,9 +14,9 @@ from typing import Final
 import parti
 from parti_cli.dev.cluster import DevCluster
 from parti_proto import admin_pb2
-from tests.bench.against import cpu_s
 from tests.bench.entities.cluster import PARTITIONS, WAIT_S, cluster_on
 from tests.bench.entities.rooms import POPULAR, Room
+from tests.bench.usage import cpu_s
 from tests.support.postgres import Postgres
 
 PROCESSES: Final = 4

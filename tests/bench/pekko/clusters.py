@@ -16,9 +16,9 @@ from pathlib import Path
 
 import grpc.aio
 
-from tests.bench.idle import resident_mb
 from tests.bench.pekko.plan import PARTITIONS, TIMEOUT_S
 from tests.bench.pekko.records import Records
+from tests.bench.usage import resident_mib
 from tests.process.harness import eventually
 from tests.process.networks import clusters
 from tests.process.networks.clusters import START_S, VOTERS
@@ -102,7 +102,7 @@ class Cluster:
         return [host for host in HOSTS if self.processes[host][0].poll() is None]
 
     def resident_mb(self, host):
-        return sum(resident_mb(process.pid) for process in self.processes[host])
+        return sum(resident_mib(process.pid) for process in self.processes[host])
 
     def _until_up(self):
         for application in self.applications.values():

@@ -11,9 +11,9 @@ from typing import Final
 
 import asyncpg
 
-from tests.bench.idle import resident_mb
 from tests.bench.soak.clusters import LASTING, Cluster
 from tests.bench.soak.records import DESCRIPTORS, DISK, MEMORY, ROWS, Exit, Recorder, Sample
+from tests.bench.usage import resident_mib
 
 SAMPLES_PER_MINUTE: Final = 12
 TABLES: Final = {"answers": "parti_receipt", "tells": "parti_due"}
@@ -31,7 +31,7 @@ class Sampler:
         for name, pid in self._pids.items():
             with suppress(OSError, StopIteration):  # it has just ended
                 descriptors = _descriptors(pid)
-                levels[MEMORY][name] = round(resident_mb(pid), 1)
+                levels[MEMORY][name] = round(resident_mib(pid), 1)
                 levels[DESCRIPTORS][name] = descriptors
         for name, table in self._tables():
             query = f"SELECT count(*), pg_total_relation_size('{table}') FROM {table}"
