@@ -85,7 +85,6 @@ GROUPS: Final = {
         (
             "bench/soak/test_command.py",
             "bench/test_commands.py",
-            "process/http_workers/test_bench.py",
             "process/selftest/test_bench.py",
             "process/watching/test_cost.py",
         ),

@@ -9,7 +9,7 @@ from contextlib import ExitStack
 from functools import cache
 from itertools import groupby
 
-from tests.bench.http_entry import go_echo
+from tests.bench.entries import go_echo
 from tests.bench.message_path import ECHO, routed_cluster, through_sdk
 from tests.bench.nats_peer import nats_server
 from tests.bench.report import Report, markdown

@@ -6,13 +6,10 @@ Both versions run their plain modules, with the same load and the same applicati
 from __future__ import annotations
 
 import argparse
-import subprocess
-import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from math import nan
-from pathlib import Path
 from unittest.mock import patch
 
 import uvloop
@@ -23,13 +20,12 @@ from parti_cli.dev.cluster import DevCluster
 from tests.bench.entities.cluster import WAIT_S, cluster_on, each
 from tests.bench.entities.hosted import HERE
 from tests.bench.entities.workers import Counter
-from tests.bench.http_entry import entry_cluster
+from tests.bench.entries import entry_cluster, from_go
 from tests.bench.report import Report
 from tests.bench.rounds import Plan, Run, alternate
 from tests.bench.sides import Side
 from tests.bench.stats import ROUNDS_MIN, Load
 from tests.bench.usage import cpu_s
-from tests.programs import program
 from tests.released.programs import RELEASE_0_4, TODAY, Programs, released
 from tests.support.postgres import running_postgres
 from tests.support.sdks import go_app
@@ -56,24 +52,16 @@ def _alternate(
     alternate(plan, report, count, [Run(title, today, title)], [Run(f"0.4: {title}", old, "0.4")])
 
 
-def _messages(addresses, mode: str, in_flight: int, seconds: float) -> Load:
-    address = addresses.app if mode == "grpc" else addresses.http
-    command = [str(program("http-load")), mode, address, str(in_flight), str(seconds)]
-    return Load(float(subprocess.check_output(command, timeout=seconds + WAIT_S)), nan, nan)
-
-
 def measure_entries(plan: Plan, report: Report, versions: list[Programs]) -> None:
-    """Compare the rates of the ways that `http_entry` measures."""
+    """Compare the rates of the entry APIs."""
     for worker, ways in WAYS.items():
-        server = [] if worker == "SDK worker" else [str(program("http-load")), "serve-http"]
+        is_http = worker != "SDK worker"
         with ExitStack() as stack:
-            folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="parti-bench-")))
             sides = [
-                Side.start(stack, entry_cluster(folder / str(number), programs, server))
-                for number, programs in enumerate(versions)
+                Side.start(stack, entry_cluster(programs=x, http_worker=is_http)) for x in versions
             ]
             for way, mode, count in ways:
-                runs = [side.runner(_messages, mode, count, plan.seconds) for side in sides]
+                runs = [side.runner(from_go, mode, count, plan.seconds) for side in sides]
                 _alternate(plan, report, f"{way}, {worker}", count, runs)
 
 

@@ -28,8 +28,9 @@ SHORT_RUNS = [
     ("gateway", f"requests {BRIEFLY}", "", "Load average"),
     ("gateway", f"grpc {BRIEFLY}", "", "Load average"),
     ("gateway", "sockets --open 50 --busy 10 --seconds 1", "", "Load average"),
-    ("grpc_rates", f"entry {BRIEFLY}", "", "SendStream"),
-    ("grpc_rates", f"members {BRIEFLY}", "", "| 512 |"),
+    ("entries", f"ways {BRIEFLY}", "", "send-many"),
+    ("entries", f"members {BRIEFLY}", "", "512 in flight"),
+    ("entries", "packets", "", "two packets"),
     ("members", "roll --members 3", "PARTITIONS=16", ", 0 failed"),
     ("members", "idle --members 3 --seconds 1", "PARTITIONS=16, SETTLE_S=0", "mean member"),
     ("overload.__main__", "python --only overload --brief", "", "0 targets missed"),
@@ -42,7 +43,6 @@ RUN_BY = {
     "__main__": "process/selftest/test_bench.py",
     "batching": "manual/test_protocol_page.py",
     "dead_members": "process/networks/test_networks.py",
-    "http_entry": "process/http_workers/test_bench.py",
     "items": "process/features/test_items.py",
     "long_calls": "process/partitions/test_long_calls.py",
     "pekko/__main__": "bench/pekko/test_command.py",
@@ -56,7 +56,7 @@ NEEDS = {
     "entities.__main__": "postgres",
     "feeds": "redis-server",
     "gateway": "nginx",
-    "grpc_rates": "http-load",
+    "entries": "http-load",
 }
 
 
@@ -69,7 +69,9 @@ NEEDS = {
     ids=[f"{module} {arguments.partition(' ')[0]}" for module, arguments, *_ in SHORT_RUNS],
 )
 def test_a_short_run_prints_its_figures(module, arguments, constants, word):
-    if module in NEEDS:
+    if arguments == "packets":
+        program("hello-java")
+    elif module in NEEDS:
         program(NEEDS[module])
     else:
         released(list(RELEASES.values())[-1])  # skips in a clone without the history

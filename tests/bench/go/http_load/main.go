@@ -1,4 +1,4 @@
-// Load generator and yardsticks of tests/bench/http_entry.py and grpc_rates.py.
+// Load generator and yardsticks of tests/bench/entries.py.
 //
 //	http-load serve-grpc | serve-http          echoes on $PORT
 //	http-load MODE ADDRESS IN_FLIGHT SECONDS   prints messages a second
