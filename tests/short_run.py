@@ -17,7 +17,7 @@ import pytest
 
 from tests.mutants.table import MUTANTS
 from tests.programs import PROGRAMS, install
-from tests.released.programs import RELEASES, missing_history
+from tests.released.programs import LAST_RELEASE, missing_history
 from tests.support.layout import ROOT
 
 
@@ -137,7 +137,7 @@ _KILLERS: Final = frozenset(test for mutant in MUTANTS for test in mutant.killer
 
 def changed_files() -> list[str]:
     """Return the files that differ from the last release, or all if the clone lacks it."""
-    release = list(RELEASES.values())[-1]
+    release = LAST_RELEASE
     command = ["ls-files"] if missing_history(release) else ["diff", "--name-only", release, "--"]
     return subprocess.check_output(["git", *command], cwd=ROOT, text=True, timeout=60).splitlines()
 

@@ -1,7 +1,7 @@
 """Many real members, each with a Python worker: `python -m tests.bench.members roll|idle`.
 
 `roll` restarts every member in turn under load, and fails if a message fails. `idle` measures the
-CPU time of idle members beside those of release 0.4, whose modules are plain.
+CPU time of idle members beside those of the last release, whose modules are plain.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ import uvloop
 import parti
 from parti_cli.dev.cluster import DevCluster
 from tests.bench.usage import cpu_s
-from tests.released.programs import RELEASE_0_4, TODAY, Programs, released
+from tests.released.programs import LAST_RELEASE, LAST_VERSION, TODAY, Programs, released
 from tests.support.clusters import wait_settled
 
 PARTITIONS = 1_024
@@ -123,7 +123,7 @@ def _processes(cluster: DevCluster) -> Iterator[tuple[str, int]]:
 
 def idle(members: int, seconds: float) -> int:
     """Print the CPU time of each kind of process. Both versions idle at the same time."""
-    old = released(RELEASE_0_4)
+    old = released(LAST_RELEASE)
     with cluster_of(members) as ours, cluster_of(members, old) as theirs:
         time.sleep(SETTLE_S)
         sides = [list(_processes(cluster)) for cluster in (ours, theirs)]
@@ -135,7 +135,7 @@ def idle(members: int, seconds: float) -> int:
         for role, pid in side:
             by_role[role].append(used[pid])
         by_role["mean member"].append(sum(used[pid] for _, pid in side) / members)
-    print(f"{'CPU ms/s':20}{'today':>8}{old.version:>8}{'ratio':>8}")
+    print(f"{'CPU ms/s':20}{'today':>8}{LAST_VERSION:>8}{'ratio':>8}")
     for role in sorted(rows[0].keys() & rows[1].keys()):
         new, former = (mean(by_role[role]) for by_role in rows)
         print(f"{role:20}{new:8.2f}{former:8.2f}{new / former:8.2f}")

@@ -16,7 +16,7 @@ from tests.bench.rounds import Plan, Run, alternate
 from tests.bench.sides import Side
 from tests.bench.stats import Spread
 from tests.programs import program
-from tests.released.programs import released
+from tests.released.programs import LAST_RELEASE, released
 
 
 @contextmanager
@@ -70,7 +70,7 @@ def measure_memory(_plan: Plan, report: Report) -> None:
     report.figure("(g) idle sidecar with 16,384 partitions, scraped, MB", Spread.of([large]))
     _, encrypted = idle.idle_memory_mb(64, tls=True)
     report.pairs["idle sidecar with TLS, scraped, MB", "without TLS"] = [(encrypted, scraped)]
-    old = released()
+    old = released(LAST_RELEASE)
     old_fresh, old_scraped = idle.idle_memory_mb(64, command=old.sidecar)
     report.pairs["idle sidecar, scraped, MB", f"parti {old.version}"] = [(scraped, old_scraped)]
     report.pairs["idle sidecar, never scraped, MB", f"parti {old.version}"] = [(fresh, old_fresh)]

@@ -1,4 +1,4 @@
-"""The entry APIs and the entity host beside release 0.4: `python -m tests.bench.since_release`.
+"""The entry APIs and the host beside the last release: `python -m tests.bench.since_release`.
 
 Both versions run their plain modules, with the same load and the same applications in Go.
 """
@@ -26,7 +26,7 @@ from tests.bench.rounds import Plan, Run, alternate
 from tests.bench.sides import Side
 from tests.bench.stats import ROUNDS_MIN, Load
 from tests.bench.usage import cpu_s
-from tests.released.programs import RELEASE_0_4, TODAY, Programs, released
+from tests.released.programs import LAST_RELEASE, LAST_VERSION, TODAY, Programs, released
 from tests.support.postgres import running_postgres
 from tests.support.sdks import go_app
 
@@ -48,8 +48,8 @@ def _alternate(
 ) -> None:
     for warm_up in runs:
         warm_up()
-    today, old = runs
-    alternate(plan, report, count, [Run(title, today, title)], [Run(f"0.4: {title}", old, "0.4")])
+    today, old = Run(title, runs[0], title), Run(f"{LAST_VERSION}: {title}", runs[1], LAST_VERSION)
+    alternate(plan, report, count, [today], [old])
 
 
 def measure_entries(plan: Plan, report: Report, versions: list[Programs]) -> None:
@@ -108,7 +108,7 @@ def main() -> None:
     parser.add_argument("--limit", type=float, default=15, help="the most seconds for each row")
     given = parser.parse_args()
     plan, report = Plan(given.rounds, 0.4, given.limit), Report()
-    versions = [TODAY, released(RELEASE_0_4)]
+    versions = [TODAY, released(LAST_RELEASE)]
     measure_entries(plan, report, versions)
     measure_host(plan, report, versions)
     print("\n".join(report.comparisons()))

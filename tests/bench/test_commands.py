@@ -10,7 +10,7 @@ import pytest
 
 from parti_cli.dev.launching import import_path_environment
 from tests.programs import program
-from tests.released.programs import RELEASES, released
+from tests.released.programs import LAST_RELEASE, released
 from tests.support.layout import ROOT
 
 BRIEFLY = "--rounds 1 --seconds 0.2"
@@ -74,7 +74,7 @@ def test_a_short_run_prints_its_figures(module, arguments, constants, word):
     elif module in NEEDS:
         program(NEEDS[module])
     else:
-        released(list(RELEASES.values())[-1])  # skips in a clone without the history
+        released(LAST_RELEASE)  # skips in a clone without the history
     script = (
         f"import sys, tests.bench.{module} as bench; vars(bench).update({constants});"
         "sys.exit(bench.main())"

@@ -62,6 +62,7 @@ RELEASES: Final[Mapping[str, str]] = {
     "0.8.0": RELEASE_0_8,
     "0.9.0": RELEASE_0_9,
 }
+LAST_VERSION, LAST_RELEASE = list(RELEASES.items())[-1]
 # Installed from the release's development requirements, where it has them.
 _EXTRAS: Final = re.compile(
     r"^(?:aiokafka|async-timeout|asyncpg|nats-py|packaging|redis)==\S+", re.MULTILINE

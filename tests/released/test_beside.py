@@ -7,7 +7,7 @@ import os
 import pytest
 
 from tests.released.beside import main
-from tests.released.programs import RELEASES, TODAY, released
+from tests.released.programs import LAST_RELEASE, TODAY, released
 
 pytestmark = pytest.mark.external
 VERSION = "python -c 'from parti_common.version import VERSION; print(VERSION)'"
@@ -16,7 +16,7 @@ VERSION = "python -c 'from parti_common.version import VERSION; print(VERSION)'"
 @pytest.fixture(autouse=True)
 def old(monkeypatch):
     monkeypatch.setenv("PYTHONPATH", os.pathsep.join(TODAY.import_path))
-    return released(list(RELEASES.values())[-1]).version
+    return released(LAST_RELEASE).version
 
 
 def test_each_run_has_its_own_programs_and_can_find_the_others(old, capfd):
