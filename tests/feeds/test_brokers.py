@@ -16,9 +16,10 @@ from parti.redis import RedisStreams
 from parti.testing import FakeSidecar
 from tests.feeds.commands import parti_command
 from tests.feeds.memory import Seen, stored
-from tests.feeds.relay import chunks, relay
+from tests.feeds.relay import relay
 from tests.feeds.servers import Broker, running
 from tests.feeds.sources import source_of
+from tests.support.relay import chunks
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 

@@ -14,8 +14,8 @@ import parti
 from parti.feeds import SourceError
 from parti.kafka import KafkaTopic, _clients, _topic
 from tests.feeds.memory import Seen, dead_letter_of_first_record
-from tests.feeds.relay import ServiceName
 from tests.process.harness import eventually
+from tests.support.relay import Relay
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 
@@ -116,8 +116,8 @@ async def test_a_feed_bootstraps_again_when_all_brokers_have_moved(kafka, sideca
     monkeypatch.setattr(_topic, "IDLE_MS", 200)
     topic, seen = await kafka.stream(), Seen()
     async with (
-        ServiceName(kafka.port + 1, kafka.relayed_port) as advertised,
-        ServiceName(kafka.port + 5, kafka.relayed_port) as bootstrap,
+        Relay(kafka.relayed_port, port=kafka.port + 1) as advertised,
+        Relay(kafka.relayed_port, port=kafka.port + 5) as bootstrap,
         kafka.source(topic) as publisher,
     ):
         source = KafkaTopic(topic, bootstrap.address, request_timeout_ms=3_000)
@@ -126,7 +126,7 @@ async def test_a_feed_bootstraps_again_when_all_brokers_have_moved(kafka, sideca
             await seen.wait(1)
             await bootstrap.close()
             await advertised.close()
-            async with ServiceName(kafka.port + 5, kafka.port):
+            async with Relay(kafka.port, port=kafka.port + 5):
                 await publisher.publish("a", "2")
                 await seen.wait(2)
     assert seen.texts == ["1", "2"]

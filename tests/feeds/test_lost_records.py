@@ -26,11 +26,11 @@ from parti.redis import _server
 from parti.testing import FakeSidecar
 from parti_common.formats.checkpoints import PREFIX, Checkpoint, checkpoint_of, slot_of
 from tests.feeds.database import Database
-from tests.feeds.relay import ServiceName
 from tests.feeds.servers import running
 from tests.feeds.sources import source_of
 from tests.process.harness import eventually
 from tests.process.ports import HOST
+from tests.support.relay import Relay
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(400)]
 
@@ -238,7 +238,7 @@ async def test_no_record_is_skipped_unless_the_feed_stops_or_counts_a_gap(
         moment = datetime.now(UTC)
         await stream.publish(old[5])
 
-        relay = await stack.enter_async_context(ServiceName(broker.port + 1, broker.relayed_port))
+        relay = await stack.enter_async_context(Relay(broker.relayed_port, port=broker.port + 1))
         addresses = {"running": broker.address, "cut off": relay.address, "stopped": broker.address}
         readers = {
             state: await start_reader(stack, stream, address, moment)

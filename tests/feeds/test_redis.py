@@ -16,10 +16,10 @@ from parti.redis import RedisStreams, _server
 from parti.testing import FakeSidecar
 from tests.feeds.commands import parti_command
 from tests.feeds.memory import Seen, dead_letter_of_first_record, stored
-from tests.feeds.relay import ServiceName
 from tests.feeds.servers import RedisSentinel, RedisServer, started
 from tests.process.harness import eventually
 from tests.process.ports import HOST, claimed_base_port
+from tests.support.relay import Relay
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 
@@ -149,7 +149,7 @@ async def test_options_in_the_url_do_not_break_reading(redis, query, monkeypatch
 async def test_reader_and_publisher_follow_a_name_to_the_new_primary(pair, port, sidecar):
     (old, new), seen = pair, Seen()
     async with (
-        ServiceName(port + 2, old.port) as name,
+        Relay(old.port, port=port + 2) as name,
         RedisStreams("orders", name.address, partitions=1) as publisher,
         parti.Worker(
             seen, sidecar.address, sources=[RedisStreams("orders", name.address, partitions=1)]
@@ -169,7 +169,7 @@ async def test_reader_and_publisher_follow_a_name_to_the_new_primary(pair, port,
 async def test_a_reader_that_was_not_blocked_at_the_demotion_reconnects(pair, port):
     old, new = pair
     async with (
-        ServiceName(port + 2, old.port) as name,
+        Relay(old.port, port=port + 2) as name,
         RedisStreams("orders", name.address, partitions=1) as source,
     ):
         await command(new, "REPLICAOF", "NO", "ONE")

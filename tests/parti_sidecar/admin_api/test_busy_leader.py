@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import suppress
 
 import pytest
 
@@ -16,49 +15,36 @@ from parti_shard.ids import NO_MEMBER, MemberId
 from parti_sidecar.peer_api import leader_calls, member_calls
 from tests.parti_sidecar.api_clients import Client
 from tests.parti_sidecar.stub_sidecar import FakeCluster
+from tests.support.relay import Relay
 
 LEADER = MemberId(1)
 MOVE = admin_pb2.MoveRequest(partition=3, to_member=2)
 LONG_S = 600  # longer than a test may run
 
 
-class BusyLeader:
+class BusyLeader(Relay):
     """A relay to the leader that passes nothing on until `answers` is set."""
 
     def __init__(self, address: str) -> None:
-        self._address = address
+        super().__init__(split_address(address)[1])
         self.dialled = asyncio.Event()
         self.answers = asyncio.Event()
-        self.connections: list[asyncio.Task] = []
 
-    def accept(self, reader, writer) -> None:
-        self.connections.append(asyncio.create_task(self._relay(reader, writer)))
+    async def serve(self, near, to_near) -> None:
         self.dialled.set()
-
-    async def _relay(self, reader, writer) -> None:
         await self.answers.wait()
-        from_leader, to_leader = await asyncio.open_connection(*split_address(self._address))
-        await asyncio.gather(copy(reader, to_leader), copy(from_leader, writer))
-
-
-async def copy(reader, writer) -> None:
-    with suppress(ConnectionError):
-        while data := await reader.read(1 << 16):
-            writer.write(data)
-    writer.close()
+        await super().serve(near, to_near)
 
 
 @pytest.fixture
 async def busy(cluster: FakeCluster) -> AsyncIterator[BusyLeader]:
     """Put the relay between the follower and the leader. In the end, no connection may be open."""
     follower = cluster.nodes[1].sidecar
-    relay = BusyLeader(follower.address_of(LEADER))
-    async with await asyncio.start_server(relay.accept, "127.0.0.1", 0) as server:
-        follower.addresses = {LEADER: f"127.0.0.1:{server.sockets[0].getsockname()[1]}"}
+    async with BusyLeader(follower.address_of(LEADER)) as relay:
+        follower.addresses = {LEADER: relay.address}
         yield relay
         relay.answers.set()
-        async with asyncio.timeout(30):
-            await asyncio.gather(*relay.connections)
+        await relay.connections_ended()
 
 
 @pytest.fixture

@@ -39,7 +39,7 @@ async def peer():
     await server.start()
     async with AsyncExitStack() as stack:
         stack.push_async_callback(server.stop, None)
-        found.route, found.lookups = await stack.enter_async_context(Route(port).listening()), 0
+        found.route, found.lookups = await stack.enter_async_context(Route(port)), 0
         locator = SimpleNamespace(address_for_call=address_for_call)
         found.channels = StatusChannels(SimpleNamespace(locator=locator, credentials=None))
         stack.push_async_callback(found.channels.close)

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import socket
 from collections.abc import AsyncIterator
-from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
@@ -14,12 +12,12 @@ from msgspec.structs import replace
 
 from parti_common.net import link_health
 from parti_common.net.addresses import split_address
-from parti_common.net.listening_sockets import stop_listening
 from parti_shard.ids import MemberId
 from parti_sidecar.config.settings import GrpcServer, SidecarConfig
 from parti_sidecar.peer_api import outbound_links
 from parti_sidecar.process.grpc_servers import ApiAddresses, ApiSettings
 from tests.parti_sidecar.stub_sidecar import ANY_PORTS, FakeCluster
+from tests.support.relay import Relay
 from tests.support.waiting import until
 
 TWO = MemberId(2)
@@ -118,25 +116,11 @@ async def test_a_member_that_no_peer_dials_back_logs_a_warning(
 async def test_a_port_that_is_mapped_outside_can_be_advertised() -> None:
     """As behind a NAT, peers dial a different port from the one that is bound."""
     cluster = FakeCluster(count=2)
-    inside: list[int] = []
-
-    async def forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        inner, outer = await asyncio.open_connection("127.0.0.1", inside[0])
-        await asyncio.gather(_pipe(reader, outer), _pipe(inner, writer))
-
-    outside = await asyncio.start_server(forward, "127.0.0.1", 0)
-    mapped: int = outside.sockets[0].getsockname()[1]
-    await cluster.start(replace(FRAMED, advertise_stream_port=mapped))
-    one, two = (node.sidecar for node in cluster.nodes)
-    inside.append(split_address(cluster.nodes[1].bound.peer_streams)[1])
-    assert one.links is not None
-    one.links.send(TWO, [b"x"], [])
-    await until(lambda: two.peer_frames, "the frame")
-    await cluster.stop()
-    await stop_listening(outside)
-
-
-async def _pipe(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    with closing(writer), suppress(ConnectionError):
-        while data := await reader.read(1 << 16):
-            writer.write(data)
+    async with Relay() as outside:
+        await cluster.start(replace(FRAMED, advertise_stream_port=outside.port))
+        one, two = (node.sidecar for node in cluster.nodes)
+        outside.target = split_address(cluster.nodes[1].bound.peer_streams)[1]
+        assert one.links is not None
+        one.links.send(TWO, [b"x"], [])
+        await until(lambda: two.peer_frames, "the frame")
+        await cluster.stop()

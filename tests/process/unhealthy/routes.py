@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import socket
 import subprocess
 
-from tests.process.ports import HOST
 from tests.programs import program
+from tests.support.relay import Relay, chunks
 
 NFT_RULES = {"refused packets": "reject with tcp reset", "dropped packets": "drop"}
 
@@ -17,33 +16,20 @@ def has_own_network():
     return [name for _, name in socket.if_nameindex()] == ["lo"]
 
 
-class Route:
+class Route(Relay):
     """A relay that can be "closed" or "silent". The faults of `NFT_RULES` need nftables."""
 
     def __init__(self, server_port):
-        self.port, self.delay_s = 0, 0.0
-        self._server_port = server_port
+        super().__init__(server_port)
+        self.delay_s = 0.0
         self._fault = ""
         self._flowing = asyncio.Event()
-        self._serving = set()
-
-    @contextlib.asynccontextmanager
-    async def listening(self):
         self._flowing.set()
-        server = await asyncio.start_server(self._accept, HOST, 0)
-        self.port = server.sockets[0].getsockname()[1]
-        try:
-            yield self
-        finally:
-            server.close()
-            await self.fail("closed")
-            await asyncio.gather(*self._serving, return_exceptions=True)
 
     async def fail(self, fault):
         self._fault = fault
         if fault == "closed":
-            for task in self._serving:
-                task.cancel()
+            await self.break_connections()
         elif fault == "silent":
             self._flowing.clear()
         else:
@@ -64,22 +50,14 @@ class Route:
         command = [await asyncio.to_thread(program, "nft"), "-f", "-"]
         await asyncio.to_thread(subprocess.run, command, input=script, text=True, check=True)
 
-    def _accept(self, near, to_near):
-        if self._fault == "closed":
-            to_near.close()
-            return
-        self._serving.add(task := asyncio.create_task(self._serve(near, to_near)))
-        task.add_done_callback(self._serving.discard)
+    async def serve(self, near, to_near):
+        if self._fault != "closed":
+            await super().serve(near, to_near)
 
-    async def _serve(self, near, to_near):
-        with contextlib.closing(to_near), contextlib.suppress(OSError):
-            far, to_far = await asyncio.open_connection(HOST, self._server_port)
-            with contextlib.closing(to_far):
-                await asyncio.gather(self._copy(near, to_far), self._copy(far, to_near))
+    async def requests(self, reader):
+        async for data in chunks(reader):
+            await self._flowing.wait()
+            await asyncio.sleep(self.delay_s)
+            yield data
 
-    async def _copy(self, reader, writer):
-        with contextlib.closing(writer), contextlib.suppress(OSError):
-            while data := await reader.read(1 << 16):
-                await self._flowing.wait()
-                await asyncio.sleep(self.delay_s)
-                writer.write(data)
+    replies = requests

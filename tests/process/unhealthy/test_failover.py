@@ -94,9 +94,7 @@ async def serving(folder, mode, url, *ports):
         routes, urls = {name: [] for name in MEMBERS}, dict.fromkeys(MEMBERS, url)
         for name in MEMBERS:
             for port in ports:
-                routes[name].append(
-                    route := await stack.enter_async_context(Route(port).listening())
-                )
+                routes[name].append(route := await stack.enter_async_context(Route(port)))
                 urls[name] = urls[name].replace(f"{HOST}:{port}", f"{HOST}:{route.port}")
         (folder / "urls").write_text(json.dumps(urls))
         worker = [sys.executable, "-m", "tests.process.unhealthy.worker", mode]

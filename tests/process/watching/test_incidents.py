@@ -30,7 +30,7 @@ from tests.feeds.servers import running
 from tests.process.harness import eventually
 from tests.process.watching import incident_worker
 from tests.process.watching.incident_worker import PARTITIONS
-from tests.process.watching.relay import Relay
+from tests.process.watching.relay import HinderingRelay
 from tests.support.postgres import running_postgres
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
@@ -235,7 +235,7 @@ async def keep_sending(client: Client) -> None:
 
 
 @contextlib.asynccontextmanager
-async def sending_through_a_relay(on_call: OnCall, *flags: str) -> AsyncIterator[Relay]:
+async def sending_through_a_relay(on_call: OnCall, *flags: str) -> AsyncIterator[HinderingRelay]:
     """Start three members, of which m2 sends to m3. All connections to m3 pass the relay."""
     cluster = on_call.cluster
 
@@ -245,9 +245,9 @@ async def sending_through_a_relay(on_call: OnCall, *flags: str) -> AsyncIterator
             raise ConnectionRefusedError
         return addresses.peer
 
-    relay = Relay(peer_address)
+    relay = HinderingRelay(peer_address)
     async with contextlib.AsyncExitStack() as stack:
-        address = await stack.enter_async_context(relay.listening())
+        address = (await stack.enter_async_context(relay)).address
         await start(on_call, "plain", "-", *flags)
         await asyncio.to_thread(cluster.add, sidecar_arguments=["--advertise-address", address])
         await on_call.give(0, "m3")
@@ -258,7 +258,7 @@ async def sending_through_a_relay(on_call: OnCall, *flags: str) -> AsyncIterator
         yield relay
 
 
-async def heal(relay: Relay) -> None:
+async def heal(relay: HinderingRelay) -> None:
     relay.hindered = None
 
 
