@@ -18,7 +18,7 @@ from pathlib import Path
 import parti
 from parti_cli.dev.cluster import DevCluster
 from parti_common import garbage
-from tests.process.harness import eventually
+from tests.support.waiting import eventually
 
 ENTITIES = 100_000
 STORE_BYTES = 32 << 20

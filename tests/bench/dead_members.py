@@ -20,12 +20,12 @@ import grpc.aio
 
 from parti_cli.dev.launching import import_path_environment
 from tests.bench.usage import cpu_s
-from tests.process.harness import eventually
 from tests.process.networks.clusters import VOTERS, Cluster
 from tests.process.networks.namespaces import UNSHARE, Network
 from tests.process.networks.scenarios import DEFAULT_LEASE_MS
 from tests.programs import program
 from tests.released.programs import RELEASES, released
+from tests.support.waiting import eventually
 
 MODULE = "tests.bench.dead_members"
 START_S = 240

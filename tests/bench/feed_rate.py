@@ -27,7 +27,7 @@ import parti
 from tests.feeds.run import Run, started
 from tests.feeds.servers import Broker
 from tests.feeds.sources import source_of
-from tests.process.harness import eventually
+from tests.support.waiting import eventually
 
 PAYLOAD = bytes(256)
 BATCH = 100

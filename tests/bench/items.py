@@ -25,9 +25,10 @@ from parti_proto import admin_pb2, app_pb2
 from parti_shard.ids import MemberId, PartitionId
 from parti_shard.placement.strategies import Problem, place
 from parti_shard.state_machine.policy import Strategy
-from tests.process.harness import Harness, eventually
+from tests.process.harness import Harness
 from tests.process.insisting import PatientHarness, insist, shorten_cooldown
 from tests.process.recorder import boottime_ns
+from tests.support.waiting import eventually
 
 MEMBERS = 3
 PARTITIONS = 32

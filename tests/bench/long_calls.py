@@ -22,10 +22,10 @@ import parti
 from parti_cli.dev.cluster import DevCluster
 from parti_cli.dev.settings import sidecar_flags
 from parti_proto import admin_pb2
-from tests.process.harness import eventually
 from tests.process.ports import claimed_base_port
 from tests.released.programs import RELEASES, TODAY, Programs, released
 from tests.support.clusters import wait_settled
+from tests.support.waiting import eventually
 
 LONG_CALLS, PARTITIONS = 200, 2_048
 CALL_S = (0.5, 4.0)

@@ -21,8 +21,8 @@ from opentelemetry import context, trace
 from parti import Client, Message, Outgoing, Worker
 from parti_cli.dev.cluster import DevCluster
 from parti_sidecar.tracing.exporter import EVERY_S
-from tests.process.harness import eventually
 from tests.process.watching.collector import running_collector
+from tests.support.waiting import eventually
 
 IN_FLIGHT = 64
 PAYLOAD = bytes(256)

@@ -21,8 +21,8 @@ from tests.consumers.programs import (
     record,
 )
 from tests.manual.pages import DOCS, blocks, written
-from tests.process.harness import eventually
 from tests.support.sdks import go_worker_app
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(900)]
 

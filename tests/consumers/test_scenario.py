@@ -12,9 +12,9 @@ from nats import connect, errors
 import parti
 from parti_cli.dev.cluster import DevCluster
 from tests.consumers.programs import LANGUAGES, command_of, events_in, record
-from tests.process.harness import eventually
 from tests.process.ports import claimed_base_port
 from tests.support.clusters import wait_settled
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(900)]
 

@@ -10,8 +10,8 @@ import parti
 from parti_cli.dev.cluster import DevCluster
 from parti_cli.main import root
 from tests.consumers.programs import LANGUAGES, command_of, record
-from tests.process.harness import eventually
 from tests.process.ports import claimed_base_port
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(400)]
 

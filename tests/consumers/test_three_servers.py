@@ -19,7 +19,7 @@ from tests.consumers.programs import (
 )
 from tests.feeds.memory import Seen
 from tests.feeds.servers import Nats, insist, three_nats_servers
-from tests.process.harness import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.long, pytest.mark.timeout(900)]
 

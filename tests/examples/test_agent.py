@@ -28,10 +28,10 @@ from tests.manual.pages import blocks
 from tests.manual.terminal import type_in
 from tests.parti_operator import kubernetes_schemas
 from tests.parti_operator.defaults import SIDECAR_IMAGE, with_defaults
-from tests.process.harness import eventually
 from tests.process.insisting import PatientCluster
 from tests.programs import program
 from tests.support.layout import ROOT
+from tests.support.waiting import eventually
 from tests.support.web_servers import ONLY_LOOPBACK, running_uvicorn
 
 EXAMPLE = ROOT / "examples" / "agent"

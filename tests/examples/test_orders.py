@@ -14,11 +14,11 @@ import pytest
 
 from parti_cli.dev.cluster import DevCluster, Part
 from tests.feeds.servers import Nats
-from tests.process.harness import eventually
 from tests.process.ports import claimed_base_port
 from tests.sdks.suites import output
 from tests.support.layout import ROOT
 from tests.support.sdks import go_worker_app
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(900)]
 

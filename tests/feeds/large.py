@@ -11,7 +11,7 @@ from pathlib import Path
 from parti.feeds._limits import CLUSTER_COMMITS_PER_S
 from tests.feeds.run import Run, under_load
 from tests.feeds.servers import Broker
-from tests.process.harness import eventually
+from tests.support.waiting import eventually
 
 # Long Raft timers: a hundred processes share one machine, so a silent member is rarely dead.
 LONG_TIMERS = ("--tick-ms=250", "--heartbeat-ms=500", "--election-ms=5000")

@@ -13,7 +13,7 @@ from parti.feeds import Feed, FeedMessage, Gap, Record, Source
 from parti.testing import FakeSidecar
 from parti_common.formats.checkpoints import PREFIX, Checkpoint, checkpoint_of, current, slot_of
 from tests.feeds.database import Database
-from tests.process.harness import eventually
+from tests.support.waiting import eventually
 
 
 class Memory(Source):

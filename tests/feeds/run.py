@@ -22,9 +22,10 @@ from tests.feeds.ledger import Ledger, Tally
 from tests.feeds.servers import Broker
 from tests.feeds.sources import source_of
 from tests.process.forking import spawn
-from tests.process.harness import POLL_S, WAIT_S, eventually
+from tests.process.harness import POLL_S, WAIT_S
 from tests.process.insisting import PatientHarness, insist, shorten_cooldown
 from tests.process.line import answering
+from tests.support.waiting import eventually
 
 KEYS_PER_PARTITION = 3
 BURSTS_PER_S = 20

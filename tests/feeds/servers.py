@@ -25,9 +25,9 @@ from parti.nats import prepare, stream_config
 from parti.nats._server import ApiError, Server
 from parti_cli.lock import exec_child
 from tests.feeds.sources import source_of
-from tests.process.harness import eventually
 from tests.process.ports import HOST, claimed_base_port
 from tests.programs import program
+from tests.support.waiting import eventually
 
 START_S = 90.0
 USER, PASSWORD = "shop", "open/sesame@1"

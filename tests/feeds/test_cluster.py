@@ -15,7 +15,7 @@ from tests.feeds import large
 from tests.feeds.ledger import Tally
 from tests.feeds.run import Run, under_load
 from tests.feeds.servers import KINDS, Broker
-from tests.process.harness import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(400)]
 

@@ -16,7 +16,7 @@ from parti.feeds._crashes import CrashGuard, backoff_s, inherited
 from parti.testing import FakeSidecar
 from parti_common.formats.checkpoints import Checkpoint, Slot
 from tests.feeds.memory import Memory, Seen, checkpoints, stored
-from tests.process.harness import eventually
+from tests.support.waiting import eventually
 
 WORKER_KILLED_BY_RECORD_2 = """
 import asyncio, os, signal, sys

@@ -12,7 +12,7 @@ from parti.testing import FakeSidecar
 from tests.feeds.commands import parti_command
 from tests.feeds.database import Database
 from tests.feeds.memory import Memory, stored
-from tests.process.harness import eventually
+from tests.support.waiting import eventually
 
 
 async def test_an_error_after_the_commit_repeats_nothing(

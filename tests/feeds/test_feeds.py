@@ -22,7 +22,7 @@ from parti.testing._fake import lease_until
 from parti_common.formats.checkpoints import Checkpoint
 from parti_proto import app_pb2
 from tests.feeds.memory import Memory, Seen, checkpoints, stored
-from tests.process.harness import eventually
+from tests.support.waiting import eventually
 
 
 @pytest.mark.slow

@@ -14,8 +14,8 @@ import parti
 from parti.feeds import SourceError
 from parti.kafka import KafkaTopic, _clients, _topic
 from tests.feeds.memory import Seen, dead_letter_of_first_record
-from tests.process.harness import eventually
 from tests.support.relay import Relay
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 

@@ -28,9 +28,9 @@ from parti_common.formats.checkpoints import PREFIX, Checkpoint, checkpoint_of, 
 from tests.feeds.database import Database
 from tests.feeds.servers import running
 from tests.feeds.sources import source_of
-from tests.process.harness import eventually
 from tests.process.ports import HOST
 from tests.support.relay import Relay
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(400)]
 

@@ -20,7 +20,7 @@ from tests.feeds.commands import parti_command
 from tests.feeds.memory import Seen, checkpoints, stored
 from tests.feeds.relay import relay
 from tests.feeds.servers import Nats, insist, three_nats_servers
-from tests.process.harness import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 

@@ -14,8 +14,8 @@ from parti.nats import _stream
 from parti.nats._positions import Positions, time_text
 from tests.feeds.commands import parti_command
 from tests.feeds.memory import Seen, dead_letter_of_first_record, stored
-from tests.process.harness import eventually
 from tests.process.ports import HOST
+from tests.support.waiting import eventually
 
 needs_server = pytest.mark.external
 

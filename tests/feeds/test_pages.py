@@ -16,8 +16,8 @@ from tests.feeds.database import ADVANCE, CREATE, PAGE, TAKE_OVER
 from tests.feeds.memory import Seen
 from tests.feeds.servers import Nats
 from tests.manual.pages import DOCS, ROOT, blocks
-from tests.process.harness import eventually
 from tests.support.postgres import running_postgres
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.process
 

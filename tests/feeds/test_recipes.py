@@ -12,8 +12,8 @@ from parti.nats import NatsStream, prepare, stream_config
 from parti.testing import FakeSidecar
 from tests.feeds.commands import python
 from tests.feeds.memory import Seen, stored
-from tests.process.harness import eventually
 from tests.support.layout import ROOT
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 

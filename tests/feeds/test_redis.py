@@ -17,9 +17,9 @@ from parti.testing import FakeSidecar
 from tests.feeds.commands import parti_command
 from tests.feeds.memory import Seen, dead_letter_of_first_record, stored
 from tests.feeds.servers import RedisSentinel, RedisServer, started
-from tests.process.harness import eventually
 from tests.process.ports import HOST, claimed_base_port
 from tests.support.relay import Relay
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 

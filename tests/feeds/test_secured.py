@@ -24,8 +24,8 @@ from parti.testing import FakeSidecar
 from tests.feeds.commands import parti_command
 from tests.feeds.memory import Seen, stored
 from tests.feeds.servers import PASSWORD, USER, Broker, Nats, certificate, running
-from tests.process.harness import eventually
 from tests.process.ports import HOST
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 

@@ -21,8 +21,8 @@ from parti.nats._server import ApiError, Server
 from parti.testing import FakeSidecar
 from tests.feeds.commands import parti_command, python
 from tests.feeds.memory import Seen, stored
-from tests.process.harness import eventually
 from tests.support.layout import ROOT
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 

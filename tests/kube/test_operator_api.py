@@ -9,7 +9,7 @@ import asyncio
 import json
 import sys
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -44,6 +44,7 @@ from tests.kube.operator_objects import (
 )
 from tests.kube.testbed.kubectl import Kubectl
 from tests.kube.testbed.layout import HUB, PAUSE_IMAGE
+from tests.support.waiting import eventually
 
 READY_S = 30.0
 
@@ -339,14 +340,6 @@ def _candidate(kube: Kube, namespace: Kubectl, name: str, times: ElectionTimes) 
 # --- watches
 
 
-async def _until(condition: Callable[[], bool], within_s: float) -> None:
-    async with asyncio.timeout(within_s):
-        while True:
-            if condition():
-                return
-            await asyncio.sleep(0.02)
-
-
 class _Watching:
     """Watches of some kinds in one namespace, with the events that they delivered."""
 
@@ -366,7 +359,7 @@ class _Watching:
         return [each.get("data", {}) for each in self.cache.of_cluster(self.key, CONFIG_MAP)]
 
     async def until(self, *data: dict[str, str]) -> None:
-        await _until(lambda: self.data() == list(data), 5)
+        await eventually(lambda: self.data() == list(data), "the expected data", 5)
 
 
 @asynccontextmanager
@@ -384,7 +377,8 @@ async def _watching(
         yield found
     finally:
         await found.watches.stop()
-        await _until(lambda: _sockets() <= before, 5)  # TLS shutdown finishes after the close
+        # TLS shutdown finishes after the close
+        await eventually(lambda: _sockets() <= before, "closed sockets", 5)
 
 
 def _sockets() -> int:
@@ -428,7 +422,7 @@ async def test_nodes_are_listed_in_pages_and_then_watched(cluster, namespace, mo
         async def agreed():
             whole = facts(json.loads(namespace("get", "nodes", "-o", "json"))["items"])
             assert facts(await kube.list(NODE, None)) == whole
-            await _until(lambda: facts(seen.cache.nodes()) == whole, 10)
+            await eventually(lambda: facts(seen.cache.nodes()) == whole, "all nodes", 10)
             return whole
 
         *_, last = await agreed()
@@ -454,7 +448,7 @@ async def test_watches_outlive_the_api_server(
         await asyncio.to_thread(testbed.start_apiserver)
         namespace("delete", "configmap", "d")
         namespace.apply(config_map(namespace, a="2"))
-        await _until(lambda: {"a": "2"} in seen.data(), 30)
+        await eventually(lambda: {"a": "2"} in seen.data(), "the change", 30)
         assert seen.watches.dead_watches() == 0
         resync = Resync(
             kube,

@@ -10,10 +10,10 @@ import pytest
 from parti_cli.dev import entity_host
 from parti_cli.dev.cluster import DevCluster, Part
 from tests.parti_host.application import call
-from tests.process.harness import eventually
 from tests.process.ports import claimed_base_port
 from tests.released.programs import RELEASE_0_3, TODAY, released
 from tests.support.clusters import wait_settled
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(900)]
 

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import json
 import socket
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
@@ -17,6 +17,7 @@ from parti_server.http import server as http
 from parti_server.http.exchange import HttpRequest, HttpResponse
 from parti_server.http.server import HttpBindError, HttpServer
 from parti_sidecar.http_api.pages import ClusterPage, MemberRow, sidecar_routes
+from tests.support.waiting import until
 
 DEADLINE_S = 5.0
 LARGE_BYTES = 64 << 20
@@ -419,12 +420,6 @@ async def test_every_address_of_the_machine_is_reached(every: str, reached: str)
         assert (await get(address.replace(every, reached), "/echo"))[0] == 200
     finally:
         await server.stop()
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(DEADLINE_S):
-        while not condition():  # noqa: ASYNC110 - waits for any condition
-            await asyncio.sleep(0)
 
 
 @pytest.mark.slow_cases

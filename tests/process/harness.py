@@ -7,7 +7,7 @@ import signal
 import time
 import urllib.request
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
@@ -23,9 +23,9 @@ from tests.process.ports import claimed_base_port
 from tests.process.recorder import boottime_ns, read_executions
 from tests.released.programs import TODAY, Programs
 from tests.support.clusters import wait_settled
+from tests.support.waiting import POLL_S, PROCESS_DEADLINE_S, eventually
 
-POLL_S = 0.02
-WAIT_S = 30.0
+WAIT_S = PROCESS_DEADLINE_S
 LOG_LINES_SHOWN = 25
 
 
@@ -326,13 +326,3 @@ async def running_cluster(
         raise
     finally:
         await harness.close()
-
-
-async def eventually(
-    condition: Callable[[], object | Awaitable[object]], what: str, timeout_s: float = WAIT_S
-) -> None:
-    """Poll a sync or async condition until it holds; on timeout, fail with `what`."""
-    deadline = time.monotonic() + timeout_s
-    while not (await held if isinstance(held := condition(), Awaitable) else held):
-        assert time.monotonic() < deadline, f"{what}: not within {timeout_s:g} s"
-        await asyncio.sleep(POLL_S)

@@ -10,7 +10,8 @@ from parti_cli.connection import AdminConnection
 from parti_cli.dev.cluster import DevCluster
 from parti_cli.errors import CliError
 from parti_proto import admin_pb2
-from tests.process.harness import WAIT_S, Harness, eventually
+from tests.process.harness import WAIT_S, Harness
+from tests.support.waiting import eventually
 
 
 class PatientCluster(DevCluster):

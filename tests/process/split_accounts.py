@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
 import parti
-from tests.process.harness import eventually
+from tests.support.waiting import eventually
 
 KEYS = 48
 IN_FLIGHT = 3  # per key

@@ -17,7 +17,7 @@ from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.process.harness import Harness, eventually
+from tests.process.harness import Harness
 from tests.process.history import Outcome
 from tests.process.insisting import PatientHarness, insist, shorten_cooldown
 from tests.process.line import answering
@@ -25,6 +25,7 @@ from tests.process.load import Load, settled
 from tests.process.split_accounts import Accounts
 from tests.process.split_worker import COUNTS
 from tests.released.programs import TODAY
+from tests.support.waiting import eventually
 
 ORIGIN, OWNER, THIRD = "m2", "m1", "m3"  # m1 bootstraps the cluster and is its first leader
 STEPS = ("writing", "revoked", "assigned")

@@ -19,12 +19,12 @@ import grpc.aio
 from tests.bench.pekko.plan import PARTITIONS, TIMEOUT_S
 from tests.bench.pekko.records import Records
 from tests.bench.usage import resident_mib
-from tests.process.harness import eventually
 from tests.process.networks import clusters
 from tests.process.networks.clusters import START_S, VOTERS
 from tests.process.networks.namespaces import HOSTS, ipv4
 from tests.process.networks.scenarios import DEFAULT_LEASE_MS
 from tests.programs import program
+from tests.support.waiting import eventually
 
 POLL_S = 0.01
 # A JVM would otherwise size its heap by the machine's memory. Its file of counters is named by the

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
-from tests.process.harness import eventually
+from tests.support.waiting import eventually
 
 
 def own_group() -> Path | None:

@@ -15,8 +15,8 @@ from parti_cli.dev.processes import Process, is_running, send_signal, spawn
 from parti_common.kube.quantities import amount
 from parti_operator.spec.sidecar_resources import DEFAULTS
 from tests.bench.soak import cgroups
-from tests.process.harness import eventually
 from tests.process.limits.memory import peak_bytes
+from tests.support.waiting import eventually
 
 LIMIT_BYTES: Final = int(amount(DEFAULTS["limits"]["memory"]))
 _ENDS_WITH_PARENT: Final = ("setpriv", "--pdeathsig", "KILL")

@@ -9,9 +9,9 @@ import pytest
 
 from tests.bench.soak import cgroups, containers
 from tests.bench.soak.records import MEMORY, Balance, Records
-from tests.process.harness import eventually
 from tests.programs import program
 from tests.released.programs import TODAY
+from tests.support.waiting import eventually
 
 pytestmark = [
     pytest.mark.process,

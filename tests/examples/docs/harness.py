@@ -14,8 +14,9 @@ from pathlib import Path
 from parti_cli.dev.gateway import gateway_flags
 from tests.process.chaos.harness import ChaosHarness
 from tests.process.chaos.ways import Condition
-from tests.process.harness import Harness, eventually
+from tests.process.harness import Harness
 from tests.programs import program
+from tests.support.waiting import eventually
 
 DOCUMENTS = 24
 PARTITIONS = 16

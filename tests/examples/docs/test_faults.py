@@ -19,10 +19,11 @@ from tests.examples.docs.harness import (
     open_twice,
     server_command,
 )
-from tests.process.harness import eventually, running_cluster
+from tests.process.harness import running_cluster
 from tests.process.ports import claimed_base_port
 from tests.process.splitting import cli
 from tests.programs import program
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.long, pytest.mark.timeout(600)]
 

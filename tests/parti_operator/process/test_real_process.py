@@ -12,9 +12,9 @@ import pytest
 from parti_cli.dev.launching import import_path_environment
 from parti_operator.main import EXIT_FAILED
 from tests.parti_operator.http_kube import HttpKube
-from tests.process.harness import eventually
 from tests.process.limits.memory import peak_bytes
 from tests.released.programs import TODAY
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(200)]
 

@@ -22,8 +22,8 @@ from parti_sidecar.config.collector_url import CollectorUrl
 from parti_sidecar.metrics.meters import SpanCounts
 from parti_sidecar.tracing import exporter
 from parti_sidecar.tracing.otlp import Span
-from tests.process.harness import eventually
 from tests.support import certificates
+from tests.support.waiting import eventually
 
 SPAN = Span("a", 2, Parent("a1" * 16, "b2" * 8, 1), "c3" * 8, "", {}, 1, 2)
 

@@ -19,7 +19,7 @@ from parti_sidecar.traffic.partition_load import PartitionRates
 from parti_sidecar.traffic.sampler import SAMPLES_PER_SECOND, Period, Sampler
 from tests.parti_shard import router_fakes as fakes
 from tests.parti_sidecar.stub_sidecar import FakeCluster
-from tests.process.harness import eventually
+from tests.support.waiting import eventually
 
 
 class Sampled:

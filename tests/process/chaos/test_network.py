@@ -13,7 +13,7 @@ import pytest
 from tests.process.chaos.diallers import SUPPORTED
 from tests.process.chaos.network import HOST, VIA, Network
 from tests.process.chaos.ways import CLEAR, Condition
-from tests.process.harness import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.skipif(not SUPPORTED, reason="needs Linux's sock_diag")
 

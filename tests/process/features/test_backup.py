@@ -21,9 +21,10 @@ from parti_cli.dev.launching import SIDECAR_COMMAND
 from parti_kv.limits import RECORD_OVERHEAD_BYTES, STORE_BYTES_MAX_MAX
 from parti_operator.spec.sidecar_resources import DEFAULTS
 from tests.feeds.commands import parti_command
-from tests.process.harness import Harness, eventually, running_cluster
+from tests.process.harness import Harness, running_cluster
 from tests.process.history import Outcome
 from tests.process.load import Load
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 

@@ -14,8 +14,9 @@ from parti_cli.dev.cluster import DevCluster, Part
 from parti_cli.dev.launching import import_path_environment
 from parti_cli.dev.processes import is_running
 from tests.process.forking import Fork, Program
-from tests.process.harness import Harness, eventually, running_cluster
+from tests.process.harness import Harness, running_cluster
 from tests.process.history import Outcome
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 

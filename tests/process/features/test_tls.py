@@ -17,13 +17,14 @@ from parti_common.net.credentials import load_credentials
 from parti_operator.pki.certificates import KeyPair
 from parti_proto import admin_pb2
 from tests.process.features.tls_helpers import ready_with
-from tests.process.harness import Harness, eventually, running_cluster
+from tests.process.harness import Harness, running_cluster
 from tests.process.history import Outcome, Sent
 from tests.process.load import Load, settled
 from tests.process.pods import bootstrap, join_flags, pods, wait_voters
 from tests.process.recorder import boottime_ns
 from tests.released.programs import TODAY, released
 from tests.support.certificates import CLUSTER, authority, folder
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 

@@ -13,7 +13,7 @@ from click.testing import CliRunner
 import parti
 from parti_cli.dev.cluster import DevCluster
 from parti_cli.main import root
-from tests.process.harness import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 

@@ -10,7 +10,8 @@ from parti_cli.dev.cluster import Part
 from parti_shard.keys import partition_of
 from tests.process.garbage.callers import FAILURES, Call
 from tests.process.garbage.rig import PARTITIONS, TIMES
-from tests.process.harness import WAIT_S, eventually
+from tests.process.harness import WAIT_S
+from tests.support.waiting import eventually
 
 TEXT_BYTES = 100_000
 BRIEF_S = 0.25

@@ -22,9 +22,10 @@ from parti_proto import app_pb2
 from tests.process import forking
 from tests.process.garbage.census import LIBC, Census, take_census, with_census
 from tests.process.gateway.harness import GatewayHarness
-from tests.process.harness import WAIT_S, eventually
+from tests.process.harness import WAIT_S
 from tests.process.insisting import insist
 from tests.process.ports import claimed_base_port
+from tests.support.waiting import eventually
 
 MEMBERS = ("m1", "m2")
 CLIENT = "the client"

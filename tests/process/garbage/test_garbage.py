@@ -21,8 +21,9 @@ from parti_proto import admin_pb2
 from tests.process.garbage import callers, endings
 from tests.process.garbage.rig import MEMBERS, PARTITIONS, TIMES, uncollected_cluster
 from tests.process.gateway.harness import CARTS, GRPC
-from tests.process.harness import WAIT_S, eventually
+from tests.process.harness import WAIT_S
 from tests.process.insisting import insist
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
 

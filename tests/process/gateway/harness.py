@@ -18,8 +18,9 @@ from parti_cli.dev.processes import send_signal, wait_ended
 from parti_cli.dev.settings import sidecar_flags
 from parti_shard.keys import partition_of
 from tests.parti_gateway.wire import UPGRADE, Message, Peer
-from tests.process.harness import WAIT_S, eventually
+from tests.process.harness import WAIT_S
 from tests.process.insisting import PatientHarness
+from tests.support.waiting import eventually
 
 PARTITIONS = 6
 ROUTES = ("/docs/{key}", "/static,local")

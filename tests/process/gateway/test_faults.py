@@ -11,8 +11,8 @@ import pytest
 from parti_cli.dev.cluster import Part
 from tests.parti_gateway.wire import frame
 from tests.process.gateway.harness import PATIENT, gateway_cluster
-from tests.process.harness import eventually
 from tests.support.certificates import authority, folder
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.process
 

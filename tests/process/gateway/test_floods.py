@@ -24,9 +24,9 @@ from tests.process.gateway.harness import (
     gateway_cluster,
     grpcio_server,
 )
-from tests.process.harness import eventually
 from tests.process.limits.memory import MEMORY_BYTES_MAX, cap_memory, peak_bytes
 from tests.support.raw_http2 import connect
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(600)]
 

@@ -25,8 +25,9 @@ from tests.process.chaos.harness import ChaosHarness
 from tests.process.chaos.network import Network
 from tests.process.chaos.ways import Condition
 from tests.process.gateway.harness import server_command
-from tests.process.harness import WAIT_S, eventually
+from tests.process.harness import WAIT_S
 from tests.process.insisting import insist, shorten_cooldown
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(900)]
 

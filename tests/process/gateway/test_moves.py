@@ -10,7 +10,8 @@ import parti
 from parti_proto import admin_pb2
 from tests.parti_gateway.wire import CLOSE, frame, request
 from tests.process.gateway.harness import PATIENT, gateway_cluster
-from tests.process.harness import WAIT_S, eventually
+from tests.process.harness import WAIT_S
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.process
 

@@ -28,10 +28,10 @@ from parti_proto import app_pb2
 from tests.feeds.servers import running
 from tests.parti_host.application import call
 from tests.process.gateway.harness import GatewayHarness
-from tests.process.harness import eventually
 from tests.process.holders.judge import late_notes, read_notes
 from tests.process.holders.programs import LOCK_UNITS
 from tests.released.programs import TODAY
+from tests.support.waiting import eventually
 
 FAULTS = ("frozen holder", "frozen sidecar", "restarted sidecar")
 LEASE_S = 3

@@ -10,10 +10,10 @@ import pytest
 
 from parti_cli.dev.cluster import Part
 from parti_cli.dev.processes import is_running
-from tests.process.harness import eventually
 from tests.process.http_workers.servers import PARTITIONS, serving
 from tests.process.membership.crash_helpers import wait_for_voters
 from tests.programs import program
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.external, pytest.mark.process, pytest.mark.timeout(240)]
 

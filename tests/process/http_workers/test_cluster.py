@@ -18,9 +18,10 @@ from parti_cli.dev.cluster import Part
 from parti_cli.dev.processes import send_signal
 from parti_common.net.addresses import split_address
 from parti_proto import admin_pb2
-from tests.process.harness import Harness, eventually
+from tests.process.harness import Harness
 from tests.process.http_workers.servers import PARTITIONS, PATIENT, ask, send, serving
 from tests.programs import program
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 

@@ -11,9 +11,10 @@ import aiohttp
 import pytest
 
 import parti
-from tests.process.harness import PARTITIONS, eventually, running_cluster
+from tests.process.harness import PARTITIONS, running_cluster
 from tests.process.limits.fatal_entity import Fatal
 from tests.released.programs import TODAY
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 

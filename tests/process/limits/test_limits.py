@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from parti_cli.dev.cluster import Part
-from tests.process.harness import Harness, eventually, running_cluster
+from tests.process.harness import Harness, running_cluster
 from tests.process.history import Outcome, Sent
 from tests.process.recorder import read_executions
+from tests.support.waiting import eventually
 
 pytestmark = [
     pytest.mark.process,

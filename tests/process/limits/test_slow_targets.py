@@ -15,7 +15,8 @@ from parti_cli.commands.top import top
 from parti_proto import admin_pb2, app_pb2
 from parti_shard.errors import Executed, Reason
 from tests.parti_sidecar.api_clients import Client
-from tests.process.harness import PARTITIONS, eventually, running_cluster
+from tests.process.harness import PARTITIONS, running_cluster
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 

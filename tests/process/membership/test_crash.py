@@ -12,11 +12,12 @@ from pathlib import Path
 import pytest
 
 from parti_cli.dev.cluster import Part
-from tests.process.harness import WAIT_S, Harness, eventually, running_cluster
+from tests.process.harness import WAIT_S, Harness, running_cluster
 from tests.process.history import Outcome
 from tests.process.load import PARTITIONS, Load, settled
 from tests.process.membership.crash_helpers import LOST_REASONS, send_to_all, wait_for_voters
 from tests.process.recorder import boottime_ns, read_executions
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 

@@ -9,8 +9,9 @@ import pytest
 
 from parti_proto import admin_pb2
 from parti_shard.senders import sender_name
-from tests.process.harness import Harness, eventually, running_cluster
+from tests.process.harness import Harness, running_cluster
 from tests.process.history import Outcome
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 

@@ -23,7 +23,6 @@ from parti_common.text.problems import problem_lines
 from parti_proto import admin_pb2, admin_pb2_grpc
 from parti_shard.keys import partition_of
 from tests.parti_gateway.wire import Peer
-from tests.process.harness import eventually
 from tests.process.history import Outcome, Sent, judge
 from tests.process.load import Sender
 from tests.process.networks.namespaces import ALL_HOSTS, HOSTS, ipv6
@@ -31,6 +30,7 @@ from tests.process.networks.server import LONG_KINDS
 from tests.process.recorder import boottime_ns, read_executions
 from tests.released.programs import TODAY
 from tests.support import certificates
+from tests.support.waiting import eventually
 
 PARTITIONS_EACH = 2
 VOTERS = 3

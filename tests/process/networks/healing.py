@@ -13,7 +13,6 @@ from itertools import permutations
 import parti
 from parti_proto import admin_pb2
 from parti_shard.keys import partition_of
-from tests.process.harness import eventually
 from tests.process.networks.clusters import START_S
 from tests.process.networks.traffic import (
     LARGE_BYTES,
@@ -25,6 +24,7 @@ from tests.process.networks.traffic import (
     steadily,
 )
 from tests.released.programs import TODAY
+from tests.support.waiting import eventually
 
 VERDICTS = {"drop": "drop", "reset": "reject with tcp reset", "icmp": "reject"}
 ZONES = {"m1": "a", "m2": "b", "m3": "c", "m4": "b", "m5": "c"}  # the first host leads

@@ -13,7 +13,7 @@ from itertools import accumulate
 
 import parti
 from parti_cli.dev.cluster import DevCluster
-from tests.process.harness import eventually
+from tests.support.waiting import eventually
 
 CACHE_WORKER = [sys.executable, "-m", "tests.process.partitions.cache_worker"]
 CALLERS = 4

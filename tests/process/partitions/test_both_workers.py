@@ -14,7 +14,7 @@ import pytest
 import parti
 from parti_cli.dev.cluster import Part
 from parti_cli.dev.processes import is_running
-from tests.process.harness import WAIT_S, eventually, running_cluster
+from tests.process.harness import WAIT_S, running_cluster
 from tests.process.history import Outcome, Sent
 from tests.process.load import PARTITIONS, Load, settled
 from tests.process.membership.crash_helpers import LOST_REASONS, send_to_all, wait_for_voters
@@ -25,6 +25,7 @@ from tests.released.programs import RELEASE_0_5, TODAY, released
 from tests.sdks.suites import output
 from tests.support.layout import ROOT
 from tests.support.sdks import GO_WORKER, go_worker_app, released_go_worker_app
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(900)]
 

@@ -9,11 +9,12 @@ from pathlib import Path
 import pytest
 
 from tests.bench import long_calls
-from tests.process.harness import Harness, eventually, running_cluster
+from tests.process.harness import Harness, running_cluster
 from tests.process.history import Outcome
 from tests.process.insisting import PatientCluster
 from tests.process.partitions.worker_helpers import begun
 from tests.released.programs import TODAY
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 

@@ -11,8 +11,9 @@ import pytest
 
 from parti_cli.dev.cluster import Part
 from parti_proto import admin_pb2
-from tests.process.harness import Harness, eventually, running_cluster
+from tests.process.harness import Harness, running_cluster
 from tests.process.splitting import cli
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 

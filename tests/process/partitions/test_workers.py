@@ -11,10 +11,11 @@ import pytest
 from parti_cli.dev.cluster import Part
 from parti_cli.dev.processes import is_running
 from parti_proto import app_pb2
-from tests.process.harness import eventually, running_cluster
+from tests.process.harness import running_cluster
 from tests.process.history import Outcome
 from tests.process.load import Load, settled
 from tests.process.partitions.worker_helpers import begun
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 
-from tests.process.harness import Harness, eventually
+from tests.process.harness import Harness
 from tests.process.history import Sent
 from tests.process.load import Sender
 from tests.process.recorder import read_executions
+from tests.support.waiting import eventually
 
 
 async def begun(

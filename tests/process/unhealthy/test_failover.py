@@ -19,13 +19,14 @@ import pytest
 import parti
 from parti_operator.admin_client import sidecar_seen
 from parti_proto import admin_pb2
-from tests.process.harness import eventually, running_cluster
+from tests.process.harness import running_cluster
 from tests.process.ports import HOST
 from tests.process.unhealthy.routes import NFT_RULES, Route, has_own_network
 from tests.process.unhealthy.worker import Counter
 from tests.programs import program
 from tests.support.postgres import running_postgres, running_replicated
 from tests.support.sdks import go_worker_app
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(400)]
 long = pytest.mark.long

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from tests.support.clusters import wait_settled
+from tests.support.waiting import eventually
 
 WAIT_S = 120.0
 
@@ -21,6 +22,4 @@ def replace(cluster, name, programs, worker):
 
 
 async def until(condition) -> None:
-    async with asyncio.timeout(WAIT_S):
-        while not await asyncio.to_thread(condition):  # noqa: ASYNC110 - other processes change it
-            await asyncio.sleep(0.1)
+    await eventually(lambda: asyncio.to_thread(condition), "a step of the roll", WAIT_S)

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from parti_proto import admin_pb2
-from tests.process.harness import eventually
 from tests.process.pods import WAIT_S, Pod, join_flags, pods, running_pods, wait_voters
 from tests.released.programs import released
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(120)]
 

@@ -10,10 +10,11 @@ import pytest
 
 from parti_proto import admin_pb2
 from parti_shard.levels import NEWEST_LEVEL
-from tests.process.harness import Harness, eventually, running_cluster
+from tests.process.harness import Harness, running_cluster
 from tests.process.history import Outcome
 from tests.process.sending import load_from
 from tests.released.programs import RELEASES, TODAY, Programs, released
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(120)]
 

@@ -20,10 +20,10 @@ import parti
 from parti_cli.dev.cluster import DevCluster
 from tests.charts.promtool import evaluate
 from tests.process.chaos.slow_disk import set_slow
-from tests.process.harness import eventually
 from tests.process.ports import claimed_base_port
 from tests.process.watching import room_worker
 from tests.process.watching.room_worker import Room
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.long, pytest.mark.timeout(900)]
 

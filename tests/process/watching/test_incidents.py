@@ -27,11 +27,11 @@ from parti_cli.dev.launching import OWN_PROGRAM
 from tests.charts.crd import ROOT
 from tests.charts.promtool import evaluate
 from tests.feeds.servers import running
-from tests.process.harness import eventually
 from tests.process.watching import incident_worker
 from tests.process.watching.incident_worker import PARTITIONS
 from tests.process.watching.relay import HinderingRelay
 from tests.support.postgres import running_postgres
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
 

@@ -19,8 +19,8 @@ from parti import Client, Message, Outgoing, Worker
 from parti_cli.dev.cluster import DevCluster
 from parti_cli.dev.launching import OWN_PROGRAM
 from parti_proto import app_pb2
-from tests.process.harness import eventually
 from tests.process.watching.conftest import WAIT_MS
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 

@@ -16,11 +16,11 @@ from parti_operator.admin_client import sidecar_seen
 from parti_shard.keys import partition_of
 from tests.feeds.servers import running
 from tests.process.gateway.harness import CARTS, GRPC, PATIENT, add, gateway_cluster
-from tests.process.harness import eventually
 from tests.sdks.deployment import WAIT_S, deployment, wait_until
 from tests.support.clusters import wait_settled
 from tests.support.layout import ROOT
 from tests.support.sdks import go_app, typescript_app
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
 

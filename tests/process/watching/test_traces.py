@@ -27,8 +27,9 @@ from parti_proto import app_pb2, app_pb2_grpc
 from parti_server.http.exchange import HttpRequest, HttpResponse
 from parti_server.http.server import HttpServer
 from tests.manual.pages import ROOT, blocks
-from tests.process.harness import WAIT_S, eventually
+from tests.process.harness import WAIT_S
 from tests.process.watching.collector import Collector, running_collector
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.external, pytest.mark.process]
 

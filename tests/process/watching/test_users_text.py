@@ -22,7 +22,7 @@ from parti_cli.dev.launching import OWN_PROGRAM, application_environment
 from parti_common.formats.checkpoints import Checkpoint, Slot
 from parti_common.formats.entity_calls import REPAIRS_VARIABLE
 from parti_common.text.escapes import visible, visible_json
-from tests.process.harness import eventually
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 
