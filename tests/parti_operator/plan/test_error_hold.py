@@ -170,7 +170,7 @@ def test_the_same_share_of_failures_ends_no_hold_at_any_traffic(usual_percent, b
     held = status_with(failing(bad_percent, of=100), failing(usual_percent, of=100))
     for calls in range(0, 120, 5):
         usual, bad = (failing(calls * p // 100, of=calls) for p in (usual_percent, bad_percent))
-        assert "errorHold" in after(held, bad, usual), calls
+        assert after(held, bad, usual) == held, calls
         assert ("errorHold" in after(held, usual, usual)) == (calls < 50), calls
 
 
