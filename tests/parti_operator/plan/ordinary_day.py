@@ -68,7 +68,8 @@ class OrdinaryDay:
             if self.is_good:
                 assert verdict(self.harness.resource) != "Failed", self.harness.status
             else:
-                staying = [pod.name for pod in self._new_pods() if pod.ending is None]
+                wanted = (p for p in self._new_pods() if p.ordinal < self.harness.spec.replicas)
+                staying = [pod.name for pod in wanted if pod.ending is None]
                 assert len(staying) <= 1, f"{staying} have the bad release"
 
     def until(self, is_reached):

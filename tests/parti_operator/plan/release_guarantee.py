@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+from parti_operator import names
 from parti_operator.observed import Intent
 from tests.parti_operator.kstatus import verdict
 from tests.parti_operator.plan import release_checks
@@ -53,7 +54,7 @@ class Guarantee:
         for pod in harness.pods.values():
             stays = pod.ordinal < harness.spec.replicas and pod.ending is None
             member = harness.cluster.members.get(pod.disk.member_id)
-            if stays and harness.is_ready(pod) and not is_bad(pod):
+            if stays and harness.is_ready(pod) and not is_bad(pod) and not member.fresh_ticks:
                 yield member
 
     def after_tick(self) -> None:
@@ -134,10 +135,12 @@ class Guarantee:
         assert self.uneven[able] <= UNEVEN_TICKS_MAX, f"the pods that can serve own {owned}"
 
     def _check_scaling(self) -> None:
-        """Check that only a roll beside pods without room delays a scale-up."""
+        """Check that a scale-up waits only for a roll that lacks room, or for leaving members."""
         harness, roll = self.harness, self.harness.status.get("roll")
         is_postponed = self.lacked_room and roll and "stopped" not in roll
-        is_short = harness.replicas < harness.spec.replicas and not is_postponed
+        highest = max(names.ordinal(each.name) for each in harness.cluster.members.values())
+        is_due = not is_postponed and highest < harness.spec.replicas
+        is_short = is_due and harness.replicas < harness.spec.replicas
         self.short_passes = self.short_passes + 1 if is_short else 0
         assert self.short_passes <= 2, f"{harness.replicas} of {harness.spec.replicas} replicas"
 
