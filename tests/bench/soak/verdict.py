@@ -30,8 +30,9 @@ from tests.bench.soak.records import (
 
 # The manual promises this for a sidecar, and requests it for a worker in production.
 PEAK_MIB_MAX: Final = 256
-# The growth that counts as noise: an amount, plus a share of the earlier level.
-NOISE: Final = {MEMORY: (4, 0), DESCRIPTORS: (4, 0), ROWS: (20, 0.1), DISK: (4, 0.2)}
+# The growth that counts as noise: an amount, plus a share of the earlier level. Under a steady
+# load, the freed memory that the allocator keeps varies by about 6 MiB.
+NOISE: Final = {MEMORY: (8, 0), DESCRIPTORS: (4, 0), ROWS: (20, 0.1), DISK: (4, 0.2)}
 TREND_S_MIN: Final = 600  # in a shorter run, remembered answers still pile up in the second third
 SUCCEEDED_SHARE_MIN: Final = 0.9
 FAULT_SHARE_MAX: Final = 0.25  # of the time, so that faults cannot excuse every failure
