@@ -112,6 +112,8 @@ def source(seed: int) -> str:
     (key, typed, text), row, (field, default, path) = (
         table[seed % len(table)] for table in (KEYS, ROWS, FIELDS)
     )
+    if field.startswith("Page") and ("attrs" in row or "Struct" in row):
+        field, default, path = FIELDS[0]  # pydantic refuses such rows as a model's argument
     by_base = {"K": "K", "V": "V", "rows": field, "index": "tuple[set[K], list[tuple[K, V]]]"}
     by_alias = {"K": f"Same[{key}]", "V": "Same[Row]"}
     by_alias |= {"rows": f"Rows[{key}, Row]", "index": f"Index[{key}, Row]"}
