@@ -351,6 +351,13 @@ def test_dead_members_do_not_delay_the_search_for_one_with_a_sign_of_life(sign):
     world.until_served(2 * S)
 
 
+def test_a_member_that_accepts_connections_goes_before_silent_ones():
+    world = leader_of_dead_members()
+    world.cut(how=Result.STALLED)
+    world.set_session(TARGET, 0)
+    world.until_served(8 * S)
+
+
 def test_the_search_for_the_leader_goes_first_and_avoids_unreachable_relays():
     world = World(30)
     world.leader = TARGET

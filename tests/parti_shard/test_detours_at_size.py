@@ -135,12 +135,11 @@ def test_a_cut_between_zones_heals_within_a_second_of_release_0_9(
     def is_cut(me, target):
         return zones[me - 1] + zones[target - 1] in ("ab", "ba")
 
-    old_ms, new_ms = (
-        Cluster(module, labels, len(zones), is_cut, how).healed_after_ms()
-        for module in (release_0_9, detours)
-    )
+    old, new = (Cluster(each, labels, len(zones), is_cut, how) for each in (release_0_9, detours))
+    old_ms, new_ms = old.healed_after_ms(), new.healed_after_ms()
     sys.stdout.write(f"zones of {size}: healed after {new_ms} ms, with 0.9 after {old_ms} ms\n")
     assert new_ms <= old_ms + S
+    assert third == 1 or new.opened.total() <= 1.05 * old.opened.total()
 
 
 def test_the_leader_finds_a_zone_whose_sessions_have_ended(release_0_9):
