@@ -21,6 +21,7 @@ from dataclasses import replace
 import pytest
 import yaml
 
+from tests.kube.app.counting_shopper import CARTS
 from tests.kube.scenarios.bucket import endpoint  # noqa: F401 - a fixture
 from tests.kube.scenarios.clients import DEADLINE_S, outcomes, plain_pod, start_client
 from tests.kube.scenarios.console import commands, difference, section
@@ -167,12 +168,15 @@ def test_the_cart_is_deployed_and_released_without_a_failed_request(reader, imag
     reader.follow(section(DEPLOY, "Clean up"))
 
 
-@pytest.mark.usefixtures("prometheus_crds")
-def test_the_cart_runs_in_production_and_is_backed_up(reader, database, request, monkeypatch):
+@pytest.fixture
+def prerequisites(reader, database, prometheus_crds, request, monkeypatch):
+    """What production.md asks for: an empty database, a bucket, and the files with their keys."""
     # This fixture removes the proxy variables, which the image's build may need, so it comes last.
     variables = s3_variables(request.getfixturevalue("endpoint"))
     (reader.folder / "bucket.env").write_text("".join(f"{k}={v}\n" for k, v in variables.items()))
     (reader.folder / "password.txt").write_text(f"{PASSWORD}\n")
+    database.sql("DROP DATABASE IF EXISTS carts WITH (FORCE)")
+    database.sql("DROP ROLE IF EXISTS cart")
     database.sql(f"CREATE ROLE cart LOGIN PASSWORD '{PASSWORD}'")
     database.sql("CREATE DATABASE carts OWNER cart")
     monkeypatch.setenv("PATH", str(program("postgres").resolve().parent), prepend=":")
@@ -182,6 +186,56 @@ def test_the_cart_runs_in_production_and_is_backed_up(reader, database, request,
         "db.example.com --username cart": f"127.0.0.1 --port {database.port} --username parti",
     }
 
+
+def test_a_pod_that_alone_loses_the_database_fails_over_and_returns(reader, prerequisites, images):
+    def requests():
+        """Return the seconds and replies of each cart's requests."""
+        found = [[] for _ in range(CARTS)]
+        for line in reader.kubectl("logs", "shopper").splitlines():
+            cart, seconds, reply = line.split(maxsplit=2)
+            found[int(cart)].append((float(seconds), reply))
+        return found
+
+    def wait(what, holds):
+        wait_for(holds, DEADLINE_S, what, poll_s=1, seen=lambda: str(reader.cart()["status"]))
+
+    def all_carts_answer():
+        counts = [len(each) + 1 for each in requests()]
+        wait("all carts", lambda: all(len(x) > n for x, n in zip(requests(), counts, strict=True)))
+
+    def share():
+        members = reader.cart()["status"]["members"]
+        return next(row["partitions"] for row in members if row["name"] == pod["metadata"]["name"])
+
+    reader.follow(PRODUCTION.partition("## Upgrade")[0])
+    url = f"http://{reader.kubectl.json('service', 'cart')['spec']['clusterIP']}:8000"
+    shopper = plain_pod("shopper", images.app, "tests.kube.app.counting_shopper", url)
+    start_client(reader.kubectl, shopper)
+    pod, uids, even = reader.pods()[-1], reader.uids(), reader.cart()["spec"]["partitions"] // 3
+    wait("an even share", lambda: share() >= even)
+    all_carts_answer()
+
+    rule = f"PREROUTING -t raw -s {pod['status']['podIP']} -p tcp --dport 5432 -j DROP".split()
+    reader.testbed.exec(pod["spec"]["nodeName"], "iptables", "-I", *rule)
+    try:
+        all_carts_answer()
+        wait("the pod to own nothing", lambda: share() == 0)
+        wait("Degraded", lambda: condition(reader.cart(), "Degraded") == "True")
+    finally:
+        reader.testbed.exec(pod["spec"]["nodeName"], "iptables", "-D", *rule)
+    wait("the pod's share", lambda: share() >= even)
+    all_carts_answer()
+
+    assert reader.uids() == uids
+    carts = requests()
+    times_s = [seconds for cart in carts for seconds, _ in cart]
+    print(f"the longest of {len(times_s)} requests took {max(times_s)} s")  # noqa: T201
+    for cart in carts:
+        assert [reply for _, reply in cart] == [str(n + 1) for n in range(len(cart))]
+    assert 3 < max(times_s) <= 10
+
+
+def test_the_cart_runs_in_production_and_is_backed_up(reader, prerequisites):
     reader.follow(PRODUCTION)
     assert len({pod["spec"]["nodeName"] for pod in reader.pods()}) == 3
     assert (
