@@ -90,7 +90,7 @@ def url(tmp_path):
         ("dict[date, int]", "{TEXT: 1, 'soon': 2}", "{DAY: 1, 'soon': 2}"),
         ("dict[date | None, int]", "{TEXT: 1, None: 2}", "{DAY: 1, None: 2}"),
         ("dict[int, int]", "{'7': 1, 2.5: 2}", "{7: 1, 2.5: 2}"),
-        ("dict[Decimal, int]", "{7: 1}", "{Decimal(7): 1}"),
+        ("dict[Decimal, int]", "{'x': 2, 7: 1}", "{'x': 2, Decimal(7): 1}"),
         ("dict[tuple[date, int], int]", "{(TEXT, 1): 1}", "{(DAY, 1): 1}"),
         ("Counter[date]", "Counter({TEXT: 2})", "Counter({DAY: 2})"),
         ("defaultdict[date, int]", "defaultdict(int, {TEXT: 2})", "defaultdict(int, {DAY: 2})"),
@@ -159,7 +159,7 @@ async def test_the_field_and_each_entity_with_two_forms_of_a_key_are_named(url, 
 
 
 @pytest.mark.slow
-async def test_an_unknown_attribute_follows_its_converted_key(url):
+async def test_an_unknown_attribute_follows_its_converted_key(url, caplog):
     newer = SOURCE.replace("rebate: int = 0", "rebate: int = 0\n    note: str = ''")
     with shop("Any", newer) as module:
         await run(module, url, "setattr(self, 'field', {'A' * 32: Order(1, 'kept')})")
@@ -167,6 +167,7 @@ async def test_an_unknown_attribute_follows_its_converted_key(url):
         await run(module, url, "setattr(self.field[UUID('A' * 32)], 'rebate', 2)")
     with shop("dict[UUID, Order]", newer) as module:
         assert await run(module, url, "self.field") == {UUID("A" * 32): module.Order(2, "kept")}
+    assert "dropped" not in caplog.text
 
 
 @pytest.mark.parametrize("version", [1, 2])

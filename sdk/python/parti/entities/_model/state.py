@@ -230,7 +230,7 @@ class StateCodec:
             ours = [values[name] for name in decoded]
             if not comparison.same(ours, [*decoded.values()]) or comparison.aliased:
                 return None
-        except Exception:  # noqa: BLE001 - the full procedure reports it
+        except VALUE_ERRORS:
             return None
         state = saved_fields.joined({name: forms[name] for name in decoded})
         KEPT.keep(holder, state, decoded)
