@@ -29,7 +29,7 @@ class Sampler:
         self._record_exits()
         levels: dict[str, dict[str, float]] = defaultdict(dict)
         for name, pid in self._pids.items():
-            with suppress(OSError, StopIteration):  # it has just ended
+            with suppress(OSError):  # it has just ended
                 descriptors = _descriptors(pid)
                 levels[MEMORY][name] = round(resident_mib(pid), 1)
                 levels[DESCRIPTORS][name] = descriptors
