@@ -10,7 +10,7 @@ from collections import OrderedDict
 from dataclasses import dataclass
 from datetime import UTC, date, datetime
 from decimal import Decimal
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 from uuid import UUID
 import attrs, msgspec, pydantic, parti
 from typing_extensions import TypeAliasType, TypedDict
@@ -93,6 +93,11 @@ class Base(parti.Entity, Generic[K, V]):
             del self.field{path}[key]
             self.index[0].remove(key)
         return len(self.field{path})
+    async def put_untyped(self, event: dict[str, Any], row: {V}) -> int:
+        return await self.put(event["id"], row)
+    @parti.shared
+    async def get_untyped(self, event: dict[str, Any]) -> {V} | None:
+        return self.field{path}.get(event["id"])
     @parti.shared
     async def get(self, key: {K}) -> {V} | None:
         return self.field{path}.get(key)

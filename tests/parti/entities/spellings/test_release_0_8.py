@@ -49,3 +49,32 @@ def test_rows_are_found_added_and_removed_after_an_upgrade(count, tmp_path):
     if not replayed:
         assert all(one["entities"] > count * 2 for one in (*direct, in_two_steps))
         assert in_two_steps["doubles"] > 0
+
+
+def rightly_served(folder, rounds):
+    return {
+        (f"PARTI_REGISTRY_SEED={file.stem}", way)
+        for file in folder.glob("*.json")
+        for way, model in json.loads(file.read_text()).items()
+        if model and model["right"] == [True] * rounds
+    }
+
+
+@pytest.mark.external
+@pytest.mark.timeout(1_800)
+@pytest.mark.parametrize("count", [7, pytest.param(77, marks=pytest.mark.long)])
+def test_what_0_9_serves_is_served_after_an_upgrade_and_a_rollback(count, tmp_path):
+    """7 seeds have each field, and 77 each field with each key."""
+    replayed = os.environ.get("PARTI_REGISTRY_SEED")
+    seeds = (int(replayed), int(replayed) + 1) if replayed else (0, count)
+    alone, rolled, new = (tmp_path / name for name in ("0.9", "0.9-main-0.9", "main-0.9"))
+    alone.mkdir()
+    new.mkdir()
+    run(released(RELEASE_0_9), "usage", "repeat", *seeds, alone)
+    shutil.copytree(alone, rolled)
+    run(TODAY, "usage", "repeat", *seeds, rolled, new)
+    run(released(RELEASE_0_9), "usage", "repeat", *seeds, alone, rolled, new)
+    expected = rightly_served(alone, 2)
+    assert not expected - rightly_served(rolled, 3)
+    assert not expected - rightly_served(new, 2)
+    assert replayed or len(expected) > count * 3

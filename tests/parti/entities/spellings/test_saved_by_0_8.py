@@ -13,6 +13,7 @@ import pytest
 from parti.entities import _limits as limits
 from parti.entities._model.kinds import kind_for
 from parti.entities._model.values.codec import warn_once
+from parti.entities._model.values.keys import KeyConversion
 from parti.entities._model.wire import Call, Plan
 from parti.entities._runtime.python.dry_run import FAILS, DryRun
 from parti.entities.stores._scan import open_scan
@@ -46,7 +47,7 @@ class Base(parti.Entity, Generic[U]):
     async def put(self, given: U) -> U:
         self.field, given = given, self.field
         return given
-    async def run(self, code: str):
+    async def run(self, code: str, given: U | None = None):
         return eval(code)
 """
 
@@ -65,9 +66,15 @@ def saved(value):
         return write(module, "field", eval(value, vars(module)))
 
 
-async def run(module, url, code, key="a"):
+def converted(module, data):
+    """Return the saved field after a conversion of all its keys."""
+    kind, value = kind_for(module.Shop), read(module, "field", data)
+    return KeyConversion(kind.keys.classes).convert(value, kind.state.codecs["field"])
+
+
+async def run(module, url, code, key="a", given=None):
     async with Sandbox(module.Shop, store=url, partitions=1) as box:
-        return await box.entity(module.Shop, key).run(code)
+        return await box.entity(module.Shop, key).run(code, given)
 
 
 async def checked(module, url):
@@ -115,7 +122,7 @@ def url(tmp_path):
 def test_keys_get_their_type_beside_a_record(hint, value, expected):
     data = saved(f"({value}, Order(1))")
     with shop(f"tuple[{hint}, Order]") as module:
-        assert repr(read(module, "field", data)[0]) == repr(eval(expected or value, vars(module)))
+        assert repr(converted(module, data)[0]) == repr(eval(expected or value, vars(module)))
 
 
 def test_a_record_as_a_key_is_found_after_its_conversion():
@@ -125,23 +132,12 @@ def test_a_record_as_a_key_is_found_after_its_conversion():
         data = write(module, "field", rows)
     with shop("date", source) as module:
         expected = {module.Slot(x): module.Order(1) for x in (date(2027, 3, 2), TEXT, DAY)}
-        assert read(module, "field", data) == expected
+        assert converted(module, data) == expected
 
 
 def test_a_key_that_0_8_saw_changes_no_other_value():
     with shop("date", SOURCE.replace("field: U", "field: dict[date, U]")) as module:
-        assert read(module, "field", write(module, "field", {DAY: TEXT})) == {DAY: TEXT}
-
-
-@pytest.mark.slow
-async def test_keys_against_the_annotation_are_converted_at_once(caplog):
-    with shop("dict[date, int]", body="field = {'2027-03-02': 2}") as module:
-        async with Sandbox(module.Shop, partitions=1) as box:
-            entity = box.entity(module.Shop, "a")
-            assert await entity.run("self.field.pop(date(2027, 3, 2))") == 2
-            await entity.run("self.field.update({TEXT: 1})")
-            assert await entity.run("self.field") == {DAY: 1}
-    assert "keys in Shop.field are converted" in caplog.text
+        assert converted(module, write(module, "field", {DAY: TEXT})) == {DAY: TEXT}
 
 
 @pytest.mark.slow
@@ -164,7 +160,8 @@ async def test_an_unknown_attribute_follows_its_converted_key(url, caplog):
     with shop("Any", newer) as module:
         await run(module, url, "setattr(self, 'field', {'A' * 32: Order(1, 'kept')})")
     with shop("dict[UUID, Order]") as module:
-        await run(module, url, "setattr(self.field[UUID('A' * 32)], 'rebate', 2)")
+        given = {UUID(int=1): module.Order(1)}
+        await run(module, url, "setattr(self.field[UUID('A' * 32)], 'rebate', 2)", given=given)
     with shop("dict[UUID, Order]", newer) as module:
         assert await run(module, url, "self.field") == {UUID("A" * 32): module.Order(2, "kept")}
     assert "dropped" not in caplog.text
@@ -175,7 +172,7 @@ def test_rows_stay_dicts_if_their_defaults_would_exceed_the_limit(version):
     small, large = (saved(f"{{str(UUID(int=n)): {{}} for n in range({x})}}") for x in (1, 60))
     with shop("dict[UUID, Product]", body=f"version = {version}") as module:
         assert read(module, "field", small) == {UUID(int=0): module.Product()}
-        assert read(module, "field", large) == {UUID(int=n): {} for n in range(60)}
+        assert converted(module, large) == {UUID(int=n): {} for n in range(60)}
 
 
 def test_rows_stay_dicts_if_the_names_of_their_classes_would_exceed_the_limit(monkeypatch):
@@ -185,13 +182,14 @@ def test_rows_stay_dicts_if_the_names_of_their_classes_would_exceed_the_limit(mo
         assert read(module, "field", data) == [{"rebate": 1}] * 100
 
 
-def test_keys_stay_texts_if_their_type_would_exceed_the_limit(monkeypatch, caplog):
+@pytest.mark.slow
+async def test_keys_stay_texts_if_their_type_would_exceed_the_limit(monkeypatch, caplog, url):
     monkeypatch.setattr(limits, "EXACT_BYTES_MAX", 4_000)
-    data = saved("[{'red': 1} for _ in range(100)]")
+    with shop("Any") as module:
+        await run(module, url, "setattr(self, 'field', [{'red': 1} for _ in range(100)])")
     with shop("list[dict[Color, int]]") as module:
-        values = {"field": read(module, "field", data)}
-        kind_for(module.Shop).keys.encode(values, key="a")
-        assert values["field"] == [{"red": 1}] * 100
+        given = [{module.Color.RED: 1}]
+        assert await run(module, url, "self.field", given=given) == [{"red": 1}] * 100
     assert "Shop.field of 'a' has keys that lookups miss" in caplog.text
 
 

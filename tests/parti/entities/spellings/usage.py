@@ -2,7 +2,7 @@
 
 Each step runs with one release, on a later day, and leaves a database and the model in the folder:
 
-    python -m tests.parti.entities.spellings.usage fill|extend|verify FIRST_SEED END_SEED FOLDER...
+    python -m tests.parti.entities.spellings.usage STEP FIRST_SEED END_SEED FOLDER...
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from tests.parti.entities.spellings.programs import imported
 from tests.parti.entities.spellings.registries import HEAD, source
 
 WAYS = ("JSON", "Python", "Python with the values of JSON")
+UNTYPED = ", untyped"
 NEVER_ADDED = 19
 
 
@@ -53,6 +54,13 @@ class Caller:
 
     async def knows(self, number):
         return await self._call("knows", self._key(number))
+
+
+class UntypedCaller(Caller):
+    """Passes keys within a `dict[str, Any]`, so that the program stores them as JSON has them."""
+
+    async def _call(self, method, key, *args):
+        return await super()._call(f"{method}_untyped", {"id": key}, *args)
 
 
 async def fill(box, module, entity, _model):
@@ -98,7 +106,23 @@ async def verify(box, module, entity, model):
     return model
 
 
-STEPS = {"fill": fill, "extend": extend, "verify": verify}
+async def repeat(box, module, entity, model):
+    """Replace a row and add one, always in the same way, and note whether all answers are right."""
+    way = entity.removesuffix(UNTYPED)
+    caller = (Caller if way == entity else UntypedCaller)(box, module, entity, way)
+    rows, right = (dict(model["rows"]), model["right"]) if model else ({}, [])
+    checks, day = [], 50 + len(right)
+    for number in (0, len(right) + 1):
+        checks.append(await caller.get(number) == rows.get(number))
+        rows[number] = day
+        checks.append(await caller.put(number, day) == len(rows))
+    checks.append({number: await caller.get(number) for number in rows} == rows)
+    if way == entity:
+        checks.append(await caller.knows(1) == [True] * 3)
+    return {"rows": [*rows.items()], "doubles": 0, "right": [*right, all(checks)]}
+
+
+STEPS = {"fill": fill, "extend": extend, "verify": verify, "repeat": repeat}
 
 
 async def run(step, seed, folder, models, counts):
@@ -124,7 +148,8 @@ def main(step, first, end, *folders):
     for seed in range(int(first), int(end)):
         for folder, count in zip(folders, counts, strict=True):
             file = Path(folder, f"{seed}.json")
-            models = dict.fromkeys(WAYS) if step == "fill" else json.loads(file.read_text())
+            ways = WAYS if step == "fill" else (*WAYS, "JSON" + UNTYPED)
+            models = json.loads(file.read_text()) if file.exists() else dict.fromkeys(ways)
             try:
                 file.write_text(json.dumps(asyncio.run(run(step, seed, folder, models, count))))
             except Exception as error:

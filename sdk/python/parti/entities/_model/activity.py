@@ -56,6 +56,7 @@ class Turn:
     reminders: dict[str, tuple[int, bytes] | None] = field(default_factory=dict)
     # The one-way calls that the turn sent, as (entity kind, entity key, encoded call).
     tells: list[tuple[str, str, bytes]] = field(default_factory=list)
+    key_classes: frozenset[type] = frozenset()  # which the keys in its logs' entries get
     _ended: asyncio.Event | None = None
 
     @property
@@ -117,6 +118,7 @@ class SharedCall:
     subscription: Call | None = None  # with the caller's id, which its renewals keep
     # Gets the key and the coroutine of each nested call, and awaits it unless that blocks a move.
     await_call: Callable[[str, Any], Awaitable[Any]] | None = None
+    key_classes: frozenset[type] = frozenset()  # which the keys in its logs' entries get
 
     @property
     def call_id(self) -> str:

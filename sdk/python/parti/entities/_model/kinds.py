@@ -64,8 +64,6 @@ class Kind:
         self.state = StateCodec(self.name, self.fields, {x: self._default(x) for x in self.fields})
         self.loader = Loader(self.state, "`upgrade`")
         self.keys = TypedKeys(self.state, (x.value_codec for x in self._entries.values()))
-        for field in self._entries.values():
-            field.keys = self.keys
         for method in self.methods.values():
             method.version = self.version
         lineage: Lineage = getattr(cls, LINEAGE_ATTRIBUTE)
@@ -133,7 +131,7 @@ class Kind:
 
     def initial(self) -> bytes:
         """Return the encoded state of an entity that has not been saved."""
-        return self.keys.encode(self.state.defaults())
+        return self.state.encode(self.state.defaults())
 
     def values_of(self, entity: object) -> Values:
         """Return an entity's fields; raise AttributeError if it has another public attribute."""
@@ -151,10 +149,10 @@ class Kind:
         With `holder`, its kept copy spares decoding its unchanged parts.
         """
         # fast path: the entity has no attribute besides its fields
-        if [*vars(entity)] == self._names and not self.keys.classes:
+        if [*vars(entity)] == self._names:
             return self.state.encode(vars(entity), holder)
         values = self.values_of(entity)
-        state = self.keys.encode(values, holder, getattr(entity, "key", ""))
+        state = self.state.encode(values, holder)
         vars(entity).update(values)
         return state
 
@@ -162,7 +160,10 @@ class Kind:
         self, version: int, data: bytes, key: str = "", report: Report | None = None
     ) -> tuple[bytes, bytes]:
         """Return saved state in this version's form, and the data that this code does not know."""
-        return self.keys.loaded(*self._loaded(version, data, key), key, report)
+        state, unknown = self._loaded(version, data, key)
+        if self.keys.classes:
+            self.keys.examine(state, key, report)
+        return state, unknown
 
     def _loaded(self, version: int, data: bytes, key: str) -> tuple[bytes, bytes]:
         if version == self.version:

@@ -11,9 +11,9 @@ from parti.entities._model.loading import Loader
 from parti.entities._model.logs import Entry, Logs
 from parti.entities._model.saved_fields import with_tables
 from parti.entities._model.state import StateCodec
-from parti.entities._model.typed_keys import TypedKeys
 from parti.entities._model.values.annotations import Spelled
 from parti.entities._model.values.hints import bare
+from parti.entities._model.values.keys import KeyConversion
 
 T = TypeVar("T")
 
@@ -75,7 +75,11 @@ class Log(Generic[T]):
             limit: the most entries to return; by default, all up to the end.
         """
         entries = await self._logs().read(self._field.name, start, limit)
-        return [*map(self._field.read, entries)]
+        values, call = [*map(self._field.decode, entries)], activity.current()
+        if call is not None and call.key_classes:
+            conversion = KeyConversion(call.key_classes)
+            return [conversion.convert(x, self._field.value_codec) for x in values]
+        return values
 
     def drop_before(self, position: int) -> None:
         """Delete the entries below a position. The others keep their positions.
@@ -97,8 +101,6 @@ class Log(Generic[T]):
 
 class LogField:
     """The descriptor of a log in its class. It encodes and decodes the entries."""
-
-    keys: TypedKeys  # set by its kind
 
     def __init__(self, cls: Any, kind: str, name: str, hint: Spelled) -> None:
         self.kind = kind
@@ -135,10 +137,6 @@ class LogField:
         if not unions.table:
             return data
         return with_tables(data, {self.name: unions.shortened(values[self.name])})
-
-    def read(self, entry: Entry) -> Any:
-        """Return an entry's value as the application gets it."""
-        return self.keys.typed(self.decode(entry), self.value_codec)
 
     def decode(self, entry: Entry) -> Any:
         """Return an entry's value, converted if an older version has saved it."""

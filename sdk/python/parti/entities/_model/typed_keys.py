@@ -1,15 +1,21 @@
-"""Applies `values/keys.py` to the states, entries and arguments of one kind."""
+"""Decides before each call whether an entity's keys get their type, as `values/keys.py` gives it.
+
+Release 0.9 serves a program that uses only texts for such keys, and its workers miss converted
+ones. So nothing is converted until both forms meet, where that release misses rows anyway.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, Protocol
+from itertools import permutations
+from typing import NamedTuple, Protocol
 
+from parti.entities._model.methods import Arguments, Method
 from parti.entities._model.state import StateCodec, Values
 from parti.entities._model.unknown_fields import UnknownFields
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, warn_once
 from parti.entities._model.values.kept import Holder
-from parti.entities._model.values.keys import KeyConversion, hidden_key_classes
+from parti.entities._model.values.keys import KeyConversion, KeySurvey, hidden_key_classes
 
 
 class Report(Protocol):
@@ -18,42 +24,71 @@ class Report(Protocol):
     def __call__(self, text: str, *, hides_rows: bool) -> None: ...
 
 
+class Unified(NamedTuple):
+    """What a call runs with. A state or arguments that need no conversion are the given objects."""
+
+    state: bytes
+    unknown: bytes
+    arguments: Arguments
+    classes: frozenset[type]  # those that it uses as annotated, so that entries of logs get them
+
+
 class TypedKeys:
-    """The conversion of one kind's keys. It does nothing if `classes` is empty, as it mostly is."""
+    """The conversion of one kind's keys. It is not needed if `classes` is empty, as is usual."""
 
     def __init__(self, state: StateCodec, entries: Iterable[Codec]) -> None:
         self._state = state
         self.classes = hidden_key_classes([*state.codecs.values(), *entries])
 
-    def typed(self, value: Any, codec: Codec) -> Any:
-        """Return an argument or an entry with its keys converted."""
-        return KeyConversion(self.classes).convert(value, codec) if self.classes else value
+    def examine(self, state: bytes, key: str, report: Report | None) -> None:
+        """Report what converting all keys of a state would find."""
+        self._converted(self._state.decode(state), self.classes, key, report or _warn)
 
-    def encode(self, values: Values, holder: Holder | None = None, key: str = "") -> bytes:
-        """Encode fields, and convert their keys now, so that a later load changes nothing."""
-        state = self._state.encode(values, holder)
-        return (self._converted(values, key, _warn) or state) if self.classes else state
+    def unified(
+        self,
+        state: bytes,
+        method: Method,
+        arguments: Arguments,
+        key: str,
+        *,
+        holder: Holder,
+        unknown: bytes = b"",
+    ) -> Unified:
+        """Convert the classes whose two forms meet in a call. Unknown data follows its rows."""
+        values, (args, kwargs) = self._state.decode(state, holder), arguments
+        fields = [self._survey(values[name], x) for name, x in self._state.codecs.items()]
+        given = KeySurvey(self.classes, of_arguments=True)
+        places: list[int | str] = [*range(len(args)), *kwargs]
+        for place, value in zip(places, [*args, *kwargs.values()], strict=True):
+            given.convert(value, method.codec(place))
+        met, typed = _classes_in_use(fields, given)
+        if met:
+            kept = UnknownFields(self._state, values, state, unknown) if unknown else None
+            if converted := self._converted(values, met, key, _warn):
+                state, unknown = converted, kept.saved_form(values, converted)[1] if kept else b""
+        if any(type(x) in met for x in given.raw):
+            convert = KeyConversion(met).convert
+            args = [convert(x, method.codec(at)) for at, x in enumerate(args)]
+            arguments = args, {name: convert(x, method.codec(name)) for name, x in kwargs.items()}
+        return Unified(state, unknown, arguments, met | typed)
 
-    def loaded(
-        self, state: bytes, unknown: bytes, key: str, report: Report | None
-    ) -> tuple[bytes, bytes]:
-        """Convert the keys in what `Loader.load` has returned. Unknown data follows its rows."""
-        if not self.classes:
-            return state, unknown
-        values = self._state.decode(state)
-        kept = UnknownFields(self._state, values, state, unknown) if unknown else None
-        if converted := self._converted(values, key, report or _warn):
-            return converted, kept.saved_form(values, converted)[1] if kept else b""
-        return state, unknown
+    def _survey(self, value: object, codec: Codec) -> KeySurvey:
+        survey = KeySurvey(self.classes)
+        survey.convert(value, codec)
+        if survey.raw_keys:
+            warn_once(_not_as_annotated(codec))
+        return survey
 
-    def _converted(self, values: Values, key: str, report: Report) -> bytes | None:
+    def _converted(
+        self, values: Values, classes: frozenset[type], key: str, report: Report
+    ) -> bytes | None:
         """Convert fields that were encoded before; return their new state if they have changed."""
         state = None
         for name, codec in self._state.codecs.items():
-            conversion, before = KeyConversion(self.classes), values[name]
+            conversion, before = KeyConversion(classes), values[name]
             values[name] = conversion.convert(before, codec)
             if conversion.has_doubles:
-                text = "has a key in two forms, and lookups find only the row of the annotated type"
+                text = "has a key in two forms, and a lookup finds only one of its rows"
                 report(f"{codec.title} of {key!r} {text}: merge them in a turn", hides_rows=True)
             if values[name] is before and not conversion.has_edited:
                 continue
@@ -65,9 +100,32 @@ class TypedKeys:
                 text = "has keys that lookups miss, because it cannot be saved with their type"
                 report(f"{codec.title} of {key!r} {text}: {error}", hides_rows=True)
             else:
-                text = "are converted to their annotated type: store and look up only that type"
-                report(f"keys in {codec.title} {text}", hides_rows=False)
+                report(_not_as_annotated(codec), hides_rows=False)
         return state
+
+
+def _classes_in_use(fields: list[KeySurvey], given: KeySurvey) -> tuple[frozenset[type], set[type]]:
+    """Return the classes whose two forms meet, and those that the call uses only as annotated."""
+    raw = {x for one in fields for x in one.raw}
+    typed = {x for one in fields for x in one.typed}
+    raw_keys = {x for one in fields for x in one.raw_keys}
+    typed_keys = {x for one in fields for x in one.typed_keys}
+    given_typed = given.typed_keys - given.raw_keys
+    # One key has different forms in two fields, or in the state and the call.
+    both = {x for one, other in permutations(fields, 2) for x in one.raw & other.typed}
+    both |= given.raw & (typed - raw)
+    met = {*map(type, both)} | ({*map(type, given.typed & raw)} - given.raw_keys)
+    # Or all saved keys have the other form than the call's, so that they could not be compared.
+    met |= given_typed & (raw_keys - typed_keys)
+    met |= given.raw_keys & (typed_keys - raw_keys)
+    return frozenset(met), given_typed | (typed_keys - raw_keys)
+
+
+def _not_as_annotated(codec: Codec) -> str:
+    return (
+        f"keys in {codec.title} are converted to their annotated type once the entity gets a key "
+        "of that type: store and look up only that type"
+    )
 
 
 def _warn(text: str, **_: bool) -> None:

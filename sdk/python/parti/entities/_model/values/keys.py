@@ -1,8 +1,8 @@
 """Gives one type to a key wherever it occurs, if release 0.8 took its annotation for `Any`.
 
-That release saved the `UUID` of a JSON caller as a text, which no `UUID` finds. So the texts and
-numbers that stand for such a class are converted, although `lenient.py` keeps other values. That
-includes arguments and the values beside the keys, because a program looks rows up with them.
+That release saved the `UUID` of a JSON caller as a text, which no `UUID` finds. A text or number
+that stands for such a class is its raw form. A conversion includes arguments and the values beside
+the keys, because a program looks rows up with them. `typed_keys.py` decides when one is needed.
 """
 
 from __future__ import annotations
@@ -127,6 +127,47 @@ class KeyConversion:
         return record
 
 
+class KeySurvey(KeyConversion):
+    """Notes the forms that a conversion would find in a field or in arguments, and changes none."""
+
+    def __init__(self, classes: frozenset[type], *, of_arguments: bool = False) -> None:
+        super().__init__(classes)
+        self.typed: set[Any] = set()
+        self.raw: set[Any] = set()  # as they would be after a conversion
+        self.typed_keys: set[type] = set()  # the classes of those values that are keys
+        self.raw_keys: set[type] = set()
+        self._of_arguments = of_arguments  # they count as keys, except within records
+        self._within: object = None  # the innermost record
+
+    def convert(self, value: Any, codec: Codec) -> Any:
+        """Note the forms in a value, and return it."""
+        return self._typed(value, codec.hint) if isinstance(codec, Lenient) else value
+
+    def _typed(self, value: Any, hint: Any, *, is_key: bool = False) -> Any:
+        within = self._within
+        if _has_record(hint):
+            self._within = value
+        typed = super()._typed(value, hint, is_key=is_key)
+        self._within, cls = within, type(typed)
+        if cls in self._classes and cls in _classes_within(hint) and not records.fields(cls):
+            with contextlib.suppress(TypeError, ArithmeticError):  # a signalling NaN has no hash
+                self._note(value, typed, is_key=is_key)
+        return value
+
+    def _note(self, value: Any, typed: Any, *, is_key: bool) -> None:
+        # An object's attribute and a number had their type in release 0.8, too, beside raw keys.
+        was_typed = type(value) in (int, float) or not isinstance(self._within, dict | None)
+        if typed is not value and typed != value:
+            values, classes = self.raw, self.raw_keys
+        elif typed is value and (is_key or not was_typed):
+            values, classes = self.typed, self.typed_keys
+        else:
+            return
+        values.add(typed)
+        if is_key or (self._of_arguments and self._within is None):
+            classes.add(type(typed))
+
+
 def _as_argument(value: Any, hint: Any) -> Any:
     """Return what JSON gives for a value, or for a key, where even a number is a text."""
     of_values, of_keys = _readers(hint)
@@ -152,6 +193,13 @@ def _intended(value: Any, hint: Any) -> Option | None:
 @cached
 def _readers(hint: Any) -> tuple[Reader, Reader]:
     return Reader(hint), Reader(GenericAlias(dict, (hint, None)))
+
+
+@cached
+def _has_record(hint: Any) -> bool:
+    return any(
+        records.fields(x.cls) or (x.cls is dict and entry_hints(x)[2]) for x in options(hint)
+    )
 
 
 @cached

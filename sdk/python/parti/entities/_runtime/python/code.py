@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Coroutine
 from contextlib import aclosing
 from typing import Any
 
 from parti._serving.generators import ClosingChunks
+from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
 from parti.entities._model.activity import ACTIVITY, SharedCall, Turn
 from parti.entities._model.answers import EntityError, answer, error_answer
@@ -19,7 +20,7 @@ from parti.entities._model.values.codec import warn_once
 from parti.entities._model.wire import within_limit
 from parti.entities._runtime.code import RefusedError, Target
 from parti.entities._runtime.common import EntityCounts, logger
-from parti.entities._runtime.python import instances
+from parti.entities._runtime.python import instances, key_forms
 from parti.entities._runtime.python.constraints import ignored_constraints
 from parti.entities._runtime.python.generator_turns import pass_chunks
 from parti.entities._runtime.python.indexes import Indexes
@@ -45,11 +46,26 @@ class PythonCode:
         self._large: set[Kind] = set()
         self._indexes = {kind: Indexes(kind) for kind in self.kinds.values()}
 
-    async def turn(self, effect: Effect, target: Target, turn: Turn, *, msgpack: bool) -> bytes:
+    def turn(
+        self, effect: Effect, target: Target, turn: Turn, *, msgpack: bool
+    ) -> Coroutine[Any, Any, bytes]:
         """Run a turn and return its answer. If it raises, neither effect nor state has changed."""
+        if target.kind.keys.classes:
+            return self._turn_with_keys(effect, target, turn, msgpack=msgpack)
+        return self._turn(effect, target, target.arguments, turn, msgpack=msgpack)
+
+    async def _turn_with_keys(
+        self, effect: Effect, target: Target, turn: Turn, *, msgpack: bool
+    ) -> bytes:
+        with key_forms.for_turn(effect.cell, target, turn) as arguments:
+            return await self._turn(effect, target, arguments, turn, msgpack=msgpack)
+
+    async def _turn(
+        self, effect: Effect, target: Target, arguments: Arguments, turn: Turn, *, msgpack: bool
+    ) -> bytes:
         kind: Kind = target.kind
         method: Method = target.method
-        cell, arguments = effect.cell, _arguments(target)
+        cell = effect.cell
         entity = instances.acquire(cell, kind, self._surroundings)
         if cell.instance is not None:
             self._indexes[kind].note(entity)
@@ -110,11 +126,11 @@ class PythonCode:
         method: Method = target.method
         if method.streams:
             return await self._first_chunk(cell, state, target, call, msgpack=msgpack)
-        arguments = _arguments(target)
         if cell.instance is None and kind.has_init:
             instances.acquire(cell, kind, self._surroundings)
         if cell.is_new and cell.unsaved is None:
             state = cell.state  # with what `__init__` has assigned
+        state, arguments = key_forms.for_reading(cell, state, target, target.arguments, call)
         live = cell.instance
         private = {} if live is None else instances.private_attributes(live)
         entity = new_entity(kind, cell.id[1], self._surroundings)
@@ -171,13 +187,15 @@ class PythonCode:
         method: Method = target.method
         entity, state = new_entity(kind, cell.id[1], self._surroundings), b""
         live: Any = None
+        arguments = target.arguments
         indexes, read = self._indexes[kind], set[str]()
 
         async def refresh() -> None:
-            nonlocal state, live, read
+            nonlocal state, live, read, arguments
             if cell.instance is None and kind.has_init:
                 instances.acquire(cell, kind, self._surroundings)
             state = await anext(states)
+            state, arguments = key_forms.for_reading(cell, state, target, arguments, call)
             live = cell.instance
             private = {} if live is None else instances.private_attributes(live)
             vars(entity).update(kind.state.decode(state, cell), **private)
@@ -193,9 +211,11 @@ class PythonCode:
                 yield
                 check()
                 await refresh()
+                if arguments[0] is not args:  # the subscriber calls the method again
+                    raise GiveBack("the keys in its arguments need their annotated type now")
 
-        call.changes, (args, kwargs) = changes, _arguments(target)
         await refresh()
+        call.changes, (args, kwargs) = changes, arguments
         ACTIVITY.set(call)
         try:
             async with ClosingChunks(getattr(entity, method.name)(*args, **kwargs)) as chunks:
@@ -233,15 +253,6 @@ class PythonCode:
         if len(state) > limits.STATE_BYTES_WARNING and kind not in self._large:
             self._large.add(kind)
             logger.warning("%s %r has %d bytes, which each turn encodes", *cell.id, len(state))
-
-
-def _arguments(target: Target) -> Arguments:
-    """Return the arguments of a call, in which keys have the same types as in the state."""
-    keys, method, (args, kwargs) = target.kind.keys, target.method, target.arguments
-    if keys.classes:
-        args = [keys.typed(x, method.codec(at)) for at, x in enumerate(args)]
-        kwargs = {name: keys.typed(x, method.codec(name)) for name, x in kwargs.items()}
-    return args, kwargs
 
 
 def _is_idle(turn: Turn, kind: Kind, state: bytes, before: bytes) -> bool:
