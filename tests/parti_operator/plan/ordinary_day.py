@@ -23,6 +23,7 @@ class OrdinaryDay:
         self.seen = trial.guarantee.seen
         self.kind = self.random.choice(["app"] * 4 + ["patchy"] * 3 + ["raising", "bad", "fragile"])
         self.is_good = self.kind == "app"
+        self.bad_pods_max = 1
 
     def run(self):
         self.release()
@@ -70,7 +71,7 @@ class OrdinaryDay:
             else:
                 wanted = (p for p in self._new_pods() if p.ordinal < self.harness.spec.replicas)
                 staying = [pod.name for pod in wanted if pod.ending is None]
-                assert len(staying) <= 1, f"{staying} have the bad release"
+                assert len(staying) <= self.bad_pods_max, f"{staying} have the bad release"
 
     def until(self, is_reached):
         """Operate, and skip the times in which the roll only waits for the clock."""
@@ -135,6 +136,8 @@ class OrdinaryDay:
         self.seen["lost pods of a good release"] += self.is_good and has_new
         harness.nodes[node] = NodeState.UNREACHABLE
         self.operate(self.random.randint(6, 10))
+        if self._roll().get("pod") in {pod.name for pod in lost}:  # "disappears without notice"
+            self.bad_pods_max = max(self.bad_pods_max, len(lost))
         for pod in lost:
             del harness.pods[pod.ordinal]
         harness.nodes[node] = NodeState.READY
