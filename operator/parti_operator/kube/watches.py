@@ -125,6 +125,12 @@ class Watches:
         self._stop.set()
         if self._run is not None:
             await asyncio.wait([self._run], timeout=STOP_TIMEOUT_S)
+        # A watch that waits for a login can ignore a cancellation that also reaches its helper
+        # task, as those of kopf and `asyncio.run` do. The process would then never exit.
+        if remaining := _watchers():
+            for task in remaining:
+                task.cancel()
+            await asyncio.wait(remaining, timeout=STOP_TIMEOUT_S)
 
     def dead_watches(self) -> int:
         """Return the number of watches that should be running but are not."""
@@ -185,9 +191,8 @@ class Watches:
         return settings
 
 
-def _watchers() -> list[str]:
-    names = (task.get_name() for task in asyncio.all_tasks() if not task.done())
-    return [name for name in names if name.startswith(_WATCHER)]
+def _watchers() -> list[asyncio.Task[Any]]:
+    return [task for task in asyncio.all_tasks() if task.get_name().startswith(_WATCHER)]
 
 
 async def _unexpected_end(run: Coroutine[Any, Any, None], stop: asyncio.Event) -> None:

@@ -38,7 +38,7 @@ from parti_operator.kube.cache import Cache, ClusterKey
 from parti_operator.kube.leader_election import Election
 from parti_operator.kube.resync import Resync
 from parti_operator.kube.slow_writes import SlowWrites
-from parti_operator.kube.watches import Watches
+from parti_operator.kube.watches import WatchError, Watches
 from parti_operator.metrics import Metrics
 from parti_operator.pki.authority import Authority
 from parti_operator.pki.cluster_secrets import CertificateSecrets
@@ -185,14 +185,15 @@ class Operator:
         )
         watching = await self._watches.start(self._take_signals)
         async with asyncio.TaskGroup() as group:
+            group.create_task(_join(watching), name="watches")
             group.create_task(self._resync.run(self._config.resync_ms), name="resync")
             group.create_task(self._lead(), name="leader")
             if self._webhook is not None:
                 listening = listening_socket(self._config.http_host, self._config.webhook_port)
                 group.create_task(self._webhook.run(listening), name="webhook")
-            # When kopf fails, it cancels every task that is younger than its own. Only this task
-            # is left to raise the error. The shield lets `_end` stop the watches last.
-            await asyncio.shield(watching)
+        # When kopf fails, it cancels every younger task, which ends the group without an error.
+        # Its own task may never end, so do not wait for that.
+        raise WatchError("the watches have failed; the log has the reason")
 
     async def _lead(self) -> None:
         """Wait to be elected, then reconcile clusters until the process exits."""
@@ -289,3 +290,8 @@ class Operator:
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self._stop.set)
+
+
+async def _join(task: asyncio.Task[None]) -> None:
+    """Wait for a task without cancelling it if this wait is cancelled."""
+    await asyncio.shield(task)

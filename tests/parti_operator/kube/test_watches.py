@@ -75,3 +75,9 @@ async def test_watches_are_counted_by_kind_and_namespace() -> None:
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def test_stop_ends_a_watch_that_kopf_has_left_running() -> None:
+    task = asyncio.create_task(asyncio.Event().wait(), name="watcher for nodes")
+    await _watches().stop()
+    assert task.cancelled()
