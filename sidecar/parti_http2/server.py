@@ -26,7 +26,7 @@ class ServerConnection(Connection):
         super().__init__(limits, limits_reached, frames.PREFACE)
         self.refusal_fields = b""  # added to the status of a call whose metadata is too large
         # Gets the gRPC status of each request that is refused without a `RequestReceived`.
-        self.on_refusal: Callable[[int], None] = lambda _status: None
+        self.on_refusal: Callable[[int], None] | None = None
         self._shutting_down = False
         self._accepting = True
         self._start(
@@ -85,7 +85,8 @@ class ServerConnection(Connection):
         if not self._accepting or len(self.streams) >= self.limits.streams_max:
             if self._accepting:
                 self.count("streams")
-            self.on_refusal(of_reset(errors.REFUSED_STREAM))
+            if self.on_refusal is not None:
+                self.on_refusal(of_reset(errors.REFUSED_STREAM))
             self._refuse(stream_id, errors.REFUSED_STREAM)
             return
         self._last_accepted_id = stream_id
@@ -94,12 +95,14 @@ class ServerConnection(Connection):
         if fields is None:
             text = f"the metadata exceeds the limit of {self.limits.header_list_bytes_max} bytes"
             status = trailers(RESOURCE_EXHAUSTED, text) + self.refusal_fields
-            self.on_refusal(RESOURCE_EXHAUSTED)
+            if self.on_refusal is not None:
+                self.on_refusal(RESOURCE_EXHAUSTED)
             self.end(stream, response_head(431) + status)
             return
         request = parse_request(fields)
         if request is None or (ended and request.content_length > 0):
-            self.on_refusal(of_reset(errors.PROTOCOL_ERROR))
+            if self.on_refusal is not None:
+                self.on_refusal(of_reset(errors.PROTOCOL_ERROR))
             self._stream_error(stream, errors.PROTOCOL_ERROR)
             return
         stream.content_bytes_left = request.content_length

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from parti_common.logs import event
@@ -88,13 +89,9 @@ class OutboundLinks:
     async def _dial(self, target: Located) -> None:
         assert self.identity is not None, "it precedes the table"
         member, settled = target.member, asyncio.Event()
-
-        def changed(link: SocketLink) -> None:
-            settled.set()
-            self._changed(link, member)
-
         hello = hello_to(member, self.identity, self._context.settings)
-        link = SocketLink(self._context, hello, changed)
+        # A compiled closure would keep all variables, and so form a cycle with the link.
+        link = SocketLink(self._context, hello, partial(self._changed, member, settled))
         why = "the peer closed the connection" if target.port else "its gateway's port is unknown"
         try:
             if target.port:
@@ -123,7 +120,8 @@ class OutboundLinks:
             to = join_address(target.host, target.port) if target.port else f"{member:016x}"
             event(_log, "gateway link failed", level=logging.WARNING, to=to, why=why)
 
-    def _changed(self, link: SocketLink, member: int) -> None:
+    def _changed(self, member: int, settled: asyncio.Event, link: SocketLink) -> None:
+        settled.set()
         if link.is_up:
             self._failures.pop(member, None)
             self._health_of(member).opened(self._context.now_ms())

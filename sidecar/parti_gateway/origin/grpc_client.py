@@ -352,6 +352,7 @@ class GrpcClient(asyncio.Protocol):
             call.abandon(reason)
 
     def _forget_connection(self) -> None:
+        self._connection.on_refusal = None  # breaks a reference cycle
         self._all.open.discard(self)
         self._all.lingering.stop(self)
         self._context.buffers.forget(self)
