@@ -229,6 +229,7 @@ class PythonCode:
             yield error_answer(error, kind.version, msgpack=msgpack)
         finally:
             call.running = False
+            call.changes = None  # it references the call, and the cycle would keep the state
             indexes.forget(entity)
             instances.lock(entity)
 
