@@ -8,6 +8,7 @@ from random import Random
 import pytest
 
 from parti_shard.state_machine.commands import Intent, SetIntent
+from parti_sidecar.membership.drain import QUORUM_MARGIN_MS
 from tests.sim.plan import usual_plan
 from tests.sim.run import simulated
 from tests.sim.steps import run_for, stop, voters, wait
@@ -51,6 +52,7 @@ def test_a_slow_member_hands_over_under_its_lease(seed):
             sim.timeline.after(late_us, partial(process.stop_gracefully, lambda: None))
         wait(sim, lambda: not any(process.alive for process in processes), 7 * S)
         assert set(leased) == {True}
+        assert slow.member.session.is_closed
 
 
 @pytest.mark.slow
@@ -62,7 +64,7 @@ def test_only_a_needed_voter_stays_and_only_until_the_handover_ends():
         leased = delay_releases(sim, slow, 3 * S)
         slow.stop_gracefully(lambda: None)
         stop(sim, first, within_us=300 * MS)  # its vote is not needed
-        stop(sim, second, within_us=3_200 * MS)
+        stop(sim, second, within_us=(3_200 + QUORUM_MARGIN_MS) * MS)
         assert leased == [True] * plan.partitions
 
 

@@ -32,8 +32,9 @@ HAND_OVER_AGAIN_S = 0.5
 # than an election takes.
 STRANDED_MS = 3_000
 VOTE_WAIT_MS = 5_000  # or half of `drain_ms`, if that is less
-# When several voters stop together, the other members' handovers get this long to reach the table.
-HANDOVERS_BEGIN_MS = 1_000
+# A needed voter stays this long before and after other members' handovers, so that these can reach
+# the table, and their members can close their sessions.
+QUORUM_MARGIN_MS = 1_000
 
 _log = logging.getLogger(__name__)
 
@@ -94,13 +95,14 @@ class Leaving:
     async def keep_quorum(self) -> None:
         """After `leave`, wait while other members hand over partitions and need this vote."""
         # If the vote has become necessary during the drain, other voters are stopping too.
-        begun_ms = self._sidecar.now_ms() + (0 if self._was_vote_needed else HANDOVERS_BEGIN_MS)
+        until_ms = self._sidecar.now_ms() + (0 if self._was_vote_needed else QUORUM_MARGIN_MS)
 
         def may_stop() -> bool:
-            table = self._member.table
-            if not self._is_vote_needed() or not any(table.owner):
-                return True
-            return self._sidecar.now_ms() >= begun_ms and not has_handovers(table)
+            nonlocal until_ms
+            now_ms = self._sidecar.now_ms()
+            if has_handovers(self._member.table):
+                until_ms = now_ms + QUORUM_MARGIN_MS
+            return now_ms >= until_ms or not self._is_vote_needed()
 
         if not may_stop():
             event(_log, "keeping the quorum while other members hand over")
