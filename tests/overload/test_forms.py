@@ -152,6 +152,38 @@ def test_more_endless_streams_than_slots_keep_taking_turns(burst):
     assert all(call.timely and call.took_s < 4 for call in short.calls if call.sent_s > 16)
 
 
+@pytest.mark.parametrize("seed", seeds_from("PARTI_HARM_SEEDS", 4))
+def test_long_polls_that_sometimes_end_keep_taking_turns(seed):
+    rng = random.Random(seed)
+    viewers, timeout_s = rng.uniform(2, 4) * SLOTS, rng.choice((6, 10))
+    polls = steady(viewers / timeout_s, timeout_s, 0, 50).with_calls(key="poll")
+    quick = steady(1, 2, 0, 50)
+
+    def polling(work):
+        def handle(message):
+            work._queue.start(message.id)
+            own = random.Random(f"{seed} {message.id}")
+            event_at_s = own.uniform(0.3, 0.8) * timeout_s if own.random() < 0.2 else -1
+            while message.key == b"poll" and message.remaining > event_at_s:
+                virtual_threads.sleep(0.2)
+                yield b""
+
+        return handle
+
+    queues.play(worker_of("generator", polling), [polls, quick])
+    assert any(call.timely for call in polls.calls)
+    assert all(call.ran for call in polls.calls), summary(polls.calls)
+    # The first polls that time out can look like an overload.
+    assert sum(call.timely for call in quick.calls) >= 0.95 * len(quick.calls), summary(quick.calls)
+
+
+@pytest.mark.parametrize("viewers_per_s", [0, 0.1])
+def test_overloaded_generators_of_several_lengths_stay_useful(viewers_per_s):
+    callers = [steady(5, 6, work_s, 40) for work_s in (0, 0.6, 1, 1.4)]
+    calls = queues.play(worker_of("generator"), [*callers, steady(viewers_per_s, 6, ENDLESS_S, 40)])
+    assert_mostly_useful(calls, SLOTS, 20, 36)
+
+
 def test_an_impatient_caller_does_not_stop_patient_generators_from_taking_turns():
     first = Caller("first", [Job("first", 0, 60, 8)])
     long = Caller("long", [Job("long", 10, 60, 8) for _ in range(3 * SLOTS)])

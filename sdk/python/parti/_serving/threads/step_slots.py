@@ -22,6 +22,7 @@ from parti_common.overload import SAMPLES, Backlog
 # A generator counts as endless once it has computed this many times as long as any that has ended.
 # Its timeout is no miss, and it never goes first, because new calls would wait for ever.
 ENDLESS_FACTOR: Final = 2
+POLL_FACTOR: Final = 1.1  # one that times out after this multiple of the usual time is a long poll
 CANCEL_SHARE: Final = 0.1  # of its timeout: a stream may be cancelled this long before its deadline
 
 
@@ -34,6 +35,7 @@ class StepSlots:
         self.times_ms = deque([0], maxlen=SAMPLES)  # of the generators that ran to their end
         self.newest_deadline_ms = math.inf
         self.free_count = limits.HANDLER_THREADS
+        self._polled_ms: deque[int] = deque(maxlen=SAMPLES)  # negative for a generator that ended
         self._waiting: list[tuple[int, asyncio.Event]] = []
 
     async def acquire(self, ticket: int) -> None:
@@ -57,6 +59,23 @@ class StepSlots:
         else:
             self.free_count += 1
             self.backlog.missed_ms = 0
+
+    def note_end(self, worked_ms: int, *, is_complete: bool) -> None:
+        """Record the time of a generator that has ended, or that its deadline has cut off."""
+        if is_complete:
+            self.times_ms.append(worked_ms)
+            self._polled_ms.append(-worked_ms)
+        else:
+            # This mean is weighted by time, so that quick generators hardly count.
+            usual_ms = sum(each * each for each in self.times_ms) / max(1, sum(self.times_ms))
+            self._polled_ms.append(worked_ms if worked_ms > POLL_FACTOR * usual_ms else 0)
+
+    def serves_mostly_polls(self) -> bool:
+        """Return whether long polls that timed out took more time than all generators that ended.
+
+        Going first would not let such calls end, and would delay all others.
+        """
+        return sum(self._polled_ms) > 0
 
     def refuses(self, message: Message) -> bool:
         """Return whether to refuse a message that could take its first step now."""
@@ -103,11 +122,16 @@ class Steps:
         self.release()
         slots, timeout_ms = self._slots, timeout_of(self._message)
         if is_complete and not self._message.ending:  # endless generators return at a move
-            slots.times_ms.append(self._worked_ms)
+            slots.note_end(self._worked_ms, is_complete=True)
             slots.backlog.ended(self._worked_ms, math.inf, timeout_ms)
         margin_ms = 0 if is_complete else CANCEL_SHARE * timeout_ms + notice_ms(timeout_ms)
-        is_late = left_ms(self._message, boottime_ms()) <= margin_ms
-        if is_late and 2 * self._waited_ms >= timeout_ms and self._may_end():
+        if left_ms(self._message, boottime_ms()) > margin_ms:
+            return
+        if not is_complete:
+            slots.note_end(self._worked_ms, is_complete=False)
+        if slots.serves_mostly_polls():
+            slots.backlog.missed_ms = 0
+        elif 2 * self._waited_ms >= timeout_ms and self._may_end():
             slots.backlog.missed(timeout_ms)
 
     def _may_end(self) -> bool:
