@@ -82,10 +82,10 @@ class Side:
         _, *pauses_ms = await asyncio.gather(happening, *(slowest_ms(PROBES[x]) for x in at))
         self.note(f"ms of pause in a {name}", max(pauses_ms))
 
-    def move(self, partition: int) -> None:
-        """Move a partition to the next member, so that all moves together keep the balance."""
+    def move(self, partition: int, shift: int = 1) -> None:
+        """Pin a partition to the same member on each side, because shares change the costs."""
         members = [self.cluster.status(name).member_id for name in self.cluster.running()]
-        target = members[members.index(self._owners()[partition]) - 1]
+        target = members[(partition + shift) % len(members)]
         request = admin_pb2.MoveRequest(partition=partition, to_member=target)
         with self.cluster.admin("m1", WAIT_S) as admin:
             admin.call(admin.stub.Move, request)
@@ -134,6 +134,8 @@ async def compare(
 
 async def _measure(measured: list[Side], postgres: Postgres, answers: int, seconds: float) -> None:
     for side in measured:
+        for partition in range(PARTITIONS):
+            await asyncio.to_thread(side.move, partition, 0)
         await side.check_first_answers()
         side.note_memory("at the start")
         await each(answers, side.call, IN_FLIGHT)
