@@ -15,6 +15,8 @@ _NUMBER = r"(\d+(?:\.\d+)?)"
 # For each claim of the README: its words, and the words of its row on the performance page.
 _CLAIMS = {
     "move": ("graceful move pauses a partition for # ms", r"\| graceful move \| # ms"),
+    "move of entities": ("or # ms if its entities", r"a killed follower \| # ms"),
+    "remembered calls": ("remember #,# calls", "partitions had #,# in PostgreSQL"),
     "crash": (
         "crash pauses it for # s, or up to # s if the leader",
         r"\| killed member \| # s, the default lease; up to # s for the leader",
