@@ -262,9 +262,9 @@ async def test_a_turn_tells_its_lock_how_long_the_last_two_commits_took(clock, m
         told_s.append(saving_ms / 1000)
         release(lock, saving_ms)
 
-    async def slow_write(groups):
+    async def slow_write(*arguments):
         clock.work()
-        return await write(groups)
+        return await write(*arguments)
 
     monkeypatch.setattr(TurnLock, "release", record)
     async with Sandbox(Log) as box:
