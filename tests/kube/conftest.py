@@ -66,7 +66,7 @@ _ORDER = (
     "test_faults.py",  # a power cut at its end: the operator leads again half a minute later
     "test_outage.py",
     # Node loss is reported a minute late if the apiserver was down twice in the previous two
-    # minutes; see docs/internals/testbed.md. A power cut does not count, because all daemons
+    # minutes, because watchers back off. A power cut does not count, because all daemons
     # restart.
     "test_testbed.py",
 )

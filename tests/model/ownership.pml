@@ -7,6 +7,17 @@
  * While faults last, time may pass at any moment and no step has to happen. That is how a member
  * freezes, and how messages and log entries are delayed. When the faults have stopped, time passes
  * only if nothing else can happen.
+ *
+ * The two guards of step 1 are assumed, not derived. The model has no rounds of a deposed leader,
+ * so removing either enables the same step: such a leader acknowledges a renewal. That shows the
+ * harm. Only the tests that kill their two mutants show that each guard is needed to prevent it.
+ *
+ * A new leader may act on an old table. In the code it first applies an entry of its own term,
+ * which is a second protection for step 5.
+ *
+ * The model leaves out late or repeated requests to open a session, closing a session, a release
+ * without a successor, splits, snapshots, changes of the voters, mode available, the rounding of
+ * clocks, and the copies of the lease that a worker and the gateway's process check.
  */
 
 /* The guards. `-DREMOVED=name` removes one. The columns give the property that then fails, the

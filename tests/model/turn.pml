@@ -3,6 +3,13 @@
  * Leases play no part: the former owner runs on for ever, as a frozen process would. Only the
  * database's fence stops it. There are two calls, each with an id. Call 0 also sends a tell to the
  * entity itself. The entity's state counts how often each of these three turns has taken effect.
+ *
+ * A commit is checked only against the fence. The code also compares the revision of the state that
+ * it has loaded.
+ *
+ * The model leaves out the eviction of entities from memory, reading saved answers, cancellation,
+ * reminders, a poll for tells that overlaps a commit, tells to another partition, commits for
+ * several partitions, shared methods, logs and streamed replies.
  */
 
 /* The guards. `-DREMOVED=name` removes one. The columns give the property that then fails, the
