@@ -39,14 +39,20 @@ def _definitions(body: list[ast.stmt]) -> Iterator[str]:
 
 
 @cache
+def _text_of(file: str) -> bytes:
+    return (ROOT / file[1:]).read_bytes()
+
+
+@cache
 def _defined_in(file: str) -> set[str]:
-    return set(_definitions(ast.parse((ROOT / file[1:]).read_bytes()).body))
+    return set(_definitions(ast.parse(_text_of(file)).body))
 
 
 def _is_defined(name: str) -> bool:
     sources = tuple(f"/{folder}/" for folder in SOURCE_FOLDERS)
     files = (file for file in _files() if file.startswith(sources) and file.endswith(".py"))
-    return any(name in _defined_in(file) for file in files)
+    word = name.rpartition(".")[2].encode()  # searching a file is far quicker than parsing it
+    return any(word in _text_of(file) and name in _defined_in(file) for file in files)
 
 
 def _wrong_path(path: str, name: str | None) -> str:
