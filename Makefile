@@ -57,14 +57,18 @@ check: $(STAMP) ## Lint, types and the tests of the files that differ from SINCE
 	@$(MAKE) --no-print-directory types
 
 BESIDE := $(BIN)/python tools/beside.py
-# The real processes of `smoke` mostly wait, so they go first, while `pure` has work for the processors.
-ALL_SUITES = $(BESIDE) "$(MAKE) pure" "$(MAKE) smoke quick"
+# The real processes of `smoke` mostly wait, so they go first, while others have work for the processors.
 # The budget is far above the 0.1 s from which a test is marked, so that a slow machine fails none.
-test: verify ## All checks, and the quicker tests that need only the virtual environment
-	PARTI_CPU_BUDGET_S=10 SELECTED="and not slow" $(ALL_SUITES)
+test: lint ## All checks, and the quicker tests that need only the virtual environment
+	PARTI_CPU_BUDGET_S=10 SELECTED="and not slow" \
+	  $(BESIDE) "$(MAKE) --keep-going types generated pure" "$(MAKE) smoke-and-collected quick"
+
+.PHONY: smoke-and-collected
+smoke-and-collected:
+	$(BESIDE) "$(MAKE) collected-quick" "$(MAKE) smoke"
 
 slow: $(STAMP) ## The tests of quick, pure and smoke that `make test` leaves out
-	SELECTED="and slow" $(ALL_SUITES)
+	SELECTED="and slow" $(BESIDE) "$(MAKE) pure" "$(MAKE) smoke quick"
 
 test-all: ## `make test` and `make slow`, then with compiled modules, external programs and Kubernetes, as root
 	$(MAKE) test
@@ -77,21 +81,23 @@ test-deps: $(STAMP) ## Install the brokers, databases, toolchains and released v
 	$(BIN)/python -m tests.released.programs
 	$(BIN)/python -m $(INSTALLER)
 
-verify: $(STAMP) ## Check formatting, lint, types, import contracts, generated code and pages
+verify: lint ## Check formatting, lint, types, import contracts, generated code and pages, and import all tests
+	@$(MAKE) --jobs=2 --output-sync --no-print-directory collected types generated released-names
+
+.PHONY: lint collected collected-quick types generated released-names
+lint: $(STAMP)
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
-	@$(MAKE) --jobs=2 --output-sync --no-print-directory collected types collected-pure generated
 
-# Collecting compiles all tests once, so that each worker does not have to.
 COLLECT := $(BIN)/python -m pytest --collect-only -qqq
 SHOWN_IF_WRONG = > $(VENV)/$@ || { cat $(VENV)/$@; false; }
 
-.PHONY: collected collected-pure types generated
 collected:
-	$(COLLECT) $(PURE:%=--ignore=%) $(SHOWN_IF_WRONG)
+	$(COLLECT) $(SHOWN_IF_WRONG)
 
-collected-pure:
-	$(COLLECT) $(PURE) $(SHOWN_IF_WRONG)
+# Collecting compiles the tests once, so that each worker does not have to.
+collected-quick:
+	@$(COLLECT) $(NOT_QUICK) $(SHOWN_IF_WRONG)
 
 # All clones share the cache of mypy, if the user has a writable home.
 MYPY_CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/parti/mypy
@@ -104,6 +110,8 @@ generated:
 	$(BIN)/python tools/generate_protos.py --check
 	$(BIN)/python tools/render_docs.py --check
 	$(BIN)/python -m tools.render_manifests --check
+
+released-names:
 	@$(BIN)/python -m pytest -q tests/surface -k still_holds $(SHOWN_IF_WRONG)
 
 unit: ## All tests except those on Kubernetes, one suite after the other
@@ -119,12 +127,15 @@ PURE := tests/parti_raft tests/parti_shard tests/parti_kv tests/parti_operator/p
   tests/mutants
 # Selected by file, because pytest would otherwise import every test to read its markers.
 PROCESS = $(shell grep -rl --include='test_*.py' 'pytest\.mark\.process' tests | sort)
+# For the same reason, `quick` ignores the files whose tests all have one of these markers.
+ELSEWHERE = $(shell grep -rlE --include='test_*.py' '^pytestmark = .*mark\.(process|external)\b' tests)
+NOT_QUICK = $(addprefix --ignore=,tests/kube $(PURE) $(ELSEWHERE))
 
 # With this variable, a test fails if it uses an external program without the marker.
 quick pure smoke process: export PARTI_VENV_ONLY := 1
 
 quick: $(STAMP) ## Tests within one process; many wait, so there is one more worker than processors
-	$(PYTEST) -n 3 $(SHARED) -m "not process and not external $(SELECTED)" --ignore=tests/kube $(PURE:%=--ignore=%)
+	@$(PYTEST) -n 3 $(SHARED) -m "not process and not external $(SELECTED)" $(NOT_QUICK)
 
 pure: $(STAMP) ## State machines and simulated clusters, in virtual time
 	$(PYTEST) -n 2 $(SHARED) -m "not process and not kube and not external $(SELECTED)" --timeout 600 $(PURE)
