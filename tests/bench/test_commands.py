@@ -18,6 +18,7 @@ BRIEFLY = "--rounds 1 --seconds 0.2"
 SHORT_RUNS = [
     ("against", f"HEAD {BRIEFLY}", "COMPILE=False", "put, 1"),
     ("balance", "--check", "", "ok"),
+    ("builds", f"--usual sdk/python --profiled sdk/python {BRIEFLY}", "", "entity calls"),
     ("collection", "", "ENTITIES=1000, STORE_BYTES=1 << 20, COLLECTIONS=1", "1000 entities"),
     ("consumer_rate", "", "ROUNDS=1, RECORDS=dict(python=640, go=640)", "python:"),
     ("entities.__main__", "primary --seconds 0.1", "", "90 stores, 64 turns"),
@@ -52,6 +53,7 @@ RUN_BY = {
 }
 # The programs of each benchmark, so that a missing program skips its test.
 NEEDS = {
+    "builds": "http-load",
     "consumer_rate": "nats-server",
     "entities.__main__": "postgres",
     "feeds": "redis-server",
