@@ -1,6 +1,7 @@
 # The images of parti. `--target sidecar` (the default) and `--target operator` are what a cluster
 # runs; `--target example` is an application. Dependencies are installed as wheels only.
 # The hot-path modules are compiled, which takes minutes; `--build-arg COMPILE=0` skips that.
+# `COMPILE=profile`, which releases use, takes three times as long and makes them faster.
 # The images need no shell, and run as 65532 on a read-only root.
 # To pin the base image: --build-arg BASE=python:3.11-slim@sha256:...
 # /opt/parti/sbom.json lists the packages in an image, with their versions and licences (CycloneDX).
@@ -9,17 +10,21 @@ ARG BASE=python:3.11-slim
 FROM ${BASE} AS wheel
 ARG COMPILE=1
 WORKDIR /src
-COPY requirements/dev.txt ./
+COPY requirements/dev.txt requirements/sidecar.txt ./
 RUN grep -E '^(hatchling|editables|packaging|pathspec|pluggy|trove-classifiers|tomlkit)==' dev.txt > build.txt \
  && case "$COMPILE" in \
     0) ;; \
-    1) grep -E '^(mypy|mypy-extensions|ast-serialize|librt|typing-extensions|setuptools|msgspec|types-protobuf|xxhash)==' dev.txt >> build.txt \
+    1|profile) grep -E '^(mypy|mypy-extensions|ast-serialize|librt|typing-extensions|setuptools|msgspec|types-protobuf|xxhash)==' dev.txt >> build.txt \
        && apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev libpython3-dev ;; \
-    *) echo "COMPILE must be 1 or 0" >&2; false ;; \
+    *) echo "COMPILE must be 1, 0 or profile" >&2; false ;; \
     esac \
  && python -m pip install --no-cache-dir --only-binary :all: -r build.txt
+# The profile comes from real sidecars with TLS.
+RUN [ "$COMPILE" != profile ] \
+ || { apt-get install --yes --no-install-recommends openssl \
+      && python -m pip install --no-cache-dir --only-binary :all: -r sidecar.txt; }
 COPY pyproject.toml README.md LICENSE ./
-COPY tools/compiled_wheel.py tools/compile_modules.py tools/
+COPY tools/compiled_wheel.py tools/compile_modules.py tools/train_profile.py tools/
 COPY operator operator
 COPY sidecar sidecar
 COPY host host

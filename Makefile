@@ -226,9 +226,10 @@ fuzz: $(STAMP) ## Fuzz the HTTP/2 parser and the gateway's gRPC and HTTP for FUZ
 dependencies: $(STAMP) ## Try parti with the oldest and the newest packages that it allows
 	$(BIN)/python tools/dependency_range.py
 
-COMPILED := $(CURDIR)/build/compiled
-compiled: $(STAMP) ## A copy of the packages in build/compiled, with the busiest modules compiled
-	$(BIN)/python tools/compile_modules.py $(COMPILED)
+IS_PROFILED := $(filter profile,$(PARTI_COMPILE))
+COMPILED := $(CURDIR)/build/$(if $(IS_PROFILED),profiled,compiled)
+compiled: $(STAMP) ## A copy of the packages in build/, with the busiest modules compiled; PARTI_COMPILE=profile as in releases
+	$(BIN)/python tools/compile_modules.py $(COMPILED) $(if $(IS_PROFILED),--profile)
 	$(BIN)/python -m compileall -q $(COMPILED)/parti*/
 
 # Mutants change source files, which compiled modules do not read. The others test no compiled code.

@@ -3,6 +3,9 @@
 The folder gets a copy of all packages, with an extension module beside each compiled source file.
 Python prefers that one, so `PYTHONPATH=FOLDER` runs parti compiled. Nothing is written beside the
 sources, where it would hide later edits. Libraries whose C code is unchanged are not built again.
+
+With `--profile`, GCC builds the libraries twice: first to record which branches `train_profile.py`
+takes, and then optimised for those. A profile fits only the code and compiler that made it.
 """
 
 from __future__ import annotations
@@ -11,14 +14,26 @@ import argparse
 import contextlib
 import multiprocessing
 import os
+import shlex
 import shutil
+import subprocess
+import sys
+import sysconfig
 import tomllib
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 WORK = ".mypyc"  # within the folder: C code, object files and finished libraries
+TRAINING = (sys.executable, str(ROOT / "tools" / "train_profile.py"))
+TRAINING_S = 1_800
+# These flags are added to the interpreter's own, so its hardening stays.
+_DIRECT_CALLS = ("-fvisibility=hidden", "-fno-plt")
+INSTRUMENTED = (*_DIRECT_CALLS, "-fprofile-generate")
+# The counters of threads can race. Code that the training lacks stays optimised for speed.
+OPTIMISED = (*_DIRECT_CALLS, "-fprofile-use", "-fprofile-correction", "-fprofile-partial-training")
 
 
 def settings() -> dict[str, Any]:
@@ -41,12 +56,12 @@ def copy_packages(folder: Path) -> None:
         shutil.copytree(ROOT / package, copy, ignore=shutil.ignore_patterns("__pycache__"))
 
 
-def build_library(folder: Path, package: str) -> None:
+def build_library(folder: Path, package: str, modules: Sequence[str], flags: Sequence[str]) -> None:
     """Compile one library into the folder. mypyc exits the process on failure."""
     from mypyc.build import mypycify  # noqa: PLC0415 - a plain build has neither
     from setuptools import setup  # noqa: PLC0415
 
-    sources = [f"{module.replace('.', '/')}.py" for module in libraries()[package]]
+    sources = [f"{module.replace('.', '/')}.py" for module in modules]
     # `make verify` checks the types of the rest, with all the packages that it imports.
     options = ["--config-file=", "--follow-imports=silent", "--ignore-missing-imports"]
     work = f"{WORK}/{package}"
@@ -60,23 +75,77 @@ def build_library(folder: Path, package: str) -> None:
             group_name=package,
             target_dir=work,
         )
+        if flags:  # setuptools would keep a library that was built with other flags
+            work += "/profile"
+            for built in Path(work).glob("lib/*__mypyc.*"):
+                built.unlink()
+            # The other extensions only load this one.
+            [library] = (each for each in extensions if each.name == f"{package}__mypyc")
+            library.extra_compile_args = [*library.extra_compile_args, *flags]
+            library.extra_link_args = [*library.extra_link_args, *flags]
         command = ["--quiet", "build_ext", "--inplace", "-b", f"{work}/lib", "-t", f"{work}/temp"]
         setup(name=package, packages=[], ext_modules=extensions, script_args=command)
 
 
+def build(folder: Path, wanted: Mapping[str, Sequence[str]], flags: Sequence[str] = ()) -> None:
+    """Build the libraries, each in a process of its own: mypyc keeps state between runs."""
+    fresh = multiprocessing.get_context("spawn")
+    with ProcessPoolExecutor(os.cpu_count(), fresh, max_tasks_per_child=1) as pool:
+        for job in [pool.submit(build_library, folder, *each, flags) for each in wanted.items()]:
+            job.result()
+
+
+def check_compiler() -> None:
+    """Exit unless the C compiler knows the flags of a profile-guided build."""
+    compiler = os.environ.get("CC") or sysconfig.get_config_var("CC")
+    trial = [*shlex.split(compiler), *OPTIMISED, "-Werror", "-E", "-x", "c", os.devnull]
+    try:
+        subprocess.run(trial, stdout=subprocess.DEVNULL, check=True, timeout=60)
+    except (OSError, subprocess.SubprocessError):
+        sys.exit(
+            f"a profile-guided build needs GCC 10 or later, which {compiler!r} is not: "
+            "name that compiler in CC, or build with PARTI_COMPILE=1"
+        )
+
+
+def build_with_profile(
+    folder: Path, wanted: Mapping[str, Sequence[str]], training: Sequence[str]
+) -> None:
+    """Build instrumented libraries, run the training on them, and build them for its profile."""
+    check_compiler()
+    for old in folder.glob(f"{WORK}/**/*.gcda"):
+        old.unlink()
+    build(folder, wanted, INSTRUMENTED)
+    # An isolated build finds its packages through the inherited path.
+    path = os.pathsep.join(filter(None, [str(folder), os.environ.get("PYTHONPATH")]))
+    try:
+        subprocess.run(
+            training, env=os.environ | {"PYTHONPATH": path}, check=True, timeout=TRAINING_S
+        )
+    except subprocess.SubprocessError as error:
+        sys.exit(f"the training for the profile has failed: {error}")
+    if missing := [name for name in wanted if not any(folder.glob(f"{WORK}/{name}/**/*.gcda"))]:
+        sys.exit(
+            f"the training has left no profile of {', '.join(missing)}: a process must load "
+            "each library, and exit in order"
+        )
+    build(folder, wanted, OPTIMISED)
+
+
 def main() -> None:
-    """Build all libraries, each in a process of its own: mypyc keeps state between runs."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("folder", type=Path)
-    folder: Path = parser.parse_args().folder.resolve()
+    parser.add_argument("--profile", action="store_true", help="optimise for a recorded profile")
+    given = parser.parse_args()
+    folder: Path = given.folder.resolve()
     if any(folder.glob("*")) and not (folder / WORK).is_dir():
         parser.error(f"{folder} holds other files; name a new folder")
     (folder / WORK).mkdir(parents=True, exist_ok=True)
     copy_packages(folder)
-    fresh = multiprocessing.get_context("spawn")
-    with ProcessPoolExecutor(os.cpu_count(), fresh, max_tasks_per_child=1) as pool:
-        for job in [pool.submit(build_library, folder, package) for package in libraries()]:
-            job.result()
+    if given.profile:
+        build_with_profile(folder, libraries(), TRAINING)
+    else:
+        build(folder, libraries())
 
 
 if __name__ == "__main__":

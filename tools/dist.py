@@ -38,8 +38,9 @@ def packages(out: Path) -> None:
 
 
 def compiled(out: Path) -> None:
-    """Build the compiled wheel for this Python and platform."""
-    run(sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", out, PARTI_COMPILE="1")
+    """Build the profile-guided wheel for this Python and platform."""
+    wheel = ["build", "-t", "wheel", "-d", str(out)]
+    run(sys.executable, "-m", "hatchling", *wheel, PARTI_COMPILE="profile")
 
 
 def chart(out: Path) -> None:
@@ -76,7 +77,7 @@ def images(out: Path) -> None:
     """Build an archive and an SBOM of each image, and write the digest of their base."""
     base = pinned_base()
     (out / "base-image.txt").write_text(f"{base}\n")
-    build = [*engine(), "build", f"--build-arg=BASE={base}"]
+    build = [*engine(), "build", f"--build-arg=BASE={base}", "--build-arg=COMPILE=profile"]
     label = f"--label=org.opencontainers.image.base.name={base}"
     for target in IMAGES:
         name = image_name(target)

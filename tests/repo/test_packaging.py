@@ -114,6 +114,7 @@ def test_all_images_are_built_on_one_recorded_digest(
     log = calls.read_text()
     assert log.count("docker pull ") == pulls
     assert log.count("docker build ") == log.count(f"--build-arg=BASE={PINNED} ") == 4
+    assert log.count("--build-arg=COMPILE=profile ") == 4
     assert log.count(f"image.base.name={PINNED} ") == len(dist.IMAGES)
     assert (tmp_path / "base-image.txt").read_text() == f"{PINNED}\n"
 
@@ -207,7 +208,7 @@ def test_a_failed_step_of_make_images_is_named_with_its_remedy(
         ("tools.dist --only chart --out {used}", "is not empty"),
         ("tools.dist --only images --out {used}/new", "no-engine is not installed"),
         ("tools.compile_modules {used}", "holds other files"),
-        ("hatchling build -t wheel -d {used}", "PARTI_COMPILE must be 1 or 0"),
+        ("hatchling build -t wheel -d {used}", "PARTI_COMPILE must be 1, 0 or profile"),
         ("pytest -p tests.compiled --collect-only tests/parti_common/streams", "is not compiled"),
     ],
 )

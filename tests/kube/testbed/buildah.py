@@ -19,7 +19,7 @@ from tests.kube.testbed.commands import TestbedError, run, say
 from tests.kube.testbed.layout import PREFIX
 from tests.kube.testbed.state import locked
 
-BUILD_DEADLINE_S = 900.0
+BUILD_DEADLINE_S = 2_700.0  # with PARTI_COMPILE=profile, on a busy machine
 BASE_DEADLINE_S = 900.0
 # A changed source leaves about 20 layers, 300 MB, of the three images behind.
 LAYERS_MAX = 400
