@@ -78,9 +78,9 @@ RECEIPTS: Final = (
         "later-pages-not-read",
         "a new owner forgets the calls behind a page of large answers",
         "parti/entities/_runtime/saved_rows.py",
-        "SavedRows.scan",
-        "is_full = len(page) == rows_max or size_bytes >= limits.RECEIPT_PAGE_BYTES",
-        "is_full = len(page) == rows_max",
+        "SavedRows._read_page",
+        "is_full = len(rows) == rows_max or size_bytes >= limits.RECEIPT_PAGE_BYTES",
+        "is_full = len(rows) == rows_max",
         (_ANSWERS + "a_take_reads_all_pages_while_other_partitions_serve",),
     ),
     Mutant(

@@ -1,13 +1,21 @@
 """The stores read only the receipts of a partition and its relatives, in bounded pages."""
 
+import asyncio
+import random
 import re
+from collections import defaultdict
+from functools import partial
 
 import pytest
 
+from parti.entities import _limits as limits
+from parti.entities._runtime.common import Common
+from parti.entities._runtime.saved_rows import SavedRows
 from parti.entities.stores import Fence, Write, store_at
 from parti.entities.stores._receipt_rows import BEFORE_ALL, receipt_rows_of
 from tests.parti.entities.databases import on_both, on_postgres
 from tests.parti.entities.tapped import execute
+from tests.support.seeds import seeds_from
 
 
 @pytest.mark.slow
@@ -33,8 +41,49 @@ async def test_a_page_ends_at_either_limit_and_omits_expired_rows(store):
         await store.commit([Write(fence, receipts=data, receipts_until_ms=token)])
         saved.append((rows.number_of(fence), data))
     for rows_max, bytes_max, count in ((9, 99, 4), (2, 99, 2), (9, 1, 1), (9, 20, 2), (9, 21, 3)):
-        page = await rows.page((1, 0, BEFORE_ALL), 0, rows_max, bytes_max)
-        assert [*map(tuple, page)] == saved[1 : 1 + count]
+        page = await rows.page([(1, 0, BEFORE_ALL)], 0, rows_max, bytes_max)
+        assert [row[1:] for row in page] == saved[1 : 1 + count]
+
+
+async def scanned(store, fences):
+    """Scan for all fences at once, as a worker does, and return the rows that each one gets."""
+    common = Common(store, lambda: 0, pytest.fail)
+    saved, found = SavedRows(common, receipt_rows_of(store), lambda: None), defaultdict(list)
+
+    def use(fence, modulus, partition, page):
+        found[fence] += [(modulus, partition, data) for _, _, data in page]
+
+    await asyncio.gather(*(saved.scan(fence, partial(use, fence)) for fence in fences))
+    return found
+
+
+@pytest.mark.slow
+@on_both
+@pytest.mark.parametrize("seed", seeds_from("PARTI_SEED", 6))
+async def test_scans_that_share_their_queries_each_get_their_rows_once(store, monkeypatch, seed):
+    rng, written = random.Random(seed), []
+    monkeypatch.setattr(limits, "RECEIPT_PAGE_ROWS_MAX", rng.choice((1, 3, 1_000)))
+    monkeypatch.setattr(limits, "RECEIPT_PAGE_BYTES", rng.choice((1, 150, 1 << 20)))
+    monkeypatch.setattr(limits, "BATCH_ITEMS_MAX", rng.choice((2, 5, 1_024)))
+    for modulus, partition in ((m, p) for m in (4, 6) for p in range(m)):
+        await store.take("c", [Fence(modulus, partition, 1, 0)])
+        for token in range(rng.choice((0, 1, 7))):
+            data, fence = rng.randbytes(rng.randint(8, 99)), Fence(modulus, partition, 1, token)
+            await store.commit([Write(fence, receipts=data, receipts_until_ms=1)])
+            written.append((modulus, partition, data))
+        await store.adopt("c")
+    fences = [Fence(10, partition, 1, 0) for partition in range(10)]
+    found = await scanned(store, fences)
+    for fence in fences:
+        assert found[fence] == [row for row in written if row[1] % 2 == fence.partition % 2]
+
+
+async def test_a_take_of_many_small_partitions_needs_few_queries(store):
+    rows = [(number,) for number in range(256)]
+    store.real._database.executemany("INSERT INTO parti_receipt VALUES (256, ?, 1, x'00')", rows)
+    found = await scanned(store, [Fence(300, partition, 1, 0) for partition in range(300)])
+    assert [*map(len, found.values())] == [64] * 300
+    assert len(store.calls["page"]) < 80, "one for each pair of partitions would be 19,200"
 
 
 async def test_sqlite_does_not_visit_the_rows_of_other_partitions(store):
@@ -56,7 +105,7 @@ async def test_postgres_visits_only_the_rows_that_it_returns(postgres, url, anal
     queries = [
         (1, rows.moduli),
         (1, lambda: rows.read([(16, 3, 3)])),
-        (100, lambda: rows.page((16, 3, BEFORE_ALL), 0, 100, 1 << 20)),
+        (100, lambda: rows.page([(16, n, BEFORE_ALL) for n in range(16)], 0, 100, 1 << 20)),
         (1_000, lambda: store.receipts(Fence(64, 19, 1, 1), 0)),
     ]
     try:
@@ -73,8 +122,10 @@ async def test_postgres_visits_only_the_rows_that_it_returns(postgres, url, anal
             start = len(log.read_text())
             assert len(await query()) == count
             plan = log.read_text()[start:]
-            visited = re.findall(r"(?:on parti_receipt.*actual.* rows=|by Filter: )(\d+)", plan)
-            assert count <= max(map(int, visited)) <= count + 1, plan
+            scans = re.findall(r"on parti_receipt.*actual.* rows=(\d+) loops=(\d+)", plan)
+            visited = [int(rows) * int(loops) for rows, loops in scans]
+            visited += map(int, re.findall(r"by Filter: (\d+)", plan))
+            assert count <= max(visited) <= count + 2, plan  # a mean over loops is rounded
     finally:
         await store.close()
 
@@ -85,7 +136,7 @@ async def test_a_server_that_has_become_read_only_gives_no_rows(store):
     for query in (
         rows.moduli,
         lambda: rows.read([(1, 0, 0)]),
-        lambda: rows.page((1, 0, 0), 0, 1, 1),
+        lambda: rows.page([(1, 0, 0)], 0, 1, 1),
     ):
         await store._fetch("SELECT set_config('default_transaction_read_only', 'on', $1 = '')")
         with pytest.raises(Exception, match="standby or read-only"):

@@ -17,8 +17,9 @@ from parti.entities import _limits as limits
 from parti.entities._runtime.common import Common, DatabaseUnavailableError
 from parti.entities._runtime.packed_table import KEY_BYTES, VALUE_BYTES, PackedTable
 from parti.entities._runtime.receipts import ROWS, SLOT_MS, First, Receipt, Receipts, arguments_id
-from parti.entities._runtime.saved_rows import Page, SavedRows
+from parti.entities._runtime.saved_rows import SavedRows
 from parti.entities.stores import Fence, Write
+from parti.entities.stores._receipt_rows import Page
 
 _ID_BYTES: Final = 8 + KEY_BYTES
 _KEY: Final = slice(8, _ID_BYTES)  # of an id; this hash covers the entity's key too
@@ -50,7 +51,7 @@ class IndexedReceipts(Receipts):
         self._index_bytes = 0
 
     async def load(self, now_ms: int) -> None:
-        await self._rows.scan(self._fence, now_ms, functools.partial(self._restore_page, now_ms))
+        await self._rows.scan(self._fence, functools.partial(self._restore_page, now_ms))
 
     def first(self, name: bytes) -> First | None:
         if answer := self._unsaved.get(name):
@@ -103,7 +104,7 @@ class IndexedReceipts(Receipts):
     def _restore_page(self, now_ms: int, modulus: int, partition: int, page: Page) -> None:
         if is_own := modulus == self._fence.modulus:
             self._places.reserve(len(page))
-        for number, data in page:
+        for _, number, data in page:
             receipts = ROWS.unpack(data)
             if is_own or (receipts := [one for one in receipts if self._holds(one[0])]):
                 self._index(receipts, _place(modulus, partition, number, data), now_ms)

@@ -3,17 +3,33 @@
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict
+import itertools
+from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from operator import itemgetter
 from typing import Final
 
 from parti.entities import _limits as limits
 from parti.entities._runtime.common import Batcher, Common
 from parti.entities.stores import Fence
-from parti.entities.stores._receipt_rows import BEFORE_ALL, ReceiptRows, RowId, related_partitions
+from parti.entities.stores._receipt_rows import (
+    BEFORE_ALL,
+    Page,
+    ReceiptRows,
+    RowId,
+    related_partitions,
+)
 
 _CACHE_OVERHEAD_BYTES: Final = 320  # for each row
-Page = Sequence[tuple[int, bytes]]
+
+
+@dataclass(slots=True, eq=False)
+class _Scan:
+    """The progress of reading one partition's rows, which several partitions may have written."""
+
+    after: deque[RowId]  # the last row read, of each writer that may have more
+    pages: deque[tuple[int, int, Page]] = field(default_factory=deque)  # read, but not yet used
 
 
 class SavedRows:
@@ -26,7 +42,12 @@ class SavedRows:
         self._store = store
         self._cache = OrderedDict[bytes, tuple[bytes, int]]()  # rows and expiries, oldest first
         self._cache_bytes = 0
-        self._pages = asyncio.Semaphore(limits.RECEIPT_PAGES_MAX)
+        # Scans share their queries, because a worker may take hundreds of small partitions at once.
+        self._pagers = itertools.cycle(
+            Batcher[_Scan, None](common, self._read_page, lambda scan: len(scan.after))
+            for _ in range(limits.RECEIPT_PAGES_MAX)
+        )
+        self._page_rows = limits.RECEIPT_PAGE_ROWS_MAX
         self._moduli = Batcher[None, list[int]](common, lambda _: store.moduli())
         self._reads = Batcher[tuple[RowId, int], dict[RowId, bytes]](
             common, lambda wanted: store.read([*dict(wanted)]), lambda one: one[1]
@@ -36,23 +57,20 @@ class SavedRows:
         """Return a row if it exists. It counts as `weight` items of its batch."""
         return (await self._reads.ask((row, weight))).get(row)
 
-    async def scan(self, fence: Fence, now_ms: int, use: Callable[[int, int, Page], None]) -> None:
+    async def scan(self, fence: Fence, use: Callable[[int, int, Page], None]) -> None:
         """Pass on each page of a partition's rows, after the modulus and partition that wrote it.
 
         The fence is set, so no row with this partition's keys is added between two pages.
         """
-        for source in related_partitions(fence, await self._moduli.ask(None)):
-            after, rows_max, is_full = BEFORE_ALL, limits.RECEIPT_PAGE_ROWS_MAX, True
-            while is_full and (
-                page := await self._common.ask(self._page((*source, after), now_ms, rows_max))
-            ):
-                use(*source, page)
+        writers = related_partitions(fence, await self._moduli.ask(None))
+        scan, pager = _Scan(deque((*one, BEFORE_ALL) for one in writers)), next(self._pagers)
+        while scan.after:
+            await pager.ask(scan)
+            if scan.pages:
+                while scan.pages:
+                    use(*scan.pages.popleft())
                 self._make_room()
-                size_bytes = sum(len(data) for _, data in page)
-                is_full = len(page) == rows_max or size_bytes >= limits.RECEIPT_PAGE_BYTES
-                # The database also visits the rows that it leaves out because of their size.
-                after, rows_max = page[-1][0], min(2 * len(page), limits.RECEIPT_PAGE_ROWS_MAX)
-                del page  # or each waiting partition would keep one
+                await asyncio.sleep(0)  # so that the scans which got no rows go first next time
 
     def cached(self, key: bytes) -> bytes | None:
         return self._cache[key][0] if key in self._cache else None
@@ -70,9 +88,25 @@ class SavedRows:
         while self._cache and next(iter(self._cache.values()))[1] <= now_ms:
             self._drop(next(iter(self._cache)))
 
-    async def _page(self, after: RowId, now_ms: int, rows_max: int) -> Page:
-        async with self._pages:
-            return await self._store.page(after, now_ms, rows_max, limits.RECEIPT_PAGE_BYTES)
+    async def _read_page(self, scans: Sequence[_Scan]) -> None:
+        """Read one page, give each scan its part, and advance those that the page has reached."""
+        wanted = [(x, y) for x in scans for y in itertools.islice(x.after, limits.BATCH_ITEMS_MAX)]
+        rows_max = min(self._page_rows, limits.RECEIPT_PAGE_ROWS_MAX)
+        rows = await self._store.page(
+            [row for _, row in wanted], self._common.now_ms(), rows_max, limits.RECEIPT_PAGE_BYTES
+        )
+        for index, page in itertools.groupby(rows, itemgetter(0)):
+            scan, (modulus, partition, _) = wanted[index]
+            scan.pages.append((modulus, partition, [*page]))
+        size_bytes = sum(len(data) for _, _, data in rows)
+        is_full = len(rows) == rows_max or size_bytes >= limits.RECEIPT_PAGE_BYTES
+        ended = rows[-1][0] if is_full else len(wanted)
+        for scan, _ in wanted[:ended]:
+            scan.after.popleft()
+        if is_full:
+            scan, (modulus, partition, _) = wanted[ended]
+            scan.after[0] = (modulus, partition, rows[-1][1])
+            self._page_rows = 2 * len(rows)  # the database also visits rows that are too large
 
     def _drop(self, key: bytes) -> None:
         self._count(-len(self._cache.pop(key)[0]) - _CACHE_OVERHEAD_BYTES)

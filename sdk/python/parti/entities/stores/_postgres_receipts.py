@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 
 from parti.entities.stores._interface import Fence
-from parti.entities.stores._receipt_rows import RowId
+from parti.entities.stores._receipt_rows import Page, RowId
 
 _MODULI: Final = """
 WITH RECURSIVE seen (number) AS (
@@ -23,12 +23,14 @@ WHERE number NOTNULL AND (SELECT coalesce({0}.parti_identity($1), '')) NOTNULL
 # `+ 0` hides the index on time. With a limit that it cannot see, the planner reads the primary key
 # in order, and does not sort the rest of the partition for each page. Arrays cost less than rows.
 _PAGE: Final = """
-SELECT array_agg(token), array_agg(data) FROM (
-    SELECT token, data,
-        sum(octet_length(data)) OVER (ORDER BY token ROWS UNBOUNDED PRECEDING) AS total
-    FROM {0}.parti_receipt
-    WHERE modulus = $2 AND partition = $3 AND token > $4 AND until_ms + 0 > $5
-    ORDER BY token LIMIT (SELECT $6::int)) AS page
+SELECT array_agg(n - 1), array_agg(token), array_agg(data) FROM (
+    SELECT n, token, data,
+        sum(octet_length(data)) OVER (ORDER BY n ROWS UNBOUNDED PRECEDING) AS total
+    FROM unnest($2::int[], $3::int[], $4::bigint[]) WITH ORDINALITY AS u (m, p, t, n), LATERAL (
+        SELECT token, data FROM {0}.parti_receipt
+        WHERE modulus = m AND partition = p AND token > t AND until_ms + 0 > $5
+        ORDER BY token LIMIT (SELECT $6::int)) AS own
+    ORDER BY n LIMIT (SELECT $6::int)) AS page
 WHERE total - octet_length(data) < $7 AND (SELECT coalesce({0}.parti_identity($1), '')) NOTNULL
 """
 _READ: Final = """
@@ -54,10 +56,12 @@ class PostgresRows:
         return [modulus for (modulus,) in await self._fetch(_MODULI)]
 
     async def page(
-        self, after: RowId, now_ms: int, rows_max: int, bytes_max: int
-    ) -> Sequence[tuple[int, bytes]]:
-        ((tokens, rows),) = await self._fetch(_PAGE, *after, now_ms, rows_max, bytes_max)
-        return [*zip(tokens or (), rows or (), strict=True)]
+        self, after: Sequence[RowId], now_ms: int, rows_max: int, bytes_max: int
+    ) -> Page:
+        (columns,) = await self._fetch(
+            _PAGE, *zip(*after, strict=True), now_ms, rows_max, bytes_max
+        )
+        return [*zip(*(column or () for column in columns), strict=True)]
 
     async def read(self, ids: Sequence[RowId]) -> dict[RowId, bytes]:
         return {row[:3]: row[3] for row in await self._fetch(_READ, *zip(*ids, strict=True))}

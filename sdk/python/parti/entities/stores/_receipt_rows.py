@@ -9,6 +9,8 @@ from typing import Final, Protocol
 from parti.entities.stores._interface import Fence, Store
 
 RowId = tuple[int, int, int]  # the modulus and partition that wrote a row, and its number
+# Rows, each with the index of its partition in the query, its number, and its data.
+Page = Sequence[tuple[int, int, bytes]]
 BEFORE_ALL: Final = -(1 << 63)  # is below every row's number
 
 
@@ -24,9 +26,12 @@ class ReceiptRows(Protocol):
         ...
 
     async def page(
-        self, after: RowId, now_ms: int, rows_max: int, bytes_max: int
-    ) -> Sequence[tuple[int, bytes]]:
-        """Return a partition's next unexpired rows by number, until they reach either limit."""
+        self, after: Sequence[RowId], now_ms: int, rows_max: int, bytes_max: int
+    ) -> Page:
+        """Return the unexpired rows that follow these, until they reach either limit.
+
+        One partition's rows come after the other's, in the order of their numbers.
+        """
         ...
 
     async def read(self, ids: Sequence[RowId]) -> dict[RowId, bytes]:

@@ -10,7 +10,7 @@ from contextlib import closing
 from typing import Final, Protocol, TypeVar
 
 from parti.entities.stores._interface import Fence
-from parti.entities.stores._receipt_rows import BEFORE_ALL, RowId, related_partitions
+from parti.entities.stores._receipt_rows import BEFORE_ALL, Page, RowId, related_partitions
 
 T = TypeVar("T")
 
@@ -46,16 +46,17 @@ class SqliteRows:
         return await self._run(_moduli)
 
     async def page(
-        self, after: RowId, now_ms: int, rows_max: int, bytes_max: int
-    ) -> Sequence[tuple[int, bytes]]:
-        def read(database: sqlite3.Connection) -> list[tuple[int, bytes]]:
+        self, after: Sequence[RowId], now_ms: int, rows_max: int, bytes_max: int
+    ) -> Page:
+        def read(database: sqlite3.Connection) -> Page:
             rows, size_bytes = [], 0
-            with closing(database.execute(_AFTER, (*after, now_ms))) as found:
-                for row in found:
-                    rows.append(row)
-                    size_bytes += len(row[1])
-                    if len(rows) >= rows_max or size_bytes >= bytes_max:
-                        break
+            for index, start in enumerate(after):
+                with closing(database.execute(_AFTER, (*start, now_ms))) as found:
+                    for number, data in found:
+                        rows.append((index, number, data))
+                        size_bytes += len(data)
+                        if len(rows) >= rows_max or size_bytes >= bytes_max:
+                            return rows
             return rows
 
         return await self._run(read)
