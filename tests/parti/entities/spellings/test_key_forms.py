@@ -7,6 +7,7 @@ import pytest
 
 import parti
 from parti.entities._model.values.codec import warn_once
+from parti.entities._model.values.keys import KeySurvey
 from parti.entities.testing import Sandbox
 from tests.parti.entities.spellings.programs import HEAD, imported
 
@@ -46,6 +47,35 @@ async def shop(hints="date, int", body="pass"):
     with imported(f"{SOURCE}class Shop(Base[{hints}]):\n    {body}") as module:
         async with Sandbox(module.Shop, partitions=1) as box:
             yield box, box.entity(module.Shop, "a"), vars(module)
+
+
+@pytest.mark.parametrize(
+    ("hints", "key", "row"),
+    [
+        ("int, int", "n", "n"),
+        ("date, str", "date.fromordinal(n)", "''"),
+        ("int, Visit", "n", "Visit(DAY)"),
+    ],
+)
+async def test_a_call_does_not_visit_rows_that_are_as_annotated(hints, key, row, monkeypatch):
+    source = f"""{SOURCE}
+class Table(parti.Entity, Generic[T, U]):
+    rows: dict[T, U] = {{}}
+    async def fill(self) -> None:
+        self.rows = {{{key}: {row} for n in range(1, 101)}}
+    async def has(self, key: T) -> bool:
+        return key in self.rows
+class Shop(Table[{hints}]):
+    pass
+KEY = (lambda n: {key})(7)
+"""
+    visited, visit = [], KeySurvey._typed
+    monkeypatch.setattr(KeySurvey, "_typed", lambda *a, **k: visited.append(1) or visit(*a, **k))
+    with imported(source) as module:
+        async with Sandbox(module.Shop, partitions=1) as box:
+            await box.entity(module.Shop, "a").fill()
+            assert await box.entity(module.Shop, "a").has(module.KEY)
+    assert len(visited) == 1
 
 
 @pytest.mark.parametrize(

@@ -63,7 +63,7 @@ class Kind:
             self._add_log(name, Spelled(*(entry_hint(x) or Any for x in hints[name])))
         self.state = StateCodec(self.name, self.fields, {x: self._default(x) for x in self.fields})
         self.loader = Loader(self.state, "`upgrade`")
-        self.keys = TypedKeys(self.state, (x.value_codec for x in self._entries.values()))
+        self.keys = TypedKeys(self.state, [x.value_codec for x in self._entries.values()])
         for method in self.methods.values():
             method.version = self.version
         lineage: Lineage = getattr(cls, LINEAGE_ATTRIBUTE)

@@ -6,7 +6,7 @@ ones. So nothing is converted until both forms meet, where that release misses r
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from itertools import permutations
 from typing import NamedTuple, Protocol
 
@@ -15,7 +15,13 @@ from parti.entities._model.state import StateCodec, Values
 from parti.entities._model.unknown_fields import UnknownFields
 from parti.entities._model.values.codec import VALUE_ERRORS, Codec, warn_once
 from parti.entities._model.values.kept import Holder
-from parti.entities._model.values.keys import KeyConversion, KeySurvey, hidden_key_classes
+from parti.entities._model.values.keys import (
+    KeyConversion,
+    KeySurvey,
+    hidden_key_classes,
+    may_have_raw_forms,
+)
+from parti.entities._model.values.lenient import Lenient
 
 
 class Report(Protocol):
@@ -36,9 +42,10 @@ class Unified(NamedTuple):
 class TypedKeys:
     """The conversion of one kind's keys. It is not needed if `classes` is empty, as is usual."""
 
-    def __init__(self, state: StateCodec, entries: Iterable[Codec]) -> None:
+    def __init__(self, state: StateCodec, entries: Sequence[Codec]) -> None:
         self._state = state
         self.classes = hidden_key_classes([*state.codecs.values(), *entries])
+        self._converts_entries = any(isinstance(x, Lenient) for x in entries)
 
     def examine(self, state: bytes, key: str, report: Report | None) -> None:
         """Report what converting all keys of a state would find."""
@@ -56,11 +63,16 @@ class TypedKeys:
     ) -> Unified:
         """Convert the classes whose two forms meet in a call. Unknown data follows its rows."""
         values, (args, kwargs) = self._state.decode(state, holder), arguments
-        fields = [self._survey(values[name], x) for name, x in self._state.codecs.items()]
         given = KeySurvey(self.classes, of_arguments=True)
         places: list[int | str] = [*range(len(args)), *kwargs]
         for place, value in zip(places, [*args, *kwargs.values()], strict=True):
             given.convert(value, method.codec(place))
+        codecs = self._state.codecs.items()
+        # A survey takes microseconds for each row, which an entity with only one form is spared.
+        is_needed = given.raw or self._converts_entries
+        if not (is_needed or any(may_have_raw_forms(values[name], x) for name, x in codecs)):
+            return Unified(state, unknown, arguments, frozenset())
+        fields = [self._survey(values[name], x) for name, x in codecs]
         met, typed = _classes_in_use(fields, given)
         if met:
             kept = UnknownFields(self._state, values, state, unknown) if unknown else None

@@ -47,6 +47,12 @@ def hidden_key_classes(codecs: Iterable[Codec]) -> frozenset[type]:
     return frozenset(found - {str, object, NoneType, *_SEQUENCES})
 
 
+def may_have_raw_forms(value: Any, codec: Codec) -> bool:
+    """Return False if a quick check proves that all parts of a value have their annotated type."""
+    is_ordinary = _ordinary_check(codec.hint)
+    return isinstance(codec, Lenient) and not (is_ordinary and is_ordinary((value,)))
+
+
 class KeyConversion:
     """One conversion to the classes of keys. It changes mutable objects in place."""
 
@@ -62,10 +68,7 @@ class KeyConversion:
 
     def convert(self, value: Any, codec: Codec) -> Any:
         """Return a field, an entry or an argument with its keys converted."""
-        is_ordinary = _ordinary_check(codec.hint)
-        if not isinstance(codec, Lenient) or (is_ordinary and is_ordinary((value,))):
-            return value
-        return self._typed(value, codec.hint)
+        return self._typed(value, codec.hint) if may_have_raw_forms(value, codec) else value
 
     def undo(self) -> None:
         """Restore the objects that were changed in place."""
