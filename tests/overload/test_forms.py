@@ -152,6 +152,16 @@ def test_more_endless_streams_than_slots_keep_taking_turns(burst):
     assert all(call.timely and call.took_s < 4 for call in short.calls if call.sent_s > 16)
 
 
+@pytest.mark.parametrize("export_s", [1, 3, 5, 20])
+@pytest.mark.parametrize("viewers", [2.5 * SLOTS, 4 * SLOTS])
+def test_patient_exports_do_not_make_endless_streams_look_like_an_overload(export_s, viewers):
+    exports = Caller("exports", [Job("export", at_s, 100, export_s) for at_s in (0, 30)])
+    streams = steady(viewers / 6, 6, ENDLESS_S, 60, from_s=22)
+    queues.play(worker_of("generator"), [exports, streams])
+    assert all(call.timely for call in exports.calls)
+    assert all(call.ran for call in streams.calls), summary(streams.calls)
+
+
 @pytest.mark.parametrize("seed", seeds_from("PARTI_HARM_SEEDS", 4))
 def test_long_polls_that_sometimes_end_keep_taking_turns(seed):
     rng = random.Random(seed)

@@ -22,6 +22,9 @@ from parti_common.overload import SAMPLES, Backlog
 # A generator counts as endless once it has computed this many times as long as any that has ended.
 # Its timeout is no miss, and it never goes first, because new calls would wait for ever.
 ENDLESS_FACTOR: Final = 2
+# Only ended generators with at most this multiple of its timeout count. A patient export says
+# nothing about streams whose readers renew them every few seconds.
+TIMEOUT_FACTOR: Final = 1.1
 POLL_FACTOR: Final = 1.1  # one that times out after this multiple of the usual time is a long poll
 CANCEL_SHARE: Final = 0.1  # of its timeout: a stream may be cancelled this long before its deadline
 
@@ -33,6 +36,7 @@ class StepSlots:
         self.backlog = Backlog()
         self.tickets = itertools.count()
         self.times_ms = deque([0], maxlen=SAMPLES)  # of the generators that ran to their end
+        self._timeouts_ms = deque([math.inf], maxlen=SAMPLES)  # of the same generators
         self.newest_deadline_ms = math.inf
         self.free_count = limits.HANDLER_THREADS
         self._polled_ms: deque[int] = deque(maxlen=SAMPLES)  # negative for a generator that ended
@@ -60,15 +64,23 @@ class StepSlots:
             self.free_count += 1
             self.backlog.missed_ms = 0
 
-    def note_end(self, worked_ms: int, *, is_complete: bool) -> None:
+    def note_end(self, worked_ms: int, timeout_ms: int, *, is_complete: bool) -> None:
         """Record the time of a generator that has ended, or that its deadline has cut off."""
         if is_complete:
             self.times_ms.append(worked_ms)
+            self._timeouts_ms.append(timeout_ms or math.inf)
             self._polled_ms.append(-worked_ms)
         else:
             # This mean is weighted by time, so that quick generators hardly count.
             usual_ms = sum(each * each for each in self.times_ms) / max(1, sum(self.times_ms))
             self._polled_ms.append(worked_ms if worked_ms > POLL_FACTOR * usual_ms else 0)
+
+    def may_end(self, worked_ms: int, timeout_ms: int) -> bool:
+        """Return whether a generator resembles one that has ended, rather than an endless one."""
+        return any(
+            worked_ms < ENDLESS_FACTOR * time_ms and its_timeout_ms <= TIMEOUT_FACTOR * timeout_ms
+            for time_ms, its_timeout_ms in zip(self.times_ms, self._timeouts_ms, strict=True)
+        )
 
     def serves_mostly_polls(self) -> bool:
         """Return whether long polls that timed out took more time than all generators that ended.
@@ -122,17 +134,17 @@ class Steps:
         self.release()
         slots, timeout_ms = self._slots, timeout_of(self._message)
         if is_complete and not self._message.ending:  # endless generators return at a move
-            slots.note_end(self._worked_ms, is_complete=True)
+            slots.note_end(self._worked_ms, timeout_ms, is_complete=True)
             slots.backlog.ended(self._worked_ms, math.inf, timeout_ms)
         margin_ms = 0 if is_complete else CANCEL_SHARE * timeout_ms + notice_ms(timeout_ms)
         if left_ms(self._message, boottime_ms()) > margin_ms:
             return
         if not is_complete:
-            slots.note_end(self._worked_ms, is_complete=False)
+            slots.note_end(self._worked_ms, timeout_ms, is_complete=False)
         if slots.serves_mostly_polls():
             slots.backlog.missed_ms = 0
         elif 2 * self._waited_ms >= timeout_ms and self._may_end():
             slots.backlog.missed(timeout_ms)
 
     def _may_end(self) -> bool:
-        return self._worked_ms < ENDLESS_FACTOR * max(self._slots.times_ms)
+        return self._slots.may_end(self._worked_ms, timeout_of(self._message))
