@@ -165,6 +165,19 @@ def test_a_hold_names_the_calls_that_end_it_which_the_same_traffic_reaches(new, 
     assert "errorHold" not in after(held, {"calls": needed}, {})
 
 
+@pytest.mark.parametrize("hot", [0, 1])
+def test_a_hot_key_at_an_old_pod_does_not_keep_a_recovered_release_held(hot):
+    def roll(new, **more):
+        reports = {0: {"calls": 40}, 1: {"calls": 40}, 2: new} | {hot: {"calls": 600}}
+        sidecars = {f"orders-{n}": sidecar(n, **failing(0, of=0) | x) for n, x in reports.items()}
+        pods = (pod(0, revision="old"), pod(1, revision="old"), pod(2))
+        return plan_rolling(state(pods=pods, sidecars=sidecars, spec=HOLD, **more)).status
+
+    held = roll(failing(10, of=40))
+    assert held["errorHold"]["callsMin"] == 20
+    assert "errorHold" not in roll({"calls": 40}, status={"clusterID": UID, "roll": held})
+
+
 @pytest.mark.parametrize(("usual_percent", "bad_percent"), [(0, 10), (0, 33), (10, 30), (30, 70)])
 def test_the_same_share_of_failures_ends_no_hold_at_any_traffic(usual_percent, bad_percent):
     held = status_with(failing(bad_percent, of=100), failing(usual_percent, of=100))

@@ -20,6 +20,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from math import ceil
+from statistics import median_low
 
 from parti_operator import names
 from parti_operator.observed import MemberSeen, PodSeen, SidecarSeen
@@ -128,9 +129,10 @@ def _new_hold(state: ClusterState, member: MemberSeen, old: _Reports) -> ErrorHo
 def _calls_min(own: SidecarSeen, old: _Reports, keys_limit: int) -> int:
     """Return enough calls for a fault to show, but no more than half of a pod's present traffic.
 
-    The new pod may have served for only a moment, so the old pods' average counts too.
+    The new pod may have served for only a moment, so the old pods' median counts too. Their
+    average would include a hot key, which the new pod may never get.
     """
-    usual = max(own.calls, sum(seen.calls for seen, _ in old) // len(old))
+    usual = max(own.calls, median_low(seen.calls for seen, _ in old))
     return min(calls_to_reach(keys_limit), usual // 2)
 
 
