@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import sys
 import time
 from contextlib import suppress
 from typing import Any
@@ -14,6 +15,9 @@ from typing import Any
 COLLECT_EVERY_S = 10.0
 # After a full collection, this multiple of its processor time passes before the next one.
 REST_FACTOR = 1_000
+# With more allocated blocks, such as a program's large table, a full collection could outlast a
+# lease. It is then left to Python, which runs one only after the heap has grown by a quarter.
+BLOCKS_MAX = 5_000_000
 
 
 def collect_regularly() -> None:
@@ -26,7 +30,7 @@ def collect_regularly() -> None:
     loop = asyncio.get_running_loop()
 
     def collect(full_due_s: float) -> None:
-        if gc.isenabled() and loop.time() < full_due_s:
+        if gc.isenabled() and (loop.time() < full_due_s or sys.getallocatedblocks() > BLOCKS_MAX):
             gc.collect(1)
         elif gc.isenabled():
             began_s = time.thread_time()

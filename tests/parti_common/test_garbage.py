@@ -18,12 +18,18 @@ from tests.parti_operator.virtual_time import run_virtual
 
 
 @pytest.mark.parametrize(
-    ("is_enabled", "pause_s", "generations"),
-    [(True, 0.001, [2] * 7), (True, 0.025, [2, 1, 1, 2, 1, 1, 2]), (False, 0.001, [])],
+    ("is_enabled", "blocks", "pause_s", "generations"),
+    [
+        (True, garbage.BLOCKS_MAX, 0.001, [2] * 7),
+        (True, 0, 0.025, [2, 1, 1, 2, 1, 1, 2]),
+        (True, garbage.BLOCKS_MAX + 1, 0.001, [1] * 7),
+        (False, 0, 0.001, []),
+    ],
 )
-def test_a_long_pause_delays_only_the_next_full_collection(
-    monkeypatch, is_enabled, pause_s, generations
+def test_a_long_pause_or_a_large_heap_delays_only_full_collections(
+    monkeypatch, is_enabled, blocks, pause_s, generations
 ):
+    monkeypatch.setattr(garbage, "sys", SimpleNamespace(getallocatedblocks=lambda: blocks))
     seen = []
     collector = SimpleNamespace(
         isenabled=lambda: is_enabled, collect=lambda generation=2: seen.append(generation)
