@@ -114,7 +114,9 @@ HANDLER_THREADS: Final = 32  # handlers that are plain functions and run at once
 OVERDUE_MS: Final = 5_000  # a handler that runs this long after its deadline is logged
 OVERDUE_THREADS_MAX: Final = 256  # threads of such handlers that are replaced by new ones
 NESTED_THREADS_MAX: Final = 256  # further threads for messages that waiting handlers have sent
-REFUSAL_NOTICE_MS: Final = 30  # a message that still waits is refused this long before its deadline
+# A message that still waits is refused this long before its deadline, but at most a fifth of its
+# timeout. The timer is exact, so this covers only the refusal's way back.
+REFUSAL_NOTICE_MS: Final = 30
 ERROR_TEXT_CHARS_MAX: Final = 1_000
 FAILURE_LOG_EVERY_MS: Final = 1_000  # shortest interval between logged handler tracebacks
 HEALTH_CHECK_MS_MAX: Final = 10_000  # a check that hangs is then cancelled and started again

@@ -32,8 +32,8 @@ from parti_shard.owner.held_partition import HeldPartition, Stage
 LATE: Final = Failure(
     Reason.DEADLINE_EXCEEDED, Executed.NO, "waited at the gate until its deadline"
 )
-# A message that waits for credits is refused this long before its deadline. At the deadline, its
-# origin reports it as unknown, so the refusal must have arrived there.
+# A message that has waited a tick for credits is refused this long before its deadline, but at most
+# half of its timeout. The refusal must reach the origin before that reports an unknown outcome.
 _REFUSE_BEFORE_MS: Final = 100
 
 

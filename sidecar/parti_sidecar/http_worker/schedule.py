@@ -43,6 +43,7 @@ from parti_sidecar.http_worker.waiting import WaitingMessages
 PAUSE_MS_FIRST = 50
 PAUSE_MS_LAST = 1_000
 # Margin for "not executed" to reach the origin before its deadline makes the outcome unknown.
+# A pause after "busy" ends at a tick, and the repeat and its answer need time as well.
 REPLY_MARGIN_MS = 150
 PREPARES_MAX = 4  # requests to prepare that run at once
 SILENT_MS = 2_000  # after this long without any answer, refusals blame the worker, not overload
