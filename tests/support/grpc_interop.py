@@ -35,6 +35,7 @@ CASES = [
 CODES = {code.value[0]: code for code in grpc.StatusCode}
 INITIAL, TRAILING = "x-grpc-test-echo-initial", b"x-grpc-test-echo-trailing-bin"
 RESPONSE_STATUS = 7  # the field of both request types that asks for an error
+CANCELLED_WITHIN_S = 30.0
 
 
 async def run(*command):
@@ -83,6 +84,8 @@ async def streaming_output_call(request, context):
 
 async def streaming_input_call(requests, context):
     sizes = [len(values(values(request, 1)[0], 2)[0]) async for request in requests]
+    if not sizes:  # grpc-go's `cancel_after_begin` fails if an answer overtakes its cancellation
+        await asyncio.sleep(CANCELLED_WITHIN_S)
     return Int32Value(value=sum(sizes)).SerializeToString()
 
 
