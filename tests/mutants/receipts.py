@@ -108,7 +108,7 @@ RECEIPTS: Final = (
         "PackedTable.get",
         "if at % _RECORD.size == 0:",
         "if True:",
-        (_TABLE + "it_agrees_with_a_dict_although_hashes_and_parts_of_records_collide[1]",),
+        (_TABLE + "the_end_of_a_key_and_the_start_of_its_value_are_no_key",),
     ),
     Mutant(
         "own-store-bypassed",

@@ -28,6 +28,13 @@ def test_it_agrees_with_a_dict_although_hashes_and_parts_of_records_collide(monk
             model = {key: one for key, one in model.items() if one[1] >= now}
 
 
+def test_the_end_of_a_key_and_the_start_of_its_value_are_no_key():
+    table, data = PackedTable(), bytes(range(KEY_BYTES + VALUE_BYTES))
+    table.add(data[:KEY_BYTES], data[KEY_BYTES:], 1)
+    table.add(b"another key".ljust(KEY_BYTES), b"", 1)
+    assert table.get(data[1 : 1 + KEY_BYTES]) is None
+
+
 @pytest.mark.parametrize("expiry", [-5, 1 << 40])
 def test_an_expiry_out_of_range_is_not_early(expiry):
     table = PackedTable()
