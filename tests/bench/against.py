@@ -104,13 +104,14 @@ def compare(commit: str, rounds: int, seconds: float) -> None:
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         command = [sys.executable, "-P", __file__, "--serve", f"--seconds={seconds}"]
+        own = os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, sys.path))}
         children = [
             stack.enter_context(
                 subprocess.Popen(
                     command, cwd=cwd, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE
                 )
             )
-            for cwd, env in ((folder, checked_out(commit, folder)), (ROOT, None))
+            for cwd, env in ((folder, checked_out(commit, folder)), (ROOT, own))
         ]
         print("before and now:", *(ask(child, b"") for child in children))
         print(f"{'':16}{'per second':>28}{'p50 in ms':>28}{'CPU in µs per call':>28}")
