@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import linecache
 import random
 import sys
 from collections.abc import Iterator
@@ -253,10 +254,13 @@ def imported(source: str, name: str = MODULE) -> Iterator[ModuleType]:
         clear()
     outer, module = sys.modules.get(name), ModuleType(name)
     sys.modules[name] = module
+    file = f"{name}-{hash(source):x}.py"  # parti reads the source of generic entities
+    linecache.cache[file] = (len(source), None, source.splitlines(keepends=True), file)
     try:
-        exec(compile(source, name, "exec", dont_inherit=True), vars(module))
+        exec(compile(source, file, "exec", dont_inherit=True), vars(module))
         yield module
     finally:
         del sys.modules[name]
+        linecache.cache.pop(file, None)
         if outer:
             sys.modules[name] = outer

@@ -29,6 +29,8 @@ class Base(parti.Entity, Generic[T, U]):
     async def run(self, code: str, key: T | None = None, row: U | None = None):
         exec(code)
         return repr((self.rows, self.other, key, row))
+    async def keep(self, row: U) -> None:
+        self.other = row
     @parti.shared
     async def read(self, key: T | None = None, row: U | None = None):
         return repr((self.rows, self.other, key, row))

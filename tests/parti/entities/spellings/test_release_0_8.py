@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from tests.parti.entities.spellings.styles import AS_GIVEN, AS_TEXT
 from tests.released.programs import RELEASE_0_8, RELEASE_0_9, ROOT, TODAY, released
 
 
@@ -78,3 +79,33 @@ def test_what_0_9_serves_is_served_after_an_upgrade_and_a_rollback(count, tmp_pa
     assert not expected - rightly_served(rolled, 3)
     assert not expected - rightly_served(new, 2)
     assert replayed or len(expected) > count * 3
+
+
+@pytest.mark.external
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(
+    "releases",
+    [
+        ("0.8", "main"),
+        ("0.9", "main", "0.9"),
+        pytest.param(("0.8", "0.9", "main", "0.9"), marks=pytest.mark.long),
+    ],
+    ids="-".join,
+)
+def test_programs_find_their_rows_however_they_use_their_keys(releases, tmp_path):
+    """Release 0.9 decides what it serves, and today's code also serves the keys of 0.8."""
+    known = {"0.8": released(RELEASE_0_8), "0.9": released(RELEASE_0_9), "main": TODAY}
+    rolled, alone = tmp_path / "rolled", tmp_path / "alone"
+    rolled.mkdir()
+    assert run(known[releases[0]], "styles", rolled, 0) == []
+    shutil.copytree(rolled, alone)
+    for visit, name in enumerate(releases[1:], 1):
+        by_0_9 = run(known["0.9"], "styles", alone, visit)
+        wrong = run(known[name], "styles", rolled, visit)
+        assert {*wrong} <= {*by_0_9}, name
+        if releases[0] != "0.8":
+            assert by_0_9 == []
+        elif visit == 1:
+            assert {x.split(": ")[0] for x in by_0_9} >= {*AS_GIVEN}
+            assert not [x for x in by_0_9 if x.split(": ")[0] in AS_TEXT and "Row" in x]
+            assert name != "main" or not [x for x in wrong if x.split(": ")[0] in AS_GIVEN]

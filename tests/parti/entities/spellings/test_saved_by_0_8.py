@@ -49,6 +49,8 @@ class Base(parti.Entity, Generic[U]):
         return given
     async def run(self, code: str, given: U | None = None):
         return eval(code)
+    async def has(self, given: U) -> bool:
+        return given in self.field
 """
 
 
@@ -69,7 +71,7 @@ def saved(value):
 def converted(module, data):
     """Return the saved field after a conversion of all its keys."""
     kind, value = kind_for(module.Shop), read(module, "field", data)
-    return KeyConversion(kind.keys.classes).convert(value, kind.state.codecs["field"])
+    return KeyConversion(kind.keys.hidden).convert(value, kind.state.codecs["field"])
 
 
 async def run(module, url, code, key="a", given=None):

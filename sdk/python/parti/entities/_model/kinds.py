@@ -63,7 +63,8 @@ class Kind:
             self._add_log(name, Spelled(*(entry_hint(x) or Any for x in hints[name])))
         self.state = StateCodec(self.name, self.fields, {x: self._default(x) for x in self.fields})
         self.loader = Loader(self.state, "`upgrade`")
-        self.keys = TypedKeys(self.state, [x.value_codec for x in self._entries.values()])
+        entries = {name: x.value_codec for name, x in self._entries.items()}
+        self.keys = TypedKeys(cls, self.methods.values(), self.state, entries)
         for method in self.methods.values():
             method.version = self.version
         lineage: Lineage = getattr(cls, LINEAGE_ATTRIBUTE)
@@ -161,7 +162,7 @@ class Kind:
     ) -> tuple[bytes, bytes]:
         """Return saved state in this version's form, and the data that this code does not know."""
         state, unknown = self._loaded(version, data, key)
-        if self.keys.classes:
+        if self.keys.hidden:
             self.keys.examine(state, key, report)
         return state, unknown
 

@@ -1,15 +1,17 @@
 """Decides before each call whether an entity's keys get their type, as `values/keys.py` gives it.
 
 Release 0.9 serves a program that uses only texts for such keys, and its workers miss converted
-ones. So nothing is converted until both forms meet, where that release misses rows anyway.
+ones. So nothing is converted until both forms meet in a class that uses its arguments as keys,
+where that release misses rows anyway.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping
 from itertools import permutations
 from typing import NamedTuple, Protocol
 
+from parti.entities._model.key_uses import fields_with_given_keys
 from parti.entities._model.methods import Arguments, Method
 from parti.entities._model.state import StateCodec, Values
 from parti.entities._model.unknown_fields import UnknownFields
@@ -42,14 +44,18 @@ class Unified(NamedTuple):
 class TypedKeys:
     """The conversion of one kind's keys. It is not needed if `classes` is empty, as is usual."""
 
-    def __init__(self, state: StateCodec, entries: Sequence[Codec]) -> None:
-        self._state = state
-        self.classes = hidden_key_classes([*state.codecs.values(), *entries])
-        self._converts_entries = any(isinstance(x, Lenient) for x in entries)
+    def __init__(
+        self, cls: type, methods: Iterable[Method], state: StateCodec, entries: Mapping[str, Codec]
+    ) -> None:
+        self._state, codecs = state, {**state.codecs, **entries}
+        self.hidden = hidden_key_classes(codecs.values())
+        self._used = fields_with_given_keys(cls, methods, codecs) if self.hidden else frozenset()
+        self.classes = self.hidden if self._used else frozenset()
+        self._converts_entries = any(isinstance(x, Lenient) for x in entries.values())
 
     def examine(self, state: bytes, key: str, report: Report | None) -> None:
         """Report what converting all keys of a state would find."""
-        self._converted(self._state.decode(state), self.classes, key, report or _warn)
+        self._converted(self._state.decode(state), self.hidden, key, report or _warn)
 
     def unified(
         self,
@@ -67,7 +73,7 @@ class TypedKeys:
         places: list[int | str] = [*range(len(args)), *kwargs]
         for place, value in zip(places, [*args, *kwargs.values()], strict=True):
             given.convert(value, method.codec(place))
-        codecs = self._state.codecs.items()
+        codecs = [(name, x) for name, x in self._state.codecs.items() if name in self._used]
         # A survey takes microseconds for each row, which an entity with only one form is spared.
         is_needed = given.raw or self._converts_entries
         if not (is_needed or any(may_have_raw_forms(values[name], x) for name, x in codecs)):
@@ -88,7 +94,7 @@ class TypedKeys:
         survey = KeySurvey(self.classes)
         survey.convert(value, codec)
         if survey.raw_keys:
-            warn_once(_not_as_annotated(codec))
+            warn_once(self._not_as_annotated(codec))
         return survey
 
     def _converted(
@@ -112,8 +118,19 @@ class TypedKeys:
                 text = "has keys that lookups miss, because it cannot be saved with their type"
                 report(f"{codec.title} of {key!r} {text}: {error}", hides_rows=True)
             else:
-                report(_not_as_annotated(codec), hides_rows=False)
+                report(self._not_as_annotated(codec), hides_rows=False)
         return state
+
+    def _not_as_annotated(self, codec: Codec) -> str:
+        if self.classes:
+            return (
+                f"keys in {codec.title} are converted to their annotated type once the entity gets "
+                "a key of that type: store and look up only that type"
+            )
+        return (
+            f"keys in {codec.title} are kept although they are not as annotated: if a method looks "
+            "them up by their annotated type, it misses them until a turn has converted them"
+        )
 
 
 def _classes_in_use(fields: list[KeySurvey], given: KeySurvey) -> tuple[frozenset[type], set[type]]:
@@ -131,13 +148,6 @@ def _classes_in_use(fields: list[KeySurvey], given: KeySurvey) -> tuple[frozense
     met |= given_typed & (raw_keys - typed_keys)
     met |= given.raw_keys & (typed_keys - raw_keys)
     return frozenset(met), given_typed | (typed_keys - raw_keys)
-
-
-def _not_as_annotated(codec: Codec) -> str:
-    return (
-        f"keys in {codec.title} are converted to their annotated type once the entity gets a key "
-        "of that type: store and look up only that type"
-    )
 
 
 def _warn(text: str, **_: bool) -> None:

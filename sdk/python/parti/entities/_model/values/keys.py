@@ -81,7 +81,7 @@ class KeyConversion:
                 return value
             has_key_class = any(x.cls in self._classes for x in options(hint))
             return _as_argument(value, hint) if has_key_class else value
-        if self._classes.isdisjoint(_classes_within(hint)):
+        if self._classes.isdisjoint(classes_within(hint)):
             return value
         if option := matching(value, hint) or _intended(value, hint):
             if isinstance(value, dict):
@@ -152,7 +152,7 @@ class KeySurvey(KeyConversion):
             self._within = value
         typed = super()._typed(value, hint, is_key=is_key)
         self._within, cls = within, type(typed)
-        if cls in self._classes and cls in _classes_within(hint) and not records.fields(cls):
+        if cls in self._classes and cls in classes_within(hint) and not records.fields(cls):
             with contextlib.suppress(TypeError, ArithmeticError):  # a signalling NaN has no hash
                 self._note(value, typed, is_key=is_key)
         return value
@@ -206,11 +206,12 @@ def _has_record(hint: Any) -> bool:
 
 
 @cached
-def _classes_within(hint: Any) -> frozenset[type]:
+def classes_within(hint: Any) -> frozenset[type]:
+    """Return the classes in all parts of an annotation, also within records."""
     return frozenset(x.cls for _, choices in records.places(hint) for x in choices)
 
 
 def _key_classes(hint: Any) -> Counter[type]:
     parts = (x for _, choices in records.places(hint) for x in choices if x.args)
     keyed = (x for x in parts if issubclass(x.cls, abc.Mapping | abc.Set))
-    return Counter(cls for x in keyed for cls in _classes_within(entry_hints(x)[0]))
+    return Counter(cls for x in keyed for cls in classes_within(entry_hints(x)[0]))

@@ -1,0 +1,44 @@
+"""Saved texts get their annotated type only in a class that uses its arguments as keys."""
+
+import linecache
+
+import pytest
+
+from parti.entities._model.values.codec import warn_once
+from tests.parti.entities.findings import having
+from tests.parti.entities.spellings.programs import imported
+from tests.parti.entities.spellings.styles import AS_GIVEN, AS_TEXT, counts, source
+from tests.parti.entities.spellings.test_saved_by_0_8 import checked
+
+pytestmark = pytest.mark.slow
+
+
+async def filled_as_by_0_8(style, folder):
+    """Return a database with one visit of the first key. `Any` saves what that release did."""
+    url = f"sqlite:///{folder}/visits.db"
+    with imported(source(style, "UUID", "Row", "object, object")) as module:
+        assert await counts(module, url, "UUID", [1]) == [1]
+    warn_once.cache_clear()
+    return url
+
+
+@pytest.mark.parametrize("style", AS_GIVEN | AS_TEXT)
+async def test_a_program_finds_its_saved_rows_and_its_new_ones(style, tmp_path):
+    url = await filled_as_by_0_8(style, tmp_path)
+    with imported(source(style, "UUID", "Row")) as module:
+        assert await counts(module, url, "UUID", [1, 2, 1]) == [2, 1, 3]
+        assert await counts(module, url, "UUID", [2, 1]) == [2, 4]
+
+
+@pytest.mark.parametrize("cause", ["texts", "no source", "deep code"])
+async def test_keys_that_are_kept_are_named_by_a_warning_and_by_check(cause, tmp_path, caplog):
+    style = "str" if cause == "texts" else "directly"
+    url, code = await filled_as_by_0_8(style, tmp_path), source(style, "UUID", "Row")
+    if cause == "deep code":
+        code = code.replace("return count(self.rows[key])", "return 1" + " * 1" * 500)
+    with imported(code) as module:
+        if cause == "no source":
+            del linecache.cache[module.visit.__code__.co_filename]
+        assert having(await checked(module, url), "changes", "keys in Visits.rows are kept")
+        assert await counts(module, url, "UUID", [2]) == [1]
+    assert "keys in Visits.rows are kept" in caplog.text
