@@ -25,6 +25,7 @@ AS_GIVEN = {
     "in a record": "one = Ref(key); return visit(self.rows, one.id)",
     "by a method": "return self._visit(key=key)",
     "by a static method": "return self._static(self.rows, key)",
+    "by a decorated method": "return self._logged(key)",
     "by further arguments": "return self._each(key)",
     "by a function": "return visit(self.rows, key)",
     "by a method of a field": "return self.book.add(key)",
@@ -54,6 +55,7 @@ AS_TEXT = {
     "a library": "return self._visit(json.loads(json.dumps(key, default=str)))",
     "a method": "return self._visit(self._text(key))",
     "a method of a field": "return self.book.pop(key)",
+    "a decorator": "return self._by_text(key)",
     "the base class": "return super()._visit(str(key))",
     "a search": (
         "old = next((row for k, row in self.rows.items() if k.startswith(str(key))), None)\n"
@@ -74,7 +76,7 @@ AS_TEXT = {
 KEYS = {"UUID": "00000000-0000-0000-0000-00000000000{}", "date": "2027-03-0{}"}
 ROWS = {"Row": ("Row(count(row) + 1)", "row.n"), "int": ("count(row) + 1", "row")}
 SOURCE = """
-import json
+import functools, json
 from dataclasses import dataclass
 from datetime import date
 from typing import Generic, TypeVar
@@ -92,6 +94,16 @@ def more(row): return {more}
 def visit(rows, key):
     rows[key] = more(rows.get(key))
     return count(rows[key])
+def decorator(by_text, log=len):
+    def decorate(method):
+        @functools.wraps(method)
+        def logged(*args, **kwargs):
+            log(f"{{args}}")
+            return method(*args, **kwargs)
+        @functools.wraps(method)
+        def with_text(self, key): return method(self, str(key))
+        return with_text if by_text else logged
+    return decorate
 @dataclass
 class Book(Generic[K, V]):
     rows: dict[K, V]
@@ -110,6 +122,11 @@ class Fields(parti.Entity, Generic[K, V]):
     def _each(self, *keys): return sum(self._visit(k) for k in keys)
     def _rows(self): return self.rows
     def _text(self, key): return str(key)
+    @decorator(False)
+    def _logged(self, key): return visit(self.rows, key)
+    @decorator(False)
+    @decorator(True)
+    def _by_text(self, key): return visit(self.rows, key)
     @staticmethod
     def _static(rows, key): return visit(rows, key)
 class Base(Fields[K, V]):

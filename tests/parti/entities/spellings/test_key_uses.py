@@ -13,10 +13,10 @@ from tests.parti.entities.spellings.test_saved_by_0_8 import checked
 pytestmark = pytest.mark.slow
 
 
-async def filled_as_by_0_8(style, folder):
+async def filled_as_by_0_8(style, folder, row="Row"):
     """Return a database with one visit of the first key. `Any` saves what that release did."""
     url = f"sqlite:///{folder}/visits.db"
-    with imported(source(style, "UUID", "Row", "object, object")) as module:
+    with imported(source(style, "UUID", row, "object, object")) as module:
         assert await counts(module, url, "UUID", [1]) == [1]
     warn_once.cache_clear()
     return url
@@ -42,3 +42,12 @@ async def test_keys_that_are_kept_are_named_by_a_warning_and_by_check(cause, tmp
         assert having(await checked(module, url), "changes", "keys in Visits.rows are kept")
         assert await counts(module, url, "UUID", [2]) == [1]
     assert "keys in Visits.rows are kept" in caplog.text
+
+
+@pytest.mark.parametrize(("style", "is_named"), [("str", True), ("directly", False)])
+async def test_computed_keys_are_named_if_loading_converts_them(style, is_named, tmp_path, caplog):
+    url, text = await filled_as_by_0_8(style, tmp_path, "int"), "keys in Visits.rows are loaded"
+    with imported(source(style, "UUID", "int")) as module:
+        assert (text in "".join(await checked(module, url))) == is_named
+        await counts(module, url, "UUID", [2])
+    assert (text in caplog.text) == is_named

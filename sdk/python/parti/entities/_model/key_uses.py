@@ -10,18 +10,20 @@ import ast
 import contextlib
 import inspect
 from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from parti.entities._model.methods import Declared, Method
 from parti.entities._model.values import records
 from parti.entities._model.values.codec import Codec
 from parti.entities._model.values.keys import classes_within, hidden_key_classes
 
-# Where the value of an expression comes from: the names of fields, and these three.
+_Function = ast.FunctionDef | ast.AsyncFunctionDef
+# Where the value of an expression comes from: the names of fields, and these.
 Origins = frozenset[str]
 _ENTITY: Final = frozenset({"<entity>"})
 _GIVEN: Final = frozenset({"<an argument, or a part of it>"})
 _COMPUTED: Final = frozenset({"<computed from an argument>"})
+_DECORATED: Final = frozenset({"<the function that a decorator wraps>"})
 _NONE: Final = frozenset[str]()
 
 _LOOKUPS: Final = frozenset(
@@ -33,14 +35,21 @@ _COLLECTORS: Final = frozenset(
 )
 
 
-def fields_with_given_keys(
-    cls: type, methods: Iterable[Method], codecs: Mapping[str, Codec]
-) -> frozenset[str]:
-    """Return the fields and logs in which methods look up or store their unchanged arguments.
+class KeyUses(NamedTuple):
+    """The fields and logs of an entity, by what its methods do with their arguments there.
 
-    The result is empty if no such lookup is found, or if any key is computed from an argument.
+    `given` is empty if the source shows no lookup with an unchanged argument, or any computed key.
     """
+
+    given: frozenset[str] = _NONE  # they look up or store unchanged arguments
+    computed: frozenset[str] = _NONE  # they look up keys that they compute from arguments
+
+
+def key_uses(cls: type, methods: Iterable[Method], codecs: Mapping[str, Codec]) -> KeyUses:
+    """Trace the arguments whose annotations have a class of keys that release 0.8 did not see."""
     key_classes = hidden_key_classes(codecs.values())
+    if not key_classes:
+        return KeyUses()
     given = {
         method.name: {name: classes_within(x.hint.plain) for name, x in method.declarations.items()}
         for method in methods
@@ -52,12 +61,12 @@ def fields_with_given_keys(
         for method, arguments in given.items():
             keys = tuple((name, _GIVEN) for name, x in arguments.items() if x & key_classes)
             tracer.follow(inspect.getattr_static(cls, method).function, (_ENTITY,), keys)
-    except RecursionError:  # the code is nested too deeply, which must not stop a worker
-        return _NONE
-    keyed = {name for name, codec in codecs.items() if hidden_key_classes([codec])}
-    if keyed & tracer.computed or not tracer.looked_up & codecs.keys():
-        return _NONE
-    return frozenset((tracer.looked_up | tracer.stored) & codecs.keys())
+    except Exception:  # noqa: BLE001 - deep code, or a proxy that raises, must not stop a worker
+        return KeyUses()
+    computed = {x for x in tracer.computed & codecs.keys() if hidden_key_classes([codecs[x]])}
+    if computed or not tracer.looked_up & codecs.keys():
+        return KeyUses(computed=frozenset(computed))
+    return KeyUses(frozenset((tracer.looked_up | tracer.stored) & codecs.keys()))
 
 
 class _Tracer:
@@ -82,18 +91,37 @@ class _Tracer:
         self, function: Any, args: tuple[Origins, ...], kwargs: tuple[tuple[str, Origins], ...]
     ) -> Origins:
         """Trace a call of a function, and return the origins of its result."""
-        function = inspect.unwrap(function)
+        if hasattr(function, "__wrapped__"):
+            if self._changes_arguments(function):
+                args = tuple((x - _GIVEN) | _computed(x) for x in args)
+                kwargs = tuple((name, (x - _GIVEN) | _computed(x)) for name, x in kwargs)
+            return self.follow(function.__wrapped__, args, kwargs)
         call = (id(function), args, kwargs)
-        if call in self._results:
-            return self._results[call]
-        self._results[call] = _computed(_NONE.union(*args, *dict(kwargs).values()))
-        if tree := _parsed(function):
-            outer = self._names, self._globals
-            self._names, self._globals = _bound(tree.args, args, dict(kwargs)), function.__globals__
-            self._union(tree.body)
-            self._results[call] = self._names.get("return", _NONE)
-            self._names, self._globals = outer
+        if call not in self._results:
+            self._results[call] = _computed(_NONE.union(*args, *dict(kwargs).values()))
+            if tree := _parsed(function):
+                names = _bound(tree.args, args, dict(kwargs))
+                self._results[call] = self._body(function, tree, names)
         return self._results[call]
+
+    def _changes_arguments(self, wrapper: Any) -> bool:
+        """Return whether a decorator passes something that it computes from its arguments."""
+        self.computed -= _DECORATED
+        if tree := _parsed(wrapper):
+            names = {x.arg: _GIVEN for x in ast.walk(tree.args) if isinstance(x, ast.arg)}
+            names |= {x.arg: _NONE for x in tree.args.args[:1] if x.arg == "self"}
+            cells = zip(wrapper.__code__.co_freevars, wrapper.__closure__ or (), strict=True)
+            with contextlib.suppress(ValueError):  # a variable of the closure has no value
+                names |= {x: _DECORATED for x, y in cells if y.cell_contents is wrapper.__wrapped__}
+            self._body(wrapper, tree, names)
+        return self.computed >= _DECORATED
+
+    def _body(self, function: Any, tree: _Function, names: dict[str, Origins]) -> Origins:
+        outer = self._names, self._globals
+        self._names, self._globals = names, function.__globals__
+        self._union(tree.body)
+        self._names, self._globals = outer
+        return names.get("return", _NONE)
 
     def _trace(self, node: ast.AST) -> Origins:
         """Note the uses of keys in a node, and return the origins of its value."""
@@ -179,6 +207,8 @@ class _Tracer:
             self._store(owner, passed)
             return found | self._attribute(owner, name) | _computed(passed)
         name = getattr(node.func, "id", "")
+        if self._names.get(name) == _DECORATED:
+            self._look_up(_DECORATED, passed)
         function = self._globals.get(name)
         if getattr(function, "__globals__", None) is self._globals:
             return self.follow(function, args, kwargs)
@@ -208,12 +238,12 @@ def _bound(
     return dict(zip(names, args, strict=False)) | kwargs
 
 
-def _parsed(function: Any) -> ast.FunctionDef | ast.AsyncFunctionDef | None:
+def _parsed(function: Any) -> _Function | None:
     """Return the syntax tree of a function, or None if it has no source."""
     with contextlib.suppress(Exception):  # the file may be absent, or have changed in any way
         source = inspect.getsource(function.__code__)
         # `dedent` would fail at a method with an unindented comment or multi-line string.
         for node in ast.walk(ast.parse(f"if True:\n{source}" if source[0].isspace() else source)):
-            if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            if isinstance(node, _Function):
                 return node
     return None

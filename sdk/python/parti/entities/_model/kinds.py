@@ -163,7 +163,7 @@ class Kind:
         """Return saved state in this version's form, and the data that this code does not know."""
         state, unknown = self._loaded(version, data, key)
         if self.keys.hidden:
-            self.keys.examine(state, key, report)
+            self.keys.examine(data, state, key, report)
         return state, unknown
 
     def _loaded(self, version: int, data: bytes, key: str) -> tuple[bytes, bytes]:

@@ -7,11 +7,13 @@ where that release misses rows anyway.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable, Mapping
 from itertools import permutations
 from typing import NamedTuple, Protocol
 
-from parti.entities._model.key_uses import fields_with_given_keys
+from parti.entities._model import saved_fields
+from parti.entities._model.key_uses import key_uses
 from parti.entities._model.methods import Arguments, Method
 from parti.entities._model.state import StateCodec, Values
 from parti.entities._model.unknown_fields import UnknownFields
@@ -23,7 +25,7 @@ from parti.entities._model.values.keys import (
     hidden_key_classes,
     may_have_raw_forms,
 )
-from parti.entities._model.values.lenient import Lenient
+from parti.entities._model.values.lenient import Lenient, unconverted
 
 
 class Report(Protocol):
@@ -49,13 +51,22 @@ class TypedKeys:
     ) -> None:
         self._state, codecs = state, {**state.codecs, **entries}
         self.hidden = hidden_key_classes(codecs.values())
-        self._used = fields_with_given_keys(cls, methods, codecs) if self.hidden else frozenset()
-        self.classes = self.hidden if self._used else frozenset()
+        self._uses = key_uses(cls, methods, codecs)
+        self.classes = self.hidden if self._uses.given else frozenset()
         self._converts_entries = any(isinstance(x, Lenient) for x in entries.values())
 
-    def examine(self, state: bytes, key: str, report: Report | None) -> None:
-        """Report what converting all keys of a state would find."""
-        self._converted(self._state.decode(state), self.hidden, key, report or _warn)
+    def examine(self, saved: bytes, state: bytes, key: str, report: Report | None) -> None:
+        """Report what converting all keys of a loaded state would find."""
+        report = report or _warn
+        self._converted(self._state.decode(state), self.hidden, key, report)
+        for name in self._uses.computed & self._state.codecs.keys():
+            codec, survey = self._state.codecs[name], KeySurvey(self.hidden)
+            with contextlib.suppress(*VALUE_ERRORS, KeyError):  # another version has saved it
+                if not (forms := saved_fields.split(saved)[name]).exact:
+                    survey.convert(unconverted(codec).restore(forms), codec)
+            if survey.raw_keys:  # loading converts a plain form, as it does in release 0.9
+                text = "are loaded with their annotated type: methods must not look up texts there"
+                report(f"keys in {codec.title} {text}", hides_rows=False)
 
     def unified(
         self,
@@ -73,7 +84,7 @@ class TypedKeys:
         places: list[int | str] = [*range(len(args)), *kwargs]
         for place, value in zip(places, [*args, *kwargs.values()], strict=True):
             given.convert(value, method.codec(place))
-        codecs = [(name, x) for name, x in self._state.codecs.items() if name in self._used]
+        codecs = [(name, x) for name, x in self._state.codecs.items() if name in self._uses.given]
         # A survey takes microseconds for each row, which an entity with only one form is spared.
         is_needed = given.raw or self._converts_entries
         if not (is_needed or any(may_have_raw_forms(values[name], x) for name, x in codecs)):
