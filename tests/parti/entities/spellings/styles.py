@@ -61,6 +61,11 @@ AS_TEXT = {
         "old = next((row for k, row in self.rows.items() if k.startswith(str(key))), None)\n"
         "self.rows = {**self.rows, str(key): more(old)}; return count(more(old))"
     ),
+    "a search beside a list": (
+        "self.last.append((key, more(None)))\n"
+        "old = next((row for k, row in self.rows.items() if k == str(key)), None)\n"
+        "self.rows = {**self.rows, str(key): more(old)}; return count(more(old))"
+    ),
     "either form": (
         "old = self.rows.get(key) or self.rows.get(str(key))\n"
         "self.rows[str(key)] = row = more(old); return count(row)"

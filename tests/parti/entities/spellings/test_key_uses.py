@@ -5,6 +5,7 @@ import linecache
 import pytest
 
 from parti.entities._model.values.codec import warn_once
+from parti.entities.testing import Sandbox
 from tests.parti.entities.findings import having
 from tests.parti.entities.spellings.programs import imported
 from tests.parti.entities.spellings.styles import AS_GIVEN, AS_TEXT, counts, source
@@ -51,3 +52,13 @@ async def test_computed_keys_are_named_if_loading_converts_them(style, is_named,
         assert (text in "".join(await checked(module, url))) == is_named
         await counts(module, url, "UUID", [2])
     assert (text in caplog.text) == is_named
+
+
+async def test_an_attribute_of_a_key_is_another_form_even_if_a_record_has_its_name():
+    code = source("directly", "Size", "Row").replace("self.rows[key]", "self.rows[key.value]")
+    code = code.replace("self.rows.get(key)", "self.rows.get(key.value)")
+    code = code.replace("    n: int", "    n: int\n    value: int = 0")
+    with imported(f"import enum\nSize = enum.Enum('Size', {{'S': 's'}}){code}") as module:
+        async with Sandbox(module.Visits, partitions=1) as box:
+            visits = box.entity(module.Visits, "a")
+            assert [await visits.visit(module.Size.S, "") for _ in range(2)] == [1, 2]
