@@ -6,10 +6,9 @@ import pytest
 
 from parti.entities._model.values.codec import warn_once
 from parti.entities.testing import Sandbox
-from tests.parti.entities.findings import having
+from tests.parti.entities.findings import checked, having
 from tests.parti.entities.spellings.programs import imported
 from tests.parti.entities.spellings.styles import AS_GIVEN, AS_TEXT, counts, source
-from tests.parti.entities.spellings.test_saved_by_0_8 import checked
 
 pytestmark = pytest.mark.slow
 

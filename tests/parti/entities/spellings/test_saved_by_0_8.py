@@ -3,7 +3,6 @@
 A class with `Any` for its arguments saves the same as release 0.8 did.
 """
 
-import contextlib
 from datetime import date
 from uuid import UUID
 
@@ -15,10 +14,8 @@ from parti.entities._model.kinds import kind_for
 from parti.entities._model.values.codec import warn_once
 from parti.entities._model.values.keys import KeyConversion
 from parti.entities._model.wire import Call, Plan
-from parti.entities._runtime.python.dry_run import FAILS, DryRun
-from parti.entities.stores._scan import open_scan
 from parti.entities.testing import Sandbox
-from tests.parti.entities.findings import having
+from tests.parti.entities.findings import checked, having
 from tests.parti.entities.spellings.places import read, write
 from tests.parti.entities.spellings.programs import HEAD, imported
 
@@ -77,14 +74,6 @@ def converted(module, data):
 async def run(module, url, code, key="a", given=None):
     async with Sandbox(module.Shop, store=url, partitions=1) as box:
         return await box.entity(module.Shop, key).run(code, given)
-
-
-async def checked(module, url):
-    check = DryRun(module, on_progress=len)
-    async with contextlib.aclosing(await open_scan(url)) as scan:
-        await check.read_all(scan)
-    assert not check.has(FAILS), [*check.report()]
-    return [*check.report()]
 
 
 @pytest.fixture
