@@ -61,7 +61,7 @@ CLOCKS_APART_MS_MAX: Final = 30_000
 RECEIPT_MS_MIN: Final = 2 * CLOCKS_APART_MS_MAX
 REMEMBER_PAUSE_S: Final = 0.05  # receipts for which no call waits are collected this long
 RECEIPTS_BYTES_MAX: Final = 512 << 20
-RECEIPT_CACHE_BYTES_MAX: Final = 16 << 20  # of the newest saved answers; older ones need a query
+RECEIPT_CACHE_BYTES_MAX: Final = 16 << 20  # of saved answers; the others need a query
 # A new owner reads receipts in pages, each of which ends with the row that reaches either limit.
 RECEIPT_PAGE_ROWS_MAX: Final = 8_192
 RECEIPT_PAGE_BYTES: Final = 1 << 20

@@ -53,6 +53,36 @@ async def test_only_a_repeat_beyond_the_cache_makes_a_query(box, store, monkeypa
 
 
 @pytest.mark.parametrize("method", METHODS)
+@pytest.mark.parametrize("change", ["move", "split", "restart"])
+async def test_a_new_owner_answers_a_repeat_during_an_outage(store, change, method):
+    async with Sandbox(Till, store=store, partitions=1) as box:
+        first = await attempt(box, "1", method)
+        if change == "split":
+            await box.sidecar.split(2)
+        await (box.restart() if change == "restart" else box.move("a"))
+        await sold(box)
+        store.away = True
+        again = await attempt(box, "1", method)
+        store.away = False
+        assert again == first
+
+
+async def test_a_take_displaces_no_cached_answer(box, store, monkeypatch):
+    earlier = box.entity(Till, "a", call_id="earlier")
+    await earlier.sell("x", 10_000)
+    await box.sidecar.split(2)
+    other = next(x for x in "bcdef" if box.sidecar.partition_of(x) != box.sidecar.partition_of("a"))
+    monkeypatch.setattr(limits, "RECEIPT_CACHE_BYTES_MAX", 15_000)
+    recent = box.entity(Till, other, call_id="recent")
+    answer = await recent.sell("x", 10_000)
+    await box.move("a")
+    assert await recent.sell("x", 10_000) == answer
+    assert not store.calls["read"]
+    await earlier.sell("x", 10_000)
+    assert len(store.calls["read"]) == 1
+
+
+@pytest.mark.parametrize("method", METHODS)
 async def test_a_failed_read_is_an_unknown_outcome(box, store, method):
     first = await attempt(box, "1", method)
     store.away = True
@@ -193,7 +223,10 @@ async def test_a_commit_that_ends_after_its_partition_has_left_keeps_no_memory(b
 
 @with_servers
 @on_postgres
-async def test_a_role_that_may_not_replace_routines_leaves_answers_in_the_database(store, url):
+async def test_a_role_that_may_not_replace_routines_leaves_answers_in_the_database(
+    store, url, monkeypatch
+):
+    monkeypatch.setattr(limits, "RECEIPT_CACHE_BYTES_MAX", 0)
     role = url.rpartition("=")[2]
     await store.keys("Till")
     await install_routines_of_0_9(url)

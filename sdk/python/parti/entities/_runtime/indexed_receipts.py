@@ -107,7 +107,10 @@ class IndexedReceipts(Receipts):
         for _, number, data in page:
             receipts = ROWS.unpack(data)
             if is_own or (receipts := [one for one in receipts if self._holds(one[0])]):
-                self._index(receipts, _place(modulus, partition, number, data), now_ms)
+                place = _place(modulus, partition, number, data)
+                self._index(receipts, place, now_ms)
+                if receipts and self._rows.has_room(data):  # so that repeats survive an outage
+                    self._rows.cache(self._take + place, data, max(one[2] for one in receipts))
         self._count()
 
     def _index(self, receipts: Iterable[Receipt], place: bytes, now_ms: int | None = None) -> None:

@@ -1,4 +1,4 @@
-"""Reads the saved rows of receipts for all partitions of a worker, and caches the newest."""
+"""Reads the saved rows of receipts for all partitions of a worker, and caches recent ones."""
 
 from __future__ import annotations
 
@@ -74,6 +74,11 @@ class SavedRows:
 
     def cached(self, key: bytes) -> bytes | None:
         return self._cache[key][0] if key in self._cache else None
+
+    def has_room(self, data: bytes) -> bool:
+        """Return whether the cache can take this row without dropping another."""
+        size_bytes = self._cache_bytes + len(data) + _CACHE_OVERHEAD_BYTES
+        return size_bytes <= limits.RECEIPT_CACHE_BYTES_MAX
 
     def cache(self, key: bytes, data: bytes, until_ms: int) -> None:
         if key in self._cache:  # SQLite uses the number of a deleted row again
