@@ -123,7 +123,9 @@ async def test_rows_are_found_after_a_vacuum(box, url):
     assert await attempt(box, "2") == first
 
 
-async def test_a_row_that_was_cached_before_a_restore_is_not_used_after_it():
+async def test_a_row_that_was_cached_before_a_restore_is_not_used_after_it(monkeypatch):
+    # One row fills this cache, so the second take cannot replace it.
+    monkeypatch.setattr(limits, "RECEIPT_CACHE_BYTES_MAX", 600)
     store = MemoryStore()
     async with Sandbox(Till, store=store, partitions=1) as box:
         await sale(box.client, "1")
