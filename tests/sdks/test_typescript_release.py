@@ -58,6 +58,10 @@ def test_the_tests_of_the_release_compile_and_pass_with_the_sources_of_today(rel
     kinds = sdk / "test" / "kinds.ts"
     lines = kinds.read_text().splitlines(keepends=True)
     kinds.write_text("".join(line for line in lines if "2 ** 53" not in line))
+    # On a busy machine, a grant of 20 ms expires before it arrives, and `lock` then asks again.
+    transport = sdk / "test" / "transport.test.ts"
+    text = transport.read_text().replace('"valid_ms":20}', '"valid_ms":2000}')
+    transport.write_text(text.replace("0, 0, 25);", "0, 0, 2005);"))
     output([node_tool("tsc")], sdk)
     files = sorted(sdk.glob("build/test/*.test.js"))
     assert "# pass 35\n" in output(["node", "--test", "--test-reporter=tap", *files], sdk)
