@@ -44,6 +44,11 @@ class Message(Call):
     idempotent: bool = False
     ran: int = 0  # its position among all handlers that started, from 1
 
+    @property
+    def timely(self):
+        """Allow two steps for the way to the worker and back, which the worker cannot see."""
+        return self.outcome == ANSWERED and self.took_s <= self.timeout_s + 2 * STEP_MS / 1000
+
 
 @dataclass(eq=False)
 class Lane:

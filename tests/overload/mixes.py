@@ -38,6 +38,7 @@ class Mix:
         self.concurrency, self.credits = concurrency, 1_024
         self.unused = {me: list(range(me - 1, PARTITIONS, 3)) for me in (1, 2, 3)}
         self.calls, self.bystanders, self.checks, self.moves, self.movable = [], [], [], [], []
+        self.neighbours = set()  # the bystanders' keys in a hot key's partition
         for member in (1, 2, 1, 2):
             self.movable.append(self.partition(member))
             self.add_bystander(KEYS[self.movable[-1]][0])
@@ -107,6 +108,7 @@ def hot_key(mix):
     mix.checks.append(partial(assert_useful, calls, 1, 1, END_S))
     for key in others[:2] if mix.concurrency == "key" else ():
         mix.add_bystander(key)
+        mix.neighbours.add(key)
 
 
 def stuck_handlers(mix):
@@ -136,7 +138,11 @@ def slow_reader(mix):
 
 
 def large_replies(mix):
-    """Large replies leave room for few messages, which calls to a stuck partition would take."""
+    """Large replies leave room for few messages, which calls to a stuck partition would take.
+
+    That room is divided by partition, so G6 then does not hold for a hot key's neighbours.
+    """
+    mix.bystanders = [call for call in mix.bystanders if call.key not in mix.neighbours]
     mix.add_bystander(KEYS[mix.partition()][0], reply=LARGE)
     mix.add(KEYS[mix.partition()][:1], mix.steadily(300, 3), 4, FOR_EVER_S)
 
