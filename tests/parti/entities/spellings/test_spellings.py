@@ -3,6 +3,8 @@
 Replay a seed with `PARTI_SEED=7`, or run more with `PARTI_SEED=0-999`.
 """
 
+import re
+
 import msgspec
 import pytest
 
@@ -19,9 +21,16 @@ SEEDS = chosen_seeds(100, new=200)
 BATCH = 5
 
 
+def shown(place, value):
+    """Return a value's text. In an error's record, a generic model may lose its arguments."""
+    if place == "error" and "(part=" in repr(value):
+        return re.sub(r"(?<=Model)\[.*?\](?=\(items)", "", repr(value))
+    return repr(value)
+
+
 def outcome(module, place, value):
     try:
-        return repr(read(module, place, write(module, place, value)))
+        return shown(place, read(module, place, write(module, place, value)))
     except REFUSALS:
         return "refused"
 
@@ -55,7 +64,7 @@ def check(program, file):
         assert behaviour(module, program) == expected
         # The spelling may change between two releases.
         for place, data in saved.items() if program.has_clear_plain_form else ():
-            assert repr(read(module, place, data)) == expected[place], place
+            assert shown(place, read(module, place, data)) == expected[place], place
         # Release 0.8 may have accepted a value that the plain expansion refuses.
         for place, found in misfits(module)[1].items() if given else ():
             assert found in (expected_misfits[place], given), place
@@ -67,6 +76,7 @@ def check(program, file):
 
 
 @pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")  # of a value that does not fit
+@pytest.mark.filterwarnings("ignore:Item .* is using the `ReadOnly` qualifier")  # of pydantic
 @pytest.mark.slow_cases
 @pytest.mark.seeded
 @pytest.mark.parametrize("first", SEEDS[::BATCH])
