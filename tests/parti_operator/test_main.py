@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
 from pathlib import Path
@@ -17,6 +18,14 @@ import pwd
 pwd.getpwuid = {}.__getitem__  # no users, as in a container with an arbitrary UID
 from parti_operator.main import main
 main()
+"""
+_WARNING = """
+import warnings
+from parti_operator import main
+async def run(*_):
+    warnings.warn("an odd certificate")
+main._run = run
+main.main()
 """
 
 
@@ -65,6 +74,12 @@ def test_a_user_without_a_home_gets_the_same_error() -> None:
     ended = _run(program=("-c", _NAMELESS))
     assert ended.returncode == 2
     assert ended.stderr.startswith("parti-operator: cannot load Kubernetes credentials")
+
+
+@pytest.mark.slow
+def test_a_warning_of_a_library_is_a_line_of_json() -> None:
+    [line] = _run(program=("-c", _WARNING)).stderr.splitlines()
+    assert "an odd certificate" in str(json.loads(line))
 
 
 @pytest.mark.slow

@@ -8,6 +8,7 @@ from contextlib import suppress
 
 import pytest
 
+from parti_common.logs import JsonFormatter
 from parti_operator.kube.api import LEASE, KubeError
 from parti_operator.kube.leader_election import Election, ElectionTimes, LeaseLostError
 from tests.parti_operator.memory_kube import Call, MemoryKube
@@ -256,6 +257,19 @@ def test_the_holder_survives_a_lost_renewal_response() -> None:
         await _cancel(task)
 
     run_virtual(main())
+
+
+def test_the_log_names_the_timeout_of_an_unanswered_renewal(caplog) -> None:
+    async def main() -> None:
+        first, _ = _two(MemoryKube())
+        task = asyncio.create_task(first.run())
+        await asyncio.sleep(5)
+        first.away = True
+        await task
+
+    caplog.handler.setFormatter(JsonFormatter({}))
+    run_virtual(main())
+    assert f"{_TIMES.attempt_ms} ms" in caplog.text
 
 
 def test_a_deleted_lease_is_recreated() -> None:
