@@ -19,6 +19,7 @@ from pathlib import Path
 import parti
 from parti_cli.dev.cluster import DevCluster
 from parti_cli.errors import CliError
+from parti_proto import admin_pb2, app_pb2
 from tests.bench.usage import cpu_with_ended_s
 from tests.process.harness import Harness
 from tests.process.limits.cpu_groups import cpu_groups, set_limit
@@ -64,6 +65,16 @@ class Phase:
     last_failure: float = 0.0
 
 
+async def _patiently(ask, name):
+    """Ask a member until it answers, because a starved one can miss the timeout of one request."""
+    deadline = now() + PATIENCE_S
+    while True:
+        try:
+            return await ask(name)
+        except CliError:
+            assert now() < deadline, f"{name} does not answer"
+
+
 class Throttled(Harness):
     """The cluster with a client at each member. Each public coroutine runs one phase."""
 
@@ -83,6 +94,12 @@ class Throttled(Harness):
         set_limit(self.group, limits.shared)
         for name in self.names:
             set_limit(self.group / name, (name in self.voters and limits.voters) or limits.each)
+
+    async def table(self, member: str) -> list[app_pb2.PartitionState]:
+        return await _patiently(super().table, member)
+
+    async def member_list(self, asked: str) -> list[admin_pb2.Member]:
+        return await _patiently(super().member_list, asked)
 
     async def cold_start(self) -> Phase:
         began = now()
@@ -194,13 +211,7 @@ class Throttled(Harness):
 
     async def _counters(self, name: str) -> tuple[int, int, float]:
         """Return a member's term, its session, and the calls that have met an expired lease."""
-        deadline = now() + PATIENCE_S
-        while True:
-            try:
-                status = await self.status(name)
-                break
-            except CliError:
-                assert now() < deadline, f"{name} does not answer"
+        status = await _patiently(self.status, name)
         refused = await self.metric(name, "parti_gate_refused_total", reason="lease_expired")
         return status.term, status.session, refused
 
