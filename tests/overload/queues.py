@@ -18,7 +18,7 @@ from types import SimpleNamespace
 from unittest.mock import patch
 
 import parti
-from parti import _limits, _values
+from parti import _values
 from parti._runtime.waiting import Expiry, give_up_ms
 from parti._serving import lanes, shedding
 from parti._serving.assignment_state import SERVING, Assignment
@@ -123,10 +123,10 @@ class Queue:
 class Lanes:
     """The SDK's intake and runners for partition 0. `answered` gets an id and its outcome."""
 
-    def __init__(self, handler, concurrency, answered):
+    def __init__(self, handler, concurrency, answered, threads=None):
         self._answered = answered
         self._outbox = Outbox(partial(asyncio.get_running_loop().call_soon, self._flush))
-        self.runners = lanes.Runners(handler, HandlerThreads(), _values.WorkerCounts())
+        self.runners = lanes.Runners(handler, HandlerThreads(threads), _values.WorkerCounts())
         self.runners.prolong(FOR_EVER_MS)
         held = Assignment(Lineage(0, (1,)), 1, self._outbox)
         held.enter(SERVING)
@@ -176,12 +176,8 @@ class Threads(Queue):
 
     def __init__(self):
         super().__init__()
-        self._jobs, self._idle = ThreadJobs(), list(range(self.slots))
+        self._jobs, self._idle = ThreadJobs(self.slots), list(range(self.slots))
         self._expiry = Expiry(self._jobs.expire)
-
-    @classmethod
-    def patches(cls):
-        return [(_limits, "HANDLER_THREADS", cls.slots)]
 
     def arrive(self, number, key, timeout_ms):
         message = parti.Message(0, 1, key, b"", {}, now_ms() + timeout_ms, number)

@@ -14,7 +14,7 @@ from itertools import pairwise
 
 import pytest
 
-from parti import _limits, _values
+from parti import _values
 from parti._serving.threads import handler_threads
 from tests.leases.forms import FORMS, Work, concurrency_of, waits_for_threads
 from tests.overload import harm, queues, virtual_threads
@@ -73,13 +73,12 @@ def worker_of(form, make=None):
         def __init__(self):
             queues.Queue.__init__(self)
             handler = (make or FORMS[form])(TimedWork(self))
-            self.lanes = queues.Lanes(handler, concurrency_of(form), self._answered)
+            self.lanes = queues.Lanes(handler, concurrency_of(form), self._answered, SLOTS)
 
         @classmethod
         def patches(cls):
             loop = asyncio.get_running_loop()
             return [
-                (_limits, "HANDLER_THREADS", SLOTS),
                 (_values, "lease_clock_ns", lambda: round(loop.time() * 1000) * 1_000_000),
                 (handler_threads, "thread_pool", lambda *_: virtual_threads.VirtualThread(loop)),
             ]

@@ -23,7 +23,7 @@ class ThreadWorker(Worker):
 
     def __init__(self, *arguments):
         super().__init__(*arguments)
-        self.jobs, self.threads = ThreadJobs(), []
+        self.jobs, self.threads = ThreadJobs(HANDLER_THREADS), []
 
     def step(self, now_ms):
         while self.threads and self.threads[0][0] <= now_ms:

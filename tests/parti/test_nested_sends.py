@@ -14,11 +14,6 @@ from parti import _limits as limits
 THREADS = 4
 
 
-@pytest.fixture(autouse=True)
-def few_threads(monkeypatch):
-    monkeypatch.setattr(limits, "HANDLER_THREADS", THREADS)
-
-
 class Forwarder:
     """Sends each message on without its key's first byte, until that is not a `>`."""
 
@@ -41,7 +36,7 @@ class Forwarder:
     async def serving(self, sidecar, concurrency):
         self.client = await asyncio.to_thread(SyncClient(sidecar.address).__enter__)
         try:
-            worker = Worker(self.handle, sidecar.address, concurrency=concurrency)
+            worker = Worker(self.handle, sidecar.address, concurrency=concurrency, threads=THREADS)
             async with worker, Client(sidecar.address) as client:
                 await sidecar.wait_started()
                 yield client

@@ -165,7 +165,7 @@ WORKERS = (
     ),
     row(
         "Plain handlers that run at once in a Python worker",
-        f"{sdk.HANDLER_THREADS}, and {sdk.OVERDUE_THREADS_MAX} more that are "
+        f"`threads` ({sdk.HANDLER_THREADS}), and {sdk.OVERDUE_THREADS_MAX} more that are "
         f"{span(sdk.OVERDUE_MS)} past their deadline",
         "The others wait, and their keys take turns.",
         "parti/_serving/test_shedding.py::test_keys_take_turns_for_threads",

@@ -15,7 +15,7 @@ from tests.parti_operator.virtual_time import now_ms, run_virtual
 @pytest.fixture
 def slots(monkeypatch):
     monkeypatch.setattr(step_slots, "boottime_ms", now_ms)
-    found = StepSlots()
+    found = StepSlots(32)
     found.free_count = 1
     return found
 

@@ -25,6 +25,7 @@ async def watch_overdue(callers: Callers, threads: HandlerThreads) -> None:
         await asyncio.sleep(limits.OVERDUE_MS / 5 / 1000)
         now_ms = boottime_ms()
         threads.replace_overdue(now_ms)
+        threads.check_contention(now_ms)
         overdue = {
             lane.message.id: lane.message
             for task, lane in callers.running.items()
