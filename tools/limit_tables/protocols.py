@@ -97,10 +97,12 @@ PROTOCOL = (
         f"{_HTTP2}a_stream_that_allows_a_slow_reader_is_not_reset",
     ),
     row(
-        "The time in which a client sends nothing and answers no ping",
-        f"{span(HTTP2.silence_ms_max)}, or `worker_silence_ms` if that is longer",
+        "The time in which a client answers no ping",
+        "`worker_silence_ms`",
         "The connection is closed.",
         f"{_HTTP2}a_silent_peer_is_pinged_after_five_seconds_and_dropped_after_seven",
+        "parti_sidecar/rpc/test_http2_server.py::"
+        "test_a_frozen_worker_is_given_up_after_its_silence",
     ),
     row(
         "Pings of a connection that carries no data",

@@ -23,9 +23,12 @@ class GrpcioCall:
     """One bidirectional call. `on_error` is called when a read or a write fails."""
 
     def __init__(
-        self, context: grpc.aio.ServicerContext, on_error: Callable[[Exception], None]
+        self,
+        context: grpc.aio.ServicerContext,
+        on_error: Callable[[Exception], None],
+        silence_ms: int,
     ) -> None:
-        self.stall_ms = WRITE_STALL_MS
+        self.stall_ms = max(WRITE_STALL_MS, silence_ms)  # a paused client does not read
         self._context = context
         self._on_error = on_error
         self._on_readable: Callable[[], None]

@@ -161,10 +161,10 @@ async def test_a_shorter_silence_timeout_pings_and_fails_earlier(
     monkeypatch.setattr(frame_stream, "CHECK_EVERY_MS", 10)
     async with raw_stream() as (user, raw):
         assert user.stream is not None
-        user.stream.set_silence_timeout(60)
+        user.stream.set_silence_timeout(60, pings_early=True)
         assert await raw.read() == (PING, b"")
         await until(lambda: user.error, "the end")
-        assert "nothing was received for 60 ms" in user.failure.message
+        assert "nothing was received for 70 ms" in user.failure.message
 
 
 @on_uvloop
