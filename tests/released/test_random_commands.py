@@ -49,6 +49,7 @@ PARTITIONS = 8
         ("0.8.0", 5),
         ("0.9.0", 5),
         ("0.10.0", 5),
+        ("0.11.0", 5),
     ],
 )
 @pytest.mark.parametrize("seed", range(2))

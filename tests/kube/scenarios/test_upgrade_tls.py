@@ -13,14 +13,13 @@ from tests.kube.scenarios.objects import NAME
 from tests.kube.scenarios.server_fleet import released_fleet
 from tests.parti_operator.encryption_helpers import public_certificate
 from tests.parti_operator.tls_harness import sources_of
-from tests.released.programs import RELEASES
+from tests.released.programs import LAST_VERSION, RELEASES
 
 pytestmark = [pytest.mark.slow_on_kube, pytest.mark.external, pytest.mark.timeout(1_200)]
 KINDS = "statefulset,pod,pvc,service,configmap,secret,pdb,networkpolicy"
 FORMER = f"{NAME}-tls"
-SECRETS = {"0.6.0": FORMER} | dict.fromkeys(
-    ("0.7.0", "0.8.0", "0.9.0", "0.10.0"), f"{NAME}-parti-tls"
-)
+# The releases after 0.6 are alike here, so the last one stands for them.
+SECRETS = {"0.6.0": FORMER, LAST_VERSION: f"{NAME}-parti-tls"}
 
 
 @pytest.fixture(scope="module", params=SECRETS)

@@ -11,7 +11,7 @@ import pytest
 
 from tests.process.pods import pods
 from tests.released.archives import STORED, unpack
-from tests.released.programs import TODAY
+from tests.released.programs import RELEASES, TODAY
 from tests.released.record_directory import (
     ASKED,
     ASKED_SINCE_0_2,
@@ -49,11 +49,7 @@ async def test_a_stored_directory_opens_whole(archive: Path, tmp_path: Path) -> 
     ("version", "source"),
     [
         ("0.2.0", "data"),
-        *(
-            (version, source)
-            for version in ("0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0")
-            for source in ("data", BACKUP)
-        ),
+        *((version, source) for version in list(RELEASES)[2:] for source in ("data", BACKUP)),
     ],
 )
 async def test_store_items_and_feed_positions_are_kept(
