@@ -120,6 +120,14 @@ async def test_probes_list_their_unmet_conditions() -> None:
         assert (await get(address, "/healthz"))[0] == 200
 
 
+@pytest.mark.parametrize(("problem", "status"), [("", 503), ("connection refused", 200)])
+async def test_turns_that_wait_for_a_failing_database_are_no_reason_to_restart(problem, status):
+    view = View()
+    view.handlers_missing = lambda: ("handlers hang",)
+    answer = sidecar_routes(view, echo, database_problem=lambda: problem)["/handlerz"]["GET"]
+    assert (await answer(HttpRequest("GET", "/handlerz", "", {}))).status == status
+
+
 async def test_with_certificates_only_this_machine_sees_the_members() -> None:
     answer = sidecar_routes(View(), echo, guarded=True)["/"]["GET"]
     headers = {"host": "10.0.0.7:5103"}

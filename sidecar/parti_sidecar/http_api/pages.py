@@ -59,18 +59,20 @@ def sidecar_routes(
     *,
     guarded: bool = False,
     also_missing: Callable[[], tuple[str, ...]] = tuple,
+    database_problem: Callable[[], str] = str,
 ) -> Routes:
     """Return the routes for probes, the page and metrics, which `exposition` renders.
 
     With `guarded`, only local clients get the page, as it shows member names and addresses.
-    `also_missing` lists unmet conditions for readiness that the view does not know.
+    `also_missing` lists unmet conditions for readiness that the view does not know. During a
+    `database_problem`, entities' turns wait for their commits, which no restart would end.
     """
     return {
         "/": {"GET": _local_only(_page(view)) if guarded else _page(view)},
         "/startupz": {"GET": _probe(view.start_missing)},
         "/healthz": {"GET": _probe(view.health_missing)},
         "/readyz": {"GET": _probe(lambda: view.ready_missing() + also_missing())},
-        "/handlerz": {"GET": _probe(view.handlers_missing)},
+        "/handlerz": {"GET": _probe(lambda: () if database_problem() else view.handlers_missing())},
         "/metrics": {"GET": exposition},
         "/openapi.json": {"GET": describe_api},
     }

@@ -57,7 +57,9 @@ async def test_a_stuck_handler_is_named_and_its_callers_leave_room_for_others(tm
         _, waiting = await asyncio.open_connection(*harness.cluster.addresses("m1").http.split(":"))
         waiting.write(f"POST {path} HTTP/1.1\r\nhost: localhost\r\n\r\n".encode())
         await eventually(lambda: harness.metric("m1", "parti_handlers_overdue"), "it is overdue")
-        assert await status_of(harness, "/handlerz", {}, None) == 503
+        for problem, status in (("connection refused", 200), ("", 503)):
+            await app.open("Worker.ReportDatabase", app_pb2.ReportDatabaseRequest(problem=problem))
+            assert await status_of(harness, "/handlerz", {}, None) == status
 
         refusal = await app.fails("Router.Send", stuck, timeout=10)
         assert (refusal.reason, refusal.executed) == (Reason.OVERLOADED, Executed.NO)
