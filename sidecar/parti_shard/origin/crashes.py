@@ -30,7 +30,7 @@ class Crashes:
         epoch, at_ms = self._calls.pop(call, (message.epoch, 0))
         if epoch != message.epoch and now_ms - at_ms <= self._core.limits.failure_retention_ms:
             self._core.stats.calls_crashing += 1
-            self._core.report("a second worker died with the same call", [message])
+            self._core.report("a second worker died with the same call, or was silent", [message])
         self._calls[call] = message.epoch, now_ms
         if len(self._calls) > CALLS_KEPT_MAX:
             del self._calls[next(iter(self._calls))]

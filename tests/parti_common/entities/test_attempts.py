@@ -72,3 +72,13 @@ def test_a_call_with_a_long_timeout_never_forgets_a_death():
     death = Failure(Reason.WORKER_LOST, Executed.UNKNOWN, "", worker_died=True)
     assert attempts.pause_after(death, 1) is not None
     assert attempts.pause_after(death, 3_000) is None
+
+
+def test_a_call_that_two_workers_were_lost_with_names_the_last_cause():
+    attempts = Attempts(0, 60)
+    silence = Failure(Reason.WORKER_LOST, Executed.UNKNOWN, "worker_silence_ms", worker_died=True)
+    for now_s in (10, 20):
+        attempts.pause_after(silence, now_s)
+    outcome = attempts.outcome(silence)
+    assert outcome.reason == Reason.HANDLER_FAILED
+    assert "worker_silence_ms" in outcome.message

@@ -1,0 +1,13 @@
+"""A worker whose handler holds the GIL for as many seconds as its payload says."""
+
+import ctypes
+
+import parti
+
+
+def handle(message):
+    ctypes.PyDLL(None).sleep(int(message.payload))
+
+
+if __name__ == "__main__":
+    parti.Worker(handle).run_forever()
