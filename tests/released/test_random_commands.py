@@ -26,6 +26,7 @@ from tests.parti_kv import random_commands as of_the_store
 from tests.parti_shard.state_machine import random_commands as of_the_table
 from tests.released.applying import Log, digests
 from tests.released.programs import RELEASES, released
+from tests.support.seeds import chosen_seeds
 
 ENTRIES = 1_000
 PARTITIONS = 8
@@ -52,7 +53,8 @@ PARTITIONS = 8
         ("0.11.0", 5),
     ],
 )
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", chosen_seeds(2, new=2))
 def test_a_released_state_machine_agrees_with_todays(seed: int, version: str, level: int) -> None:
     log = random_log(Random(seed), level)
     then = subprocess.run(

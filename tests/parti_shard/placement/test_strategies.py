@@ -14,6 +14,7 @@ from parti_shard.ids import MemberId
 from parti_shard.placement.balanced import quotas
 from parti_shard.placement.strategies import Problem, place
 from parti_shard.state_machine.policy import Strategy
+from tests.support.seeds import chosen_seeds
 
 
 def problem(
@@ -120,7 +121,8 @@ def test_the_bounded_ring_bounds_every_member() -> None:
     assert imbalance_percent(given, placed) <= 130
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", chosen_seeds(10, new=10))
 def test_load_is_evened_out_with_few_moves(seed: int) -> None:
     rng = random.Random(seed)
     load = [rng.choice((0, 1, 2, 5, 20)) for _ in range(300)]

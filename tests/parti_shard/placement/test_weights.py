@@ -22,6 +22,7 @@ from parti_shard.placement.strategies import Problem, place
 from parti_shard.state_machine.commands import Split
 from parti_shard.state_machine.policy import Strategy
 from tests.parti_shard.leader.scenes import Scene
+from tests.support.seeds import chosen_seeds
 
 
 def write(store: KvStore, name: str, value: bytes | None) -> None:
@@ -47,14 +48,15 @@ def carried(owners: list[Any], weights: list[int]) -> Counter[int]:
     return sums
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", chosen_seeds(10, new=10))
 def test_sums_follow_the_store(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(item_weights, "STEP_KEYS", 3)
     chance, store, partitions = random.Random(seed), KvStore(), 3
     weights, model = ItemWeights(store), dict[str, int]()
     for _ in range(20):
         for _ in range(chance.randrange(30)):
-            name, weight = f"a/{chance.randrange(2 + seed * 4)}", chance.randrange(4)
+            name, weight = f"a/{chance.randrange(2 + seed % 10 * 4)}", chance.randrange(4)
             write(store, name, weighing(weight) if weight else None)
             model[name] = weight
             if chance.random() < 0.03:
@@ -92,7 +94,8 @@ def test_leader_and_clients_read_any_value_alike() -> None:
         assert weights.sums == [items.read_item(b"a", value).weight], value[:40]
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", chosen_seeds(10, new=10))
 def test_uneven_weights_end_near_the_mean(seed: int) -> None:
     chance, weights = random.Random(seed), [0] * 64
     for _ in range(300):
@@ -101,8 +104,10 @@ def test_uneven_weights_end_near_the_mean(seed: int) -> None:
     assert max(carried(owners, weights).values()) <= 1.05 * sum(weights) / 5
 
 
-def test_a_plan_that_was_carried_out_asks_for_nothing_more() -> None:
-    chance = random.Random(0)
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", chosen_seeds(1, new=10))
+def test_a_plan_that_was_carried_out_asks_for_nothing_more(seed: int) -> None:
+    chance = random.Random(seed)
     for _ in range(300):
         capacity = {m: chance.choice((1, 100, 100, 300)) for m in range(1, chance.randint(2, 7))}
         weights = [chance.choice((0, 0, 1, 5, 1_000)) for _ in range(chance.randint(1, 30))]

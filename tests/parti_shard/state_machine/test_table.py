@@ -35,6 +35,7 @@ from tests.parti_shard.state_machine.table_steps import (
     release,
     revoke,
 )
+from tests.support.seeds import chosen_seeds
 
 
 def test_a_graceful_move_takes_a_revoke_and_a_grant() -> None:
@@ -164,7 +165,8 @@ def test_adding_a_known_member_again_keeps_its_session() -> None:
 
 
 @pytest.mark.slow_cases
-@pytest.mark.parametrize("seed", range(25))
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", chosen_seeds(25, new=25))
 def test_any_order_with_repeats_keeps_the_invariants(seed: int) -> None:
     rng = random.Random(seed)
     table, twin = new_table(members=3), new_table(members=3)
