@@ -108,7 +108,7 @@ def check_worker(  # noqa: PLR0913 - one argument for each option
     It sees only the worker's stream. It cannot see a missing fence, background work, the order in
     which handlers run, or a handler whose result is never written. It does not check shedding under
     overload, or leases on another clock. It serves neither the key-value store nor sending, so it
-    cannot check a worker that needs them, as for items or feeds.
+    cannot check a worker that needs them, as for entities, items or feeds.
 
     Exit codes: 0 no check failed, 1 a check failed, 2 the worker cannot be checked with these
     options, 3 it never connected. JSON: {passed, failed, skipped, checks}, and for each check

@@ -32,6 +32,7 @@ MISTAKES = {
     "forgets-released-after-revoke": ("revoke", "for `released`"),
     "drops-its-queue-at-revoke": ("revoke", "before a result"),
     "gives-back-wrongly": ("revoke", "NOT_OWNER"),
+    "drains-its-queue-without-a-lease": ("revoke-expired", "although the lease had expired"),
     "has-a-short-queue": ("credits", "OVERLOADED"),
     "exits-with-its-stream": ("reconnect", "exited with code 0"),
     "answers-on-the-next-stream": ("reconnect", "an earlier stream"),
@@ -60,7 +61,10 @@ MISTAKES = {
     "forgets-prepared": ("prepare", "for `prepared`"),
     "cuts-its-memory-short": ("memory", "2 of 4 bytes"),
     "reports-health-once": ("health", "at each interval"),
-    "keeps-its-cache": ("stale-cache", "had replied b'2'"),
+    "gives-back-a-running-message": ("given-back", "b'2' and b'4'"),
+    "keeps-its-cache-after-revoke": ("stale-cache", "`revoke`, another process had replied b'2'"),
+    "keeps-its-cache-after-cancel": ("stale-cache", "after `cancel`"),
+    "keeps-its-cache-after-lost": ("stale-cache", "after the end of the stream"),
     "dies-at-sigterm": ("sigterm", "before `closing`"),
     "drops-the-stream-at-sigterm": ("sigterm", "before `released`"),
     "returns-after-sigterm": ("sigterm", "attached again"),
@@ -69,8 +73,8 @@ MISTAKES = {
 }
 # What the protocol allows, in combinations that can go together.
 HABITS = (
-    ("sluggish", "has-its-own-clock"),
-    ("runs-all-at-once", "is-silent-after-cancel"),
+    ("sluggish", "has-its-own-clock", "rolls-back-at-revoke"),
+    ("runs-all-at-once", "is-silent-after-cancel", "saves-only-at-revoke"),
     ("is-minimal", "has-one-credit", "abandons-its-first-stream"),
     ("finishes-its-queue-after-revoke", "fails-first-loads", "releases-only-under-a-lease"),
 )

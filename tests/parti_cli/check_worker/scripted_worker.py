@@ -24,7 +24,7 @@ WINDOW_BYTES = 64 << 10
 LAG_S = 0.3 if "sluggish" in SCRIPT else 0.0
 tasks = set()
 unreleased = []  # the epochs of all streams
-fences, cache = {}, {}
+fences, caches = {}, {}
 
 
 def does(name):
@@ -46,15 +46,25 @@ def error(reason, executed=errors.EXECUTED_NO):
     return errors.ErrorDetail(reason=reason, executed=executed, message="as scripted")
 
 
-def count(key):
-    if "COUNTERS" not in os.environ:
+def count(message):
+    if "COUNTERS" not in os.environ or (message.payload and does("counts-only-quick-messages")):
         return b"ok"
-    file = Path(os.environ["COUNTERS"], f"key-{key.hex()}")
-    if key not in cache or not does("keeps-its-cache"):
-        cache[key] = int(file.read_text()) if file.exists() else 0
-    cache[key] += 1
-    file.write_text(str(cache[key]))
-    return b"%d" % cache[key]
+    file, order = Path(os.environ["COUNTERS"], f"key-{message.key.hex()}"), message.epoch.order
+    cache = caches.setdefault(order.partition, {})
+    if file not in cache:
+        cache[file] = int(file.read_text()) if file.exists() else 0
+    cache[file] += 1
+    if not does("saves-only-at-revoke"):
+        file.write_text(str(cache[file]))
+    return b"%d" % cache[file] + (b" in %d" % order.epoch if does("replies-its-epoch") else b"")
+
+
+def unload(partition, ending):
+    if ending == "revoke" and does("saves-only-at-revoke"):
+        for file, number in caches.get(partition, {}).items():
+            file.write_text(str(number))
+    if not does(f"keeps-its-cache-after-{ending}"):
+        caches.pop(partition, None)
 
 
 class Epoch:
@@ -109,7 +119,9 @@ class Epoch:
             await self.stream.until(lambda: self.ending or (self.queue and self.may_start()))
             goes_on = does("runs-held-messages-after-cancel") and self.ending == "cancel"
             goes_on |= does("finishes-its-queue-after-revoke") and self.ending == "revoke"
-            if self.ending and not (goes_on and self.queue and self.stream.has_lease()):
+            goes_on &= self.stream.has_lease()
+            goes_on |= does("drains-its-queue-without-a-lease") and self.ending == "revoke"
+            if self.ending and not (goes_on and self.queue):
                 return
             message = self.queue.pop(0)
             is_late = clock_ms() > message.deadline_ms and not does("ignores-timeouts")
@@ -129,6 +141,7 @@ class Epoch:
         if is_hasty:
             stream.write(released=[pb.Released(**self.name)])
         await asyncio.gather(*self.running)
+        unload(self.order.partition, self.ending)
         if does("releases-only-under-a-lease") and self.ending == "revoke":
             await stream.until(stream.has_lease)
         await asyncio.sleep(LAG_S)
@@ -158,7 +171,13 @@ class Epoch:
         elif payload not in (b"", b"stream"):
             self.fail(message)
             return
-        if not (message.is_withdrawn and does("forgets-cancelled-streams")):
+        is_revoked = payload == b"slow" and self.ending == "revoke"
+        if is_revoked and does("gives-back-a-running-message"):
+            count(message)
+            stream.answer(message, error(errors.REASON_STALE_EPOCH))
+        elif is_revoked and does("rolls-back-at-revoke"):
+            stream.answer(message, error(errors.REASON_STALE_EPOCH))
+        elif not (message.is_withdrawn and does("forgets-cancelled-streams")):
             is_fenced = self.ending == "cancel" and does("loads-beside-a-fenced-handler")
             is_fenced |= not self.ending and self.order.epoch < fences.get(self.order.partition, 0)
             failure = error(errors.REASON_HANDLER_FAILED, errors.EXECUTED_YES)
@@ -216,7 +235,7 @@ class Stream:
             return
         results = pb.Results(id=[message.id + (1000 if does("answers-other-ids") else 0)])
         results.payload.extend(
-            [b"" if detail else count(message.key)] * (2 if does("writes-uneven-arrays") else 1)
+            [b"" if detail else count(message)] * (2 if does("writes-uneven-arrays") else 1)
         )
         if detail is not None:
             position = message.id if does("counts-errors-by-id") and message.payload else 0

@@ -23,7 +23,9 @@ GRAVE_MISTAKES = (
     "runs-held-messages-after-cancel",
     "releases-early-after-revoke",
     "loads-beside-a-fenced-handler",
-    "keeps-its-cache",
+    "drains-its-queue-without-a-lease",
+    "gives-back-a-running-message",
+    "keeps-its-cache-after-cancel",
 )
 
 
@@ -66,6 +68,27 @@ def test_a_correct_worker_passes_every_check():
     report = report_of(*MESSAGES, "--counts", "--serial", *SCRIPTED)
     assert list(report) == [check.name for check in CHECKS]
     assert set(report) - set(with_status(report, "passed")) <= SKIPPED_WHEN_BUSY, report
+
+
+@pytest.mark.slow
+def test_a_worker_may_save_only_at_revoke_and_give_back_what_it_has_rolled_back():
+    only = ("--only", "given-back", "--only", "stale-cache")
+    report = report_of(*OPTIONS, *only, *SCRIPTED, "saves-only-at-revoke", "rolls-back-at-revoke")
+    assert with_status(report, "passed") == report
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("mistake", "habit", "status"),
+    [
+        ("keeps-its-cache-after-lost", "saves-only-at-revoke", "failed"),
+        ("keeps-its-cache-after-revoke", "replies-its-epoch", "skipped"),
+        ("gives-back-a-running-message", "counts-only-quick-messages", "skipped"),
+    ],
+)
+def test_no_habit_lets_a_mistake_pass(mistake, habit, status):
+    name, _ = MISTAKES[mistake]
+    assert report_of(*OPTIONS, "--only", name, *SCRIPTED, mistake, habit)[name]["status"] == status
 
 
 @pytest.mark.slow

@@ -15,10 +15,15 @@ PYTHON = Path(__file__).with_name("worker.py")
 GO = Path(__file__).with_name("go")
 
 
+@pytest.fixture(autouse=True)
+def counters(tmp_path, monkeypatch):
+    monkeypatch.setenv("COUNTERS", str(tmp_path))
+
+
 def assert_passes(*arguments, **variables):
-    report = report_of(*MESSAGES, *arguments, **variables)
+    report = report_of(*MESSAGES, "--counts", *arguments, **variables)
     assert with_status(report, "failed") == {}
-    assert set(with_status(report, "skipped")) <= {*SKIPPED_WHEN_BUSY, "stale-cache"}
+    assert set(with_status(report, "skipped")) <= SKIPPED_WHEN_BUSY
 
 
 @pytest.mark.slow
@@ -54,5 +59,5 @@ def test_the_rust_example_passes_as_the_manual_shows(tmp_path):
     messages = ("--message", "1", "--slow-message", "1 500", "--counts")
     report = report_of(*messages, "--", program("example-rust"), tmp_path / "scratch.db")
     assert with_status(report, "failed") == {}
-    expected = {"lease", "revoke-running", "split-running", "stale-cache"}
+    expected = {"lease", "revoke-running", "split-running", "given-back", "stale-cache"}
     assert expected <= set(with_status(report, "passed"))

@@ -5,14 +5,17 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"os"
+	"strconv"
 	"time"
 
 	"github.com/parti-dev/parti/sdk/go-worker/worker"
 )
 
-type partition struct{}
+// A partition caches its keys' counters, by the names of their files.
+type partition map[string]int
 
-func (partition) Handle(_ context.Context, m *worker.Message) ([]byte, error) {
+func (p partition) Handle(_ context.Context, m *worker.Message) ([]byte, error) {
 	switch string(m.Data) {
 	case "":
 	case "slow":
@@ -26,7 +29,14 @@ func (partition) Handle(_ context.Context, m *worker.Message) ([]byte, error) {
 	default:
 		return nil, fmt.Errorf("no message: %.20s", m.Data)
 	}
-	return []byte("ok"), nil
+	file := fmt.Sprintf("%s/key-%x", os.Getenv("COUNTERS"), m.Key)
+	if p[file] == 0 {
+		saved, _ := os.ReadFile(file) // a new key has no file
+		p[file], _ = strconv.Atoi(string(saved))
+	}
+	p[file]++
+	count := []byte(strconv.Itoa(p[file]))
+	return count, os.WriteFile(file, count, 0o600)
 }
 
 func (partition) Memory() ([]byte, error) { return make([]byte, 300_000), nil }
