@@ -2,9 +2,9 @@
 
     python -m tests.newest_python [PATH...]
 
-These are the checks of the released API, the tests of callbacks, of entities' types and of deep
-JSON, any further paths, and the smoke tests. The interpreter comes from conda-forge, and
-its environment stays in `build/`.
+These are the checks of the released API, the tests of callbacks, of entities' types, of deep JSON
+and of garbage collection, any further paths, and the smoke tests. The interpreter comes from
+conda-forge, and its environment stays in `build/`.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ _TYPES: Final = (
 TESTS: Final = (
     *("tests/surface", "tests/parti/test_callbacks.py", "tests/parti/entities/spellings"),
     "tests/parti_operator/kube/test_decoding.py",
+    "tests/parti_common/test_garbage.py",
     *(f"tests/parti/entities/test_{name}.py" for name in _TYPES),
 )
 
