@@ -12,6 +12,7 @@ import msgspec
 
 from parti_common.net.addresses import join_address
 from parti_common.net.connecting import connect
+from parti_common.net.handover import start_protocol
 
 P = TypeVar("P", bound=asyncio.Protocol)
 
@@ -34,9 +35,7 @@ class Endpoint(msgspec.Struct, frozen=True):
 
 async def dial(endpoint: Endpoint, make: Callable[[], P]) -> P:
     """Connect a protocol to the application. Raises OSError; the caller sets the timeout."""
-    loop, connected = asyncio.get_running_loop(), await connected_socket(endpoint)
-    create = loop.create_unix_connection if endpoint.socket else loop.create_connection
-    return (await create(make, sock=connected))[1]
+    return await start_protocol(await connected_socket(endpoint), make)
 
 
 async def connected_socket(endpoint: Endpoint) -> socket.socket:

@@ -15,6 +15,7 @@ from typing import Any, Final
 from parti_cli.check_worker.attachment import Attachment
 from parti_cli.errors import CliError
 from parti_cli.quiet_grpc import grpc
+from parti_common.net.handover import start_listening
 from parti_common.streams.errors import BadFrameError, Side, WireError, broken
 from parti_common.streams.frame_stream import FrameStream
 from parti_common.streams.framing import FrameKind
@@ -77,7 +78,7 @@ class Listener:
         address = app_pb2.StreamAddressReply(port=self._sockets[0].sockets[0].getsockname()[1])
         if (abstract := abstract_socket()) is not None:
             bound, address.abstract_name = abstract
-            self._sockets.append(await loop.create_unix_server(self._connection, sock=bound))
+            self._sockets.append(await start_listening(bound, self._connection))
         self._replies["/parti.v1.Router/StreamAddress"] = address.SerializeToString()
         server = grpc.aio.server(handlers=[_Methods(self._handler)], options=_GRPC_OPTIONS)
         try:

@@ -7,6 +7,7 @@ import socket
 from collections.abc import Callable
 from typing import Final
 
+from parti_common.net.handover import start_listening
 from parti_common.streams.sockets import Make, dial
 
 CONNECT_S: Final = 2.0  # as for the sidecar's streams
@@ -25,7 +26,7 @@ class Network:
 
     async def listen(self, listening: socket.socket, make: Make) -> None:
         """Start to accept links."""
-        self._server = await asyncio.get_running_loop().create_server(make, sock=listening)
+        self._server = await start_listening(listening, make)
 
     async def dial(self, host: str, port: int, make: Make) -> None:
         """Connect to a member. Raises OSError; the caller sets the timeout."""

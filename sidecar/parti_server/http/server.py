@@ -24,6 +24,7 @@ from typing import Any
 
 from parti_common.logs import event
 from parti_common.net.addresses import join_address, split_address
+from parti_common.net.handover import start_listening
 from parti_common.net.listening_sockets import listening_socket, stop_listening
 from parti_server.http.connection import OTHER_ROUTE, REQUEST_TIMEOUT_S, Callers, Connection
 from parti_server.http.events import EVENT_STREAM
@@ -89,10 +90,8 @@ class HttpServer:
         """Start listening and return the bound address, with the actual port if 0 was given."""
         host, port = split_address(address)
         try:
-            self._server = await asyncio.get_running_loop().create_server(
-                lambda: Connection(self),
-                sock=listening_socket(host, port),
-                backlog=LOCAL_CONNECTIONS_MAX,
+            self._server = await start_listening(
+                listening_socket(host, port), lambda: Connection(self), LOCAL_CONNECTIONS_MAX
             )
         except OSError as error:
             raise HttpBindError(address, error) from error

@@ -15,6 +15,7 @@ from typing import Final, cast
 import msgspec
 
 from parti_common.logs import LogFormat, LogLevel, event
+from parti_common.net.handover import start_protocol
 from parti_gateway import control
 from parti_gateway.packets import PacketReader
 
@@ -55,7 +56,7 @@ class Child(asyncio.Protocol):
         ours, theirs = socket.socketpair()
         files = (theirs.fileno(), *(each.fileno() for each in listeners))
         argument = msgspec.json.encode(msgspec.structs.replace(launch, files=files)).decode()
-        with theirs:
+        try:
             # Unlike asyncio's functions, Popen runs no fork handlers, which gRPC's threads break.
             self._process = subprocess.Popen(  # noqa: S603, ASYNC220
                 [sys.executable, "-P", "-m", "parti_sidecar.gateway_main", argument],
@@ -63,7 +64,12 @@ class Child(asyncio.Protocol):
                 pass_fds=files,
                 env=os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, sys.path))},
             )
-        await asyncio.get_running_loop().create_unix_connection(lambda: self, sock=ours)
+        except OSError:
+            ours.close()
+            raise
+        finally:
+            theirs.close()
+        await start_protocol(ours, lambda: self)
         event(_log, "gateway process started", pid=self._process.pid)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
