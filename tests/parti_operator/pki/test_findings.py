@@ -7,6 +7,7 @@ import threading
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
@@ -64,6 +65,20 @@ async def test_a_secret_is_checked_again_only_if_its_files_or_their_validity_cha
         found = (await secrets.observe(resource, "mine", live=True)).given.problem
         assert (problem in found, bool(found), len(checks)) == (True, bool(problem), count), hours
     assert set(checks) == {threading.current_thread()}
+
+
+@pytest.mark.parametrize("first_ms", [-1_000, -1, 0, 1, 500, 999, 1_000, 1_500])
+@pytest.mark.parametrize("edge", ["not_valid_before_utc", "not_valid_after_utc"])
+@pytest.mark.parametrize("name", ["ca.crt", "tls.crt"])
+async def test_a_kept_result_equals_a_new_check_around_each_date(name, edge, first_ms):
+    moment = getattr(x509.load_pem_x509_certificate(FILES[name]), edge)
+    leaf = issue(CA, moment - timedelta(days=1), dns=["orders"]) if name == "ca.crt" else LEAF
+    files, known = FILES | {"tls.crt": leaf.certificate, "tls.key": leaf.key}, None
+    for after_ms in (first_ms, first_ms + 1, 60_000):
+        now = moment + timedelta(milliseconds=after_ms)
+        known = await findings.findings_of(files, now, known, is_users=True)
+        assert known.problem == user_files.fault_of(files, now), after_ms
+    assert ("expired" in known.problem) == (edge == "not_valid_after_utc")
 
 
 async def test_a_bundle_is_checked_in_a_thread(checks):
