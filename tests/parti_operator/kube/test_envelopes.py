@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import json
 import sys
+import time
 from contextlib import asynccontextmanager
 
 import pytest
 from aiohttp import web
 
-from parti_operator.kube import client
+from parti_operator.kube import client, envelopes
 from parti_operator.kube.api import CONFIG_MAP, POD_MONITOR, SERVICE
 from parti_operator.kube.cache import Cache, ClusterKey
 from parti_operator.kube.decoding import FRAMES
@@ -52,6 +53,7 @@ class Scripted(HttpKube):
     def __init__(self, kind, *answers):
         super().__init__(nodes=0)
         self.kind, self.answers, self.queries = kind, list(answers), []
+        self.asked_s = []
         self.cache = Cache(lambda _: None)
 
     def versions(self):
@@ -65,6 +67,7 @@ class Scripted(HttpKube):
         if not request.path.endswith(self.kind.plural):
             return await super()._answer(request)
         self.queries.append(request.query)
+        self.asked_s.append(time.monotonic())
         if not self.answers:
             await asyncio.Event().wait()
         answer = self.answers.pop(0)
@@ -75,6 +78,8 @@ class Scripted(HttpKube):
         for line in answer:
             if line is RESET:
                 request.transport.close()
+            elif isinstance(line, bytes):
+                await stream.write(line)
             else:
                 await stream.write(json.dumps(line).replace('"DEEP"', DEEP).encode() + b"\n")
         return stream
@@ -133,7 +138,7 @@ async def test_a_watch_resumes_at_the_last_version_that_it_has_seen(tmp_path):
         [change("ADDED", labelled("c", 6)), change("DELETED", labelled("a", 7))],
         [change("BOOKMARK", {"metadata": {"resourceVersion": "9"}})],
         429,
-        [RESET],
+        [b"\n", b"\r\n", RESET],
     )
     async with kube.watching(tmp_path):
         await kube.until(6, *"bc")
@@ -146,3 +151,30 @@ async def test_a_listing_that_fails_is_repeated(tmp_path, failure):
     async with kube.watching(tmp_path):
         await kube.until(3, "a")
     assert kube.versions() == ["list", "list", "8"]
+
+
+@pytest.mark.parametrize(
+    ("following", "failure", "cause"),
+    [
+        ("", [change("ERROR", {"code": 504, "message": "Too large"})], "Too large"),
+        ("", [change("ERROR", {"reason": "InternalError"})], "InternalError"),
+        ("", [b'{"type":"ADDED","obj'], "truncated"),
+        ("", [{"kind": "Status"}], "type"),
+        ("", 410, "410"),
+        ("next-page", 410, "410"),
+    ],
+)
+async def test_an_error_is_logged_and_leads_to_a_new_listing_after_a_pause(
+    tmp_path, caplog, monkeypatch, *, following, failure, cause
+):
+    monkeypatch.setattr(envelopes, "LIST_AGAIN_S", 0.3)
+    again = page(8, labelled("a", 6)), [change("ADDED", labelled("b", 9))]
+    kube = Scripted(SERVICE, page(5, following=following), failure, *again)
+    async with kube.watching(tmp_path):
+        await kube.until(5, *"ab")
+    assert kube.versions()[2:] == ["list", "8", "9"]
+    assert "continue" not in kube.queries[2]
+    assert kube.asked_s[2] - kube.asked_s[1] >= 0.3
+    [logged] = [each.parti_values for each in caplog.records if each.name == envelopes.__name__]
+    assert cause in logged["reason"]
+    assert logged["path"].endswith("services")
