@@ -38,7 +38,7 @@ from parti_operator.kube.cache import Cache, ClusterKey
 from parti_operator.kube.leader_election import Election
 from parti_operator.kube.resync import Resync
 from parti_operator.kube.slow_writes import SlowWrites
-from parti_operator.kube.watches import WatchError, Watches
+from parti_operator.kube.watches import Watches
 from parti_operator.metrics import Metrics
 from parti_operator.pki.authority import Authority
 from parti_operator.pki.cluster_secrets import CertificateSecrets
@@ -193,7 +193,7 @@ class Operator:
                 group.create_task(self._webhook.run(listening), name="webhook")
         # When kopf fails, it cancels every younger task, which ends the group without an error.
         # Its own task may never end, so do not wait for that.
-        raise WatchError("the watches have failed; the log has the reason")
+        raise self._watches.failure()
 
     async def _lead(self) -> None:
         """Wait to be elected, then reconcile clusters until the process exits."""

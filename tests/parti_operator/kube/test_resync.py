@@ -22,6 +22,7 @@ from parti_operator.kube.resync import (
     FIRST_RETRY_MS,
     RETURN_EVERY_MS,
     RETURN_MS,
+    KindInstalledError,
     NamespaceReturnedError,
     Resync,
     SilentWatchError,
@@ -190,6 +191,33 @@ def test_an_optional_kind_is_detected_when_it_is_installed_later() -> None:
         fixture.kube.unknown_kinds.clear()
         await fixture.resync.once()
         assert fixture.resync.known_optional == {"PodMonitor"}
+
+    _play(fixture, script)
+
+
+@pytest.mark.parametrize("status", [403, 404])
+@pytest.mark.parametrize("is_watched", [True, False])
+def test_an_optional_kind_that_appears_needs_a_restart_unless_it_is_watched(is_watched, status):
+    fixture = _Fixture()
+    fixture.kube.unknown_kinds.clear()
+
+    def refuse(call: Call) -> None:
+        if call.kind == POD_MONITOR:
+            raise KubeError(status, "Injected", "x")
+
+    async def script() -> None:
+        fixture.kube.rules[:] = [] if is_watched else [refuse]
+        await fixture.resync.first()
+        running = asyncio.create_task(fixture.resync.run(600_000))
+        for rules in ([refuse], []):
+            assert not running.done()
+            fixture.kube.rules[:] = rules
+            await asyncio.sleep(601)
+        if is_watched:
+            assert running.cancel()
+        else:
+            with pytest.raises(KindInstalledError, match="PodMonitor"):
+                running.result()
 
     _play(fixture, script)
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import signal
 import subprocess
 import sys
 from contextlib import asynccontextmanager
 
 import pytest
+from aiohttp import web
 
 from parti_cli.dev.launching import import_path_environment
 from parti_operator.main import EXIT_FAILED
@@ -60,3 +62,19 @@ async def test_the_operator_fails_when_a_401_has_ended_its_watches(tmp_path, cap
         kube.token_revoked.set()
         assert await exit_code(operator) == EXIT_FAILED
     assert "operator failed" in capfd.readouterr().err
+
+
+async def test_the_operator_names_a_kind_whose_crd_was_removed(tmp_path, capfd):
+    removed = asyncio.Event()
+
+    class Kube(HttpKube):
+        async def _answer(self, request):
+            if request.path.endswith("/podmonitors") and "watch" in request.query:
+                await removed.wait()
+                return web.Response(status=404, text="404 page not found")
+            return await super()._answer(request)
+
+    async with leading_operator(Kube(nodes=1), tmp_path) as operator:
+        removed.set()
+        assert await exit_code(operator) == EXIT_FAILED
+    assert "no longer serves podmonitors" in capfd.readouterr().err
