@@ -33,6 +33,10 @@ class Failures:
         self._since_ms.setdefault(key, self._wall_ms() - waited_ms)
         return self.lasting_in_ms(key) is None or reports_failure(resource.get("status") or {})
 
+    def is_failing(self, key: ClusterKey) -> bool:
+        """Return whether a failure has been recorded since the last success."""
+        return key in self._since_ms
+
     def lasting_in_ms(self, key: ClusterKey) -> int | None:
         """Return the time until a brief failure becomes a lasting one, or None without one."""
         if key not in self._since_ms:

@@ -202,6 +202,25 @@ def test_the_status_is_written_although_an_action_failed() -> None:
     assert fixture.reasons() == []
 
 
+def test_only_the_first_conflict_on_the_status_is_retried_at_once() -> None:
+    fixture = _fixture()
+
+    def edit(_call: Call) -> None:
+        labels = {"edit": str(fixture.kube.requests())}
+        fixture.kube.edit(PARTI_CLUSTER, "shop", "orders", {"metadata": {"labels": labels}})
+
+    for ready in ("1/3", "2/3"):
+        fixture.plan = replace(fixture.plan, status={**_STATUS, "ready": ready})
+        fixture.kube.rules.append(edit)
+        assert fixture.run() == 0
+        for _ in range(2):
+            with pytest.raises(PassFailedError):
+                fixture.run()
+        fixture.kube.rules.clear()
+        fixture.run()
+        assert fixture.status() == fixture.plan.status
+
+
 def test_a_permanent_failure_emits_an_event() -> None:
     fixture = _fixture()
     fixture.plan = replace(fixture.plan, actions=(ApplyChild(_SERVICE),))
@@ -250,11 +269,7 @@ def test_the_pass_that_clears_an_annotation_still_writes_status_and_events(
             fixture.kube.edit(PARTI_CLUSTER, "shop", "orders", {"spec": {"replicas": 5}})
 
     fixture.kube.rules.append(change)
-    if changed:
-        with pytest.raises(PassFailedError):
-            fixture.run()
-    else:
-        fixture.run()
+    fixture.run()
     assert fixture.reasons() == ([] if changed else ["QuorumForced"])
     assert fixture.status() == (None if changed else _STATUS)
 
@@ -263,8 +278,7 @@ def test_a_status_is_not_written_over_a_newer_version() -> None:
     fixture = _fixture()
     fixture.kube.unfeed(fixture.cache)
     fixture.kube.edit(PARTI_CLUSTER, "shop", "orders", {"spec": {"replicas": 5}})
-    with pytest.raises(PassFailedError):
-        fixture.run()
+    assert fixture.run() == 0
     assert fixture.status() is None
 
 
