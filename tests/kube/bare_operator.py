@@ -44,11 +44,12 @@ def clear(plane: ControlPlane, namespace: str) -> None:
 
 @contextmanager
 def leading(
-    plane: ControlPlane, command: Sequence[str] = TODAY.operator
+    plane: ControlPlane, command: Sequence[str] = TODAY.operator, *, resyncs_often: bool = True
 ) -> Iterator[subprocess.Popen[bytes]]:
     """Run the operator for all namespaces, and yield its process once it holds the Lease."""
     environment = import_path_environment() | {"KUBECONFIG": str(plane.kubeconfig(ACCOUNT))}
-    flags = ["--all-namespaces=true", f"--namespace={CHART_NAMESPACE}", "--resync-seconds=10"]
+    flags = ["--all-namespaces=true", f"--namespace={CHART_NAMESPACE}"]
+    flags += ["--resync-seconds=10"] if resyncs_often else []
     plane.call("DELETE", path_of(LEASE, CHART_NAMESPACE))
     log = plane.folder / "operator.log"
     whole = [*command, *flags, "--http-address=127.0.0.1:0"]

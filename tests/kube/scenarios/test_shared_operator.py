@@ -31,6 +31,8 @@ QUICK = ("items 1,100 deep", "an RSA key and 121 CAs")
 # The API server needs seconds of CPU for each write of these resources, also for their creation.
 # On two cores, all its clients then wait, whatever the operator does. The test only reports that.
 SATURATE_THE_API_SERVER = ("wide items in three clusters", "large items in eight clusters")
+# Listing these every 10 s would itself keep the API server busy.
+WITH_DEFAULT_RESYNC = ("100 large ConfigMaps",)
 _numbers = itertools.count()
 
 
@@ -51,7 +53,7 @@ class OtherTeam:
     """Creates a cluster in each round, and then scales and deletes that of the round before.
 
     It does not scale the new one at once. That would conflict with the operator's write of its
-    status in some rounds, after which the operator pauses for 2 s, also without any odd object.
+    status in some rounds, which costs a further pass, also without any odd object.
     """
 
     def __init__(self, plane):
@@ -124,7 +126,8 @@ def serve_both_teams(plane, case):
         )
 
     other = OtherTeam(plane)
-    with leading(plane) as operator, ThreadPoolExecutor(1) as odd_team:
+    often = case not in WITH_DEFAULT_RESYNC
+    with leading(plane, resyncs_often=often) as operator, ThreadPoolExecutor(1) as odd_team:
         leader = holder(plane)
         first_alone_s = other.seconds_to_create_and_scale(operator)  # a new process is slower
         alone_s = other.seconds_to_create_and_scale(operator)
@@ -135,7 +138,8 @@ def serve_both_teams(plane, case):
         waits += [other.seconds_to_create_and_scale(operator) for _ in range(ROUNDS_AFTERWARDS)]
         assert holder(plane) == leader
         peaks = [peak_bytes(operator.pid) >> 20]
-    with leading(plane) as operator:  # a new process meets the odd objects in its listings
+    # A new process meets the odd objects in its listings.
+    with leading(plane, resyncs_often=often) as operator:
         first_s = other.seconds_to_create_and_scale(operator)
         peaks.append(peak_bytes(operator.pid) >> 20)
     figures = (
