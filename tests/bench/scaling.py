@@ -37,6 +37,7 @@ PORT = 8080
 CLIENT_PAUSE_S = 0.1
 REST_S = 5.0
 DEADLINE_S = 300.0
+SLOWEST_START = 3.0  # of any round, in medians of the StatefulSet: a wait for DNS hits only some
 LABELS = {"timed": "yes"}
 CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
 
@@ -51,8 +52,9 @@ class Work:
     target: float | None = None
 
 
+START = Work("start of 5 pods", "1", 5)
 WORKS = (
-    Work("start of 5 pods", "1", 5),
+    START,
     Work("roll of 5 pods", "2", 5, 1.4),
     Work("from 5 to 8 pods", "2", 8, 2.0),
     Work("from 8 to 3 pods", "2", 3, 2.0),
@@ -111,7 +113,7 @@ def _is_done(lives: dict[str, Life], work: Work) -> bool:
 
 
 def _time(kubectl: Kubectl, lives: dict[str, Life], kind: str, work: Work, image: str) -> Timing:
-    """Apply one work and wait for its end. The first work also starts the client."""
+    """Apply one work and wait for its end."""
     is_first = not lives
     before = Counter() if is_first else outcomes(kubectl, "client")
     began_s = time.monotonic()
@@ -120,14 +122,18 @@ def _time(kubectl: Kubectl, lives: dict[str, Life], kind: str, work: Work, image
     seconds = time.monotonic() - began_s
     pods = durations(list(lives.values()), began_s)
     say(f"{kind}, {work.name}: {seconds:.1f} s")
+    if is_first:
+        return Timing(seconds, pods, Counter())
     time.sleep(REST_S)
-    if not is_first:
-        return Timing(seconds, pods, outcomes(kubectl, "client") - before)
+    return Timing(seconds, pods, outcomes(kubectl, "client") - before)
+
+
+def _start_client(kubectl: Kubectl, image: str) -> None:
+    time.sleep(REST_S)
     url = f"http://{kubectl.json('service', NAME)['spec']['clusterIP']}"
     client = plain_pod("client", image, "tests.kube.app.shopper", url)
     client["spec"]["containers"][0]["env"] = [{"name": "PAUSE_S", "value": str(CLIENT_PAUSE_S)}]
     start_client(kubectl, client)
-    return Timing(seconds, pods, Counter())
 
 
 def measure(
@@ -138,9 +144,13 @@ def measure(
     for number in range(rounds):
         for kind in reversed(kinds) if number % 2 else kinds:
             with scratch_namespace(cluster) as kubectl, watched(kubectl, "timed") as lives:
-                for work in works:
+                for at, work in enumerate(works):
+                    if at == 1:
+                        _start_client(kubectl, image)
                     timings[work, kind].append(_time(kubectl, lives, kind, work, image))
-                kubectl("delete", "pod/client", f"{kind}/{NAME}", "--wait=false")
+                kubectl(
+                    "delete", "pod/client", f"{kind}/{NAME}", "--wait=false", "--ignore-not-found"
+                )
                 wait_for(lambda: not _existing(lives), DEADLINE_S, "the end of the pods")
     return timings
 
@@ -200,6 +210,10 @@ def misses(timings: Timings) -> list[str]:
             found.append(f"{work.name}: {statistics.median(ratios):.2f} exceeds {work.target}")
         if kind == OURS and (failed := _failed(runs)):
             found.append(f"{work.name}: requests have failed: {dict(failed)}")
+    if peers := timings.get((START, PEER)):
+        limit_s = SLOWEST_START * statistics.median(run.seconds for run in peers)
+        slow = (run.seconds for run in timings.get((START, OURS), ()) if run.seconds > limit_s)
+        found += [f"{START.name}: {seconds:.1f} s exceeds {limit_s:.1f} s" for seconds in slow]
     return found
 
 
@@ -207,14 +221,16 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.bench.scaling", description=__doc__)
     parser.add_argument("--rounds", type=int, default=5, help="each takes about four minutes")
     parser.add_argument("--kinds", choices=KINDS, nargs="+", default=KINDS)
+    parser.add_argument("--only-start", action="store_true", help="omit the roll and the scaling")
     arguments = parser.parse_args()
+    works = (START,) if arguments.only_start else WORKS
     if arguments.rounds < 1:
         parser.error(f"--rounds must be at least 1, not {arguments.rounds}")
     os.environ.setdefault("GOGC", "400")  # as in `make kube`: Kubernetes needs less CPU
     with tempfile.TemporaryDirectory() as logs, cluster_for_tests(Path(logs)) as cluster:
         images = images_for(cluster)
         with reader(cluster.kubectl) as api, installed(cluster, api, images):
-            timings = measure(cluster.kubectl, images.app, arguments.rounds, arguments.kinds)
+            timings = measure(cluster.kubectl, images.app, arguments.rounds, arguments.kinds, works)
     missed = misses(timings)
     print(report(timings), "", *missed, f"{len(missed)} targets missed", sep="\n")
     return 1 if missed else 0
