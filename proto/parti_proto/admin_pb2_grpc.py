@@ -69,6 +69,11 @@ class AdminStub:
                 request_serializer=parti_dot_v1_dot_admin__pb2.BootstrapRequest.SerializeToString,
                 response_deserializer=parti_dot_v1_dot_admin__pb2.BootstrapReply.FromString,
                 _registered_method=True)
+        self.SuggestPeer = channel.unary_unary(
+                '/parti.v1.Admin/SuggestPeer',
+                request_serializer=parti_dot_v1_dot_admin__pb2.SuggestPeerRequest.SerializeToString,
+                response_deserializer=parti_dot_v1_dot_admin__pb2.SuggestPeerReply.FromString,
+                _registered_method=True)
         self.SetIntent = channel.unary_unary(
                 '/parti.v1.Admin/SetIntent',
                 request_serializer=parti_dot_v1_dot_admin__pb2.SetIntentRequest.SerializeToString,
@@ -183,6 +188,14 @@ class AdminServicer:
     def Bootstrap(self, request, context):
         """Make this member, which has no state, the first of a new cluster. Idempotent. With the
         setting `restore`, the cluster starts from that backup, or INVALID_ARGUMENT names the obstacle.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SuggestPeer(self, request, context):
+        """Give this member a further address to ask for admission, in place of the previous one. Ignored
+        unless its status has `suggested_peer`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -321,6 +334,11 @@ def add_AdminServicer_to_server(servicer, server):
                     servicer.Bootstrap,
                     request_deserializer=parti_dot_v1_dot_admin__pb2.BootstrapRequest.FromString,
                     response_serializer=parti_dot_v1_dot_admin__pb2.BootstrapReply.SerializeToString,
+            ),
+            'SuggestPeer': grpc.unary_unary_rpc_method_handler(
+                    servicer.SuggestPeer,
+                    request_deserializer=parti_dot_v1_dot_admin__pb2.SuggestPeerRequest.FromString,
+                    response_serializer=parti_dot_v1_dot_admin__pb2.SuggestPeerReply.SerializeToString,
             ),
             'SetIntent': grpc.unary_unary_rpc_method_handler(
                     servicer.SetIntent,
@@ -577,6 +595,33 @@ class Admin:
             '/parti.v1.Admin/Bootstrap',
             parti_dot_v1_dot_admin__pb2.BootstrapRequest.SerializeToString,
             parti_dot_v1_dot_admin__pb2.BootstrapReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SuggestPeer(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/parti.v1.Admin/SuggestPeer',
+            parti_dot_v1_dot_admin__pb2.SuggestPeerRequest.SerializeToString,
+            parti_dot_v1_dot_admin__pb2.SuggestPeerReply.FromString,
             options,
             channel_credentials,
             insecure,

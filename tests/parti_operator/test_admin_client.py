@@ -44,7 +44,7 @@ class _Admin(AdminServicer):
         self.plan = admin_pb2.PlanReply()
         self.asked: list[Any] = []
         self.failure: Failure | None = None
-        self.lost: Failure | None = None  # fails ListMembers, as after losing leadership
+        self.lost: Failure | None = None  # fails the call that follows GetStatus
         self.silent = False
 
     async def GetStatus(self, request: Any, context: Any) -> Any:  # noqa: N802
@@ -62,6 +62,10 @@ class _Admin(AdminServicer):
 
     async def ForceNewQuorum(self, request: Any, context: Any) -> Any:  # noqa: N802
         return await self._answer(request, context, admin_pb2.ForceNewQuorumReply())
+
+    async def SuggestPeer(self, request: Any, context: Any) -> Any:  # noqa: N802
+        self.failure = self.lost
+        return await self._answer(request, context, admin_pb2.SuggestPeerReply())
 
     async def SetIntent(self, request: Any, context: Any) -> Any:  # noqa: N802
         return await self._answer(request, context, admin_pb2.SetIntentReply())
@@ -169,6 +173,21 @@ async def test_an_observation_has_every_sidecars_status_and_the_leaders_view() -
     assert (first.role, first.leader, first.lag) == (Role.VOTER, True, 0)
     assert (second.role, second.intent, second.lag) == (Role.LEARNER, Intent.DRAIN, 10)
     assert (second.zone, second.caught_up, second.last_heard_ms) == ("west", True, 12)
+
+
+async def test_the_leaders_address_goes_to_the_sidecars_that_take_one_and_lack_it() -> None:
+    fixture, leader, peer = _Fixture(), _Admin(_status(7, "leader")), "127.0.0.1:6101"
+    leader.members = _members()
+    leader.members.members[0].address = "orders-0.orders-peers:6101"
+    has = ("", "", "127.0.0.2:6101", peer, None)  # the last is a sidecar of 0.11
+    others = [_Admin(admin_pb2.Status(state="joining", suggested_peer=each)) for each in has]
+    others[0].lost = Failure(Reason.OVERLOADED)
+    async with _serving(leader, *others) as addresses:
+        seen = await fixture.sidecars.observe(addresses)
+    assert len(seen.sidecars) == 6
+    got = [[request.address for request in each.asked[1:]] for each in others]
+    assert got == [[peer], [peer], [peer], [], []]
+    assert [method for method, _ in fixture.failures] == ["SuggestPeer"]
 
 
 @pytest.mark.parametrize("rebalance", [True, False])

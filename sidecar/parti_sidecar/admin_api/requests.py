@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import re
 import secrets
+from contextlib import suppress
 
+from parti_common.net.addresses import is_ip, split_address
 from parti_proto import admin_pb2
 from parti_server.settings.kinds import CAPACITY, LABEL, BadValueError, Kind
 from parti_shard.errors import Reason, refuse
@@ -54,6 +56,16 @@ def cluster_id_from(given: str) -> str:
     if not _CLUSTER_ID.fullmatch(given):
         text = "cluster_id must be 1 to 63 letters, digits, dots, dashes or underscores"
         refuse(Reason.INVALID_ARGUMENT, text)
+    return given
+
+
+def ip_address_from(given: str) -> str:
+    """Return the address if it is an IP address with a port. Raises PartiError."""
+    host = ""
+    with suppress(ValueError):
+        host, _ = split_address(given)
+    if not is_ip(host):
+        refuse(Reason.INVALID_ARGUMENT, f"address must be IP:port, not {given!r:.100}")
     return given
 
 

@@ -37,6 +37,7 @@ ROLES: Final[Mapping[str, Role]] = {
     "Admin.TransferLeader": Role.ADMIN,
     "Admin.PrepareToStop": Role.MEMBER,
     "Admin.Bootstrap": Role.OPERATOR,
+    "Admin.SuggestPeer": Role.OPERATOR,
     "Admin.SetPolicy": Role.OPERATOR,
     "Admin.SetMember": Role.OPERATOR,
     "Admin.ForceNewQuorum": Role.OPERATOR,

@@ -24,6 +24,7 @@ from parti_sidecar.membership.join import (
 )
 from parti_sidecar.membership.resolver import Resolver
 from parti_sidecar.running.sidecar import Admission, Applicant
+from tests.parti_operator.virtual_time import run_virtual
 from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster, Node, StubSidecar
 
 MINE = "10.0.0.9:5101"
@@ -139,11 +140,12 @@ async def test_rounds_back_off_up_to_a_limit(
     monkeypatch.setattr(joining, "ROUND_AGAIN_FIRST_MS", 100)
     waits: list[float] = []
 
-    async def sleep(seconds: float) -> None:
+    def timeout(seconds: float) -> asyncio.Timeout:
         waits.append(seconds)
+        return asyncio.timeout_at(0)
 
-    monkeypatch.setattr("parti_sidecar.membership.join.asyncio.sleep", sleep)
-    await join("a")
+    monkeypatch.setattr("parti_sidecar.membership.join.asyncio.timeout", timeout)
+    await joiner("a").admission()
     assert len(waits) == 8
     assert 0.08 <= waits[0] <= 0.12
     assert all(1.2 <= wait <= 1.8 for wait in waits[-3:])
@@ -159,6 +161,47 @@ async def test_a_permanent_refusal_is_raised(
     with pytest.raises(CannotJoinError, match=f"refused by b: {permanent.name}: no"):
         await join("a", "b")
     assert script.asked == ["a", "b"]
+
+
+def test_a_suggestion_is_asked_at_once_and_soon_again(play, monkeypatch) -> None:
+    script = play(Reason.NO_LEADER, ADMITTED)
+    monkeypatch.setattr(joining, "ROUND_AGAIN_FIRST_MS", 100)
+
+    async def main() -> None:
+        asking = joiner("missing", missing=())
+        admission = asyncio.create_task(asking.admission())
+        await asyncio.sleep(20)
+        asking.suggest("leader")
+        await asyncio.sleep(0.01)
+        assert script.asked == ["leader"]
+        assert await asyncio.wait_for(admission, 0.2) is ADMITTED
+
+    run_virtual(main())
+
+
+async def test_a_suggested_address_refuses_permanently_only_if_a_name_leads_to_it(play) -> None:
+    script = play(Reason.WRONG_CLUSTER, UNREACHABLE, Reason.WRONG_CLUSTER, ADMITTED)
+    asking = joiner("a")
+    asking.suggest("wrong")
+    assert await asking.admission() is ADMITTED
+    assert script.asked == ["wrong", "a"] * 2
+    play(Reason.WRONG_CLUSTER)
+    asking = joiner("a")
+    asking.suggest("a")
+    with pytest.raises(CannotJoinError, match="WRONG_CLUSTER"):
+        await asking.admission()
+
+
+@pytest.mark.parametrize(
+    "answers", [(NO_CLUSTER, Reason.NO_LEADER), (Reason.NO_LEADER, NO_CLUSTER)]
+)
+async def test_a_cluster_at_a_suggested_or_a_named_address_prevents_a_bootstrap(play, answers):
+    play(*answers)
+    asking = joiner("a")
+    asking.suggest("b")
+    with pytest.raises(PartiError) as refused:
+        await asking.stop_for_bootstrap()
+    assert refused.value.failure.reason is Reason.CONFLICT
 
 
 async def test_a_pod_of_another_cluster_does_not_end_the_search(

@@ -6,12 +6,14 @@ import asyncio
 from collections.abc import AsyncIterator
 
 import pytest
+from msgspec.structs import replace
 
 from parti_raft.types import MemberId
 from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
 from parti_shard.limits import LeaseTimes
 from parti_shard.state_machine.policy import Policy
 from parti_sidecar.membership import join, rejoin
+from parti_sidecar.membership.resolver import Resolver
 from parti_sidecar.process.supervisor import TaskFailedError
 from parti_sidecar.running.sidecar import Admission
 from parti_sidecar.storage.base import Identity, WriteFailed
@@ -224,3 +226,18 @@ async def test_a_permanently_refused_join_fails_the_process(
     run = await harness.start(2, join=("127.0.0.1:1",))
     assert "this is cluster x" in str(await run.failed())
     assert run.driver.membership.cluster_id == ""
+
+
+@pytest.mark.parametrize(("advertised", "own_ip"), [("one:6001", "10.0.0.1"), ("10.0.0.1:1", "")])
+async def test_a_leader_with_a_name_learns_its_ip_address_from_the_route_to_an_applicant(
+    harness, monkeypatch, advertised, own_ip
+):
+    monkeypatch.setattr(Resolver, "source_ip", lambda _, ip: {"10.0.0.2": "10.0.0.1"}.get(ip, ""))
+    driver = (await harness.start(1, bootstrap=True)).driver
+    await until(lambda: not driver.ready_missing())
+    driver.membership._advertised = advertised
+    for number in (2, 3):
+        await driver.membership.admit(
+            replace(applicant(number), cluster_id="", ip=f"10.0.0.{number}")
+        )
+        assert driver.locator.own_ip == own_ip

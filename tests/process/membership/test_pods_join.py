@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from parti_cli.errors import CliError
+from parti_operator.admin_client import GrpcSidecars
 from parti_proto import admin_pb2
 from tests.process.pods import bootstrap, join_flags, pods, running_pods
 
@@ -86,3 +87,35 @@ async def test_a_member_that_joined_and_cannot_be_dialled_names_its_address(tmp_
 
         await hidden.wait(warned, lambda: "does not log why it is not ready")
         assert "no other member" not in reached.log.read_text(encoding="utf-8")
+
+
+async def test_a_suggested_address_leads_only_into_the_pods_own_cluster(tmp_path: Path) -> None:
+    async def suggest(pod, address):
+        request = admin_pb2.SuggestPeerRequest(address=address)
+        await asyncio.to_thread(pod.call, "SuggestPeer", request)
+
+    async with pods(tmp_path, "other-0", "pod-0", "pod-1", "without-id") as all_pods:
+        other, first, second, without_id = all_pods
+        for pod, cluster_id in zip(all_pods, ("other", "uid", "uid", ""), strict=True):
+            pod.start("--join", pod.dns_name, f"--cluster-id={cluster_id}")  # it finds no peer
+        for pod in all_pods:
+            await pod.wait_state("joining")
+        await bootstrap(other, "other")
+        await bootstrap(first)
+        await first.wait_state("ready")
+        await suggest(without_id, other.peer)
+        for invalid in ("", "127.0.0.1", "127.0.0.1:70000", first.dns_name):
+            with pytest.raises(CliError, match=f"not '{invalid}'"):
+                await suggest(second, invalid)
+        for wrong, reason in (
+            (f"127.0.0.1:{next(second.ports)}", "CONNECTION_LOST"),
+            (without_id.peer, "NOT_READY"),
+            (other.peer, "WRONG_CLUSTER"),
+        ):
+            await suggest(second, wrong)
+            await second.wait(lambda text=reason: text in second.log.read_text(), reason.lower)
+            assert (second.status().cluster_id, second.status().suggested_peer) == ("", wrong)
+        await GrpcSidecars(lambda *_: None).observe({pod.name: pod.admin for pod in all_pods[1:]})
+        status = await second.wait_state("ready")
+        assert not status.HasField("suggested_peer")
+        assert (set(first.members()), set(other.members())) == ({"pod-0", "pod-1"}, {"other-0"})

@@ -41,8 +41,8 @@ class Network:
     hosts: tuple[str, ...] = HOSTS
     last: dict[str, int] = field(default_factory=lambda: defaultdict(lambda: 2))  # of addresses
 
-    def build(self, folder: Path):
-        """Create the hosts, each with the name HOST.test."""
+    def build(self, folder: Path, *, has_names=True):
+        """Create the hosts, each with the name HOST.test. Without names, `ALL_HOSTS` remains."""
         run("mount", "-t", "tmpfs", "none", "/run")  # for the names of the namespaces
         run(self.ip, "link", "set", "lo", "up")
         for switch in ("ipv4/ip_forward", "ipv6/conf/all/forwarding"):
@@ -51,7 +51,8 @@ class Network:
         lines = ["127.0.0.1 localhost"]
         for host in self.hosts:
             self._add(host)
-            lines += [f"{of(host)} {host}.test {ALL_HOSTS}" for of, _ in self._families()]
+            names = f"{host}.test {ALL_HOSTS}" if has_names else ALL_HOSTS
+            lines += [f"{of(host)} {names}" for of, _ in self._families()]
         (folder / "hosts").write_text("\n".join(lines) + "\n")
         run("mount", "--bind", folder / "hosts", "/etc/hosts")
 

@@ -139,6 +139,7 @@ class Scenario:
     hosts: int = len(HOSTS)
     zones: dict[str, str] = field(default_factory=dict)
     tls: bool = False
+    has_names: bool = True
     kinds: tuple[type, ...] = (SdkCluster, GatewayCluster)
     is_called_first: bool = True  # so that all links are open
     awaits_return: bool = True  # to the direct paths, which takes 35 s after a detour
@@ -166,6 +167,7 @@ SCENARIOS = {
     "ipv6-dropped": Scenario(no_call_fails, ("meta nfproto ipv6",)),
     "forgotten-connections": Scenario(forgotten_connections),
     "silent-third": Scenario(silent_third, hosts=6, tls=True, is_called_first=False),
+    "no-names": Scenario(no_call_fails, tls=True, has_names=False, awaits_return=False),
     "stale-names": Scenario(stale_names),
     "cut-without-detours": Scenario(cut_between_followers, flags=NO_DETOURS),
     "large-packets-without-detours": Scenario(large_packets_dropped, flags=NO_DETOURS),
@@ -197,7 +199,7 @@ async def main(name, folder, ip, nft):
     scenario = SCENARIOS[name]
     hosts = tuple(f"m{number + 1}" for number in range(scenario.hosts))
     network = Network(ip, nft, has_ipv4=name != "ipv6-only", hosts=hosts)
-    network.build(Path(folder))
+    network.build(Path(folder), has_names=scenario.has_names)
     network.drop(*scenario.dropped)
     async with AsyncExitStack() as stack:
         clusters = [kind(network, Path(folder), stack, tls=scenario.tls) for kind in scenario.kinds]
@@ -208,7 +210,7 @@ async def main(name, folder, ip, nft):
         if scenario.is_called_first:
             await both(clusters, lambda cluster: cluster.until_served())
         await scenario.run(network, clusters)
-        assert network.dropped() or name == "ipv6-only", "the rules have dropped no packet"
+        assert network.dropped() or name in ("ipv6-only", "no-names"), "no packet was dropped"
         network.drop()
         await both(clusters, lambda cluster: cluster.until_served(padding=LARGE_BYTES))
         if scenario.awaits_return:
