@@ -22,9 +22,10 @@ with_few_files() {
   (ulimit -Sn 1024 && "$@")
 }
 
-# Runs the named steps until one fails, and prints the time of each.
+# Runs the named steps until one fails, or all of them with KEEPS_GOING, and prints each one's result and time.
+# The time of each test is written to build/times/STEP.tsv.
 run_steps() {
-  local name start times=""
+  local name start result code=0 times=""
   for name in "$@"; do
     if ! declare -F "step_$name" > /dev/null; then
       echo "There is no step '$name'. The steps are: ${STEPS[*]}" >&2
@@ -34,12 +35,22 @@ run_steps() {
   for name in "$@"; do
     echo "==== step $name"
     start=$SECONDS
-    "step_$name"
+    export PARTI_TIMES_FILE=$PWD/build/times/$name.tsv
+    mkdir -p build/times && : > "$PARTI_TIMES_FILE"
+    # As the condition of an `if`, a step would continue after a failed command.
+    set +e
+    (set -e; "step_$name")
+    if [ $? = 0 ]; then result=passed; else result=FAILED code=1; fi
+    set -e
     echo "==== step $name took $((SECONDS - start)) s"
-    times+=$(printf '%6d s  %s' $((SECONDS - start)) "$name")$'\n'
+    times+=$(printf '%6d s  %s  %s' $((SECONDS - start)) "$result" "$name")$'\n'
+    if [ $code != 0 ] && [ -z "${KEEPS_GOING:-}" ]; then
+      break
+    fi
   done
   printf '%s%6d s  in all\n' "$times" "$SECONDS"
   if [ -z "${PARTI_PUBLIC_DATA_REQUIRED:-}" ]; then
     echo "NOT RUN: Raft's conformance scripts and the public histories, because ../shared is absent."
   fi
+  return $code
 }

@@ -1,8 +1,8 @@
-"""The pytest plugin that chooses the tests of `.ci/run`. `.ci/full` runs the others too.
+"""The pytest plugin that chooses the tests of `.ci/run`. `.ci/full` runs the others.
 
-It omits each group below, unless one of the group's folders has changed since the last release,
-which passed `.ci/full`. It always runs a test file that has changed itself. Of a slow random test,
-it runs every third seed. `python -m tests.short_run` installs the programs of the chosen tests.
+It omits each group below, unless one of the group's folders has changed since the last release.
+It always runs a test file that has changed itself. Of a slow random test, it runs every third
+seed. `python -m tests.short_run` installs the programs of the chosen tests.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import Final
 
 import pytest
 
+from tests.mutants.mutant import Mutant
 from tests.mutants.table import MUTANTS
 from tests.programs import PROGRAMS, install
 from tests.released.programs import LAST_RELEASE, missing_history
@@ -151,6 +152,16 @@ def changed_files() -> list[str]:
     release = LAST_RELEASE
     command = ["ls-files"] if missing_history(release) else ["diff", "--name-only", release, "--"]
     return subprocess.check_output(["git", *command], cwd=ROOT, text=True, timeout=60).splitlines()
+
+
+def affected_mutants(mutants: Iterable[Mutant], changed: Collection[str]) -> list[Mutant]:
+    """Return the mutants whose source file or detecting tests are among the changed files."""
+    return [
+        mutant
+        for mutant in mutants
+        if mutant.path.as_posix() in changed
+        or any(test.partition("::")[0] in changed for test in mutant.killers)
+    ]
 
 
 def omitted(changed: Collection[str]) -> tuple[str, ...]:

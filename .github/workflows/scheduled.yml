@@ -50,7 +50,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [mutants, long, fuzz]
+        target: [mutants, long, fuzz, soak]
     steps:
       - uses: actions/checkout@v5
         with:

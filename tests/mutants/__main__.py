@@ -1,4 +1,4 @@
-"""`python -m tests.mutants [NAME...] [--jobs N] [--fast] [--list]`: run the mutation tests.
+"""`python -m tests.mutants [NAME...] [--jobs N] [--fast] [--changed] [--list]`: run the mutants.
 
 Exits with 0 if every mutant was killed, 1 if one survived, and 2 if one could not be evaluated.
 """
@@ -17,6 +17,7 @@ from pathlib import Path
 from tests.mutants.gate import Fate, GateError, Verdict, format_verdict, judge_all
 from tests.mutants.mutant import Mutant
 from tests.mutants.table import FAST, MUTANTS
+from tests.short_run import affected_mutants, changed_files
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -32,6 +33,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
             print(f"no mutant is called {', '.join(unknown)}; --list shows them all")
             return 2
         mutants = [known[name] for name in options.names]
+    if options.changed:
+        mutants = affected_mutants(mutants, changed_files())
     if options.list:
         for mutant in mutants:
             print(f"{mutant.name}: {mutant.breaks}{_numbers(mutant)}")
@@ -44,6 +47,9 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("names", nargs="*", metavar="NAME", help="only these")
     parser.add_argument("--jobs", type=int, default=1, metavar="N")
     parser.add_argument("--fast", action="store_true", help="the few of `make slow`")
+    parser.add_argument(
+        "--changed", action="store_true", help="those whose file or tests differ from the release"
+    )
     parser.add_argument("--list", action="store_true", help="list the mutants without running them")
     return parser
 

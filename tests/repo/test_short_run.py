@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 from types import SimpleNamespace
@@ -11,7 +12,8 @@ import pytest
 from tests import short_run
 from tests.mutants.table import MUTANTS
 from tests.programs import PROGRAMS
-from tests.short_run import GROUPS, chosen, needed_programs
+from tests.remaining_run import OUTAGE, remaining
+from tests.short_run import GROUPS, affected_mutants, chosen, needed_programs
 from tests.support.layout import ROOT
 
 JAVA = "tests/examples/test_java.py"
@@ -73,18 +75,50 @@ def test_every_case_of_a_test_that_detects_a_mutant_runs():
     assert chosen(items, []) == items
 
 
+@pytest.mark.parametrize("changed", [[], [JAVA]])
+def test_both_scripts_together_run_each_test_once(changed):
+    items = [item(f"tests/test_a.py::test_a[{seed}]", "slow", seed=seed) for seed in range(5)]
+    items += [item(f"{JAVA}::test_a", "external"), item(f"{JAVA}::test_b")]
+    items += [item(f"tests/kube/scenarios/test_{name}.py::a", "kube") for name in ("faults", "b")]
+    both = chosen(items, changed) + remaining(items, changed)
+    assert sorted(each.nodeid for each in both) == sorted(each.nodeid for each in items)
+
+
+def test_the_full_run_keeps_each_file_that_make_kube_does_not_run_whole():
+    assert f"OUTAGE := {OUTAGE}\n" in (ROOT / "Makefile").read_text()
+    items = [
+        item(f"{OUTAGE}::test_a", "kube"),
+        item("tests/kube/test_a.py::test_start", "kube"),
+        item("tests/kube/test_a.py::test_roll", "kube", "slow_on_kube"),
+    ]
+    assert remaining([*items, item("tests/kube/test_b.py::test_a", "kube")], []) == items
+
+
+def test_a_mutant_runs_after_a_change_of_its_file_or_its_test():
+    mutant = MUTANTS[0]
+    for path in (str(mutant.path), mutant.killers[0].partition("::")[0]):
+        assert mutant in affected_mutants(MUTANTS, [path])
+    assert affected_mutants(MUTANTS, ["README.md"]) == []
+
+
 @pytest.mark.parametrize(
-    ("steps", "code", "ended"), [("", 1, ["a"]), ("c a", 0, ["c", "a"]), ("a d", 2, [])]
+    ("keeps_going", "steps", "code", "results"),
+    [
+        ("", "", 1, ["passed  a", "FAILED  b"]),
+        ("1", "", 1, ["passed  a", "FAILED  b", "passed  c"]),
+        ("", "c a", 0, ["passed  c", "passed  a"]),
+        ("", "a d", 2, []),
+    ],
 )
-def test_steps_run_in_order_until_one_fails(tmp_path, steps, code, ended):
+def test_steps_run_in_order_and_end_with_their_results(tmp_path, keeps_going, steps, code, results):
     (folder := tmp_path / ".ci").mkdir()
     shutil.copy(ROOT / ".ci" / "steps.sh", folder)
     (folder / "run").write_text(
-        '. "$(dirname "$0")/steps.sh"; STEPS=(a b c)\n'
+        f'. "$(dirname "$0")/steps.sh"; STEPS=(a b c); KEEPS_GOING={keeps_going}\n'
         "step_a() { true; }; step_b() { false; true; }; step_c() { true; }\n"
         'run_steps "${@:-${STEPS[@]}}"\n'
     )
     command = ["bash", folder / "run", *steps.split()]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-    timed = [line.split()[2] for line in done.stdout.splitlines() if " took " in line]
-    assert (done.returncode, timed) == (code, ended), done.stderr
+    shown = re.findall(r"\d s  (\w+  \w)\n", done.stdout)
+    assert (done.returncode, shown) == (code, results), done.stderr
