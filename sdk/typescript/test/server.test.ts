@@ -35,6 +35,24 @@ test("a slow line delays no other, and hanging up aborts it", async (t) => {
   await Promise.all([once(events, "aborted"), reader?.cancel()]);
 });
 
+test("lines that compute are answered as they end, and none starts after a hang-up", async (t) => {
+  let [nowMs, ran] = [0, 0];
+  t.mock.method(performance, "now", () => nowMs);
+  const compute = () => {
+    nowMs += 20;
+    return ++ran;
+  };
+  const listener = handler(entity("Gate", { state: {}, turns: { compute } }));
+  const ranAtWrites: number[] = [];
+  const url = await listen(t, (request, response) => {
+    t.mock.method(response, "write", () => ranAtWrites.push(ran) < 3 || response.destroy());
+    listener(request, response);
+  });
+  await assert.rejects(post(url, [1, 2, 3, 4, 5].map((n) => line(n, "compute")).join("")));
+  assert.deepEqual(ranAtWrites, [1, 2, 3]);
+  assert.equal(ran, 3);
+});
+
 test("an erasure fails under a host that cannot erase", async (t) => {
   captureLog(t);
   const Erased = entity("Gate", { state: {}, turns: { forget: (c) => c.eraseEntity() } });
@@ -72,6 +90,7 @@ test("wrong requests run nothing", async (t) => {
   assert.equal(await status(line(1, "pass"), { "parti-manifest": "other" }), 409);
   assert.equal(await status(line(1, "pass"), { origin: "http://a" }), 403);
   assert.equal(await status("{"), 400);
+  assert.equal(await status(`${line(1, "pass")}{`), 400);
   assert.match(await (await post(url, line(1, "constructor"))).text(), /"refused"/);
 });
 
