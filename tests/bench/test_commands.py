@@ -48,6 +48,7 @@ RUN_BY = {
     "dead_members": "process/networks/test_networks.py",
     "items": "process/features/test_items.py",
     "long_calls": "process/partitions/test_long_calls.py",
+    "overload/computing": "process/partitions/test_overload.py",
     "pekko/__main__": "bench/pekko/test_command.py",
     "scaling": "kube/scenarios/test_scaling_bench.py",
     "soak/__main__": "bench/soak/test_command.py",

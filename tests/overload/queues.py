@@ -63,7 +63,7 @@ def play(kind, callers):
     async def main():
         loop = asyncio.get_running_loop()
         clocks = (
-            (_values, "lease_clock_ns", lambda: now_ms() * 1_000_000),
+            (_values, "lease_clock_ns", lambda: round(loop.time() * 1000) * 1_000_000),
             (lanes, "lease_clock_ns", lambda: now_ms() * 1_000_000),
             (shedding, "perf_counter", loop.time),
             (time, "monotonic", loop.time),

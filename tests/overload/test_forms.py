@@ -14,7 +14,6 @@ from itertools import pairwise
 
 import pytest
 
-from parti import _values
 from parti._serving.threads import handler_threads
 from tests.leases.forms import FORMS, Work, concurrency_of, waits_for_threads
 from tests.overload import harm, queues, virtual_threads
@@ -79,7 +78,6 @@ def worker_of(form, make=None):
         def patches(cls):
             loop = asyncio.get_running_loop()
             return [
-                (_values, "lease_clock_ns", lambda: round(loop.time() * 1000) * 1_000_000),
                 (handler_threads, "thread_pool", lambda *_: virtual_threads.VirtualThread(loop)),
             ]
 

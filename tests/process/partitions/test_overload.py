@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.bench.overload import computing
 from tests.bench.overload.service import all_kinds
 from tests.bench.overload.situations import SITUATIONS, Trial
 
@@ -24,3 +25,18 @@ async def test_a_cluster_keeps_doing_useful_work(kind, situation):
     await SITUATIONS[situation](trial := Trial(kind, brief=True))
     assert trial.lines
     assert not trial.misses
+
+
+@pytest.mark.external
+@pytest.mark.parametrize(
+    "kind",
+    [
+        pytest.param(name, marks=[] if name in ("plain", "entities") else [pytest.mark.long])
+        for name in computing.KINDS
+    ],
+)
+async def test_handlers_that_compute_keep_answering(kind):
+    work_ms = 50 if kind == "plain" else 20  # 32 threads end calls of 20 ms within the timeout
+    ((_, share),) = await computing.run_kind(kind, [work_ms], [3])
+    # A busy machine's capacity changes during the run. A collapse leaves almost no answer.
+    assert share > 0.2
