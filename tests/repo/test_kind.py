@@ -5,6 +5,8 @@ from __future__ import annotations
 import ast
 import sys
 from dataclasses import replace
+from itertools import count
+from types import SimpleNamespace
 
 import pytest
 
@@ -48,6 +50,37 @@ def test_a_cluster_with_a_similar_name_is_not_reused(install, tmp_path):
     clusters = '[ "$1" = get ] && echo kind && echo parti-demo-2'
     with pytest.raises(StepError, match="kind create cluster --name parti-demo --kubeconfig"):
         kind.up(install(docker="", kind=clusters, kubectl="", helm=""), "")
+
+
+@pytest.mark.parametrize(
+    ("export", "ready", "classes", "repairs"),
+    [
+        ("true", "true", "standard", []),
+        ("again", "again", "standard", ["start"]),
+        ("true", "again", "standard", []),
+        ("false", "false", "", ["start", "delete", "create"]),
+        ("true", "false", "standard", ["delete", "create"]),
+        ("true", "true", "", ["delete", "create"]),
+    ],
+    ids=["whole", "stopped", "starting", "no kubeconfig", "no API server", "no storage class"],
+)
+def test_an_existing_cluster_is_replaced_only_if_it_cannot_be_used(
+    install, tmp_path, monkeypatch, *, export, ready, classes, repairs
+):
+    again = 'again() { [ -e "$0.tried" ] || { : > "$0.tried"; false; }; }\n'
+    shell = install(
+        docker="",
+        helm="",
+        kind=f"{again}case $1 in get) echo parti-demo ;; export) {export} ;; load) false ;; esac",
+        kubectl=f"{again}case $2 in storageclass) printf '{classes}' ;; *) {ready} ;; esac",
+    )
+    clock = SimpleNamespace(monotonic=count(step=10).__next__, sleep=lambda _: None)
+    monkeypatch.setattr(commands, "time", clock)
+    monkeypatch.setattr(sys, "executable", "docker")  # builds no images
+    with pytest.raises(StepError, match="kind load"):
+        kind.up(shell, "")
+    verbs = [call.split()[1] for call in (tmp_path / "calls").read_text().splitlines()]
+    assert [verb for verb in verbs if verb in ("start", "delete", "create")] == repairs
 
 
 def test_down_names_its_own_cluster_and_works_without_one(install, tmp_path):
