@@ -310,6 +310,7 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "azurite": npm_package("azurite", "3.35.0"),
     "weed": conda_package("seaweedfs", "4.18", "weed"),
     "actionlint": conda_package("actionlint", "1.7.12", "actionlint"),
+    "crane": conda_package("crane", "0.21.6", "crane"),
     "traefik": conda_package("traefik", "3.7.1", "traefik"),
     "newest-python": conda_python(NEWEST_PYTHON, "newest-python"),
     "created-id-servers": npm_libraries(
@@ -358,7 +359,6 @@ BENCH_ONLY: Final = {
 }
 # Only `make rehearsal` needs these.
 REHEARSAL_ONLY: Final = {
-    "crane": conda_package("crane", "0.21.6", "crane"),
     "pypi-server": python_package("pypiserver", "2.4.2", "passlib==1.7.4", name="pypi-server"),
     "verdaccio": npm_package("verdaccio", "6.8.0"),
 }

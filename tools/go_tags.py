@@ -62,4 +62,12 @@ def push(remote: str) -> None:
     commit = _commit()
     if any(known.get(tag, commit) != commit for tag in TAGS):
         sys.exit(f"{TAG} was published from another commit; release this one as a new version")
-    _git("push", "--atomic", remote, *(f"{commit}:{tag}" for tag in TAGS))
+    try:
+        _git("push", "--atomic", remote, *(f"{commit}:{tag}" for tag in TAGS))
+    except subprocess.CalledProcessError:
+        print(
+            "If GitHub asks for the permission `workflows`, no branch has this release's workflows "
+            f"any more. Create one: git push origin '{TAG}^{{}}:refs/heads/release-{SEMVER}'",
+            file=sys.stderr,
+        )
+        raise

@@ -22,12 +22,12 @@ from pathlib import Path
 import helm_python
 
 from parti_common.version import VERSION
-from tools import go_tags
+from tools import go_tags, publish_rights
 from tools.dist import ARCHITECTURES, checksums, image_archive
 from tools.images import IMAGES, STEP_S, image_name
+from tools.publish_rights import LOOKUP_S
 from tools.release import IS_DEVELOPMENT, ROOT, SEMVER, TAG, notes
 
-LOOKUP_S = 60
 CHART = f"parti-{SEMVER}.tgz"
 NPM_PACKAGE = f"npm/parti-{SEMVER}.tgz"
 PLAIN_PACKAGES = (f"parti-{VERSION}-py3-none-any.whl", f"parti-{VERSION}.tar.gz")
@@ -100,6 +100,23 @@ def check_files(folder: Path) -> None:
     for name, architecture in archives.items():
         if (found := architecture_of(folder / name)) != architecture:
             sys.exit(f"{name} holds an image for {found}")
+
+
+def check_rights(registry: str, upload: str, npm_registry: str) -> None:
+    """Fail if a destination refuses parti's name or this publisher. Nothing is published."""
+    if not listing(f"{npm_registry.rstrip('/')}/parti"):
+        sys.exit(
+            f"{npm_registry} has no package parti, and a workflow cannot create one: "
+            "publish a first version by hand, as docs/internals/releasing.md says"
+        )
+    names = [image_name(target, registry).rpartition(":")[0] for target in IMAGES]
+    for name in (*names, f"{registry}/charts/parti"):
+        publish_rights.check_registry(url(name))
+    if publish_rights.has_identity():
+        publish_rights.check_npm(url(npm_registry))
+        publish_rights.check_index(url(upload))
+    else:
+        print("Outside a workflow, only the uploads check the rights on npm and the index.")
 
 
 def images(folder: Path, registry: str) -> None:
@@ -178,7 +195,7 @@ def main() -> None:
     """Publish each part before those that name it.
 
     The Go tags come first. They depend on the commit, so they refuse a release tag that was moved
-    after a part had been published.
+    after a part had been published. Their push also needs the same right as the release page.
     """
     parser = argparse.ArgumentParser(prog="python -m tools.publish", description=__doc__)
     parser.add_argument("folder", type=Path, help="the built files of all platforms")
@@ -193,6 +210,7 @@ def main() -> None:
     check_files(folder)
     text = notes((ROOT / "CHANGELOG.md").read_text("utf-8"))
     try:
+        check_rights(given.registry, given.upload, given.npm)
         go_tags.push(url(given.git))
         images(folder, given.registry)
         chart(folder, given.registry)

@@ -60,10 +60,10 @@ def notes(changelog: str) -> str:
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m tools.release", description=__doc__)
-    parser.add_argument("tag")
+    parser.add_argument("tag", help="empty for a trial, which publishes nothing")
     parser.add_argument("repository")
     given = parser.parse_args()
-    if given.tag != TAG:
+    if given.tag not in (TAG, ""):
         sys.exit(f"this commit needs the tag {TAG}, not {given.tag}; see `make version`")
     if f"github.com/{given.repository}" != REPOSITORY:
         sys.exit(f"this commit names {REPOSITORY}, not {given.repository}; see `make owner`")

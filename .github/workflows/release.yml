@@ -1,10 +1,12 @@
 # Publishes a tag. docs/internals/releasing.md says what the owner has to set up first.
+# Started by hand, it builds and tests everything, and publishes nothing.
 # Only the last two jobs can write anywhere, and they start when every build has passed.
 name: release
 
 on:
   push:
     tags: ["v*"]
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -23,7 +25,9 @@ jobs:
         with:
           python-version: "3.11"
       - run: make setup
-      - run: .venv/bin/python -m tools.release "$GITHUB_REF_NAME" "$GITHUB_REPOSITORY"
+      - run: .venv/bin/python -m tools.release "$PUSHED_TAG" "$GITHUB_REPOSITORY"
+        env:
+          PUSHED_TAG: ${{ github.event_name == 'push' && github.ref_name || '' }}
       - run: make test docs
       - run: .venv/bin/python -m tools.dist --only packages npm chart
       - uses: actions/upload-artifact@v4
@@ -80,6 +84,7 @@ jobs:
 
   publish:
     needs: [images, wheels]
+    if: github.event_name == 'push'
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     environment: release
@@ -121,12 +126,10 @@ jobs:
       - name: Publish
         env:
           GH_TOKEN: ${{ github.token }}
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }} # only for the first release
           NPM_CONFIG_PROVENANCE: "true"
         run: |
           gh auth setup-git
           crane auth login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
-          echo "//registry.npmjs.org/:_authToken=\${NPM_TOKEN}" >> ~/.npmrc
           .venv/bin/python -m tools.publish dist \
             --git github.com/parti-dev/parti \
             --registry ghcr.io/parti-dev \
@@ -139,7 +142,7 @@ jobs:
 
   site:
     needs: publish
-    if: ${{ !contains(github.ref_name, '.dev') }}
+    if: github.event_name == 'push' && !contains(github.ref_name, '.dev')
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     environment: github-pages

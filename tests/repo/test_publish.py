@@ -51,7 +51,11 @@ def test_the_notes_are_the_section_of_this_version():
 
 @pytest.mark.parametrize(
     ("tag", "repository", "complaint"),
-    [("v0.0.1", f"{OWNER}/parti", "not v0.0.1"), (TAG, "0/parti", "not 0/parti")],
+    [
+        ("v0.0.1", f"{OWNER}/parti", "not v0.0.1"),
+        (TAG, "0/parti", "not 0/parti"),
+        ("", "0/parti", "not 0/parti"),
+    ],
 )
 def test_another_tag_or_repository_is_refused(tag, repository, complaint, monkeypatch):
     monkeypatch.setattr(sys, "argv", ["release", tag, repository])
@@ -147,3 +151,16 @@ def test_the_go_tags_name_real_versions_and_are_never_moved(git, kind):
     with pytest.raises(SystemExit, match="from another commit"):
         go_tags.push("../remote")
     assert git("ls-remote ../remote 'sdk/*'") == tags
+
+
+@pytest.mark.slow
+def test_refused_go_tags_name_a_command_that_gives_the_release_a_branch(git, tmp_path, capsys):
+    git(f"remote add origin ../remote && git push origin HEAD:refs/tags/{TAG}")
+    git(f"tag -m annotated {TAG}")
+    hook = tmp_path / "remote/hooks/update"
+    hook.write_text("#!/bin/sh\n{ echo $1; git show-ref; } | grep -q refs/heads/\n")
+    hook.chmod(0o755)
+    with pytest.raises(subprocess.CalledProcessError):
+        go_tags.push("../remote")
+    git(capsys.readouterr().err.partition(": git ")[2])
+    go_tags.push("../remote")

@@ -62,13 +62,18 @@ def in_the_workflow(clone: Path, words: str) -> str:
 
 
 def renamed_clone(clone: Path) -> Path:
-    """Clone this tree with its uncommitted changes, and give it the new owner and version."""
+    """Clone this tree with its uncommitted changes, and give it the new owner and version.
+
+    The folder `trial` beside it gets the npm package that the owner publishes by hand.
+    """
     outside(
         f"""git clone --quiet . {clone}; git diff --binary HEAD > {clone}.diff; cd {clone}
         git config user.name Owner; git config user.email owner@localhost
         git config commit.gpgSign false; git checkout -B main
         git apply --index --allow-empty {clone}.diff
-        {on_the_page("make owner")}{on_the_page("make version")}""",
+        {on_the_page("make owner")}
+        .venv/bin/python -m tools.dist --only npm --out ../trial
+        {on_the_page("make version")}""",
         ROOT,
         OWNER=OWNER,
         V=VERSION,
@@ -88,7 +93,7 @@ def build(clone: Path) -> None:
 
     Stand-ins take the place of the other architecture's images and of the compiled wheels.
     """
-    names = {"GITHUB_REF_NAME": f"v{VERSION}", "GITHUB_REPOSITORY": f"{OWNER}/parti"}
+    names = {"PUSHED_TAG": f"v{VERSION}", "GITHUB_REPOSITORY": f"{OWNER}/parti"}
     outside(in_the_workflow(clone, "tools.release"), clone, **names)
     _build_images(clone)
     dist, images = clone / "dist", (clone / "dist").rename(clone.with_name("images"))

@@ -22,6 +22,7 @@ from tests.kube.rehearsal.servers import GIT, INDEX, NPM, PASSWORD, REGISTRY, US
 from tests.kube.testbed import host, programs
 from tests.kube.testbed.commands import run
 from tests.manual.pages import blocks
+from tests.released.programs import RELEASES
 from tests.support.image_archives import write_image
 from tests.support.sdks import compile_typescript
 from tools.dist import ARCHITECTURE, ARCHITECTURES
@@ -63,7 +64,7 @@ def parts(servers) -> dict[str, str]:
         "images": "registry/**/parti-*/_manifests/tags/*/current/link",
         "chart": "registry/**/charts/parti/_manifests/tags/*/current/link",
         "packages": "index/*",
-        "npm": "npm/parti/*.tgz",
+        "npm": f"npm/parti/parti-{VERSION}.tgz",
         "page": "home/page/*",
     }
     for part, pattern in files.items():
@@ -78,11 +79,18 @@ def kinds(published: dict[str, str]) -> set[str]:
 
 @pytest.fixture(scope="module")
 def published(servers, clone):
-    """The servers after the release. It first fails at each of them, and is repeated."""
+    """The servers after the release. It first fails at each of them, and is repeated.
+
+    The index and npm take passwords here, which only an upload checks. tests/repo has the checks of
+    trusted publishing.
+    """
     command, before = fork.publish_command(clone), {}
+    code, printed = servers.attempt(command, clone, **servers.log_in())
+    assert (code, "no package parti" in printed, parts(servers)) == (1, True, {}), printed
+    servers.run(fork.on_the_page("npm publish"), clone.with_name("trial"))
     for wrong, expected in (
         (GIT, set()),
-        (REGISTRY, {"go"}),
+        (REGISTRY, set()),
         (INDEX, {"go", "images", "chart"}),
         (NPM, {"go", "images", "chart", "packages"}),
         ("", {"go", "images", "chart", "packages", "npm", "page"}),
@@ -108,8 +116,18 @@ def test_the_fork_has_only_its_own_names(clone):
     assert outside(count, clone) == outside(count, fork.ROOT)
 
 
-def test_the_fork_passes_make_test(clone):
-    outside("make test", clone)
+def test_the_fork_passes_the_checks_that_a_renaming_can_affect(clone):
+    """These read the repository's files, or name its owner, its version or its images."""
+    folders = ("tests/charts/", "tests/manual/", "tests/repo/", "tests/surface/")
+    names = rf"{OWNER}|{OWNER.lower()}|\bVERSION\b|__version__|_IMAGE\b|tools\.(release|images)"
+    naming = outside(f"git grep -lE '{names}' -- 'tests/*/test_*.py' ':!tests/kube'", clone).split()
+    paths = " ".join([*folders, *(path for path in naming if not path.startswith(folders))])
+    outside(
+        f"""make lint generated
+        .venv/bin/python -m pytest -n 2 -m 'not (slow or process or external)' {paths}
+        .venv/bin/python -m pytest tests/surface/test_go.py -k worker/worker-{[*RELEASES][-1]}""",
+        clone,
+    )
 
 
 def test_a_repeat_with_rebuilt_files_changes_nothing(published, clone, tmp_path):
