@@ -117,7 +117,7 @@ class Entities(entity_queues.Entity):
 
 
 class EntitiesInThread(Entities):
-    """Entities that must be loaded first, and that compute with the manual's `in_thread`."""
+    """Entities that must be loaded first, and that compute as the manual advises."""
 
     serving = entity_queues.Entity.serving
 

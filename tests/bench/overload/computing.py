@@ -45,7 +45,7 @@ def go(cure, programs):
 
 
 def http(cure, programs):
-    flags = ["--worker-order=key", *(["--worker-concurrency=2"] if cure == "cured" else [])]
+    flags = ["--worker-order=key", *(["--worker-concurrency=1"] if cure == "cured" else [])]
     options = {"worker": TODAY.with_sdk(WORKER, "http", cure), "http_path": "/messages"}
     return called_from_python(as_message, 1, programs, sidecar_arguments=flags, **options)
 

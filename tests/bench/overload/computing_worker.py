@@ -26,8 +26,10 @@ class Busy(parti.EntityError):
 
 
 async def in_thread(function, *arguments):
+    """Compute as docs/build/computing.md advises."""
     try:
-        await asyncio.wait_for(cores.acquire(), 0.4)
+        async with asyncio.timeout(0.25):
+            await cores.acquire()
     except TimeoutError:
         raise Busy from None
     try:

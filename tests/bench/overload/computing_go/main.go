@@ -1,4 +1,4 @@
-// The Go worker of computing.py, on one core. With the argument "cured", it has few credits.
+// The Go worker of computing.py, on one core. With the argument "cured", it follows the manual.
 package main
 
 import (
@@ -33,14 +33,18 @@ func roundsPerSecond() (best float64) {
 
 func main() {
 	runtime.GOMAXPROCS(1)
-	speed := roundsPerSecond()
+	speed, cured := roundsPerSecond(), os.Args[1] == "cured"
 	w := worker.Worker{Concurrency: worker.ByKey}
-	w.Handle = func(_ context.Context, m *worker.Message) ([]byte, error) {
+	w.Handle = func(ctx context.Context, m *worker.Message) ([]byte, error) {
+		// The context ends 250 ms after the deadline of the call.
+		if deadline, _ := ctx.Deadline(); cured && time.Until(deadline) < 750*time.Millisecond {
+			return nil, context.DeadlineExceeded
+		}
 		seconds, err := strconv.ParseFloat(string(m.Data), 64)
 		sum := compute(int(seconds * speed))
 		return sum[:], err
 	}
-	if os.Args[1] == "cured" {
+	if cured {
 		w.Credits = 2
 	}
 	if err := w.Serve(context.Background()); err != nil {

@@ -13,9 +13,7 @@ const Model = entity("Model", {
   state: { calls: 0 },
   turns: {
     on_loop(c, seconds: number) {
-      if (cured) {
-        if (Date.now() - c.now.getTime() > 300) throw new EntityError("Busy");
-      }
+      if (cured && Date.now() - c.now.getTime() > 200) throw new EntityError("Busy");
       for (const until = cpuSeconds() + seconds; cpuSeconds() < until; );
       c.state.calls++;
     },
