@@ -52,10 +52,11 @@ func main() {
 // exports returns the lookup of the compiled packages that the package in a folder imports.
 func exports(folder string) importer.Lookup {
 	list := exec.Command("go", "list", "-e", "-deps", "-export", "-f", "{{.ImportPath}} {{.Export}}")
-	list.Dir, list.Stderr = folder, os.Stderr
+	var messages strings.Builder // such as those about downloads, which are no part of the API
+	list.Dir, list.Stderr = folder, &messages
 	lines, err := list.Output()
 	if err != nil {
-		log.Fatal(err)
+		log.Fatalf("%v: %s", err, &messages)
 	}
 	files := map[string]string{}
 	for _, line := range strings.Split(string(lines), "\n") {
