@@ -7,11 +7,10 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from parti.entities._model.values import exact, records
-from parti.entities._model.values.codec import VALUE_ERRORS
 from parti.entities._model.values.compare import CONTAINERS
 from parti.entities._model.values.decoding import SAVED
 from parti.entities._model.values.hints import per_class
-from parti.entities._model.values.plain import pack, unpack
+from parti.entities._model.values.plain import VALUE_ERRORS, pack, unpack
 
 Pair = tuple[Any, Any]  # a part of a value, and its node in an encoding
 

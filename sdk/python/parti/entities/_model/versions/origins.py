@@ -11,11 +11,11 @@ from collections.abc import Iterator
 from typing import Any
 
 from parti.entities._model.values import exact, records
-from parti.entities._model.values.codec import VALUE_ERRORS, Forms
+from parti.entities._model.values.codec import Forms
 from parti.entities._model.values.compare import reachable
 from parti.entities._model.values.decoding import Builder
 from parti.entities._model.values.located import in_exact
-from parti.entities._model.values.plain import unpack
+from parti.entities._model.values.plain import VALUE_ERRORS, unpack
 
 
 class Origins:
