@@ -22,7 +22,7 @@ from tests.support.layout import ROOT
 ENVIRONMENT: Final = f"build/python-{NEWEST_PYTHON}"
 _TYPES: Final = (
     *("check", "constraints", "errors", "evolution", "library_values"),
-    *("round_trip", "state", "traps", "types", "values"),
+    *("round_trip", "state", "traps", "types", "values", "large_attributes"),
 )
 TESTS: Final = (
     *("tests/surface", "tests/parti/test_callbacks.py", "tests/parti/entities/spellings"),
