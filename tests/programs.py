@@ -356,6 +356,8 @@ BENCH_ONLY: Final = {
     "restate-server": restate_server("1.7.12"),
     "granian": python_package("granian", "2.8.10", "restate-sdk==1.5.5", "uvloop"),
     "pekko": pekko_member(),
+    # Ray probes outside addresses, so only `tests.bench.ray` may import or run it.
+    "ray": python_package("ray", "2.61.0", "ray[default]", "uvloop"),
 }
 # Only `make rehearsal` needs these.
 REHEARSAL_ONLY: Final = {

@@ -102,7 +102,7 @@ GROUPS: Final = {
         ),
         ("tests/bench/",),
         ("http-load",),
-        ignored=("tests/bench/pekko/",),
+        ignored=("tests/bench/pekko/", "tests/bench/ray/"),
     ),
     "the Go module and the check of its API": Group(
         (

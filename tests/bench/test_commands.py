@@ -50,6 +50,7 @@ RUN_BY = {
     "long_calls": "process/partitions/test_long_calls.py",
     "overload/computing": "process/partitions/test_overload.py",
     "pekko/__main__": "bench/pekko/test_command.py",
+    "ray/__main__": "bench/ray/test_command.py",
     "scaling": "kube/scenarios/test_scaling_bench.py",
     "soak/__main__": "bench/soak/test_command.py",
     "tracing": "process/watching/test_cost.py",

@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 import os
 import pickle
-import socket
 import subprocess
 import sys
 import tempfile
@@ -27,6 +26,7 @@ from tests.bench.report import Report
 from tests.bench.rounds import Plan, Run, alternate
 from tests.bench.sides import Side
 from tests.bench.stats import Load
+from tests.process.networks.namespaces import require_only_loopback
 from tests.programs import program
 from tests.support.postgres import running_postgres
 
@@ -55,16 +55,10 @@ def measure(plan: Plan, report: Report) -> None:
     report.add(pickle.loads(done.stdout))
 
 
-def require_only_loopback() -> None:
-    """Raise PermissionError if this process has any network interface besides loopback."""
-    if others := [name for _, name in socket.if_nameindex() if name != "lo"]:
-        raise PermissionError(f"Restate is not started, since it could dial out through {others}")
-
-
 @contextmanager
 def running_restate() -> Iterator[str]:
     """Start Restate and its handlers; yield a URL in which `{}` stands for a kind and a method."""
-    require_only_loopback()
+    require_only_loopback("Restate")
     ingress, admin, fabric, handlers = free_ports(4)
     settings = {
         "DO_NOT_TRACK": "1",
@@ -167,7 +161,7 @@ def _stop(process: subprocess.Popen[bytes]) -> None:
 if __name__ == "__main__":
     given = pickle.load(sys.stdin.buffer)
     try:
-        require_only_loopback()
+        require_only_loopback("Restate")
     except PermissionError as refusal:
         pickle.dump(Report(left_out=[str(refusal)]), sys.stdout.buffer)
     else:

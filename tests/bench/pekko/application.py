@@ -10,7 +10,6 @@ a line `reply VALUE`:
 from __future__ import annotations
 
 import asyncio
-import itertools
 import random
 import sys
 import time
@@ -18,13 +17,9 @@ import time
 import uvloop
 
 import parti
+from tests.bench.pekko.probing import probe, write
 
 PAYLOAD = b"x" * 256
-
-
-def write(*words):
-    sys.stdout.write(" ".join(map(str, words)) + "\n")
-    sys.stdout.flush()
 
 
 async def echo(message):
@@ -37,30 +32,18 @@ class Caller:
     def __init__(self, client, timeout_s):
         self._client, self._timeout_s = client, timeout_s
 
-    async def _call(self, key):
+    async def call(self, key):
         try:
             await self._client.send(key=key, payload=PAYLOAD, timeout=self._timeout_s)
         except parti.PartiError:
             return False
         return True
 
-    async def _recorded_call(self, key):
-        write("call", key, sent_ns := time.monotonic_ns())
-        if await self._call(key):
-            write("answer", key, sent_ns, time.monotonic_ns())
-
-    async def probe(self, tasks, interval_ns, keys):
-        due_ns = time.monotonic_ns()
-        for key in itertools.cycle(keys):
-            tasks.create_task(self._recorded_call(key))
-            due_ns = max(due_ns + interval_ns, now_ns := time.monotonic_ns())
-            await asyncio.sleep((due_ns - now_ns) / 1e9)
-
     async def rate(self, in_flight, keys, seconds):
         async def repeat():
             answers = 0
             while time.monotonic() < begun_s + seconds:
-                answers += await self._call(random.choice(names))
+                answers += await self.call(random.choice(names))
             return answers
 
         names, begun_s = [b"k%d" % number for number in range(keys)], time.monotonic()
@@ -75,7 +58,7 @@ async def serve(timeout_s):
         while words := (await asyncio.to_thread(sys.stdin.readline)).split():
             match words:
                 case ["probe", interval_ns, *keys]:
-                    tasks.create_task(caller.probe(tasks, int(interval_ns), keys))
+                    tasks.create_task(probe(caller.call, tasks, int(interval_ns), keys))
                     write("reply", "probing")
                 case ["rate", in_flight, keys, seconds]:
                     write("reply", await caller.rate(int(in_flight), int(keys), float(seconds)))

@@ -17,14 +17,14 @@ STEADY_S = 8.0  # of steady service before a fault, and before its removal
 LOSS_S = 60.0  # fixed, because steady service under random loss may be chance
 
 
-def _holds_within(limit_s, condition, is_possible=lambda: True):
+def holds_within(limit_s, condition, is_possible=lambda: True):
     deadline = time.monotonic() + limit_s
     while not (holds := condition()) and is_possible() and time.monotonic() < deadline:
         time.sleep(POLL_S)
     return holds
 
 
-def _is_steady(cluster, members, since_s, for_s):
+def has_been_steady(cluster, members, since_s, for_s):
     now_s = time.monotonic()
     is_long_enough = now_s - PROMPT_S - for_s >= since_s
     return is_long_enough and is_steady(cluster.read().calls(), members, now_s, for_s)
@@ -42,8 +42,8 @@ def until_even(cluster):
     def is_even():
         return keys_by_member(cluster.read().executions()) == shares
 
-    is_ready = _holds_within(
-        DEADLINE_S, lambda: _is_steady(cluster, HOSTS, since_s, STEADY_S) and is_even()
+    is_ready = holds_within(
+        DEADLINE_S, lambda: has_been_steady(cluster, HOSTS, since_s, STEADY_S) and is_even()
     )
     assert is_ready, f"no steady, even service: {keys_by_member(cluster.read().executions())}"
 
@@ -86,13 +86,15 @@ def measure(network, cluster, fault) -> History:
 
     def until(limit_s, condition):
         """Return whether the condition came to hold. Give up once the other members have exited."""
-        return _holds_within(limit_s, condition, lambda: set(others) & set(cluster.running()))
+        return holds_within(limit_s, condition, lambda: set(others) & set(cluster.running()))
 
     if fault.action == "loss":
         time.sleep(LOSS_S)
         has_recovered = True
     else:
-        has_recovered = until(DEADLINE_S, lambda: _is_steady(cluster, others, since_s, STEADY_S))
+        has_recovered = until(
+            DEADLINE_S, lambda: has_been_steady(cluster, others, since_s, STEADY_S)
+        )
 
     if fault.action not in ("stop", "kill"):
         assert not matches or network.dropped(), "the rules have dropped no packet"
@@ -101,7 +103,7 @@ def measure(network, cluster, fault) -> History:
         since_s = time.monotonic()
         until(
             RETURN_S,
-            lambda: _is_steady(cluster, {*others, *cluster.running()}, since_s, SETTLED_S),
+            lambda: has_been_steady(cluster, {*others, *cluster.running()}, since_s, SETTLED_S),
         )
 
     ended_s, running = time.monotonic(), cluster.running()

@@ -7,6 +7,7 @@ that pass through it.
 
 from __future__ import annotations
 
+import socket
 import subprocess
 from collections import defaultdict
 from dataclasses import dataclass, field
@@ -21,6 +22,12 @@ def run(*command, given=None):
     return subprocess.run(
         command, input=given, check=True, text=True, stdout=subprocess.PIPE
     ).stdout
+
+
+def require_only_loopback(system: str) -> None:
+    """Raise PermissionError if this process has any network interface besides loopback."""
+    if others := [name for _, name in socket.if_nameindex() if name != "lo"]:
+        raise PermissionError(f"{system} is not started, since it could dial out through {others}")
 
 
 def ipv4(host, last=2):
