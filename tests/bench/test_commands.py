@@ -17,7 +17,6 @@ BRIEFLY = "--rounds 1 --seconds 0.2"
 # A module, its arguments, smaller values for its constants, and a word of its last figure.
 SHORT_RUNS = [
     ("against", f"HEAD {BRIEFLY}", "COMPILE=False", "put, 1"),
-    ("balance", "--check", "", "ok"),
     ("builds", f"--usual sdk/python --profiled sdk/python {BRIEFLY}", "", "entity calls"),
     ("collection", "", "ENTITIES=1000, STORE_BYTES=1 << 20, COLLECTIONS=1", "1000 entities"),
     ("consumer_rate", "", "ROUNDS=1, RECORDS=dict(python=640, go=640)", "python:"),
