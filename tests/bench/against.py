@@ -1,162 +1,218 @@
-"""Compare the SDK's path with that of another commit: `python -m tests.bench.against COMMIT`.
+"""Compare two versions by the clock: `python -m tests.bench.against [BEFORE [AFTER]]`.
 
-Each version keeps a cluster up in a child process, and the two are measured alternately. If this
-version runs compiled, the other one is compiled first. CPU time is the sum over client, sidecars
-and worker, and depends less on the machine's load than rates do.
+Each version keeps its cluster up in a child process, and each round measures them in a new order.
+The CPU time includes the client and all servers. A star marks a load that the training of the
+profile-guided build lacks.
 """
 
 from __future__ import annotations
 
 import argparse
-import asyncio
 import json
 import os
+import shutil
 import subprocess
 import sys
-import tempfile
-import time
-import tomllib
-from collections.abc import Awaitable, Callable
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from math import nan
 from pathlib import Path
-from statistics import median
-
-import uvloop
+from random import Random
+from tempfile import TemporaryDirectory
 
 import parti
-from parti_cli.dev.cluster import START_TIMEOUT_S, DevCluster
-from parti_common.streams import framing
-from tests.bench.usage import cpu_s
+from parti_cli.dev.cluster import DevCluster
+from parti_cli.dev.gateway import gateway_flags
+from tests.bench import group, kv
+from tests.bench.builds import add_build_arguments, chosen_builds
+from tests.bench.entities.cluster import WAIT_S, cluster_on
+from tests.bench.entities.hosted import HERE
+from tests.bench.entities.speed import rate_of
+from tests.bench.entities.workers import Counter
+from tests.bench.entries import entry_cluster, from_go
+from tests.bench.gateway import add_router
+from tests.bench.message_path import routed_cluster, through_sdk
+from tests.bench.messages import runners
+from tests.bench.rounds import Cell
+from tests.bench.sides import Side
+from tests.bench.stats import Load, Ratio
+from tests.programs import program
+from tests.support.layout import ROOT
+from tests.support.sdks import go_app
 
-ROOT = Path(__file__).resolve().parents[2]
-COMPILE = not str(framing.__file__).endswith(".py")  # the other version, if this one is compiled
-PARTITIONS = 64
-PAYLOAD = bytes(256)
-LARGE = bytes(64 << 10)
+Loads = dict[str, Callable[[], Load]]
 TRACE = {"traceparent": f"00-{'1' * 32}-{'2' * 16}-00"}
 
-Call = Callable[[parti.Client, int], Awaitable[object]]
-CALLS: dict[str, Call] = {
-    "message": lambda client, n: client.send(partition=n, payload=PAYLOAD),
-    "traced": lambda client, n: client.send(partition=n, payload=PAYLOAD, headers=TRACE),
-    "64 KiB": lambda client, n: client.send(partition=n, payload=LARGE),
-    "put": lambda client, n: client.kv.put(b"key-%d" % n, PAYLOAD[:64]),
+
+def messages(stack: ExitStack, seconds: float) -> Loads:
+    side = Side.start(stack, routed_cluster())
+    return {
+        "a lone message": side.runner(through_sdk, 1, seconds),
+        "messages, 64 in flight": side.runner(through_sdk, 64, seconds),
+        "the same with a header": side.runner(partial(through_sdk, headers=TRACE), 64, seconds),
+        "messages, 512 in flight *": side.runner(through_sdk, 512, seconds),
+        "messages of 64 KiB *": side.runner(through_sdk, 16, seconds, 64 << 10),
+        "messages of 1 MiB *": side.runner(through_sdk, 4, seconds, 1 << 20),
+    }
+
+
+def tls(stack: ExitStack, seconds: float) -> Loads:
+    side = Side.start(stack, routed_cluster(tls=True))
+    return {
+        "a lone message with TLS": side.runner(through_sdk, 1, seconds),
+        "messages with TLS, 64 in flight": side.runner(through_sdk, 64, seconds),
+    }
+
+
+def go(stack: ExitStack, seconds: float) -> Loads:
+    runner = runners(stack, 1, seconds)
+    return {
+        "a lone message from Go *": runner("go", Cell(1)),
+        "Go, 64 in flight *": runner("go", Cell(64)),
+        "Go, 64 KiB *": runner("go", Cell(16, 64 << 10)),
+    }
+
+
+def owners(stack: ExitStack, seconds: float) -> Loads:
+    return {"Go, eight owners *": runners(stack, 8, seconds)("go", Cell(64, owners=8))}
+
+
+def entries(stack: ExitStack, seconds: float) -> Loads:
+    side = Side.start(stack, entry_cluster())
+    server = Side.start(stack, entry_cluster(http_worker=True))
+    return {
+        "unary Router.Send from Go": side.runner(from_go, "deadline", 64, seconds),
+        "Router.SendStream from Go *": side.runner(from_go, "stream", 64, seconds),
+        "POST /v1/send": side.runner(from_go, "http", 64, seconds),
+        "POST /v1/send-many *": side.runner(from_go, "many", 512, seconds),
+        "POST /v1/send, Go HTTP worker *": server.runner(from_go, "http", 64, seconds),
+    }
+
+
+def gateway(stack: ExitStack, seconds: float) -> Loads:
+    tool = str(program("gateway_go"))
+
+    @contextmanager
+    def two_members() -> Iterator[str]:
+        with TemporaryDirectory(prefix="parti-bench-") as name, DevCluster(Path(name)) as cluster:
+            flags = gateway_flags(["/docs/{key}"])
+            cluster.up(1, worker=[tool, "serve"], sidecar_arguments=flags, tls=True)
+            yield cluster.addresses(add_router(cluster)).gateway
+
+    def measure(address: str) -> Load:
+        command = [tool, "requests", address, "64", str(seconds)]
+        return Load(int(subprocess.check_output(command, timeout=seconds + 60)) / seconds, nan, nan)
+
+    return {"gateway requests, 64 in flight": Side.start(stack, two_members()).runner(measure)}
+
+
+def store(stack: ExitStack, seconds: float) -> Loads:
+    cluster = Side.start(stack, kv.store_cluster())
+    leader = Side(cluster.handle.leader, cluster.pids)
+    return {
+        "a lone put": leader.runner(kv.measure, kv.put, 1, seconds),
+        "puts, 512 in flight *": leader.runner(kv.measure, kv.put, 512, seconds),
+        "gets, 64 in flight": leader.runner(kv.measure, kv.get, 64, seconds),
+    }
+
+
+def log(stack: ExitStack, seconds: float) -> Loads:
+    leader = Side.start(stack, group.durable_group())
+    return {"the log alone, 64 in flight *": leader.runner(group.measure, 64, 1, seconds)}
+
+
+def entities(stack: ExitStack, seconds: float) -> Loads:
+    return {"entity calls, 64 in flight *": _entity_calls(stack, seconds, ())}
+
+
+def host(stack: ExitStack, seconds: float) -> Loads:
+    return {"entity calls through the host *": _entity_calls(stack, seconds, go_app(HERE / "go"))}
+
+
+def _entity_calls(stack: ExitStack, seconds: float, hosted: Sequence[str]) -> Callable[[], Load]:
+    async def measure(cluster: DevCluster) -> Load:
+        async with parti.Client(cluster.addresses("m1").app) as client:
+
+            def add(key: int):
+                return client.entity(Counter, str(key), timeout=WAIT_S).add()
+
+            return Load(await rate_of(add, 64, seconds), nan, nan)
+
+    url = f"sqlite:///{stack.enter_context(TemporaryDirectory())}/entities.db"
+    return Side.start(stack, cluster_on(url, members=1, hosted=hosted)).runner(measure)
+
+
+PARTS = {
+    part.__name__: part
+    for part in (messages, tls, go, owners, entries, gateway, store, log, entities, host)
 }
-CASES = (
-    ("message", 1),
-    ("message", 64),
-    ("message", 512),
-    ("traced", 64),
-    ("put", 1),
-    ("64 KiB", 64),
-)
 
 
-async def measure(address: str, pids: list[int], case: int, seconds: float) -> list[float]:
-    """Return the calls per second, their median latency in ms, and the CPU µs per call."""
-    call, callers = CALLS[CASES[case][0]], CASES[case][1]
-    latencies: list[float] = []
-
-    async def caller(number: int) -> None:
-        while (before := time.perf_counter()) < begun + seconds:
-            await call(client, number % PARTITIONS)
-            latencies.append(time.perf_counter() - before)
-
-    async with parti.Client(address) as client:
-        await asyncio.gather(*(call(client, number) for number in range(PARTITIONS)))
-        used_s, begun = cpu_s(pids), time.perf_counter()
-        await asyncio.gather(*map(caller, range(callers)))
-        took_s, used_s = time.perf_counter() - begun, cpu_s(pids) - used_s
-    return [len(latencies) / took_s, median(latencies) * 1e3, used_s / len(latencies) * 1e6]
-
-
-def serve(seconds: float) -> None:
-    """Start a cluster with a worker at m2, and measure each case that arrives on standard input."""
-    with tempfile.TemporaryDirectory() as folder, DevCluster(Path(folder)) as cluster:
-        cluster.up(3, partitions=PARTITIONS, sidecar_arguments=["--lease-ttl-ms=10000"])
-        environment = {**os.environ, "PARTI_ADDRESS": cluster.addresses("m2").app}
-        worker = subprocess.Popen(
-            [sys.executable, "-m", "tests.bench.echo_worker"], env=environment
-        )
-        try:
-            # `wait_settled` may need more than the other commit's `DevCluster` has.
-            deadline = time.monotonic() + START_TIMEOUT_S
-            while not all(row.owner for row in cluster.partitions("m1")):
-                assert time.monotonic() < deadline, "some partitions have no owner"
-                time.sleep(0.05)
-            pids = [each.sidecar.pid for each in cluster.members() if each.sidecar]
-            address, pids = cluster.addresses("m1").app, [*pids, worker.pid, os.getpid()]
-            print(json.dumps(parti.__file__), flush=True)
-            for line in sys.stdin:
-                figures = uvloop.run(measure(address, pids, int(line), seconds))
-                print(json.dumps(figures), flush=True)
-        finally:
-            worker.kill()
-            worker.wait()
-
-
-def checked_out(commit: str, folder: Path) -> dict[str, str]:
-    """Write the commit's files into the folder, and return the environment that imports them."""
-    archive = subprocess.check_output(["git", "archive", commit], cwd=ROOT)
-    subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
-    project = tomllib.loads((folder / "pyproject.toml").read_text())
-    packages = project["tool"]["hatch"]["build"]["targets"]["wheel"]["packages"]
-    paths = [ROOT, *{(folder / package).parent for package in packages}]
-    if COMPILE:
-        paths.insert(0, folder / "compiled")
-        compiling = [sys.executable, "tools/compile_modules.py", "compiled"]
-        subprocess.run(compiling, cwd=folder, check=True)
-    return {**os.environ, "PYTHONPATH": os.pathsep.join(map(str, paths))}
-
-
-def compare(commit: str, rounds: int, seconds: float) -> None:
+def serve(part: str, seconds: float) -> None:
+    """Start a part's cluster, and measure each load whose name arrives on standard input."""
     with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        command = [sys.executable, "-P", __file__, "--serve", f"--seconds={seconds}"]
-        own = os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, sys.path))}
-        children = [
-            stack.enter_context(
-                subprocess.Popen(
-                    command, cwd=cwd, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE
-                )
-            )
-            for cwd, env in ((folder, checked_out(commit, folder)), (ROOT, own))
-        ]
-        print("before and now:", *(ask(child, b"") for child in children))
-        print(f"{'':16}{'per second':>28}{'p50 in ms':>28}{'CPU in µs per call':>28}")
-        for case, (name, callers) in enumerate(CASES):
-            pairs = [[ask(child, b"%d\n" % case) for child in children] for _ in range(rounds)]
-            cells = (cell([(old[at], new[at]) for old, new in pairs]) for at in range(3))
-            print(f"{f'{name}, {callers}':16}{''.join(cells)}", flush=True)
-    print(f"load average {os.getloadavg()[0]:.1f}")
+        loads = PARTS[part](stack, seconds)
+        print(json.dumps([parti.__file__, *loads]), flush=True)
+        for line in sys.stdin:
+            load = loads[line.strip()]()
+            print(json.dumps([load.per_second, load.cpu_us]), flush=True)
 
 
-def ask(child: subprocess.Popen[bytes], line: bytes) -> list[float]:
-    assert child.stdin is not None
-    assert child.stdout is not None
+def ask(child: subprocess.Popen[bytes], line: bytes) -> list:
+    """Send a line to a child that runs `serve`, and return its answer."""
     child.stdin.write(line)
     child.stdin.flush()
-    figures: list[float] = json.loads(child.stdout.readline())
-    return figures
+    return json.loads(child.stdout.readline())
 
 
-def cell(pairs: list[tuple[float, float]]) -> str:
-    """Format both medians, and the median of the ratios within each round."""
-    old, new = (median(side) for side in zip(*pairs, strict=True))
-    return f"{old:.5g} to {new:.5g} ({median(b / a for a, b in pairs):.2f})".rjust(28)
+def compare(part: str, builds: list[Path], rounds: int, seconds: float) -> None:
+    """Print a row for each load of a part, with the ratios of the other builds to the first."""
+    command = [sys.executable, "-m", __spec__.name, f"--serve={part}", f"--seconds={seconds}"]
+    with ExitStack() as stack:
+        children, shuffler = [], Random(part)
+        for build in builds:
+            environment = os.environ | {"PYTHONPATH": str(build)}
+            pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+            children.append(subprocess.Popen(command, cwd=ROOT, env=environment, **pipes))
+            module, *names = ask(stack.enter_context(children[-1]), b"")
+            assert Path(module).is_relative_to(build), f"{build} has no packages: {module} ran"
+        for name in names:
+            runs = {child: [] for child in children}
+            for _ in range(1 + rounds):  # the first one warms up
+                for child in shuffler.sample(children, len(children)):
+                    runs[child].append(ask(child, f"{name}\n".encode()))
+            before, *others = (each[1:] for each in runs.values())
+            ratios = (
+                Ratio.of([(x[at], y[at]) for x, y in zip(other, before, strict=True)])
+                for other in others
+                for at in (0, 1)
+            )
+            print(f"| {name} | {' | '.join(map(str, ratios))} |", flush=True)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.bench.against", description=__doc__)
-    parser.add_argument("commit", nargs="?", default="HEAD")
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seconds", type=float, default=1.0)
-    parser.add_argument("--serve", action="store_true", help=argparse.SUPPRESS)
-    arguments = parser.parse_args()
-    if arguments.serve:
-        serve(arguments.seconds)
-    else:
-        compare(arguments.commit, arguments.rounds, arguments.seconds)
+    add_build_arguments(parser)
+    parser.add_argument("--control", action="store_true", help="show the noise: run BEFORE twice")
+    parser.add_argument("--only", choices=PARTS, nargs="+", default=list(PARTS))
+    parser.add_argument("--rounds", type=int, default=30)
+    parser.add_argument("--seconds", type=float, default=0.25, help="duration of each run")
+    parser.add_argument("--serve", choices=PARTS, help=argparse.SUPPRESS)
+    given = parser.parse_args()
+    if given.serve:
+        serve(given.serve, given.seconds)
+        return
+    builds, titles = chosen_builds(given), "| Ratios to before | Rate | CPU |"
+    with TemporaryDirectory(prefix="parti-bench-") as folder:
+        if given.control:
+            builds.append(Path(folder, "control"))
+            shutil.copytree(builds[0], builds[-1], ignore=shutil.ignore_patterns(".mypyc"))
+            titles += " Control's rate | Control's CPU |"
+        print(titles)
+        for part in given.only:
+            compare(part, builds, given.rounds, given.seconds)
+    print(f"Load average: {os.getloadavg()[0]:.1f}")
 
 
 if __name__ == "__main__":

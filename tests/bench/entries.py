@@ -27,7 +27,7 @@ from tests.bench.sides import Side
 from tests.bench.stats import Load
 from tests.process.http_workers.servers import PATIENT, ask
 from tests.programs import program
-from tests.released.programs import TODAY, Programs
+from tests.released.programs import TODAY
 from tests.support.clusters import wait_settled
 
 _LONG_LEASE = ("--lease-ttl-ms", "10000")  # the load saturates every CPU
@@ -35,17 +35,17 @@ _LONG_LEASE = ("--lease-ttl-ms", "10000")  # the load saturates every CPU
 
 @contextmanager
 def entry_cluster(
-    *arguments: str, programs: Programs = TODAY, http_worker: bool = False, tls: bool = False
+    *arguments: str, http_worker: bool = False, tls: bool = False
 ) -> Iterator[Addresses]:
     """Start an owner that echoes and a member that only routes; yield the latter's addresses."""
     server = [str(program("http-load")), "serve-http"] if http_worker else []
     with (
         TemporaryDirectory(prefix="parti-bench-") as folder,
-        DevCluster(Path(folder), sidecar_command=programs.sidecar) as cluster,
+        DevCluster(Path(folder)) as cluster,
     ):
         cluster.up(
             1,
-            worker=server or programs.with_sdk("tests.bench.echo_worker"),
+            worker=server or TODAY.with_sdk("tests.bench.echo_worker"),
             http_path="/messages" if server else "",
             sidecar_arguments=(*_LONG_LEASE, *arguments),
             tls=tls,

@@ -20,6 +20,8 @@ PARTITIONS = 64
 ECHO = [sys.executable, "-m", "tests.bench.echo_worker"]
 _START_S = 180.0
 
+Headers = dict[str, str] | None
+
 
 def start_routed(
     cluster: DevCluster, echo: Sequence[str], owners: int, arguments: Sequence[str], *, tls: bool
@@ -52,16 +54,20 @@ def routed_cluster(
         yield cluster.addresses(start_routed(cluster, echo, owners, (), tls=tls)).app
 
 
-async def through_sdk(address: str, in_flight: int, seconds: float, size_bytes: int = 256) -> Load:
+async def through_sdk(
+    address: str, in_flight: int, seconds: float, size_bytes: int = 256, headers: Headers = None
+) -> Load:
     """Measure closed loops of `Client.send`, after a fifth of that time to warm up."""
     payload = b"x" * size_bytes
     async with parti.Client(address) as client:
         await client.ready(timeout=10)
-        await _loops(client, payload, in_flight, seconds / 5)
-        return await _loops(client, payload, in_flight, seconds)
+        await _loops(client, payload, headers, in_flight, seconds / 5)
+        return await _loops(client, payload, headers, in_flight, seconds)
 
 
-async def _loops(client: parti.Client, payload: bytes, in_flight: int, seconds: float) -> Load:
+async def _loops(
+    client: parti.Client, payload: bytes, headers: Headers, in_flight: int, seconds: float
+) -> Load:
     latencies: list[float] = []
     begun = time.perf_counter()
     end = begun + seconds
@@ -69,7 +75,7 @@ async def _loops(client: parti.Client, payload: bytes, in_flight: int, seconds: 
     async def caller(partition: int) -> None:
         now = time.perf_counter()
         while now < end or not latencies:
-            await client.send(partition=partition, payload=payload)
+            await client.send(partition=partition, payload=payload, headers=headers)
             after = time.perf_counter()
             latencies.append(after - now)
             now = after

@@ -14,10 +14,10 @@ from tests.released.programs import LAST_RELEASE, released
 from tests.support.layout import ROOT
 
 BRIEFLY = "--rounds 1 --seconds 0.2"
+SMALL_PARTS = "messages tls go entries gateway store log entities host"  # all but eight owners
 # A module, its arguments, smaller values for its constants, and a word of its last figure.
 SHORT_RUNS = [
-    ("against", f"HEAD {BRIEFLY}", "COMPILE=False", "put, 1"),
-    ("builds", f"--usual sdk/python --profiled sdk/python {BRIEFLY}", "", "entity calls"),
+    ("against", f"HEAD HEAD --plain {BRIEFLY} --only {SMALL_PARTS}", "", "through the host"),
     ("collection", "", "ENTITIES=1000, STORE_BYTES=1 << 20, COLLECTIONS=1", "1000 entities"),
     ("consumer_rate", "", "ROUNDS=1, RECORDS=dict(python=640, go=640)", "python:"),
     ("entities.__main__", "primary --seconds 0.1", "", "90 stores, 64 turns"),
@@ -35,7 +35,6 @@ SHORT_RUNS = [
     ("members", "roll --members 3", "PARTITIONS=16", ", 0 failed"),
     ("members", "idle --members 3 --seconds 1", "PARTITIONS=16, SETTLE_S=0", "mean member"),
     ("overload.__main__", "python --only overload --brief", "", "0 targets missed"),
-    ("since_release", "--rounds 1 --limit 0", "HOST_CALLS=256", "host"),
     ("streams", "", "STREAMS=5, ROUNDS=1, PAUSE_S=0.001", "cancellation"),
     ("warm", "cache pauses", "KEYS=100, MOVES=2", "pause with 16 MB"),
 ]
@@ -56,7 +55,7 @@ RUN_BY = {
 }
 # The programs of each benchmark, so that a missing program skips its test.
 NEEDS = {
-    "builds": "http-load",
+    "against": "http-load",
     "consumer_rate": "nats-server",
     "entities.__main__": "postgres",
     "feeds": "redis-server",
