@@ -304,6 +304,7 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "promtool": Built("debian", unpack_promtool),
     "lua5.1": Packaged("lua5.1"),  # the version of Lua in Argo CD
     "spin": Packaged("spin"),
+    "valgrind": Packaged("valgrind"),
     "socat": Packaged("socat"),
     "ip": Packaged("iproute2", "usr/sbin/ip"),
     "nft": Packaged("nftables", "usr/sbin/nft"),

@@ -1,0 +1,181 @@
+"""The clusters and their loads, and the counting of one round trip.
+
+Ticks are slow, and the remaining idle work is measured and subtracted. Of several windows, the one
+with the median count is used, which leaves out garbage collections.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import time
+from collections import Counter
+from collections.abc import Callable
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+from parti_cli.dev.cluster import DevCluster
+from tests.bench.instructions.application import PARTITIONS, Application
+from tests.bench.instructions.callgrind import WAIT_S, Callgrind, Costs, costs_in, total_in
+from tests.support.clusters import wait_settled
+from tests.support.layout import ROOT
+
+WINDOWS = 3
+IDLE_S = 2.0
+HOUR_MS = "3600000"
+QUIET = (
+    *("--tick-ms", "1000", "--heartbeat-ms", "2000", "--election-ms", "60000"),
+    *("--lease-ttl-ms", "600000", "--worker-silence-ms", HOUR_MS, "--parked-age-ms-max", HOUR_MS),
+    *("--level-after-ms", "0"),
+)
+# Ids are random, and one above 2**62 costs compiled code a little more. So each gets a fixed one.
+FIXED_IDS = """
+import runpy, sys, parti_sidecar.process.open_data_dir as disk
+disk._new_member_id = lambda: (3 << 61) + int(sys.argv[sys.argv.index("--name") + 1][1:])
+runpy.run_module("parti_sidecar.main", run_name="__main__")
+"""
+
+
+class Load(NamedTuple):
+    """`run` makes the given number of round trips. Its windows have `weight` times fewer."""
+
+    run: Callable[[int], None]
+    weight: int = 1
+
+
+Started = tuple[dict[str, int], dict[str, Load]]  # the counted processes by role, and the loads
+
+
+class Launcher:
+    """Starts the programs of one build, and ends them with `stack`."""
+
+    def __init__(self, stack: ExitStack, build: Path) -> None:
+        self.stack = stack
+        self.folder = Path(stack.enter_context(TemporaryDirectory(prefix="parti-bench-")))
+        self.callgrind = Callgrind(self.folder)
+        environment = ["env", "PYTHONHASHSEED=0", f"PYTHONPATH={build}{os.pathsep}{ROOT}"]
+        self.python = [*environment, sys.executable, "-P"]
+        self.counted = [*environment, *self.callgrind.command, sys.executable, "-P"]
+
+    def cluster(self, python: list[str], **options) -> DevCluster:
+        """Start one member."""
+        cluster = DevCluster(self.folder / "cluster", sidecar_command=[*python, "-c", FIXED_IDS])
+        self.stack.enter_context(cluster)
+        cluster.up(1, partitions=PARTITIONS, sidecar_arguments=QUIET, timeout_s=WAIT_S, **options)
+        return cluster
+
+    def sender(
+        self, python: list[str], kind: str, cluster: DevCluster
+    ) -> tuple[int, Callable[[int], None]]:
+        """Start `sender.py`; return its process id, and the function that makes it send."""
+        command = [
+            *python,
+            "-m",
+            "tests.bench.instructions.sender",
+            kind,
+            cluster.addresses("m1").app,
+        ]
+        child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+        self.stack.callback(self.stack.enter_context(child).kill)
+        wait_settled(cluster, timeout_s=WAIT_S)
+
+        def run(trips: int) -> None:
+            child.stdin.write(b"%d\n" % trips)
+            assert child.stdout.readline(), "the sender has failed"  # its calls have deadlines
+
+        return child.pid, run
+
+
+def _two_sidecars(launcher: Launcher, *, tls: bool) -> tuple[dict[str, int], Application]:
+    cluster = launcher.cluster(launcher.counted, tls=tls)
+    origin = cluster.member(cluster.add(sidecar_arguments=["--role", "router"], timeout_s=WAIT_S))
+    owner = cluster.member("m1")
+    application = Application(launcher.stack, origin.addresses, owner.addresses)
+    application.frames(128, 8)  # all partitions get lanes, and ids are no longer small
+    return {"origin": origin.sidecar.pid, "owner": owner.sidecar.pid}, application
+
+
+def sidecars(launcher: Launcher) -> Started:
+    pids, application = _two_sidecars(launcher, tls=False)
+    return pids, {
+        "a lone message": Load(application.frames),
+        "a frame of eight": Load(partial(application.frames, count=8), 2),
+        "unary Router.Send": Load(application.unary_calls),
+        "POST /v1/send": Load(application.posts),
+    }
+
+
+def tls(launcher: Launcher) -> Started:
+    pids, application = _two_sidecars(launcher, tls=True)
+    return pids, {"a lone message with TLS": Load(application.frames)}
+
+
+def python(launcher: Launcher) -> Started:
+    worker = [*launcher.counted, "-m", "tests.bench.echo_worker"]
+    cluster = launcher.cluster(launcher.python, worker=worker)
+    pid, run = launcher.sender(launcher.counted, "messages", cluster)
+    run(512)
+    pids = {"sender": pid, "worker": cluster.member("m1").worker.pid}
+    return pids, {"a lone message in Python": Load(run)}
+
+
+def entities(launcher: Launcher) -> Started:
+    url = f"sqlite:///{launcher.folder}/entities.db"
+    worker = [*launcher.counted, "-m", "tests.bench.entities.workers", "entities", url]
+    cluster = launcher.cluster(launcher.counted, worker=worker)
+    _, run = launcher.sender(launcher.python, "entities", cluster)
+    run(8)
+    member = cluster.member("m1")
+    pids = {"sidecar": member.sidecar.pid, "worker": member.worker.pid}
+    return pids, {"64 entity calls at once": Load(run, 64)}
+
+
+PARTS = {part.__name__: part for part in (sidecars, tls, python, entities)}
+Window = tuple[str, float]  # a dump, and the seconds that it covers
+
+
+def count(part: str, build: Path, lone_trips: int) -> dict[str, dict[str, Costs]]:
+    """Return the costs of one round trip, by load and by role."""
+    with ExitStack() as stack:
+        launcher = Launcher(stack, build)
+        pids, loads = PARTS[part](launcher)
+        taken_s = dict.fromkeys(pids, 0.0)
+
+        def window(work: Callable[[float], None], amount: float) -> dict[str, Window]:
+            work(amount)
+            taken = {}
+            for role, pid in pids.items():
+                since_s, taken_s[role] = taken_s[role], time.monotonic()
+                taken[role] = launcher.callgrind.take(pid), taken_s[role] - since_s
+            return taken
+
+        for pid in pids.values():
+            launcher.callgrind.begin(pid)
+        busy, trips = {}, {name: lone_trips // load.weight or 1 for name, load in loads.items()}
+        for name, load in loads.items():
+            window(load.run, trips[name] // 4 or 1)  # the interpreter specialises its code
+            busy[name] = [window(load.run, trips[name]) for _ in range(WINDOWS)]
+        idle = [window(time.sleep, IDLE_S) for _ in range(2)]
+    rates = {role: _lowest_rates([x[role] for x in idle]) for role in pids}
+    return {
+        name: {
+            role: _per_trip([x[role] for x in windows], rates[role], trips[name]) for role in pids
+        }
+        for name, windows in busy.items()
+    }
+
+
+def _lowest_rates(windows: list[Window]) -> Costs:
+    dump, seconds = min(windows, key=lambda each: total_in(each[0]) / each[1])
+    return Counter({key: cost / seconds for key, cost in costs_in(dump).items()})
+
+
+def _per_trip(windows: list[Window], idle_rates: Costs, trips: int) -> Costs:
+    ordered = sorted(windows, key=lambda each: total_in(each[0]) - idle_rates.total() * each[1])
+    dump, seconds = ordered[len(ordered) // 2]
+    costs = costs_in(dump).items()
+    return +Counter({key: (cost - idle_rates[key] * seconds) / trips for key, cost in costs})

@@ -1,0 +1,44 @@
+"""A program with the Python SDK, which makes as many round trips as each line of its input says."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+
+import uvloop
+
+import parti
+
+PAYLOAD = b"x" * 256
+KEYS = [f"key-{number}" for number in range(64)]
+TIMEOUT_S = 180.0
+
+
+class Counter(parti.Entity):
+    async def add(self) -> int:
+        raise NotImplementedError  # `tests.bench.entities.workers` serves it
+
+
+async def messages(client: parti.Client, trips: int) -> None:
+    for number in range(trips):
+        reply = await client.send(key=KEYS[number % len(KEYS)], payload=PAYLOAD, timeout=TIMEOUT_S)
+        assert reply.payload == PAYLOAD
+
+
+async def entity_calls(client: parti.Client, trips: int) -> None:
+    for _ in range(trips):
+        calls = (client.entity(Counter, key, timeout=TIMEOUT_S).add() for key in KEYS)
+        assert len(set(await asyncio.gather(*calls))) == 1
+
+
+async def serve(kind: str, address: str) -> None:
+    work = {"messages": messages, "entities": entity_calls}[kind]
+    async with parti.Client(address) as client:
+        await client.ready(timeout=TIMEOUT_S)
+        while line := await asyncio.to_thread(sys.stdin.readline):
+            await work(client, int(line))
+            print("done", flush=True)
+
+
+if __name__ == "__main__":
+    uvloop.run(serve(*sys.argv[1:]))
