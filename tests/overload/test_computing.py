@@ -19,6 +19,7 @@ from tests.overload.workloads import Caller, Job
 
 pytestmark = pytest.mark.slow
 
+END_S = 7  # generators lose up to one timeout when shedding begins, which can be after 3 s
 SWITCH_S = 0.01  # threads take turns at the core after this time
 
 
@@ -144,12 +145,12 @@ class EntitiesInThread(Entities):
 
 def played(kind, work_ms, load):
     """Return the answered share, and the outcomes. A call's time runs while the loop is held."""
-    calls = offered(work_ms / 1000, load, 1000 / work_ms)
+    calls = offered(work_ms / 1000, load, 1000 / work_ms, END_S)
     times_s = [call.sent_s for call in calls]
     queues.play(kind, [Caller("steady", calls)])
     for call, sent_s in zip(calls, times_s, strict=True):
         call.sent_s = sent_s
-    return answered_share(calls, load, 1000 / work_ms), summary(calls)
+    return answered_share(calls, load, 1000 / work_ms, END_S), summary(calls)
 
 
 CASES = [
