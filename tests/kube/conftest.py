@@ -75,6 +75,7 @@ _ORDER = (
     # minutes, because watchers back off. A power cut does not count, because all daemons
     # restart.
     "test_testbed.py",
+    "test_compiled_wheel.py",
     "test_rehearsal.py",  # `make rehearsal` runs it alone
 )
 _HERE = Path(__file__).parent
