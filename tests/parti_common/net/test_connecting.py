@@ -52,6 +52,7 @@ async def connect_in_vain(monkeypatch, addresses):
             raise
 
     monkeypatch.setattr(connecting, "_attempt", watched)
+    monkeypatch.setattr(connecting, "patient_timeout", asyncio.timeout)  # the jump would be lag
     connection = asyncio.create_task(connect("member.test", 1, TIMEOUT_S))
     await until(lambda: kinds == addresses)
     monkeypatch.setattr(loop, "time", lambda: time.monotonic() + TIMEOUT_S)
