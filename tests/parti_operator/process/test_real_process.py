@@ -77,4 +77,6 @@ async def test_the_operator_names_a_kind_whose_crd_was_removed(tmp_path, capfd):
     async with leading_operator(Kube(nodes=1), tmp_path) as operator:
         removed.set()
         assert await exit_code(operator) == EXIT_FAILED
-    assert "no longer serves podmonitors" in capfd.readouterr().err
+    said = capfd.readouterr().err
+    assert "no longer serves podmonitors" in said.splitlines()[-1]
+    assert "never retrieved" not in said
