@@ -62,6 +62,9 @@ class Network:
             lines += [f"{of(host)} {names}" for of, _ in self._families()]
         (folder / "hosts").write_text("\n".join(lines) + "\n")
         run("mount", "--bind", folder / "hosts", "/etc/hosts")
+        if not has_names:  # nothing listens there, so a lookup fails at once
+            (folder / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+            run("mount", "--bind", folder / "resolv.conf", "/etc/resolv.conf")
 
     def _families(self):
         return [(ipv6, "64 nodad"), *[(ipv4, "24")] * self.has_ipv4]
