@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import struct
 from typing import Final
 
 from parti_http2.errors import FRAME_SIZE_ERROR, PROTOCOL_ERROR, ProtocolError
@@ -36,12 +35,10 @@ INITIAL_WINDOW_SIZE: Final = 0x4
 MAX_FRAME_SIZE: Final = 0x5
 MAX_HEADER_LIST_SIZE: Final = 0x6
 
-_pack_head: Final = struct.Struct(">IBI").pack
-
 
 def frame_head(kind: int, flags: int, stream_id: int, length: int) -> bytes:
     """Return the nine bytes that precede a frame's payload."""
-    return _pack_head(length << 8 | kind, flags, stream_id)
+    return ((length << 16 | kind << 8 | flags) << 32 | stream_id).to_bytes(HEAD_BYTES, "big")
 
 
 def u32(value: int) -> bytes:
