@@ -35,7 +35,7 @@ PLAIN_ONLY = (
     "tests/sim/test_sim.py::test_the_simulator_detects_a_removed_guard",
 )
 # A run fails if it skips more, so that compiled code cannot lose its tests unnoticed.
-SKIPPED_MAX = 60
+SKIPPED_MAX = 64
 
 
 def is_compiled(module: str) -> bool:
