@@ -118,5 +118,11 @@ def test_the_lease_clock_counts_suspended_time_where_it_can() -> None:
     assert before - 1 <= clocks.lease_clock_ms() <= time.clock_gettime(expected) * 1000
 
 
+def test_a_test_can_replace_the_sources_of_time_also_in_a_compiled_build(monkeypatch) -> None:
+    monkeypatch.setattr(clocks, "lease_clock_ns", lambda: 7_000_000)
+    monkeypatch.setattr(time, "time_ns", lambda: 9_000_000)
+    assert (clocks.lease_clock_ms(), clocks.wall_clock_unix_ms()) == (7, 9)
+
+
 def test_the_wall_clock_is_unix_time() -> None:
     assert abs(clocks.wall_clock_unix_ms() - time.time() * 1000) < 1000
