@@ -91,7 +91,7 @@ def _set_regular(request: Request, field: Field) -> bool:
     """Store a regular field; return False if it is an invalid content-length."""
     name, value = field.name, field.value
     if name == b"content-type":
-        if not is_grpc_type(request.content_type):
+        if not request.content_type or not is_grpc_type(request.content_type):
             request.content_type = value
     elif name == b"grpc-timeout":
         request.timeout = value

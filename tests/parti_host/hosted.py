@@ -15,7 +15,7 @@ from parti_http1.dialling import Endpoint
 from parti_proto import app_pb2
 from parti_server.http.server import HttpServer
 from parti_shard.errors import Executed, Failure, Reason
-from parti_sidecar.app_api.unary_sends import Outcome, SendRequest
+from parti_sidecar.app_api.unary_values import Outcome, SendRequest
 from parti_sidecar.http_api.data import DataPaths
 from parti_sidecar.http_api.entities.calls import EntityCalls
 from tests.parti_host.application import Application

@@ -8,7 +8,7 @@ from urllib.parse import unquote
 import pytest
 
 from parti_shard.errors import Executed, Failure, Reason
-from parti_sidecar.app_api.unary_sends import Outcome
+from parti_sidecar.app_api.unary_values import Outcome
 from tests.parti.entities.kinds import GATES, Log, lines_of
 from tests.parti_host.application import call, http
 from tests.parti_host.hosted import call_route

@@ -22,7 +22,8 @@ from parti_server.http.server import HttpServer
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import BY_KEY, NO_MEMBER, PartitionId
 from parti_shard.state_machine.commands import Cause, Revoke
-from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
+from parti_sidecar.app_api.unary_sends import UnarySends
+from parti_sidecar.app_api.unary_values import Outcome, SendRequest
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.http_api.data import DataPaths
 from parti_sidecar.http_api.ownership import OWNERSHIP_PATH, Ownership

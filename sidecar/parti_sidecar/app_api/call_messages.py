@@ -10,7 +10,7 @@ from parti_proto import app_pb2
 from parti_shard.ids import BY_KEY
 from parti_shard.state_machine.table import Table
 from parti_sidecar.app_api.table_messages import target_partition
-from parti_sidecar.app_api.unary_sends import SendRequest
+from parti_sidecar.app_api.unary_values import SendRequest
 from parti_sidecar.rpc.deadlines import timeout_ms_of
 from parti_sidecar.rpc.http2_call import Call
 

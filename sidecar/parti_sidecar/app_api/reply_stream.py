@@ -8,7 +8,8 @@ from typing import Self
 from parti_shard.errors import Failure, PartiError
 from parti_shard.limits import CHUNK_OVERHEAD_BYTES, STREAM_WINDOW_BYTES
 from parti_shard.messages.outboxes import chunks_unread
-from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
+from parti_sidecar.app_api.unary_sends import UnarySends
+from parti_sidecar.app_api.unary_values import Outcome, SendRequest
 
 # The chunks that all readers of one API may leave unread. Above it, a stream fails if its reader
 # is a full window behind.

@@ -10,36 +10,15 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-import msgspec
-
 from parti_shard.errors import Failure, PartiError
 from parti_shard.ids import StreamId
 from parti_shard.member.router import Router
 from parti_shard.messages.batches import Chunks, SendBatch
 from parti_shard.messages.outboxes import CLIENT, Destination
 from parti_shard.origin.reserve import SLOW_KEYS_FROM
+from parti_sidecar.app_api.unary_values import Outcome, SendRequest
 from parti_sidecar.rpc.frame_codec import waiting_for
 from parti_sidecar.running.sidecar import NOT_READY, RunningSidecar
-
-
-class SendRequest(msgspec.Struct, frozen=True):
-    """One message to send."""
-
-    partition: int  # the target partition, or BY_KEY to derive it from the key
-    key: bytes
-    payload: bytes
-    timeout_ms: int  # 0 selects the router's default timeout
-    headers: bytes = b""  # the message's headers as a serialized protobuf
-    idempotent: bool = False
-    ping: bool = False
-    fullness: float = 0.0  # the used share of the limit on its caller's calls or connections
-
-
-class Outcome(msgspec.Struct, frozen=True):
-    """The reply to a message that succeeded."""
-
-    epoch: int
-    payload: bytes
 
 
 class UnarySends:
@@ -171,8 +150,9 @@ class UnarySends:
         batch.waiting = waiting_for(batch.headers)
         assert self._router is not None
         try:
-            self._router.client_frame(self._stream, batch, self._sidecar.now_ms())
-            self._sidecar.settle()
+            now_ms = self._sidecar.now_ms()
+            self._router.client_frame(self._stream, batch, now_ms)
+            self._sidecar.settle(now_ms)
         except Exception as error:  # noqa: BLE001  # a callback has no caller: fail the process
             self._sidecar.fail(error)
 
@@ -186,7 +166,7 @@ class UnarySends:
                 on_done = self._waiting.pop(message_id, None)
                 if on_done is None:
                     continue
-                failure = batch.failures.get(position)
+                failure = batch.failures.get(position) if batch.failures else None
                 if failure is None:
                     epoch = batch.epochs[position] if batch.epochs else 0
                     on_done(Outcome(epoch, batch.payloads[position]))

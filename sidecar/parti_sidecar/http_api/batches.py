@@ -18,7 +18,8 @@ from parti_server.http.exchange import HttpRequest, HttpResponse, Respond, failu
 from parti_shard.errors import Failure, Reason, refuse
 from parti_shard.ids import BY_KEY
 from parti_shard.messages.outboxes import answer_dropped
-from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
+from parti_sidecar.app_api.unary_sends import UnarySends
+from parti_sidecar.app_api.unary_values import Outcome, SendRequest
 from parti_sidecar.http_api.message_headers import from_http
 from parti_sidecar.http_api.sending import EITHER_TARGET, TIMEOUT_MS_MAX
 

@@ -19,7 +19,8 @@ from parti_server.http.exchange import (
 )
 from parti_shard.errors import Failure, Reason, refuse
 from parti_shard.ids import BY_KEY
-from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
+from parti_sidecar.app_api.unary_sends import UnarySends
+from parti_sidecar.app_api.unary_values import Outcome, SendRequest
 from parti_sidecar.http_api.message_headers import from_http
 
 # The longest timeout: a request counts against the limits until then, even if its client has left.

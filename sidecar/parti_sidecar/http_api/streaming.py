@@ -11,7 +11,8 @@ from parti_server.http.exchange import HttpRequest, Pieces
 from parti_shard.errors import PartiError
 from parti_shard.limits import RouterLimits
 from parti_sidecar.app_api.reply_stream import ReplyStream
-from parti_sidecar.app_api.unary_sends import SendRequest, UnarySends
+from parti_sidecar.app_api.unary_sends import UnarySends
+from parti_sidecar.app_api.unary_values import SendRequest
 from parti_sidecar.http_api.message_headers import from_http
 from parti_sidecar.http_api.sending import send_options
 

@@ -10,8 +10,9 @@ import time
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
+from typing import Final
 
-BUCKET_BOUNDS_SECONDS = (
+BUCKET_BOUNDS_SECONDS: Final[tuple[float, ...]] = (
     0.0005,
     0.001,
     0.0025,

@@ -19,7 +19,7 @@ from parti_server.http.local_callers import why_not_local
 from parti_server.http.server import CONNECTIONS_MAX, HttpServer
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import BY_KEY
-from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
+from parti_sidecar.app_api.unary_values import Outcome, SendRequest
 from parti_sidecar.http_api.data import DataPaths
 from parti_sidecar.http_api.sending import TIMEOUT_MS_MAX
 from parti_sidecar.kv_api.calls import KvCalls
@@ -31,7 +31,7 @@ CONNECTIONS_HELD_MAX = 48
 Reply = tuple[int, dict[str, str], bytes]
 
 
-class Sends(UnarySends):
+class Sends:
     """A fake that records messages and answers them without routing."""
 
     def __init__(self) -> None:
@@ -44,6 +44,9 @@ class Sends(UnarySends):
         elif message.payload != b"slow":
             on_outcome(Outcome(7, b"reply to " + message.payload))
         return len(self.sent)
+
+    def give_up(self, failure: Failure) -> None:
+        """Do nothing: no message waits for another member."""
 
     def partition_of(self, key: bytes, epoch: int) -> int:
         return len(key)

@@ -7,7 +7,7 @@ import pytest
 from parti_proto import app_pb2
 from parti_shard.errors import Executed, Reason
 from parti_shard.state_machine.commands import Raise, Split
-from parti_sidecar.app_api.unary_sends import Outcome
+from parti_sidecar.app_api.unary_values import Outcome
 from parti_sidecar.config.settings import WorkerOrder
 from tests.parti_sidecar.http_rig import failure_of, running
 from tests.support.waiting import until

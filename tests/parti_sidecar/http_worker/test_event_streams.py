@@ -18,7 +18,7 @@ from parti_shard.ids import BY_KEY
 from parti_shard.limits import STREAM_WINDOW_BYTES, STREAMS_LEVEL
 from parti_sidecar.app_api import reply_stream
 from parti_sidecar.app_api.reply_stream import ReplyStream
-from parti_sidecar.app_api.unary_sends import SendRequest
+from parti_sidecar.app_api.unary_values import SendRequest
 from parti_sidecar.config.settings import WorkerOrder
 from parti_sidecar.http_worker.event_stream import EventStream
 from tests.parti_sidecar.http_rig import Received, Rig, running

@@ -11,7 +11,7 @@ import pytest
 from parti_http1.connection import Response
 from parti_http1.health import HealthCheck
 from parti_shard.errors import Executed, Reason
-from parti_sidecar.app_api.unary_sends import Outcome
+from parti_sidecar.app_api.unary_values import Outcome
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.http_worker import bridge
 from parti_sidecar.http_worker.attachment import FINISH_MS

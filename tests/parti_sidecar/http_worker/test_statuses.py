@@ -10,7 +10,7 @@ import pytest
 
 from parti_http1.connection import Connection, Response
 from parti_shard.errors import Executed, Reason
-from parti_sidecar.app_api.unary_sends import Outcome
+from parti_sidecar.app_api.unary_values import Outcome
 from parti_sidecar.config.settings import BusyRule
 from parti_sidecar.http_worker.answers import retry_after_ms
 from tests.parti_sidecar.http_rig import failure_of, running

@@ -25,7 +25,8 @@ from parti_server.http.exchange import (
 )
 from parti_shard.errors import Failure, PartiError
 from parti_shard.ids import BY_KEY
-from parti_sidecar.app_api.unary_sends import Outcome, SendRequest, UnarySends
+from parti_sidecar.app_api.unary_sends import UnarySends
+from parti_sidecar.app_api.unary_values import Outcome, SendRequest
 from parti_sidecar.http_api.entities import outcomes
 from parti_sidecar.http_api.entities.requests import PATH
 from parti_sidecar.http_api.live.controls import CONTROLS_OFF, why_not_own_page
