@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from dataclasses import dataclass
+from unittest.mock import Mock
 
 import pytest
 
@@ -45,11 +46,10 @@ class Client:
 
     async def send(self, data: bytes) -> None:
         """Send bytes, and wait until the server has read them."""
-        received, feed = [], self.connection.data_received
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(Connection, "data_received", lambda _, x: (feed(x), received.append(x)))
-            await asyncio.get_running_loop().sock_sendall(self.socket, data)
-            await until(lambda: b"".join(received) == data)
+        spy = Mock(spec=asyncio.Protocol, wraps=self.connection)
+        self.connection._transport.set_protocol(spy)
+        await asyncio.get_running_loop().sock_sendall(self.socket, data)
+        await until(lambda: b"".join(x.args[0] for x in spy.data_received.call_args_list) == data)
 
     async def read(self) -> bytes:
         async with asyncio.timeout(30):

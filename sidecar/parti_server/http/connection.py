@@ -11,17 +11,15 @@ import asyncio
 import math
 from collections import Counter
 from collections.abc import Coroutine
-from contextlib import aclosing
 from dataclasses import dataclass, field
 from enum import IntEnum, auto
 from http import HTTPStatus
-from typing import Any, Protocol, cast
+from typing import Any, Final, Protocol, cast
 
 from parti_server.http.events import KEEP_ALIVE, KEEP_ALIVE_S
 from parti_server.http.exchange import (
     HttpRequest,
     HttpResponse,
-    Pieces,
     failure_response,
 )
 from parti_server.http.local_callers import is_loopback, is_relayed
@@ -35,7 +33,9 @@ UNANSWERED_BYTES_MAX = 64 << 20  # limit of buffered request bytes per client gr
 UNREAD_BODIES_MAX = 64  # limit of a group's unread responses, in multiples of the largest body
 OTHER_ROUTE = "other"  # unknown paths share one metric label, to bound cardinality
 
-_STATUS_LINES = {each.value: f"HTTP/1.1 {each.value} {each.phrase}\r\n" for each in HTTPStatus}
+_STATUS_LINES: Final = {
+    each.value: f"HTTP/1.1 {each.value} {each.phrase}\r\n" for each in HTTPStatus
+}
 _NO_ROOM = Failure(
     Reason.OVERLOADED,
     Executed.NO,
@@ -61,15 +61,15 @@ class Input(IntEnum):
     EOF = auto()
 
 
-_NEXT_STATES = {
+_NEXT_STATES: Final[dict[State, tuple[State, ...]]] = {
     State.NEW: (State.READY,),
     State.READY: (State.HANDLING, State.HANDLING_LAST),
     State.HANDLING: (State.READY, State.HANDLING_LAST),
     State.HANDLING_LAST: (State.FINISHED,),
     State.FINISHED: (),
 }
-_HANDLING = (State.HANDLING, State.HANDLING_LAST)
-_CLOSING = (State.HANDLING_LAST, State.FINISHED)
+_HANDLING: Final = (State.HANDLING, State.HANDLING_LAST)
+_CLOSING: Final = (State.HANDLING_LAST, State.FINISHED)
 
 
 @dataclass(slots=True)
@@ -119,7 +119,7 @@ class Connection(asyncio.Protocol):
         self._method = ""  # the HTTP method of the request that is being answered
         self._advancing = False  # guards `_advance` against re-entry
         self._counted_bytes = 0
-        self._blocked: asyncio.Event | None = None  # present while writing is paused
+        self.blocked: asyncio.Event | None = None  # present while writing is paused
         self._streaming: asyncio.Task[None] | None = None
         self._unread_bytes = 0  # the size of the write buffer when the wait for the reader began
         self._stall_s = 0.0  # `HttpResponse.stall_s`, while a `Streaming` handler writes the body
@@ -127,7 +127,7 @@ class Connection(asyncio.Protocol):
     @property
     def is_idle(self) -> bool:
         """Whether the connection is idle or has only an incomplete request."""
-        return self._state not in _HANDLING and self._blocked is None
+        return self._state not in _HANDLING and self.blocked is None
 
     @property
     def is_writing(self) -> bool:
@@ -146,10 +146,10 @@ class Connection(asyncio.Protocol):
         """
         if 0 < self._transport.get_write_buffer_size() < self._unread_bytes:
             self._await_reader()
-        elif self._stall_s and self._blocked is None:
+        elif self._stall_s and self.blocked is None:
             self.deadline = self._now() + KEEP_ALIVE_S
             self._transport.write(KEEP_ALIVE)
-        elif self._state is State.READY and self._blocked is None and self._reader.within_request:
+        elif self._state is State.READY and self.blocked is None and self._reader.within_request:
             text = (
                 f"408 a request head may take {REQUEST_TIMEOUT_S:g} s, and a body pause as long\n"
             )
@@ -182,7 +182,7 @@ class Connection(asyncio.Protocol):
         reader.feed(data)
         if not reader.requests:
             self._part_received(body_has_grown=len(reader.body) > body_bytes)
-        if self._state not in _HANDLING and self._blocked is None:
+        if self._state not in _HANDLING and self.blocked is None:
             self._advance()
         elif self._input is Input.OPEN:
             self._input = Input.PAUSED
@@ -198,7 +198,7 @@ class Connection(asyncio.Protocol):
         return True
 
     def pause_writing(self) -> None:
-        self._blocked = asyncio.Event()
+        self.blocked = asyncio.Event()
         self._await_reader()
         unread, server = self._callers.unread, self._server
         unread[self] = self._unread_bytes
@@ -210,7 +210,7 @@ class Connection(asyncio.Protocol):
     def resume_writing(self) -> None:
         self._callers.unread.pop(self, None)
         self._unread_bytes = 0
-        blocked, self._blocked = self._blocked, None
+        blocked, self.blocked = self.blocked, None
         if blocked is not None:
             blocked.set()
         if self._state in _HANDLING:
@@ -244,7 +244,7 @@ class Connection(asyncio.Protocol):
         reader = self._reader
         if self._state not in _HANDLING and reader.within_request:
             deadline = self._now() + REQUEST_TIMEOUT_S
-            is_extended = body_has_grown and self._blocked is None
+            is_extended = body_has_grown and self.blocked is None
             self.deadline = deadline if is_extended else min(self.deadline, deadline)
         is_large = len(reader.body) > HEAD_BYTES_MAX
         if is_large and self._callers.unanswered_bytes > UNANSWERED_BYTES_MAX:
@@ -261,7 +261,7 @@ class Connection(asyncio.Protocol):
         """
         reader, transport = self._reader, self._transport
         self._advancing = True
-        while self._state not in _HANDLING and self._blocked is None and not transport.is_closing():
+        while self._state not in _HANDLING and self.blocked is None and not transport.is_closing():
             if reader.requests and self._state is State.READY:
                 request, more = reader.requests.popleft()
                 self._move_to(State.HANDLING if more else State.HANDLING_LAST)
@@ -315,7 +315,7 @@ class Connection(asyncio.Protocol):
         last, is_head = self._state is State.HANDLING_LAST, self._method == "HEAD"
         head = _head(response, last=last)
         self._transport.write(head if is_head else head + response.body)
-        if response.stall_s and not is_head:
+        if self.has_open_body(response):
             self._stall_s, self.deadline = response.stall_s, self._now() + KEEP_ALIVE_S
             return
         self._move_to(State.FINISHED if last else State.READY)
@@ -323,7 +323,7 @@ class Connection(asyncio.Protocol):
 
     def _answered(self) -> None:
         if (
-            self._blocked is None
+            self.blocked is None
             and self._state not in _HANDLING
             and not self._transport.is_closing()
         ):
@@ -331,35 +331,33 @@ class Connection(asyncio.Protocol):
             if not self._advancing:
                 self._advance()
 
-    def serve(self, pieces: Pieces) -> None:
-        """Answer the request that was dispatched last with a handler's response and its body."""
-        self._streaming = self._server.spawn(self._serve(pieces))
+    # -- streamed responses
 
-    async def _serve(self, pieces: Pieces) -> None:
-        async with aclosing(pieces):
-            response = await anext(pieces)
-            assert isinstance(response, HttpResponse), "the response comes first"
-            if response.stall_s and self._method != "HEAD":
-                self.respond(response)
-                await self._write_body(pieces)
-                return
+    def serve(self, work: Coroutine[Any, Any, None]) -> None:
+        """Answer the last request in a task, which is cancelled if the client leaves."""
+        self._streaming = self._server.spawn(work)
+
+    def has_open_body(self, response: HttpResponse) -> bool:
+        """Return whether pieces follow this response, until `end_body`."""
+        return bool(response.stall_s) and self._method != "HEAD"
+
+    def respond_whole(self, response: HttpResponse) -> None:
+        """End the work of `serve` with a response that no pieces follow."""
         self._streaming = None
         self.respond(response)
 
-    async def _write_body(self, pieces: Pieces) -> None:
-        """Write an open-ended body, and close the connection once the client has read it."""
-        try:
-            async for piece in pieces:
-                if self._transport.is_closing():
-                    break
-                self._transport.write(cast("bytes", piece))
-                del piece  # no limit counts it once it is written
-                if self._blocked is not None:
-                    await self._blocked.wait()
-        finally:
-            self._await_reader()
-            self._streaming, self._stall_s = None, 0.0
-            self._transport.close()
+    def write_piece(self, piece: bytes) -> bool:
+        """Write a part of an open-ended body; return False if the connection is closing."""
+        if self._transport.is_closing():
+            return False
+        self._transport.write(piece)
+        return True
+
+    def end_body(self) -> None:
+        """Close the connection once the client has read the open-ended body."""
+        self._await_reader()
+        self._streaming, self._stall_s = None, 0.0
+        self._transport.close()
 
 
 def _head(response: HttpResponse, *, last: bool) -> bytes:

@@ -20,7 +20,7 @@ from collections import Counter
 from collections.abc import Coroutine, Mapping
 from contextlib import aclosing
 from http import HTTPStatus
-from typing import Any
+from typing import Any, cast
 
 from parti_common.logs import event
 from parti_common.net.addresses import join_address, split_address
@@ -157,7 +157,7 @@ class HttpServer:
             except Exception as error:  # noqa: BLE001 - logged; the client gets a 500
                 respond(_crashed(request, error))
         elif isinstance(handler, Streaming):
-            connection.serve(_logged(handler.serve(request), request))
+            connection.serve(_stream(_logged(handler.serve(request), request), connection))
         else:
             self.spawn(_run(handler, request, connection))
 
@@ -194,7 +194,31 @@ async def _run(handler: Opener, request: HttpRequest, connection: Connection) ->
     if isinstance(response, HttpResponse):
         connection.respond(response)
     else:
-        connection.serve(_logged(response, request))
+        connection.serve(_stream(_logged(response, request), connection))
+
+
+async def _stream(pieces: Pieces, connection: Connection) -> None:
+    """Write a handler's response and its body. It waits after a cancellation, so it stays plain."""
+    async with aclosing(pieces):
+        response = await anext(pieces)
+        assert isinstance(response, HttpResponse), "the response comes first"
+        if connection.has_open_body(response):
+            connection.respond(response)
+            await _write_body(pieces, connection)
+            return
+    connection.respond_whole(response)
+
+
+async def _write_body(pieces: Pieces, connection: Connection) -> None:
+    try:
+        async for piece in pieces:
+            if not connection.write_piece(cast("bytes", piece)):
+                break
+            del piece  # no limit counts it once it is written
+            if connection.blocked is not None:
+                await connection.blocked.wait()
+    finally:
+        connection.end_body()
 
 
 async def _logged(pieces: Pieces, request: HttpRequest) -> Pieces:
