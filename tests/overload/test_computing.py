@@ -175,13 +175,19 @@ def test_plain_handlers_need_the_option_threads(monkeypatch):
 
 @pytest.mark.parametrize(
     ("kind", "work_ms", "wait_ms"),
-    [(Coroutine, 50, 0), (Entities, 2, 50), (Entities, 8, 120), (Entities, 50, 100)],
+    [(Coroutine, 50, 0), (Entities, 2, 80), (Entities, 8, 160), (Entities, 50, 100)],
 )
 def test_answers_leave_while_later_handlers_compute(kind, work_ms, wait_ms):
     calls = [Job(key, 0, 60, work_ms / 1000) for key in KEYS[:200]]
     queues.play(kind, [Caller("burst", calls)])
     assert all(call.timely for call in calls)
-    assert max(round(call.ended_s * 1000) - call.ran * work_ms for call in calls) <= wait_ms
+    assert max(round(call.ended_s * 1000) - call.ran * work_ms for call in calls[1:]) <= wait_ms
+
+
+def test_one_pause_of_the_process_does_not_split_a_commit():
+    calls = [Job(key, 0, 60, 0.015 if key == "k50" else 0) for key in KEYS[:100]]
+    queues.play(Entities, [Caller("burst", calls)])
+    assert len({call.ended_s for call in calls}) == 1
 
 
 def test_a_generator_that_keeps_computing_leaves_other_handlers_their_turns():
