@@ -122,6 +122,24 @@ class Stamped:
     first: Appointment
     x: list[int]
     def __post_init__(self): self.x.append(1)
+class Early(pydantic.BaseModel):
+    parts: list["Late"]
+class Late(Room): pass
+Bound = TypeVar("Bound", bound=Room)
+class Floor(pydantic.BaseModel, Generic[Bound]):
+    room: Bound
+class Open(pydantic.BaseModel, extra="allow"):
+    __pydantic_extra__: dict[str, Room]
+@pydantic.dataclasses.dataclass
+class Desk:
+    x: int = pydantic.Field(1, gt=0, alias="number")
+class Office(pydantic.BaseModel):
+    desk: Desk
+@dataclass
+class Box(Generic[T]):
+    item: T
+@dataclass
+class Crate(Box[T]): pass
 def ten(): return Appointment(at(10))
 """
 
@@ -140,6 +158,11 @@ def ten(): return Appointment(at(10))
         ("Day", "Day(first=ten())", "row.rooms[0].x = 0", "greater than 0"),
         ("Day", "Day(first=ten())", "row.first.x = at(3)", "refused"),
         ("pydantic.BaseModel", "Room()", "row.x = 0", "greater than 0"),
+        ("Early", "Early(parts=[Late()])", "row.parts[0].x = 0", "greater than 0"),
+        ("Floor", "Floor(room=Room())", "row.room.x = 0", "greater than 0"),
+        ("Open", "Open(room=Room())", "row.room.x = 0", "greater than 0"),
+        ("Office", "Office(desk=Desk())", "row.desk.x = 0", "greater than 0"),
+        ("Box[Appointment]", "Crate(ten())", "row.item.x = at(3)", "refused"),
         ("Stamped", "Stamped(ten(), [])", "row.first.x = at(3)", "refused"),
     ],
 )

@@ -85,11 +85,12 @@ class Judge(NamedTuple):
     def _record(
         self, record: Any, option: Option, path: Path, *, in_model: bool = False
     ) -> Verdict:
+        parts = _parts(record, option, path)
         if type(record) is not option.cls:
             option = options(type(record))[0]
         by_pydantic = in_model or records.is_model(option.cls)
         judge = self._in_model if by_pydantic else self.verdict
-        found = _joined([judge(*x) for x in _parts(record, option, path)])
+        found = _joined([judge(*x) for x in parts])
         run: Check = partial(_run_hooks, record)
         if by_pydantic and not found.refused:
             run = partial(_run_pydantic, record, option)
@@ -102,16 +103,20 @@ class Judge(NamedTuple):
             if found.valid or not found.refused:
                 found.valid.append(_identity(record))
         elif self.only_types:
-            found = _joined([self.verdict(*x) for x in _parts(record, option, path)])
+            found = _joined([self.verdict(*x) for x in parts])
             found.valid.append(_identity(record))
         else:
             found.refused.append(Refusal(path, _identity(record), check))
         return found
 
     def _in_model(self, value: Any, hint: Any, path: Path) -> Verdict:
-        """Judge the records in a model's field. pydantic checks all else, but trusts instances."""
+        """Judge the records in a model's field. pydantic checks all else, but trusts instances.
+
+        Where the annotation tells nothing, the value's class counts: pydantic may know more, as
+        for a forward reference or the bound of a type variable.
+        """
         found = []
-        for option in _choices(value, hint):
+        for option in _choices(value, hint) or _choices(value, type(value)):
             if type(value) is option.cls and records.is_model(option.cls):
                 found.append(self.verdict(value, option.cls, path))
             elif _is_record(value):
@@ -151,17 +156,26 @@ def _choices(value: Any, hint: Any) -> list[Option]:
 
 def _parts(value: Any, option: Option, path: Path) -> list[tuple[Any, Any, Path]]:
     """Return the fields of a record or the items of a container, with annotations and paths."""
+    if _is_record(value):
+        hints = _by_key(value, _field_hints(type(value), option))
+        return [(x, hints.get(key, Any), (*path, key)) for key, x in _held(value).items()]
     if (declared := records.fields(option.cls)) is not None:
         hints = records.field_hints(option)
-        held = value if isinstance(value, dict) else _by_key(value, _fields(value))
         return [
-            (held[x.key], hints[y], (*path, x.key)) for y, x in declared.items() if x.key in held
+            (value[x.key], hints[y], (*path, x.key)) for y, x in declared.items() if x.key in value
         ]
     if isinstance(value, dict):
         key_hint, hint, named = entry_hints(option)
         keys = [(key, key_hint, path) for key in value]
         return keys + [(x, named.get(key, hint), (*path, key)) for key, x in value.items()]
     return [(*pair, path) for pair in zip(value, item_hints(option), strict=False)]
+
+
+def _field_hints(cls: type, option: Option) -> dict[str, Any]:
+    """Return a class's annotations. Those that it inherits keep the arguments of a `Base[Row]`."""
+    own, base = (records.field_hints(options(x)[0]) for x in (cls, option.cls))
+    given = records.field_hints(option)
+    return {x: given[x] if x in base and base[x] == hint else hint for x, hint in own.items()}
 
 
 def _has_shape(container: Any, option: Option) -> bool:
@@ -185,9 +199,13 @@ def _fields(record: Any) -> dict[str, Any]:
     return {x: y for x in names if (y := getattr(record, x, msgspec.UNSET)) is not msgspec.UNSET}
 
 
+def _held(record: Any) -> dict[str, Any]:
+    return _by_key(record, _fields(record)) | (getattr(record, records.EXTRA, None) or {})
+
+
 def _by_key(record: Any, values: dict[str, Any]) -> dict[str, Any]:
     declared = records.fields(type(record)) or {}
-    return {declared[name].key: value for name, value in values.items()}
+    return {x.key: values[name] for name, x in declared.items() if name in values}
 
 
 # -- checks, which give copies to validators, because those may change what they get
@@ -216,7 +234,10 @@ def _run_hooks(record: Any) -> None:
 
 
 def _run_pydantic(record: Any, option: Option) -> None:
-    given = _by_key(record, _fields(record)) | (getattr(record, records.EXTRA, None) or {})
+    given = _held(record)
+    if not records.is_model(option.cls):  # pydantic's dataclasses have aliases too
+        declared = getattr(record, "__pydantic_fields__", {})
+        given = {getattr(declared.get(x), "alias", None) or x: y for x, y in given.items()}
     is_root = getattr(record, "__pydantic_root_model__", False)
     _adapter(option.hint).validate_python(copy.deepcopy(record.root if is_root else given))
 
