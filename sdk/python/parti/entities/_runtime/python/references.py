@@ -30,14 +30,17 @@ def refers_to(
 
     `holders` returns coroutines and parti's own containers, which no attribute refers to.
     """
-    wanted = {at for at, one in objects.items() if counts(one)}
-    if not wanted:
+
+    def any_counts(ids: Iterable[int]) -> bool:
+        return any(counts(objects[at]) for at in ids if at in objects)
+
+    if not any_counts(objects):
         return False
     items_max = ITEMS_MAX + _ITEMS_PER_OBJECT * len(objects)
     is_small = _collect({}, [value], items_max, _is_searched)
-    if not is_small and wanted.isdisjoint(_exposed(value, objects, holders(), items_max)):
+    if not is_small and not any_counts(_exposed(value, objects, holders(), items_max)):
         return False
-    return not wanted.isdisjoint(reachable([value]))
+    return any_counts(reachable([value]))
 
 
 def _exposed(value: Any, objects: Objects, holders: list[Any], items_max: int) -> set[int]:
