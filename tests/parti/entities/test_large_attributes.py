@@ -1,6 +1,7 @@
 """A large private attribute is not searched repeatedly, and is treated like a small one."""
 
 import asyncio
+import contextvars
 import random
 from collections import deque
 from dataclasses import dataclass, field
@@ -140,7 +141,7 @@ async def test_a_single_reference_in_the_middle_shows_no_unsaved_change(box, cod
 
 @pytest.mark.slow_cases
 @pytest.mark.parametrize("end", ["eviction", "rollback"])
-@pytest.mark.parametrize("origin", ["library", "shared method", "other code"])
+@pytest.mark.parametrize("origin", ["library", "context", "shared method", "other code", "nested"])
 async def test_a_task_in_a_large_attribute_is_cancelled(box, origin, end):
     source = "async def wait(event): await event.wait()"
     exec(compile(source, "site-packages/library/wait.py", "exec"), vars(SHARED))
@@ -148,10 +149,15 @@ async def test_a_task_in_a_large_attribute_is_cancelled(box, origin, end):
     if origin == "library":
         task = "asyncio.create_task(SHARED.wait(SHARED.resume))"
         await SHARED.tenant.run(f"self._cache[10_000].append({task})")
+    elif origin == "context":
+        SHARED.context = contextvars.Context()
+        task = "asyncio.create_task(pause(), context=SHARED.context)"
+        await SHARED.tenant.run(f"self._cache[10_000].append({task})")
     elif origin == "shared method":
         await SHARED.tenant.start()
     else:
-        SHARED.cache[0] = asyncio.create_task(pause())
+        task = asyncio.create_task(pause())
+        SHARED.cache.update({0: {"tasks": [task]}} if origin == "nested" else {100: task})
         bucket.append(asyncio.create_task(pause()))
     if end == "eviction":
         await box.advance(301)
