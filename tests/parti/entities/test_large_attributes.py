@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 import random
+import weakref
 from collections import deque
 from dataclasses import dataclass, field
 from types import SimpleNamespace
@@ -73,6 +74,14 @@ class Tenant(parti.Entity):
         exec(code, {"self": self, "page": page, "bucket": bucket}, {})
         await pause()
         raise parti.EntityError
+
+    async def ignore(self, page: Page) -> None:
+        SHARED.given.append(weakref.ref(page))
+
+    @parti.shared
+    async def linger(self) -> None:
+        SHARED.given.append(weakref.ref(self.pages[0]))
+        await pause()
 
     async def run(self, code: str) -> None:
         exec(code)
@@ -165,6 +174,32 @@ async def test_a_task_in_a_large_attribute_is_cancelled(box, origin, end):
         with pytest.raises(parti.EntityError):
             await SHARED.tenant.run("self.pages.clear(); raise parti.EntityError")
     assert bucket[0].cancelling()
+
+
+@pytest.mark.slow
+async def test_a_finished_task_causes_no_search(box):
+    await SHARED.tenant.run("asyncio.create_task(asyncio.sleep(0), context=contextvars.Context())")
+    SHARED.cache.searches = 0
+    await box.advance(301)
+    assert SHARED.cache.searches == 0
+
+
+@pytest.mark.slow
+async def test_arguments_and_the_copies_of_readers_are_freed(box):
+    SHARED.given = []
+    read = asyncio.ensure_future(SHARED.tenant.linger())
+    await SHARED.paused.wait()
+    for _ in range(8):
+        await SHARED.tenant.ignore(Page())
+    assert not any(x() for x in SHARED.given[1:-3])
+    SHARED.resume.set()
+    await read
+    assert not any(x() for x in SHARED.given)
+
+
+def test_a_large_attribute_that_is_part_of_the_fields_refers_to_them():
+    objects = reachable([large := [0] * (2 * ITEMS_MAX)])
+    assert refers_to(large, objects, is_mutable, lambda: [large])
 
 
 def generated(rng):

@@ -2,9 +2,11 @@
 
 import itertools
 
+import msgspec
 import pytest
 
 import parti
+from parti.entities._model.values.codec import Codec
 from parti.entities.testing import Sandbox
 from tests.parti.entities.validated import STYLES, SUBJECTS, book
 
@@ -140,6 +142,14 @@ class Box(Generic[T]):
     item: T
 @dataclass
 class Crate(Box[T]): pass
+class Signed(pydantic.BaseModel):
+    first: Appointment
+    x: Any
+    def model_post_init(self, _): self.x.append(1)
+class Either(pydantic.BaseModel):
+    parts: list[int] | list[Room]
+Name = Annotated[str, msgspec.Meta(min_length=1)]
+Several = Annotated[list[Appointment], msgspec.Meta(min_length=2)]
 def ten(): return Appointment(at(10))
 """
 
@@ -163,6 +173,10 @@ def ten(): return Appointment(at(10))
         ("Open", "Open(room=Room())", "row.room.x = 0", "greater than 0"),
         ("Office", "Office(desk=Desk())", "row.desk.x = 0", "greater than 0"),
         ("Box[Appointment]", "Crate(ten())", "row.item.x = at(3)", "refused"),
+        ("Either", "Either(parts=[Room()])", "row.parts[0].x = 0", "greater than 0"),
+        ("dict[Name, Appointment]", "{'a': ten()}", "row[''] = ten()", ">= 1"),
+        ("Several", "[ten(), ten()]", "row.pop()", ""),
+        ("Signed", "Signed(first=ten(), x=[])", "row.first.x = at(3)", "refused"),
         ("Stamped", "Stamped(ten(), [])", "row.first.x = at(3)", "refused"),
     ],
 )
@@ -175,6 +189,33 @@ async def test_constraints_beside_such_a_record_still_hold(hint, valid, edit, ca
             assert not await is_served(one.run, turn, cause)
             await box.restart()
             assert await one.saved() == [repr(eval(valid, vars(module))), ""]
+
+
+@pytest.mark.slow
+async def test_an_expired_record_excuses_no_constraint_of_the_model_around_it():
+    with book("Day", more=CONSTRAINED) as module:
+        async with Sandbox(module.Book, partitions=1) as box:
+            one = box.entity(module.Book, "a")
+            await one.run("self.rows['a'] = Day(first=ten())")
+            module.EXPIRED.append(module.at(10))
+            await one.run("self.rows['a'].x = 2")
+            assert not await is_served(one.run, "self.rows['a'].x = 0", "greater than 0")
+
+
+def test_the_receiver_judges_an_exact_form_itself():
+    with book("Appointment", error="ValueError") as module:
+        codec = Codec(module.Appointment, "row")
+        sent = codec.send(module.Appointment(module.at(10)), checked=True)
+        module.EXPIRED.append(module.at(10))
+        with pytest.raises(msgspec.ValidationError, match="refused"):
+            codec.receive(*sent, msgpack=True)
+
+
+def test_a_saved_model_must_still_have_its_types():
+    with book("Around", "model") as module:
+        row = module.changed(module.Around(parts=[module.Appointment(x=module.at(10))]), None)
+        with pytest.raises(msgspec.ValidationError, match="int"):
+            Codec(module.Around, "row").forms(row, accepted=None)
 
 
 PARSED = """
