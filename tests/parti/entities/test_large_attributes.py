@@ -5,6 +5,8 @@ import contextvars
 import random
 import weakref
 from collections import deque
+from collections.abc import AsyncIterator
+from contextlib import aclosing
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 
@@ -191,7 +193,7 @@ async def test_arguments_and_the_copies_of_readers_are_freed(box):
     await SHARED.paused.wait()
     for _ in range(8):
         await SHARED.tenant.ignore(Page())
-    assert not any(x() for x in SHARED.given[1:-3])
+    assert not any(x() for x in SHARED.given[1:])
     SHARED.resume.set()
     await read
     assert not any(x() for x in SHARED.given)
@@ -232,3 +234,30 @@ def test_the_answer_is_that_of_a_full_search(seed):
         outcomes.add((found, cache.searches))
         assert found == any(is_mutable(objects[x]) for x in objects.keys() & reachable([cache]))
     assert outcomes >= {(True, 1), (False, 0)}
+
+
+class Watched(parti.Entity):
+    count: int = 0
+
+    def __init__(self):
+        self._cache = {}
+
+    async def note(self, page: Page) -> None:
+        SHARED.argument = weakref.ref(page)
+        self.count += 1
+
+    @parti.shared
+    async def watch(self) -> AsyncIterator[int]:
+        async for _ in self.changes():
+            yield self.count
+
+
+async def test_a_subscriber_does_not_keep_the_arguments_of_ended_turns():
+    async with Sandbox(Watched) as box:
+        entity = box.entity(Watched, "a")
+        await entity.note(Page())
+        async with aclosing(aiter(entity.watch())) as counts:
+            assert await anext(counts) == 1
+            await entity.note(Page())
+            assert await anext(counts) == 2
+            assert SHARED.argument() is None
