@@ -39,7 +39,7 @@ _MAKE_RULE = re.compile(r"^([a-z][a-z-]*):", re.MULTILINE)
 # project's home, and the sources of the comparison.
 HOSTS_ALLOWED = frozenset(
     {"127.0.0.1", "localhost", "a", "www.apache.org", "keepachangelog.com", "github.com"}
-    | {"docs.restate.dev", "rivet.dev", "developers.cloudflare.com"}
+    | {"docs.restate.dev", "rivet.dev", "docs.ray.io", "developers.cloudflare.com"}
     | {"eslint.org", "opencollective.com", "tidelift.com"}  # donation links in npm's lock files
 )
 
