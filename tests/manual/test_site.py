@@ -64,7 +64,7 @@ async def test_a_reader_finds_an_answer_without_a_network(page: Page) -> None:
 
     await page.goto("index.html")
     assert await page.locator("article img").first.evaluate("image => image.naturalWidth")
-    sections = page.locator(".md-nav--primary .md-nav__item--section > .md-nav__link")
+    sections = page.locator(".md-nav--primary > ul > .md-nav__item--nested > .md-nav__link")
     await expect(sections).to_have_text(SECTIONS)
     await page.get_by_role("button", name="Search").first.click()
     search = page.get_by_placeholder("Search")
@@ -76,7 +76,11 @@ async def test_a_reader_finds_an_answer_without_a_network(page: Page) -> None:
     await page.locator('a[href$="=unschedulable#a-pod-is-not-ready"]').click()
     await expect(page.locator("article h1")).to_contain_text("Troubleshooting")
 
-    await page.locator(".md-nav--primary").get_by_role("link", name="Python API").click()
+    sidebar = page.locator(".md-nav--primary")
+    await expect(sidebar.get_by_role("link", name="Runbooks")).to_be_visible()
+    await expect(sidebar.get_by_role("link", name="Python API")).to_be_hidden()
+    await sections.filter(has_text="Reference").click()
+    await sidebar.get_by_role("link", name="Python API").click()
     await expect(page.locator('.doc-function:has([id="parti.Client.send"])')).to_contain_text("key")
 
     assert [url for url in requests if not url.startswith("http://127.0.0.1:")] == []
