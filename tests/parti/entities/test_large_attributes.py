@@ -2,6 +2,8 @@
 
 import asyncio
 import contextvars
+import gc
+import itertools
 import random
 import weakref
 from collections import deque
@@ -16,6 +18,7 @@ import pytest
 
 import parti
 from parti.entities._model.values.compare import is_mutable, reachable
+from parti.entities._runtime.python.instances import _held_tasks
 from parti.entities._runtime.python.references import ITEMS_MAX, refers_to
 from parti.entities.testing import Sandbox
 from tests.support.seeds import chosen_seeds
@@ -173,6 +176,20 @@ async def test_a_task_in_a_large_attribute_is_cancelled(box, origin, end):
         with pytest.raises(parti.EntityError):
             await SHARED.tenant.run("self.pages.clear(); raise parti.EntityError")
     assert bucket[0].cancelling()
+
+
+async def test_a_task_is_found_in_all_nested_containers_after_collections():
+    hashable = (lambda x: (1, x), lambda x: frozenset([x]), lambda x: x)
+    any_kind = (*hashable, lambda x: {x: 1}, lambda x: {x}, lambda x: deque([x]), lambda x: [x])
+    task = asyncio.current_task()
+    for inner, outer in itertools.product(hashable, any_kind):
+        entity = SimpleNamespace(_cache=({"word": (1, 2)},), _cycle=[])
+        entity._cycle.append(entity._cycle)
+        gc.collect(1)  # which stops tracking the containers that hold only scalars
+        assert _held_tasks(entity) == []
+        entity._cache[0]["task"] = outer(inner(task))
+        gc.collect(1)
+        assert _held_tasks(entity) == [task], entity._cache
 
 
 @pytest.mark.slow

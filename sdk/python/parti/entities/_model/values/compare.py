@@ -150,7 +150,7 @@ def zone_name(moment: datetime | time) -> str | None:
     return None
 
 
-def reachable(values: Iterable[Any], *, into_objects: bool = True) -> dict[int, Any]:
+def reachable(values: Iterable[Any]) -> dict[int, Any]:
     """Return by id all objects that the values hold, except for scalars."""
     found: dict[int, Any] = {}
     pending = list(values)
@@ -161,7 +161,7 @@ def reachable(values: Iterable[Any], *, into_objects: bool = True) -> dict[int, 
         found[id(value)] = value
         if isinstance(value, CONTAINERS):
             pending += [*value, *value.values()] if isinstance(value, dict) else value
-        elif into_objects and records.fields(type(value)) is not None:
+        elif records.fields(type(value)) is not None:
             pending += records.attributes(value).values()
     return found
 
