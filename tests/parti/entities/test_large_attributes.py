@@ -6,7 +6,7 @@ import gc
 import itertools
 import random
 import weakref
-from collections import deque
+from collections import Counter, deque
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 from dataclasses import dataclass, field
@@ -18,6 +18,7 @@ import pytest
 
 import parti
 from parti.entities._model.values.compare import is_mutable, reachable
+from parti.entities._runtime.python import references
 from parti.entities._runtime.python.instances import _held_tasks
 from parti.entities._runtime.python.references import ITEMS_MAX, refers_to
 from parti.entities.testing import Sandbox
@@ -208,6 +209,22 @@ async def test_arguments_and_the_copies_of_readers_are_freed(box):
 def test_a_large_attribute_that_is_part_of_the_fields_refers_to_them():
     objects = reachable([large := [0] * (2 * ITEMS_MAX)])
     assert refers_to(large, objects, is_mutable, lambda: [large])
+
+
+def test_the_items_of_a_large_attribute_are_not_even_listed(monkeypatch):
+    fields, cache, listed, referents = [[]], [0] * (2 * ITEMS_MAX), set(), gc.get_referents
+    monkeypatch.setattr(gc, "get_referents", lambda x: listed.add(id(x)) or referents(x))
+    assert not refers_to(cache, reachable(fields), is_mutable, lambda: [fields])
+    assert id(fields) in listed
+    assert id(cache) not in listed
+
+
+def test_a_reference_that_a_thread_adds_while_counting_hides_no_other(monkeypatch):
+    fields = [[]]
+    cache = [*range(2 * ITEMS_MAX), fields[0]]
+    monkeypatch.setattr(references, "Counter", lambda x: fields.append(fields[0]) or Counter(x))
+    assert refers_to(cache, reachable(fields), is_mutable, lambda: [fields])
+    assert len(fields) == 2
 
 
 def generated(rng):

@@ -7,6 +7,7 @@ import pytest
 
 import parti
 from parti.entities._model.values.codec import Codec
+from parti.entities._model.values.verdicts import Judge
 from parti.entities.testing import Sandbox
 from tests.parti.entities.validated import STYLES, SUBJECTS, book
 
@@ -200,6 +201,11 @@ async def test_an_expired_record_excuses_no_constraint_of_the_model_around_it():
             module.EXPIRED.append(module.at(10))
             await one.run("self.rows['a'].x = 2")
             assert not await is_served(one.run, "self.rows['a'].x = 0", "greater than 0")
+
+
+def test_a_valid_record_excuses_no_dict_in_place_of_the_record_around_it():
+    with book("Stamped", more=CONSTRAINED) as module:
+        assert Judge().verdict({"first": module.ten()}, module.Stamped).refused
 
 
 def test_the_receiver_judges_an_exact_form_itself():
