@@ -190,11 +190,7 @@ def commands() -> str:
 def plugin_commands() -> str:
     """Render the help of `kubectl parti` and of the commands that it does not pass to `parti`."""
     found = _contexts("kubectl parti", plugin)
-    own = [
-        (names, context)
-        for names, context in found
-        if not context.command.context_settings.get("ignore_unknown_options")
-    ]
+    own = [each for each in found if not _is_passed_on(*each)]
     for name, command in DATABASE_COMMANDS.items():
         context = _root(f"kubectl parti entities NAME {name}", command)
         own.append((["kubectl parti entities", name], context))
@@ -257,7 +253,7 @@ def _helps(found: Iterable[tuple[list[str], click.Context]]) -> str:
 
 
 def _help(names: list[str], context: click.Context, shared: dict[str, list[_Help]]) -> str:
-    """Render a command's help, with a link in place of each whole set of shared options."""
+    """Render a command's help, with links in place of shared options and of its subcommands."""
     options = _options(context)
     titles = [title for title, records in shared.items() if options.keys() >= set(records)]
     left_out = [options[record] for title in titles for record in shared[title]]
@@ -266,7 +262,24 @@ def _help(names: list[str], context: click.Context, shared: dict[str, list[_Help
     shown.add_help_option = False
     lines = "\n".join(line.rstrip() for line in shown.get_help(context).splitlines())
     links = "".join(f"\nIt takes the [{x}](#{x.replace(' ', '-')}).\n" for x in titles)
+    head, _, listed = lines.partition("\n\nCommands:\n")  # `parti` keeps its lists by topic
+    if listed and " -" not in names[0]:  # GitHub and the site give "python -m" different anchors
+        lines = head
+        inner = (_link(*each) for each in _below(names, context) if each[1].parent is context)
+        links += f"\nCommands: {', '.join(inner)}.\n"
     return f"## {' '.join(names)}\n\n```text\n{lines}\n```\n{links}"
+
+
+def _link(names: list[str], context: click.Context) -> str:
+    """Return a link to the section that has a subcommand's help."""
+    title = f"parti {names[-1]}" if _is_passed_on(names, context) else " ".join(names)
+    return f"[`{names[-1]}`](#{title.replace(' ', '-')})"
+
+
+def _is_passed_on(names: list[str], context: click.Context) -> bool:
+    """Return whether this is a command of `kubectl parti` that `parti` carries out."""
+    settings = context.command.context_settings
+    return names[0] == "kubectl parti" and bool(settings.get("ignore_unknown_options"))
 
 
 # --- reasons of refusals ----------------------------------------------------------------------
