@@ -123,6 +123,9 @@ def _time(kubectl: Kubectl, lives: dict[str, Life], kind: str, work: Work, image
     pods = durations(list(lives.values()), began_s)
     say(f"{kind}, {work.name}: {seconds:.1f} s")
     if is_first:
+        # After a failed mount, the kubelet can wait over 10 s, which explains a slow round.
+        for event in kubectl.json("events", "--field-selector=reason=FailedMount")["items"]:
+            say(f"  {event['involvedObject']['name']}: {event['message']}")
         return Timing(seconds, pods, Counter())
     time.sleep(REST_S)
     return Timing(seconds, pods, outcomes(kubectl, "client") - before)
