@@ -2,7 +2,7 @@
 
 Real processes run under valgrind, so a busy machine hardly changes the counts. They leave out the
 kernel and cold caches, and overstate large copies: confirm a gain with `tests.bench.against`.
-The count of entity calls is less exact, because their commits form batches by time.
+The count of entity calls is less exact, because the size of their commits varies.
 The counts of a build are kept until its files change.
 """
 

@@ -2,6 +2,10 @@
 
 Ticks are slow, and the remaining idle work is measured and subtracted. Of several windows, the one
 with the median count is used, which leaves out garbage collections.
+
+Valgrind slows a process about a hundredfold, so an entity worker would end its time slices and
+batches early, and would rescan its database after every few calls. In both versions, that worker's
+lease clock, its periodic work and its switching between threads are therefore slowed as much.
 """
 
 from __future__ import annotations
@@ -37,6 +41,17 @@ FIXED_IDS = """
 import runpy, sys, parti_sidecar.process.open_data_dir as disk
 disk._new_member_id = lambda: (3 << 61) + int(sys.argv[sys.argv.index("--name") + 1][1:])
 runpy.run_module("parti_sidecar.main", run_name="__main__")
+"""
+# Unlike a function, the iterators add hardly any instructions to a reading of the clock.
+SLOW_CLOCK = """
+import itertools, operator, runpy, sys, parti_common.clocks as clocks
+readings = iter(clocks.lease_clock_ns, None)
+clocks.lease_clock_ns = map(operator.floordiv, readings, itertools.repeat(100)).__next__
+sys.setswitchinterval(sys.getswitchinterval() * 100)
+from parti.entities import _limits as limits
+for name in vars(limits).keys() & {"TIDY_EVERY_S", "AWAITING_EVERY_S"}:
+    vars(limits)[name] *= 100
+runpy.run_module("tests.bench.entities.workers", run_name="__main__", alter_sys=True)
 """
 
 
@@ -125,13 +140,13 @@ def python(launcher: Launcher) -> Started:
 
 def entities(launcher: Launcher) -> Started:
     url = f"sqlite:///{launcher.folder}/entities.db"
-    worker = [*launcher.counted, "-m", "tests.bench.entities.workers", "entities", url]
+    worker = [*launcher.counted, "-c", SLOW_CLOCK, "entities", url]
     cluster = launcher.cluster(launcher.counted, worker=worker)
     _, run = launcher.sender(launcher.python, "entities", cluster)
-    run(8)
+    run(32)  # SQLite has prepared its statements
     member = cluster.member("m1")
     pids = {"sidecar": member.sidecar.pid, "worker": member.worker.pid}
-    return pids, {"64 entity calls at once": Load(run, 64)}
+    return pids, {"64 entity calls at once": Load(run, 32)}
 
 
 PARTS = {part.__name__: part for part in (sidecars, tls, python, entities)}
