@@ -20,7 +20,7 @@ from unittest.mock import patch
 import parti
 from parti import _values
 from parti._runtime.waiting import Expiry, give_up_ms
-from parti._serving import lanes, shedding
+from parti._serving import intake, lanes, shedding
 from parti._serving.assignment_state import SERVING, Assignment
 from parti._serving.intake import Intake
 from parti._serving.lineage import Lineage
@@ -65,6 +65,7 @@ def play(kind, callers):
         clocks = (
             (_values, "lease_clock_ns", lambda: round(loop.time() * 1000) * 1_000_000),
             (lanes, "lease_clock_ns", lambda: now_ms() * 1_000_000),
+            (intake, "lease_clock_ns", lambda: now_ms() * 1_000_000),
             (shedding, "perf_counter", loop.time),
             (time, "monotonic", loop.time),
             (random, "random", random.Random(0).random),  # the jitter of repeats

@@ -12,7 +12,7 @@ import parti
 from parti import _client, _values
 from parti import _limits as limits
 from parti._runtime.waiting import ShedError
-from parti._serving import lanes, shedding
+from parti._serving import intake, lanes, shedding
 from parti.entities._runtime.turn_lock import TurnLock
 from parti.entities.testing import Sandbox
 from parti_common.clocks import lease_clock_ns
@@ -40,6 +40,7 @@ def clock(monkeypatch):
     clock = Clock()
     monkeypatch.setattr(_values, "lease_clock_ns", clock.now_ns)
     monkeypatch.setattr(lanes, "lease_clock_ns", clock.now_ns)
+    monkeypatch.setattr(intake, "lease_clock_ns", clock.now_ns)
     monkeypatch.setattr(shedding, "perf_counter", lambda: clock.now_ns() / 1e9)
     return clock
 

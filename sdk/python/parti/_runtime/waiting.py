@@ -47,19 +47,19 @@ class Expiry:
     `sweep` gets the time, refuses the messages that are due, and returns when the next one is.
     """
 
-    __slots__ = ("_due_ms", "_rest_until_ms", "_sweep", "_timer")
+    __slots__ = ("_rest_until_ms", "_sweep", "_timer", "due_ms")
 
     def __init__(self, sweep: Callable[[int], float]) -> None:
         self._sweep = sweep
-        self._due_ms = math.inf
+        self.due_ms = math.inf
         self._rest_until_ms = 0
         self._timer: asyncio.TimerHandle | None = None
 
     def expect(self, due_ms: float) -> None:
         """Sweep at this time, unless an earlier sweep is scheduled."""
-        if due_ms < self._due_ms:
+        if due_ms < self.due_ms:
             self.cancel()
-            self._due_ms = due_ms
+            self.due_ms = due_ms
             after_ms = max(due_ms, self._rest_until_ms) - boottime_ms() + 1
             self._timer = asyncio.get_running_loop().call_later(after_ms / 1000, self._run)
 
@@ -67,7 +67,7 @@ class Expiry:
         """Stop the timer."""
         if self._timer is not None:
             self._timer.cancel()
-        self._due_ms, self._timer = math.inf, None
+        self.due_ms, self._timer = math.inf, None
 
     def _run(self) -> None:
         self.cancel()
