@@ -53,15 +53,13 @@ async def test_a_runner_that_is_cancelled_at_any_moment_leaves_no_lane_behind() 
                 task.cancel()
 
     async with serving("fake", handle) as setup:
-        assignments = setup.worker._attachment.assignments
-        deliver = assignments.deliver
+        ownership = setup.worker._ownership
 
-        def deliver_and_cancel_once(arrays: object) -> None:
-            assignments.deliver = deliver
-            deliver(arrays)
-            cancel_runners()
+        def cancel_after_this_frame(*_: object) -> None:
+            ownership.check_key = None
+            asyncio.get_running_loop().call_soon(cancel_runners)  # before a runner's first step
 
-        assignments.deliver = deliver_and_cancel_once
+        ownership.check_key = cancel_after_this_frame
         sends = [setup.client.send(key="k", payload=x, timeout=20) for x in "abc"]
         assert [reply.payload for reply in await asyncio.gather(*sends)] == [b"a", b"b", b"c"]
 

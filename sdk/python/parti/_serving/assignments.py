@@ -37,7 +37,6 @@ from parti._serving.owned_partition import OwnedPartition
 from parti._serving.partition_tasks import PartitionTask
 from parti._serving.preparations import Ahead, AsyncPrepare, Preparations
 from parti._values import Message, WorkerCounts
-from parti_common.streams.packed_types import Messages
 from parti_proto import app_pb2
 
 logger = logging.getLogger("parti.worker")
@@ -135,7 +134,7 @@ class Assignments:
         self._outbox = outbox
         self._runners = runners
         self._concurrency: Concurrency = concurrency
-        self._intake = Intake(self.by_partition, outbox, runners, concurrency, credits_max)
+        self.intake = Intake(self.by_partition, outbox, runners, concurrency, credits_max)
 
     def assign(self, order: app_pb2.Assign) -> None:
         """Start an epoch of a partition, once its previous epoch is released."""
@@ -186,17 +185,13 @@ class Assignments:
     def cut_all(self) -> None:
         """Cut off all epochs, because the attachment has ended."""
         self.preparations.close()
-        self._intake.expiry.cancel()
+        self.intake.expiry.cancel()
         for assignment in list(self.by_partition.values()):
             self._end(assignment, cut=True)
 
     def close(self) -> None:
         """Refuse new assignments; the sidecar revokes the existing ones."""
         self.closing = True
-
-    def deliver(self, arrays: Messages) -> None:
-        """Put the messages of a frame into their lanes."""
-        self._intake.deliver(arrays, self._ownership.check_key)
 
     def _find(self, partition: int, epoch: int) -> Assignment | None:
         assignment = self.by_partition.get(partition)

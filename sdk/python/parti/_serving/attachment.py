@@ -53,6 +53,9 @@ class Attachment:
         self.assignments = Assignments(
             ownership, self.outbox, self.runners, concurrency, hello.credits, self._wake
         )
+        self._intake = self.assignments.intake
+        self._preparations = self.assignments.preparations
+        self._memory = self.assignments.memory_outbox
         self._ownership = ownership
         self._threads = threads
         self._hello = hello
@@ -61,11 +64,10 @@ class Attachment:
         self._done = False  # the worker has sent DONE
         self._late: asyncio.TimerHandle | None = None
         self._clock = SidecarClock()
-        self._checks_wanted = asyncio.Event()
-        self._checks_every_s = 0.0
+        self._checks_every_s: asyncio.Future[float] = asyncio.get_running_loop().create_future()
 
-    async def serve(self, sidecar: Sidecar, on_welcome: Callable[[], None]) -> None:
-        """Serve until all partitions are handed over; raise if the stream ends earlier."""
+    def start(self, sidecar: Sidecar, on_welcome: Callable[[], None]) -> set[asyncio.Task[None]]:
+        """Start the tasks. When one ends, the caller ends the others and calls `end`."""
         self._on_welcome = on_welcome
         first = app_pb2.WorkerFrame(hello=self._hello).SerializeToString()
         kind = stream_pb2.APP_STREAM_KIND_WORKER
@@ -82,23 +84,28 @@ class Attachment:
         if self._ownership.report_feeds is not None:
             tasks.add(asyncio.ensure_future(self._ownership.report_feeds(self.outbox)))
         if self._ownership.health.by_name:
-            tasks.add(asyncio.ensure_future(self._report_health()))
+            checks = self._ownership.health.report_if_wanted(self.outbox, self._checks_every_s)
+            tasks.add(asyncio.ensure_future(checks))
+        return tasks
+
+    def end(self) -> None:
+        """Cut off all assignments."""
+        self.assignments.cut_all()
+        self.runners.close()
+        # Drop the unsent replies, because only the garbage collector frees an attachment.
+        while self.outbox.take() is not None:
+            pass
+
+    def conclude(self, task: asyncio.Future[None]) -> None:
+        """Raise a finished task's error, unless it is the end of the stream after the handover."""
         try:
-            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.wait(tasks)
-            self.assignments.cut_all()
-            self.runners.close()
-            # Drop the unsent replies, because only the garbage collector frees an attachment.
-            while self.outbox.take() is not None:
-                pass
-        for task in done:
-            self._conclude(task)
+            task.result()
+        except PartiError:
+            if not self._handed_over():
+                raise
 
     def close(self, within_s: float | None) -> None:
-        """Ask the sidecar to revoke all partitions; `serve` returns once they are released.
+        """Ask the sidecar to revoke all partitions; the stream ends once they are released.
 
         `within_s` is how long the worker will wait for that; None means without a limit.
         """
@@ -115,15 +122,14 @@ class Attachment:
             raise UnknownOutcome("the first frame has no welcome", Reason.MALFORMED_FRAME)
         transport.check_welcome(frame.welcome)
         self.runners.payload_bytes_max = frame.welcome.payload_bytes_max
-        self.assignments.memory_outbox.bytes_max = frame.welcome.memory_bytes_max
+        self._memory.bytes_max = frame.welcome.memory_bytes_max
         self.outbox.packed = frame.welcome.packed
         self._ownership.cluster_id = frame.welcome.cluster_id
         self._ownership.partition_count = frame.welcome.partitions
         self._ownership.sidecar_drain_s = frame.welcome.drain_ms / 1000
         self._ownership.sidecar_silence_s = frame.welcome.worker_silence_ms / 1000
         if frame.welcome.health_every_ms:
-            self._checks_every_s = frame.welcome.health_every_ms / 1000
-            self._checks_wanted.set()
+            self._checks_every_s.set_result(frame.welcome.health_every_ms / 1000)
         self.welcomed = True
         self._stream = stream
         now_ms = boottime_ms()
@@ -134,19 +140,16 @@ class Attachment:
 
     def received(self, body: bytes) -> None:
         if is_packed(body):
-            self.assignments.deliver(unpack_messages(body))
+            self._intake.deliver(unpack_messages(body), self._ownership.check_key)
         else:
             self._handle(decoded(app_pb2.SidecarFrame, body))
             self._wake()
 
     def take(self) -> bytes | None:
-        assignments = self.assignments
-        # Memory comes last, so that results never wait behind it.
-        frame = (
-            self.outbox.take()
-            or assignments.preparations.take()
-            or assignments.memory_outbox.take()
-        )
+        frame = self.outbox.take()
+        if frame is None and (self._preparations.finished or self._memory.leaving):
+            # Memory comes last, so that results never wait behind it.
+            frame = self._preparations.take() or self._memory.take()
         if frame is not None:
             return frame if isinstance(frame, bytes) else frame.SerializeToString()
         if self._handed_over() and not self._done:
@@ -171,17 +174,6 @@ class Attachment:
         if self._stream is not None:
             self._stream.wake_soon()
 
-    async def _report_health(self) -> None:
-        await self._checks_wanted.wait()
-        await self._ownership.health.keep_reporting(self.outbox, self._checks_every_s)
-
-    def _conclude(self, task: asyncio.Future[None]) -> None:
-        try:
-            task.result()
-        except PartiError:
-            if not self._handed_over():
-                raise
-
     def _handed_over(self) -> bool:
         return self.assignments.closing and not self.assignments.by_partition
 
@@ -198,7 +190,7 @@ class Attachment:
             deliver = frame.deliver
             if deliver.HasField("streams"):
                 control_streams(deliver, self.outbox, assignments.by_partition)
-            assignments.deliver(_arrays_of(deliver))
+            self._intake.deliver(_arrays_of(deliver), self._ownership.check_key)
         for cancel in frame.cancel[:]:
             assignments.cancel(cancel.partition, cancel.epoch)
         for revoke in frame.revoke[:]:
@@ -206,7 +198,7 @@ class Attachment:
         if frame.HasField("memory"):
             assignments.add_memory(frame.memory)
         for order in frame.prepare[:]:
-            assignments.preparations.follow(order)
+            self._preparations.follow(order)
         if frame.closed and not assignments.closing:
             raise closed_error(frame)
         if frame.HasField("lease"):

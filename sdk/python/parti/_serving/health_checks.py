@@ -53,6 +53,10 @@ class HealthChecks:
         if self._thread is not None:
             self._thread.close()
 
+    async def report_if_wanted(self, outbox: Outbox, every_s: asyncio.Future[float]) -> None:
+        """Begin to report when the sidecar has named an interval."""
+        await self.keep_reporting(outbox, await asyncio.shield(every_s))
+
     async def keep_reporting(self, outbox: Outbox, every_s: float) -> None:
         """Run the checks and queue one report in each interval, until cancelled."""
         now_s = asyncio.get_running_loop().time

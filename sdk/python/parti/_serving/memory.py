@@ -47,20 +47,20 @@ class MemoryOutbox:
     def __init__(self, wake: Callable[[], None]) -> None:
         self.bytes_max = 0  # the sidecar's limit; 0 if it passes on no memory
         self._wake = wake
-        self._leaving: deque[Iterator[app_pb2.WorkerFrame]] = deque()
+        self.leaving: deque[Iterator[app_pb2.WorkerFrame]] = deque()
 
     def release(self, partition: int, epoch: int, memory: bytes) -> None:
         """Queue the memory of a finished epoch, followed by its `Released`."""
-        self._leaving.append(self._frames(partition, epoch, memory))
+        self.leaving.append(self._frames(partition, epoch, memory))
         self._wake()
 
     def take(self) -> app_pb2.WorkerFrame | None:
         """Return the next frame, or None if there is nothing to send."""
-        while self._leaving:
-            frame = next(self._leaving[0], None)
+        while self.leaving:
+            frame = next(self.leaving[0], None)
             if frame is not None:
                 return frame
-            self._leaving.popleft()
+            self.leaving.popleft()
         return None
 
     def _frames(self, partition: int, epoch: int, memory: bytes) -> Iterator[app_pb2.WorkerFrame]:

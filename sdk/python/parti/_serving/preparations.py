@@ -44,7 +44,7 @@ class Preparations:
         self._slots = asyncio.Semaphore(limits.PREPARES_MAX)
         self._ahead: dict[int, Ahead] = {}
         self._begun: set[int] = set()  # the partitions of `_ahead` that got a slot
-        self._finished: list[int] = []  # not yet reported
+        self.finished: list[int] = []  # not yet reported
 
     def follow(self, order: app_pb2.Prepare) -> None:
         """Begin to prepare a partition, or drop its preparation, as the sidecar orders."""
@@ -76,9 +76,9 @@ class Preparations:
 
     def take(self) -> app_pb2.WorkerFrame | None:
         """Return a frame that reports the finished preparations, or None if there are none."""
-        if not self._finished:
+        if not self.finished:
             return None
-        finished, self._finished = self._finished, []
+        finished, self.finished = self.finished, []
         return app_pb2.WorkerFrame(prepared=finished)
 
     def close(self) -> None:
@@ -108,5 +108,5 @@ class Preparations:
         return result
 
     def _report(self, partition: int) -> None:
-        self._finished.append(partition)
+        self.finished.append(partition)
         self._wake()
