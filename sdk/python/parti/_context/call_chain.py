@@ -13,7 +13,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from parti._context.tracing import with_trace
 from parti._runtime.loop import running_loop
@@ -21,7 +21,7 @@ from parti_common.formats import chains
 from parti_common.formats.headers import encode_headers
 
 # Returns the chain for a message that is sent now: empty outside a handler's own task or thread.
-CALLER: ContextVar[Callable[[], str] | None] = ContextVar("parti-caller", default=None)
+CALLER: Final[ContextVar[Callable[[], str] | None]] = ContextVar("parti-caller", default=None)
 # Returns whether the sidecar with this address and cluster id is in the running worker's cluster.
 # In another cluster, the partitions with the chain's numbers do not wait.
 IS_OWN: ContextVar[Callable[[str, str], bool] | None] = ContextVar("parti-is-own", default=None)
