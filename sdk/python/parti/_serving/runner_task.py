@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import types
-from collections.abc import Awaitable, Callable, Generator
+from collections.abc import Awaitable, Generator
 from contextvars import Context
 from typing import Any, Final, Protocol
 
@@ -17,6 +17,8 @@ from parti._serving.assignment_state import Lane, Runner
 
 # What affects only one message. A task group raises the second if a generator is closed in it.
 CAUGHT: Final = (Exception, BaseExceptionGroup, asyncio.CancelledError)
+# With this default, `next` raises no StopIteration, which is costly to catch.
+RETURNED: Final = object()
 
 
 class Scheduler(Protocol):
@@ -59,16 +61,17 @@ def resume(
 
     A task would keep its context variables from leaking as well, at ten times the cost.
     """
-    step: Callable[[Any], Any]
+    step: Any
     try:
-        while True:
+        while waits_for is not RETURNED:
             try:
-                step, value = steps.send, (yield waits_for)
+                yield waits_for
+                step = next, steps, RETURNED
             except BaseException as error:  # noqa: BLE001  # forwarded, also a cancellation
-                step, value = steps.throw, error
-            waits_for = context.run(step, value)
+                step = steps.throw, error
+            waits_for = context.run(*step)
     except StopIteration:
         return
     finally:
         # Both can hold an error that references this frame. The cycle would keep the handler's.
-        value = waits_for = None
+        step = waits_for = None
