@@ -112,7 +112,8 @@ class Message:
         """Seconds until the deadline; never negative, infinite without one."""
         if self.deadline_ms == 0:
             return float("inf")
-        return max(0, self.deadline_ms - boottime_ms()) / 1000
+        left_ms = self.deadline_ms - boottime_ms()
+        return left_ms / 1000 if left_ms > 0 else 0.0
 
 
 def end_of(message: Message) -> EpochEnd:

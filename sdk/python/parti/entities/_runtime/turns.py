@@ -88,7 +88,8 @@ class Turns:
             # Read the receipt again: a cancellation does not wait for the lock.
             first = repeats.first_answer(request)
             if first is None:
-                effect = Effect(cell, answer_bytes_max=self._payload_bytes_max())
+                effect = Effect(cell)
+                effect.answer_bytes_max = self._payload_bytes_max()
                 reply = await self._reply(request, effect, run)
                 effect.size_bytes += len(reply) + limits.ROW_BYTES
                 effect.receipts = repeats.receipts(request, reply)
@@ -154,8 +155,9 @@ class Turns:
     async def _reply(self, request: Request, effect: Effect, run: Run | None) -> bytes:
         """Run a call's turn; return its result or its `EntityError` as an answer."""
         title = request.target.method.title
-        on_chunk = None if run is None else partial(run.add, effect.answer_bytes_max)
-        turn = Turn(title, asyncio.current_task(), name=request.name, on_chunk=on_chunk)
+        turn = Turn(title, asyncio.current_task())  # keywords would make this call much slower
+        turn.name = request.name
+        turn.on_chunk = None if run is None else partial(run.add, effect.answer_bytes_max)
         turn.given_headers, turn.call_id = request.message.headers, request.call.chosen_id
         try:
             reply = await self.execute(effect, request.target, turn, msgpack=request.msgpack)
