@@ -269,7 +269,7 @@ class Origin(Queue):
 
     def _step(self):
         origin, owner, at_ms, self._is_due = self._origin, self._owner, now_ms(), False
-        while origin.take_dirty() + owner.take_dirty():
+        while origin.take_dirty() | owner.take_dirty():
             while batch := owner.take_inbound(1):
                 origin.peer_results(2, result_batch(forward_results(batch)), at_ms)
             while batch := origin.take_peer(2, at_ms):

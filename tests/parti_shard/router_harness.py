@@ -207,14 +207,15 @@ class Harness:
     # -- writers
 
     def _write(self, node: Node, destination: Destination) -> None:
-        if destination.kind == "client":
+        kind, number = destination.split(":")
+        if kind == "client":
             self._read_outcomes(node)
-        elif destination.kind == "worker":
-            self._write_worker(node, WorkerId(destination.id))
-        elif destination.kind == "peer":
-            self._write_peer(node, MemberId(destination.id))
+        elif kind == "worker":
+            self._write_worker(node, WorkerId(int(number)))
+        elif kind == "peer":
+            self._write_peer(node, MemberId(int(number)))
         else:
-            self._write_inbound(node, StreamId(destination.id))
+            self._write_inbound(node, StreamId(int(number)))
 
     def _write_peer(self, node: Node, member: MemberId) -> None:
         pipes = self.pipes.get((node.me, member))

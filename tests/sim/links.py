@@ -15,7 +15,7 @@ from parti_shard.levels import FIRST_LEVEL
 from parti_shard.limits import PROTOCOL_VERSION
 from parti_shard.member.router import Router
 from parti_shard.messages.batches import ForwardBatch
-from parti_shard.messages.outboxes import PEER, Destination
+from parti_shard.messages.outboxes import PEER, destination_of
 from parti_shard.origin.lanes import Outgoing
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.link import (
@@ -212,12 +212,12 @@ class ForwardLink(Link):
         self.pump = Pump(process.loop, end, self._take, prompt=True)
         end.on_frame = self._results
         process.router.peer_up(self.member, process.now_ms())
-        process.driver.add_writer(Destination(PEER, self.member), self.pump.wake)
+        process.driver.add_writer(destination_of(PEER, self.member), self.pump.wake)
         process.driver.settle()
 
     def broken(self) -> None:
         process = self.process
-        process.driver.remove_writer(Destination(PEER, self.member))
+        process.driver.remove_writer(destination_of(PEER, self.member))
         process.router.peer_down(self.member, process.now_ms())
         process.driver.settle()
 

@@ -6,7 +6,7 @@ size copies nothing.
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final, NewType
 
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import NO_EPOCH, Epoch, MemberId, PartitionId, StreamId
@@ -21,12 +21,13 @@ WORKER = "worker"
 LOCAL_STREAM = StreamId(0)
 _CHUNK: Final = -1  # in place of an epoch, marks a chunk in an outbox
 
+# Identifies one of the driver's writers. Unlike a tuple, a string keeps its hash for each look-up.
+Destination = NewType("Destination", str)
 
-class Destination(NamedTuple):
-    """Identifies one of the driver's writers. `kind` is CLIENT, PEER, INBOUND or WORKER."""
 
-    kind: str
-    id: int
+def destination_of(kind: str, number: int) -> Destination:
+    """Return the destination of a stream, peer or worker. `kind` is one of the names above."""
+    return Destination(f"{kind}:{number}")
 
 
 class ResultOutbox:
@@ -166,7 +167,7 @@ class InboundStream:
     def __init__(self, stream: StreamId, origin: MemberId) -> None:
         self.id = stream
         self.origin = origin
-        self.destination = Destination(INBOUND, stream)
+        self.destination = destination_of(INBOUND, stream)
         self.outbox = ResultOutbox()
         self.last_id = 0
         self.fenced: dict[PartitionId, Epoch] = {}

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from parti_shard.ids import Epoch, MemberId, PartitionId
 from parti_shard.messages.batches import MemoryPiece, WorkerInput, WorkerOutput
 from parti_shard.messages.context import Core
-from parti_shard.messages.outboxes import Destination
+from parti_shard.messages.outboxes import destination_of
 from parti_shard.owner.attached_worker import Worker
 from parti_shard.owner.held_partition import HeldPartition, Stage
 from parti_shard.owner.incoming_memory import IncomingMemory
@@ -19,7 +19,7 @@ from parti_shard.owner.memory import ANY_FORMAT
 from parti_shard.owner.outgoing_memory import OutgoingMemory, Transfer
 from parti_shard.owner.preparations import Preparations, PrepareCall, PrepareCalls
 
-MOVE_CALLS = Destination("move calls", 0)
+MOVE_CALLS = destination_of("move calls", 0)
 # Announced moves hand over as many partitions at once as fit into this size, up to that number.
 PACE_BYTES = 16 << 20
 PACE_PARTITIONS_MAX = 16

@@ -14,7 +14,7 @@ from parti_shard.errors import Failure, PartiError
 from parti_shard.ids import StreamId
 from parti_shard.member.router import Router
 from parti_shard.messages.batches import Chunks, SendBatch
-from parti_shard.messages.outboxes import CLIENT, Destination
+from parti_shard.messages.outboxes import CLIENT, destination_of
 from parti_shard.origin.reserve import SLOW_KEYS_FROM
 from parti_sidecar.app_api.unary_values import Outcome, SendRequest
 from parti_sidecar.rpc.frame_codec import waiting_for
@@ -123,7 +123,7 @@ class UnarySends:
         self._router = router
         self._stream = self._sidecar.new_stream_id()
         router.open_client(self._stream)
-        self._sidecar.add_writer(Destination(CLIENT, self._stream), self._drain)
+        self._sidecar.add_writer(destination_of(CLIENT, self._stream), self._drain)
 
     def _append(self, message_id: int, message: SendRequest) -> None:
         batch = self._batch

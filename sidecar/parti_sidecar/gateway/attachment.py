@@ -15,7 +15,7 @@ from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import PartitionId
 from parti_shard.member.member import Member
 from parti_shard.messages.batches import WorkerInput, WorkerLoad, WorkerOutput, WorkerResults
-from parti_shard.messages.outboxes import WORKER, Destination
+from parti_shard.messages.outboxes import WORKER, destination_of
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.gateway.child import Child
 from parti_sidecar.gateway.epochs import Epochs, Owned, Stage, follows_a_release
@@ -66,7 +66,7 @@ class Attachment:
         router.attach_worker(
             self._worker, url, CREDITS, CREDITS, sidecar.now_ms(), follows_splits=follows
         )
-        sidecar.add_writer(Destination(WORKER, self._worker), self._woken.set)
+        sidecar.add_writer(destination_of(WORKER, self._worker), self._woken.set)
         unsubscribe = sidecar.on_table_changed(self._note_announcements)
         event(_log, "worker attached", worker=url)
         try:
@@ -80,7 +80,7 @@ class Attachment:
                 await asyncio.sleep(self._config.gateway_times.save_ms / 1000)
         finally:
             unsubscribe()
-            sidecar.remove_writer(Destination(WORKER, self._worker))
+            sidecar.remove_writer(destination_of(WORKER, self._worker))
             router.detach_worker(self._worker, sidecar.now_ms())
             event(_log, "worker left", worker=url, reason=self._detach_reason or "stopping")
             sidecar.settle()

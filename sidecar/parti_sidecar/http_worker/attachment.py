@@ -13,7 +13,7 @@ from collections import Counter
 from parti_common.logs import event
 from parti_shard.member.member import Member
 from parti_shard.messages.batches import WorkerInput
-from parti_shard.messages.outboxes import WORKER, Destination
+from parti_shard.messages.outboxes import WORKER, destination_of
 from parti_shard.owner.memory import ANY_FORMAT
 from parti_sidecar.config.settings import SidecarConfig, WorkerOrder
 from parti_sidecar.http_api.ownership import Ownership
@@ -74,7 +74,7 @@ class Attachment:
         )
         if self._config.worker_partitions_path:
             router.warm.describe_worker(ANY_FORMAT, prepares=self._config.worker_prepares)
-        sidecar.add_writer(Destination(WORKER, self._worker), self._wake)
+        sidecar.add_writer(destination_of(WORKER, self._worker), self._wake)
         event(_log, "worker attached", worker=url)
         self._tick()
         try:
@@ -101,7 +101,7 @@ class Attachment:
         self._schedule.give_back()
         self._ownership.update({}, 0)
         self._report(now_ms)
-        sidecar.remove_writer(Destination(WORKER, self._worker))
+        sidecar.remove_writer(destination_of(WORKER, self._worker))
         self._member.router.detach_worker(self._worker, now_ms)
         reason = self._detach_reason or "the sidecar is stopping"
         event(_log, "worker left", worker=self._config.worker_url, reason=reason)

@@ -9,6 +9,7 @@ from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import BY_KEY
 from parti_shard.limits import RouterLimits
 from parti_shard.messages.batches import ResultBatch
+from parti_shard.messages.outboxes import destination_of
 from tests.parti_shard.router_fakes import (
     INBOUND,
     OTHER,
@@ -135,7 +136,7 @@ def test_an_owner_tells_origins_each_change_of_the_key_order_once():
     bench = make_bench()
     for worker, key_order in enumerate((True, False)):
         bench.router.attach_worker(worker, "app", 8, 8, bench.now_ms, key_order=key_order)
-        assert ("inbound", INBOUND) in bench.router.take_dirty()
+        assert destination_of("inbound", INBOUND) in bench.router.take_dirty()
         assert bench.router.take_inbound(INBOUND).key_order is key_order
         assert bench.router.take_inbound(INBOUND) is None
 

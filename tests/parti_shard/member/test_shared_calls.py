@@ -11,7 +11,7 @@ from parti_shard.messages.arrival import Arrival
 from parti_shard.messages.batches import ResultBatch, WorkerInput
 from parti_shard.messages.fair_queue import FairQueue
 from parti_shard.messages.ordered_reads import OrderedReads
-from parti_shard.messages.outboxes import InboundStream
+from parti_shard.messages.outboxes import InboundStream, destination_of
 from tests.parti_shard.router_fakes import (
     CLIENT,
     INBOUND,
@@ -191,7 +191,7 @@ def test_one_report_takes_a_read_through_all_queues_of_a_member(bench):
     assert READ not in payloads(bench.delivered())
     bench.router.take_dirty()
     report(bench)
-    assert "inbound" not in dict(bench.router.take_dirty()), "no other member has sent anything"
+    assert "inbound" not in str(bench.router.take_dirty()), "no other member has sent anything"
     tick(bench, 50)
     assert READ in payloads(bench.delivered())
 
@@ -214,7 +214,7 @@ def test_an_owner_passes_a_report_once_to_the_origins_that_have_sent_to_its_keys
         bench.router.take_inbound(stream)  # the shared methods
     bench.router.take_dirty()
     report(bench, HOT | {b"another"})
-    assert ("inbound", INBOUND) in bench.router.take_dirty()
+    assert destination_of("inbound", INBOUND) in bench.router.take_dirty()
     assert bench.router.take_inbound(INBOUND).awaiting_keys == HOT
     assert bench.router.take_inbound(INBOUND) is bench.router.take_inbound(other) is None
 

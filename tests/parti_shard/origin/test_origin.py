@@ -11,7 +11,7 @@ from parti_shard.ids import BY_KEY, StreamId
 from parti_shard.keys import partition_of
 from parti_shard.limits import RouterLimits
 from parti_shard.messages.batches import SendBatch, WorkerInput, WorkerResults
-from parti_shard.messages.outboxes import Destination
+from parti_shard.messages.outboxes import destination_of
 from tests.parti_shard.router_fakes import (
     CLIENT,
     ME,
@@ -167,10 +167,10 @@ def test_a_successful_send_reports_the_epoch_and_wakes_the_writers() -> None:
     bench = linked()
     bench.router.take_dirty()
     bench.send(send(b"a", b"b"))
-    assert bench.router.take_dirty() == [Destination("peer", OTHER)]
+    assert list(bench.router.take_dirty()) == [destination_of("peer", OTHER)]
     assert bench.forwarded() == [(1, b"a"), (2, b"b")]
     bench.results(ok(2, 1, epoch=1))
-    assert bench.router.take_dirty() == [Destination("client", CLIENT)]
+    assert list(bench.router.take_dirty()) == [destination_of("client", CLIENT)]
     assert bench.outcomes() == {2: "ok@1", 1: "ok@1"}
     assert bench.router.take_client(CLIENT) is None
 
@@ -180,7 +180,7 @@ def test_frames_are_bounded_in_items_and_bytes_and_the_rest_wakes_again() -> Non
     bench.send(send(b"a", b"b", b"c" * 10, b"d"))
     bench.router.take_dirty()
     assert [payload for _, payload in bench.forwarded()] == [b"a", b"b"]
-    assert bench.router.take_dirty() == [Destination("peer", OTHER)]
+    assert list(bench.router.take_dirty()) == [destination_of("peer", OTHER)]
     assert [payload for _, payload in bench.forwarded()] == [b"c" * 10]
     assert [payload for _, payload in bench.forwarded()] == [b"d"]
     bench.results(ok(1, 2, payload=b"r" * 10))
@@ -405,7 +405,7 @@ def test_local_messages_reach_the_worker_without_a_link() -> None:
     bench.attach()
     epoch = bench.serve(0)
     bench.send(send(b"a", b"b"))
-    assert Destination("worker", 9) in bench.router.take_dirty()
+    assert destination_of("worker", 9) in bench.router.take_dirty()
     deliveries = bench.delivered()
     assert [payload for _, payload in deliveries] == [b"a", b"b"]
     ids = [item_id for item_id, _ in deliveries]

@@ -10,7 +10,7 @@ from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason
 from parti_shard.ids import Epoch, SessionId, StreamId
 from parti_shard.limits import RouterLimits
 from parti_shard.messages.batches import ForwardBatch, WorkerInput
-from parti_shard.messages.outboxes import Destination
+from parti_shard.messages.outboxes import destination_of
 from tests.parti_shard.router_fakes import (
     INBOUND,
     ME,
@@ -36,14 +36,14 @@ def test_a_message_is_delivered_and_its_result_carries_the_epoch() -> None:
     bench = serving()
     batch = ForwardBatch([1], [0], [1], [b"k"], [b"m"], [500], headers={0: b"h"})
     bench.arrive(batch)
-    assert Destination("worker", WORKER) in bench.router.take_dirty()
+    assert destination_of("worker", WORKER) in bench.router.take_dirty()
     bench.now_ms += 100
     deliver = bench.orders().deliver
     assert deliver is not None
     assert (deliver.partitions, deliver.epochs, deliver.keys) == ([0], [1], [b"k"])
     assert (deliver.payloads, deliver.timeouts_ms, deliver.headers) == ([b"m"], [400], {0: b"h"})
     bench.worker_sends(worker_ok(*deliver.ids))
-    assert Destination("inbound", INBOUND) in bench.router.take_dirty()
+    assert destination_of("inbound", INBOUND) in bench.router.take_dirty()
     assert bench.answers() == {1: "ok@1"}
     assert bench.router.load() == {0: 1}
     assert bench.router.load() == {}
@@ -172,7 +172,7 @@ def test_a_message_behind_one_of_a_higher_epoch_is_delivered_when_that_expires()
     assert bench.delivered() == []
     bench.router.take_dirty()
     bench.tick(100)
-    assert Destination("worker", WORKER) in bench.router.take_dirty()
+    assert destination_of("worker", WORKER) in bench.router.take_dirty()
     assert payloads(bench.delivered()) == [b"m"]
 
 
@@ -187,7 +187,7 @@ def test_a_message_behind_those_of_a_closed_stream_is_delivered(superseded: bool
         bench.router.open_inbound(StreamId(80), OTHER)
     else:
         bench.router.close_inbound(INBOUND, bench.now_ms)
-    assert Destination("worker", WORKER) in bench.router.take_dirty()
+    assert destination_of("worker", WORKER) in bench.router.take_dirty()
     assert payloads(bench.delivered()) == [b"m"]
 
 

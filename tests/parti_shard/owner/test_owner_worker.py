@@ -8,7 +8,7 @@ from parti_shard.errors import MalformedFrameError, Reason
 from parti_shard.ids import LogIndex, PartitionId, SessionId, WorkerId
 from parti_shard.limits import RouterLimits
 from parti_shard.messages.batches import WorkerInput, WorkerResults
-from parti_shard.messages.outboxes import Destination
+from parti_shard.messages.outboxes import destination_of
 from tests.parti_shard.router_fakes import (
     ME,
     OTHER,
@@ -62,7 +62,7 @@ def test_deliveries_are_bounded_in_bytes() -> None:
     bench.arrive(forward(b"a" * 20, epoch=1, first=1))
     bench.arrive(forward(b"b", epoch=1, first=2, partition=1))
     assert payloads(bench.delivered()) == [b"a" * 20]
-    assert Destination("worker", WORKER) in bench.router.take_dirty()
+    assert destination_of("worker", WORKER) in bench.router.take_dirty()
     assert payloads(bench.delivered()) == [b"b"]
 
 
@@ -70,7 +70,7 @@ def test_large_messages_of_one_partition_do_not_share_a_frame() -> None:
     bench = serving(RouterLimits(frame_bytes_target=10))
     bench.arrive(forward(b"a" * 20, b"b" * 20, epoch=1, first=1))
     assert payloads(bench.delivered()) == [b"a" * 20]
-    assert Destination("worker", WORKER) in bench.router.take_dirty()
+    assert destination_of("worker", WORKER) in bench.router.take_dirty()
     assert payloads(bench.delivered()) == [b"b" * 20]
 
 
@@ -429,7 +429,7 @@ def test_only_the_newest_lease_is_sent_to_the_worker_and_only_once() -> None:
     bench.lease()
     bench.now_ms += 10
     bench.lease()
-    assert Destination("worker", WORKER) in bench.router.take_dirty()
+    assert destination_of("worker", WORKER) in bench.router.take_dirty()
     assert bench.orders().lease_until_ms == 1_001_020
 
 
@@ -452,7 +452,7 @@ def test_many_assignments_come_in_several_frames() -> None:
     for partition in range(4):
         bench.grant(partition, ME)
     assert len(bench.orders().assign) == 3
-    assert Destination("worker", WORKER) in bench.router.take_dirty()
+    assert destination_of("worker", WORKER) in bench.router.take_dirty()
     assert len(bench.orders().assign) == 1
 
 
