@@ -100,9 +100,10 @@ class ForwardBatch(Batch):
         self.payloads = payloads
         self.timeouts_ms = timeouts_ms
         self.headers = {} if headers is None else headers
-        self.ping_at = [] if ping_at is None else ping_at
-        self.stream_at = [] if stream_at is None else stream_at
-        self.windows = {} if windows is None else windows
+        # These are rare, and None is cheaper than an empty container.
+        self.ping_at = ping_at or None
+        self.stream_at = stream_at or None
+        self.windows = windows or None
 
 
 class ResultBatch(Batch):
@@ -235,4 +236,4 @@ class WorkerOutput(Batch):
         self.memory = memory
         # Partitions to prepare (True), and those whose preparation is to be dropped (False).
         self.prepare = prepare
-        self.windows = {} if windows is None else windows  # processed together with `deliver`
+        self.windows = windows  # processed together with `deliver`

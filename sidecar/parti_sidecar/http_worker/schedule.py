@@ -166,7 +166,7 @@ class Schedule:
             key, data, left_ms = batch.keys[at], batch.payloads[at], batch.timeouts_ms[at]
             call = Call(POST, owned, now_ms + left_ms, message_id, key, data, lines, left_ms)
             owned.calls[call] = None
-            if at in batch.stream_at:
+            if batch.stream_at and at in batch.stream_at:
                 call.streamed, call.header_lines = True, lines + _ACCEPT_EVENTS
                 self.streamed[message_id] = call
             if self._messages.add(call, now_ms, len(self._paused)):

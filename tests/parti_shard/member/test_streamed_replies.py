@@ -100,7 +100,7 @@ def sent(**options) -> Bench:
 
 def windows_to_owner(bench: Bench) -> dict[int, int]:
     batch = bench.router.take_peer(OTHER, bench.now_ms)
-    return {} if batch is None else batch.windows
+    return {} if batch is None else batch.windows or {}
 
 
 def test_chunks_arrive_in_order_and_before_the_outcome_in_small_frames() -> None:
