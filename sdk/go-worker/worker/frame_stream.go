@@ -43,8 +43,9 @@ type frameStream[Out, In any] struct {
 	silence    atomic.Int64 // the time since the last frame, as watch has counted it
 	ping, pong chan struct{}
 
-	in   *bufio.Reader
-	body []byte // reused by each Recv
+	in    *bufio.Reader
+	body  []byte // a part of in's buffer or of large, valid until the next read
+	large []byte // reused for the frames that exceed in's buffer
 
 	mu  sync.Mutex
 	out []byte // reused by each Send
@@ -53,7 +54,7 @@ type frameStream[Out, In any] struct {
 // startFrameStream sends the hello, with a worker's first frame, and owns the socket until ctx ends.
 func startFrameStream[Out, In any](ctx context.Context, socket net.Conn, carries byte, first proto.Message) *frameStream[Out, In] {
 	s := &frameStream[Out, In]{
-		socket: socket, in: bufio.NewReaderSize(socket, frameBytesTarget),
+		socket: socket, in: bufio.NewReaderSize(socket, readBufferBytes),
 		ping: make(chan struct{}, 1), pong: make(chan struct{}, 1),
 	}
 	s.ctx, s.fail = context.WithCancelCause(ctx)
@@ -166,8 +167,16 @@ func (s *frameStream[Out, In]) read() (byte, error) {
 		return 0, malformed(fmt.Sprintf("a frame of %d bytes", size))
 	}
 	_, _ = s.in.Discard(headBytes) // they are buffered
-	s.body = slices.Grow(s.body[:0], int(size))[:size]
-	_, err = io.ReadFull(s.in, s.body)
+	if size > readBufferBytes {
+		s.large = slices.Grow(s.large[:0], int(size))[:size]
+		s.body = s.large
+		_, err = io.ReadFull(s.in, s.body)
+		return kind, err
+	}
+	if s.body, err = s.in.Peek(int(size)); errors.Is(err, io.EOF) && len(s.body) > 0 {
+		err = io.ErrUnexpectedEOF
+	}
+	_, _ = s.in.Discard(len(s.body))
 	return kind, err
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/hex"
+	"errors"
 	"io"
 	"math"
 	"net"
@@ -94,6 +95,33 @@ func TestAFrameStreamEndsWithItsCause(t *testing.T) {
 				t.Errorf("got %v after %x, want %s", err, got, each.cause)
 			}
 		})
+	}
+}
+
+func TestLaterFramesLeaveEarlierPayloadsUnchanged(t *testing.T) {
+	sizes := []int{1, 64 << 10, 64 << 10, 3 * readBufferBytes, 2 * readBufferBytes, 1}
+	for less := range 32 {
+		sizes = append(sizes, readBufferBytes-less)
+	}
+	var sent []byte
+	var want, got [][]byte
+	for at, size := range sizes {
+		payload := [][]byte{bytes.Repeat([]byte{byte(at)}, size)}
+		plain, _ := proto.Marshal(&pb.ResultFrame{Payload: payload})
+		packed := appendPacked(nil, &pb.WorkerFrame{Results: &pb.Results{Payload: payload}})
+		sent = append(append(sent, framed(kindData, plain...)...), framed(kindData, packed...)...)
+		want = append(want, payload[0], payload[0])
+	}
+	near, far := net.Pipe()
+	go io.Copy(io.Discard, far)
+	go func() { far.Write(append(sent, framed(kindData, 1, 2)[:headBytes+1]...)); far.Close() }()
+	stream := startFrameStream[pb.SendFrame, pb.ResultFrame](t.Context(), near, carriesSends, nil)
+	frame, err := stream.Recv()
+	for ; err == nil; frame, err = stream.Recv() {
+		got = append(got, frame.Payload...)
+	}
+	if !slices.EqualFunc(got, want, bytes.Equal) || !errors.Is(err, io.ErrUnexpectedEOF) {
+		t.Errorf("a payload has changed, or %d of %d ended with %v", len(got), len(want), err)
 	}
 }
 

@@ -13,6 +13,7 @@ const (
 	grpcBytesMax      = 16 << 20
 	grpcWindowBytes   = 4 << 20 // what gRPC buffers for a stream whose reader is slow
 	grpcBufferBytes   = 256 << 10
+	readBufferBytes   = 256 << 10 // a frame up to this size is decoded where it was read
 	socketBufferBytes = 2 << 20
 	loneBytesMax      = 8 << 10 // an idle stream takes this much without waiting
 	keyBytesMax       = 1 << 10
