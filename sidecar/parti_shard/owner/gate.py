@@ -13,8 +13,9 @@ from parti_shard.errors import WORKER_REFUSES, Executed, Failure, Reason
 from parti_shard.ids import NO_SESSION, Epoch, PartitionId, SessionId
 from parti_shard.messages.context import Core
 from parti_shard.owner.assignment_failures import AssignmentFailures
-from parti_shard.state_machine.table_state import OWNED
+from parti_shard.state_machine import table_state
 
+OWNED: Final = table_state.OWNED  # compiled code would look up an imported name at each use
 # Refusals after which the same epoch may admit messages again.
 TRANSIENT: Final = frozenset({Reason.LEASE_EXPIRED, Reason.NO_WORKER})
 
