@@ -74,7 +74,7 @@ RETRY_LOG_EVERY_MS: Final = 10_000
 # Streams to the sidecar: connecting, pings and closing.
 CONNECT_MS_MAX: Final = 5_000
 PING_ANSWER_MS: Final = 2_000  # time to answer the ping that follows 5 s of silence
-CLOSE_MS_MAX: Final = 1_000
+CLOSE_MS_MAX = 1_000  # not `Final`, so that tests can shorten it in compiled code too
 STABLE_MS: Final = 1_000  # a stream or a watch that has lasted this long resets its backoff
 GRPC_MESSAGE_BYTES_MAX: Final = 16 << 20
 
