@@ -10,6 +10,9 @@ on:
 permissions:
   contents: read
 
+env:
+  PARTI_FULL_COUNTS: "1" # see tests/support/repetitions.py
+
 jobs:
   compiled:
     if: github.event_name == 'workflow_dispatch' || github.event.schedule == '17 3 * * *'
@@ -79,7 +82,7 @@ jobs:
       - name: Run as root, which network namespaces and the testbed need
         run: |
           sudo git config --system --add safe.directory "$PWD"
-          sudo env "PATH=$PATH" PARTI_KUBE_REQUIRED=1 PARTI_RELEASED_REQUIRED=1 make ${{ matrix.target }}
+          sudo --preserve-env=PARTI_FULL_COUNTS env "PATH=$PATH" PARTI_KUBE_REQUIRED=1 PARTI_RELEASED_REQUIRED=1 make ${{ matrix.target }}
 
   dependencies:
     if: github.event_name == 'workflow_dispatch' || github.event.schedule == '47 4 * * 1'

@@ -1,6 +1,6 @@
 """What one team can give a shared operator: objects that Kubernetes accepts, however odd.
 
-Each case creates its objects in the namespace `ODD`, and then returns what must become of them.
+Each case creates its objects in its team's namespace, and then returns what must become of them.
 """
 
 from __future__ import annotations
@@ -26,39 +26,50 @@ from tests.kube.operator_objects import TEMPLATE
 from tests.kube.testbed.commands import wait_for
 from tests.kube.testbed.control_plane import ControlPlane
 
-ODD, OTHER = "odd", "other"
+OTHER = "other"
 PRIVATE = "private"  # a Secret of the other team
 SECRET_BYTES = 1_000_000
 LABELLED = {"labels": {names.CLUSTER_LABEL: "orders"}}
 PEM = serialization.Encoding.PEM
 
 
+class Team(NamedTuple):
+    """The namespace that gets the objects of one case."""
+
+    plane: ControlPlane
+    namespace: str
+
+    def read(self, kind: api.Kind, name: str = "") -> str:
+        return self.plane.call("GET", path_of(kind, self.namespace, name))
+
+
 class Outcome(NamedTuple):
     """A text that an object of the odd team must come to hold."""
 
-    path: str
+    kind: api.Kind
+    name: str
     text: str
 
 
 def served(text: str = "parti-sidecar", name: str = "orders") -> Outcome:
-    return Outcome(path_of(api.STATEFUL_SET, ODD, name), text)
+    return Outcome(api.STATEFUL_SET, name, text)
 
 
 def told(text: str) -> Outcome:
-    return Outcome(path_of(api.PARTI_CLUSTER, ODD, "orders"), text)
+    return Outcome(api.PARTI_CLUSTER, "orders", text)
 
 
-def create(plane: ControlPlane, kind: api.Kind, name: str, *, text: str = "0", **fields) -> None:
+def create(team: Team, kind: api.Kind, name: str, *, text: str = "0", **fields) -> None:
     """Create an object, in which `text` replaces the string "TEXT"."""
     metadata = {"name": name, **fields.pop("metadata", {})}
     whole = {"apiVersion": kind.api_version, "kind": kind.name, "metadata": metadata, **fields}
     body = json.dumps(whole, separators=(",", ":")).replace('"TEXT"', text)
-    plane.call("POST", path_of(kind, ODD), body)
+    team.plane.call("POST", path_of(kind, team.namespace), body)
 
 
-def cluster(plane, name="orders", *, text="0", pod=None, metadata=None, **spec) -> None:
+def cluster(team, name="orders", *, text="0", pod=None, metadata=None, **spec) -> None:
     spec = {"template": {"spec": TEMPLATE["spec"] | (pod or {})}, **spec}
-    create(plane, api.PARTI_CLUSTER, name, text=text, metadata=metadata or {}, spec=spec)
+    create(team, api.PARTI_CLUSTER, name, text=text, metadata=metadata or {}, spec=spec)
 
 
 def items(count: int) -> list[dict[str, object]]:
@@ -74,111 +85,117 @@ def empties(count: int) -> str:
     return f"[{','.join(['{}'] * count)}]"
 
 
-def deep_items(depth, plane):
-    cluster(plane, items=items(1), text=lists(depth))
+def deep_items(depth, team):
+    cluster(team, items=items(1), text=lists(depth))
     return served() if depth < DEPTH_MAX else told("spec.items: is nested more than 1,000 levels")
 
 
-def deep_template(depth, plane):
-    cluster(plane, pod={"unknown": "TEXT"}, text='{"a":' * depth + "0" + "}" * depth)
+def deep_template(depth, team):
+    cluster(team, pod={"unknown": "TEXT"}, text='{"a":' * depth + "0" + "}" * depth)
     return told("field not declared" if depth < DEPTH_MAX else "spec.template: is nested more")
 
 
-def deep_managed_fields(plane):
+def deep_managed_fields(team):
     entry = {"manager": "m", "operation": "Update", "apiVersion": "v1", "fieldsType": "FieldsV1"}
     metadata = LABELLED | {"managedFields": [entry | {"fieldsV1": "TEXT"}]}
     text = '{"f:a":' * 3_000 + "{}" + "}" * 3_000
-    create(plane, api.CONFIG_MAP, "deep", metadata=metadata, text=text)
-    cluster(plane)
+    create(team, api.CONFIG_MAP, "deep", metadata=metadata, text=text)
+    cluster(team)
     return served()
 
 
-def wide_items(clusters, plane):
+def wide_items(clusters, team):
     for number in range(clusters):
-        cluster(plane, f"orders-{number}", items=items(140), text=empties(3_000))
+        cluster(team, f"orders-{number}", items=items(140), text=empties(3_000))
     return served(name=f"orders-{clusters - 1}")
 
 
-def large_items(clusters, plane):
+def large_items(clusters, team):
     """Each resource has 1 MB in a thousand items with ordinary data."""
     route = {"host": "orders.tenant.example.com", "path": "/api/v1/orders", "limit": 1, "tls": True}
     for number in range(clusters):
-        cluster(plane, f"orders-{number}", items=items(1_000), text=json.dumps([route] * 10))
-    return Outcome(path_of(api.PARTI_CLUSTER, ODD, f"orders-{clusters - 1}"), '"phase":')
+        cluster(team, f"orders-{number}", items=items(1_000), text=json.dumps([route] * 10))
+    return Outcome(api.PARTI_CLUSTER, f"orders-{clusters - 1}", '"phase":')
 
 
-def wide_template(count, plane):
-    cluster(plane, pod={"imagePullSecrets": "TEXT"}, text=empties(count))
+def wide_template(count, team):
+    cluster(team, pod={"imagePullSecrets": "TEXT"}, text=empties(count))
     return told("duplicate entries")
 
 
-def many_variables(plane):
+def many_variables(team):
     env = [{"name": f"V{number}", "value": "x"} for number in range(5_000)]
-    cluster(plane, pod={"containers": [TEMPLATE["spec"]["containers"][0] | {"env": env}]})
+    cluster(team, pod={"containers": [TEMPLATE["spec"]["containers"][0] | {"env": env}]})
     # Another manager takes the variables over, as a restore does, and changes one of them.
-    found = json.loads(wait_for(lambda: plane.call("GET", served().path), 60, "the StatefulSet"))
+    found = json.loads(
+        wait_for(lambda: team.read(api.STATEFUL_SET, "orders"), 60, "the StatefulSet")
+    )
     pod = found["spec"]["template"]["spec"]
     pod["containers"][0]["env"][4_999]["value"] = "edited"
     whole = {key: found[key] for key in ("apiVersion", "kind", "spec")}
-    given = json.dumps(whole | {"metadata": {"name": "orders", "namespace": ODD}})
-    plane.kubectl("apply", "--server-side", "--force-conflicts", "--filename=-", given=given)
+    given = json.dumps(whole | {"metadata": {"name": "orders", "namespace": team.namespace}})
+    team.plane.kubectl("apply", "--server-side", "--force-conflicts", "--filename=-", given=given)
     return served('"V4999","value":"x"')
 
 
-def wide_pod(plane):
+def wide_pod(team):
     spec = TEMPLATE["spec"] | {"imagePullSecrets": "TEXT"}
-    create(plane, api.POD, "wide", metadata=LABELLED, spec=spec, text=empties(VALUES_MAX))
-    cluster(plane)
+    create(team, api.POD, "wide", metadata=LABELLED, spec=spec, text=empties(VALUES_MAX))
+    cluster(team)
     return served()
 
 
-def large_config_maps(count, content, plane):
+def large_config_maps(count, content, team):
     for number in range(count):
-        create(plane, api.CONFIG_MAP, f"c{number}", metadata=LABELLED, data={"a": content})
-    cluster(plane)
+        create(team, api.CONFIG_MAP, f"c{number}", metadata=LABELLED, data={"a": content})
+    cluster(team)
     return served()
 
 
-def large_annotations(plane):
+def large_annotations(team):
     read = (names.FORCE_SPLIT_ANNOTATION, names.SKIP_DRAIN_CHECK_ANNOTATION)
     read += (names.FORCE_NEW_QUORUM_ANNOTATION, names.REFRESH_ANNOTATION)
-    cluster(plane, metadata={"annotations": dict.fromkeys(read, "9" * 60_000)})
+    cluster(team, metadata={"annotations": dict.fromkeys(read, "9" * 60_000)})
     return served()
 
 
-def long_event(plane):
+def long_event(team):
     """The operator reads a StatefulSet's Events once its pods have been missing for a while."""
-    cluster(plane)
-    found = wait_for(lambda: plane.call("GET", served().path), 60, "the StatefulSet")
-    about = {"kind": "StatefulSet", "namespace": ODD, "uid": json.loads(found)["metadata"]["uid"]}
+    cluster(team)
+    found = wait_for(lambda: team.read(api.STATEFUL_SET, "orders"), 60, "the StatefulSet")
+    about = {
+        "kind": "StatefulSet",
+        "namespace": team.namespace,
+        "uid": json.loads(found)["metadata"]["uid"],
+    }
     message = "create Pod orders-0 in StatefulSet orders failed error: the cause "
     message += 'serviceaccount "' * 60_000
-    create(plane, api.EVENT, "e", involvedObject=about, reason="FailedCreate", message=message)
+    create(team, api.EVENT, "e", involvedObject=about, reason="FailedCreate", message=message)
     return told("the cause")
 
 
-def odd_secret_name(name, plane):
+def odd_secret_name(name, team):
     """Pods without a StatefulSet tell the operator which Secret the members use."""
     volume = {"name": names.TLS_VOLUME, "projected": {"sources": [{"secret": {"name": name}}]}}
     spec = TEMPLATE["spec"] | {"volumes": [volume]}
-    create(plane, api.POD, "orders-0", metadata=LABELLED, spec=spec)
-    cluster(plane)
+    create(team, api.POD, "orders-0", metadata=LABELLED, spec=spec)
+    cluster(team)
     return told('"observedGeneration":1')
 
 
-def odd_names_in_claims(plane):
+def odd_names_in_claims(team):
     name = f"../namespaces/{OTHER}/secrets/{PRIVATE}"
     metadata = LABELLED | {"annotations": {"volume.kubernetes.io/selected-node": name}}
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     claim = names.data_claim("orders", 0)
-    create(plane, api.CLAIM, claim, metadata=metadata, spec=spec | {"volumeName": name})
-    cluster(plane)
+    create(team, api.CLAIM, claim, metadata=metadata, spec=spec | {"volumeName": name})
+    cluster(team)
     return told('"observedGeneration":1')
 
 
-def with_secret(files, text, plane):
-    create(plane, api.SECRET, "mine", data=as_data(files()))
-    cluster(plane, tls={"secretName": "mine"})
+def with_secret(files, text, team):
+    create(team, api.SECRET, "mine", data=as_data(files()))
+    cluster(team, tls={"secretName": "mine"})
     return told(text) if text else served('"name":"mine"')
 
 

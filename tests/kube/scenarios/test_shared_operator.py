@@ -1,7 +1,7 @@
 """One team cannot stall or stop the operator that it shares with another.
 
-The real operator runs on a real API server. One namespace gets each case of `odd_teams`, and
-meanwhile the other keeps creating and scaling clusters.
+The real operator runs on a real API server. Each case of `odd_teams` gets a namespace, and
+meanwhile another team keeps creating and scaling clusters.
 """
 
 from __future__ import annotations
@@ -17,9 +17,10 @@ import yaml
 from parti_operator.kube.api import PARTI_CLUSTER, STATEFUL_SET
 from tests.kube.bare_operator import THE_LEASE, clear, install, leading, path_of
 from tests.kube.operator_objects import particluster
-from tests.kube.scenarios.odd_teams import CASES, ODD, OTHER, PRIVATE
+from tests.kube.scenarios.odd_teams import CASES, OTHER, PRIVATE, Team
 from tests.kube.testbed.commands import wait_for
 from tests.process.limits.memory import peak_bytes
+from tests.support.repetitions import FULL_COUNTS
 from tools.render_manifests import CHART
 
 pytestmark = pytest.mark.timeout(400)
@@ -33,20 +34,29 @@ QUICK = ("items 1,100 deep", "an RSA key and 121 CAs")
 SATURATE_THE_API_SERVER = ("wide items in three clusters", "large items in eight clusters")
 # Listing these every 10 s would itself keep the API server busy.
 WITH_DEFAULT_RESYNC = ("100 large ConfigMaps",)
+# These share one operator. The other cases cost time or memory, whose bounds are for one odd team.
+ODD_NAMES = [case for case in CASES if case.startswith(("the Secret", "odd names"))]
+GROUPS = {case: [case] for case in CASES if FULL_COUNTS or case not in ODD_NAMES}
+GROUPS["all odd names"] = ODD_NAMES
 _numbers = itertools.count()
 
 
 @pytest.fixture(scope="module")
-def installed(control_plane):
-    install(control_plane, ODD, OTHER)
+def plane(control_plane):
+    install(control_plane, OTHER)
     return control_plane
 
 
 @pytest.fixture
-def plane(installed):
-    yield installed
-    for namespace in (ODD, OTHER):
-        clear(installed, namespace)
+def teams(plane, cases):
+    """A team for each of the test's cases."""
+    found = {case: Team(plane, f"odd-{next(_numbers)}") for case in cases}
+    namespaces = [team.namespace for team in found.values()]
+    for namespace in namespaces:
+        plane.call("POST", "/api/v1/namespaces", {"metadata": {"name": namespace}})
+    yield found
+    for namespace in (*namespaces, OTHER):
+        clear(plane, namespace)
 
 
 class OtherTeam:
@@ -112,21 +122,26 @@ def reads_of(plane, secret):
     return [line for line in lines if f"/secrets/{secret}" in line]
 
 
-def serve_both_teams(plane, case):
-    """Check what becomes of both teams; return the other team's added wait, and the figures."""
+def create_and_await_outcome(case, team, operator):
+    kind, name, text = CASES[case](team)
+    wait_for(
+        lambda: operator.poll() or text in team.read(kind, name),
+        WAIT_S,
+        f"{text!r} in the {kind.name} of the case {case!r}",
+        poll_s=0.5,
+        seen=lambda: team.read(PARTI_CLUSTER)[-3_000:],
+    )
+
+
+def serve_all(plane, teams):
+    """Check what becomes of all teams; return the other team's added wait, and the figures."""
 
     def create_odd_objects():
-        path, text = CASES[case](plane)
-        wait_for(
-            lambda: operator.poll() or text in plane.call("GET", path),
-            WAIT_S,
-            f"{text!r} in {path}",
-            poll_s=0.5,
-            seen=lambda: plane.call("GET", path_of(PARTI_CLUSTER, ODD))[-3_000:],
-        )
+        for case, team in teams.items():
+            create_and_await_outcome(case, team, operator)
 
     other = OtherTeam(plane)
-    often = case not in WITH_DEFAULT_RESYNC
+    often = teams.keys().isdisjoint(WITH_DEFAULT_RESYNC)
     with leading(plane, resyncs_often=often) as operator, ThreadPoolExecutor(1) as odd_team:
         leader = holder(plane)
         first_alone_s = other.seconds_to_create_and_scale(operator)  # a new process is slower
@@ -151,15 +166,15 @@ def serve_both_teams(plane, case):
     return max(max(waits) - alone_s, first_s - first_alone_s), figures
 
 
-@pytest.mark.parametrize("case", QUICK)
-def test_the_other_team_is_served_and_the_odd_one_is_served_or_told(plane, case):
+@pytest.mark.parametrize("cases", [[case] for case in QUICK], ids=QUICK)
+def test_the_other_team_is_served_and_the_odd_one_is_served_or_told(plane, teams):
     """Only deadlines apply here, because the check of each change runs this beside a compiler."""
-    serve_both_teams(plane, case)
+    serve_all(plane, teams)
 
 
 @pytest.mark.slow_on_kube
-@pytest.mark.parametrize("case", CASES)
-def test_the_other_team_waits_hardly_longer_than_alone(plane, case, record_property):
-    longer_s, figures = serve_both_teams(plane, case)
+@pytest.mark.parametrize("cases", GROUPS.values(), ids=list(GROUPS))
+def test_the_other_team_waits_hardly_longer_than_alone(plane, teams, record_property):
+    longer_s, figures = serve_all(plane, teams)
     record_property("figures", figures)
-    assert longer_s <= LONGER_S_MAX or case in SATURATE_THE_API_SERVER, figures
+    assert longer_s <= LONGER_S_MAX or set(teams) <= set(SATURATE_THE_API_SERVER), figures

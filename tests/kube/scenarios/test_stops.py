@@ -17,11 +17,12 @@ from tests.kube.scenarios.clients import (
 )
 from tests.kube.scenarios.objects import NAME, container
 from tests.kube.testbed.api import condition
+from tests.support.repetitions import FULL_COUNTS
 
 pytestmark = [pytest.mark.slow_on_kube, pytest.mark.timeout(900)]
 PORT = 8080
 PODS = [f"{NAME}-{ordinal}" for ordinal in range(3)]
-EVICTIONS = 20
+EVICTIONS = 20 if FULL_COUNTS else len(PODS)
 # Stands in for runc. Only processes in running containers are late, which a stop consists of.
 LATE_RUNC = """#!/bin/sh
 case " $* " in *" exec "*) echo >>{folder}/delayed; sleep 10 ;; esac

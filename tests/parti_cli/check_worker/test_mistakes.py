@@ -13,6 +13,7 @@ from tests.parti_cli.check_worker.cases import (
     report_of,
     with_status,
 )
+from tests.support.repetitions import FULL_COUNTS
 
 pytestmark = pytest.mark.timeout(300)
 OPTIONS = (*MESSAGES, "--counts", "--serial", "--timeout", "5")
@@ -46,14 +47,20 @@ def test_each_check_has_a_mistake():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("mistake", GRAVE_MISTAKES)
+@pytest.mark.parametrize(
+    "mistake",
+    [
+        pytest.param(each, marks=[] if each in GRAVE_MISTAKES else [pytest.mark.long])
+        for each in MISTAKES
+    ],
+)
 def test_a_check_finds_its_mistake(mistake):
     name, _ = MISTAKES[mistake]
     assert_only_failure(report_of(*OPTIONS, "--only", name, *SCRIPTED, mistake), mistake)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("mistake", MISTAKES)
+@pytest.mark.parametrize("mistake", MISTAKES if FULL_COUNTS else GRAVE_MISTAKES[:1])
 def test_a_mistake_fails_no_other_check(mistake):
     report = report_of(*OPTIONS, *SCRIPTED, mistake)
     assert_only_failure(report, mistake)

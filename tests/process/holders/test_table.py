@@ -17,6 +17,7 @@ from tests.process.holders.scenarios import (
     scene_of,
 )
 from tests.released.programs import TODAY
+from tests.support.repetitions import FULL_COUNTS
 from tests.support.sdks import go_worker_app, typescript_app
 
 HERE = Path(__file__).parent
@@ -62,18 +63,24 @@ IN_EVERY_RUN = {
     ("Go worker", "frozen sidecar", "move"),
     ("Go lock", "frozen holder", "wait"),
 }
-ROWS = [
-    pytest.param(*row, marks=[] if row in IN_EVERY_RUN else [pytest.mark.long])
-    for name, holder in HOLDERS.items()
-    for fault in FAULTS
-    for row in ((name, fault, "backlog"), (name, fault, "wait" if holder.is_lock else "move"))
-]
+
+
+def rows():
+    """Yield each holder with each fault. Without `FULL_COUNTS`, the two moments alternate."""
+    for first, (name, holder) in enumerate(HOLDERS.items()):
+        moments = ("backlog", "wait" if holder.is_lock else "move")
+        for turn, fault in enumerate(FAULTS, first):
+            for moment in moments:
+                if (name, fault, moment) in IN_EVERY_RUN:
+                    yield pytest.param(name, fault, moment)
+                elif FULL_COUNTS or moment == moments[turn % 2]:
+                    yield pytest.param(name, fault, moment, marks=pytest.mark.long)
 
 
 @pytest.mark.process
 @pytest.mark.external
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize(("name", "fault", "moment"), ROWS)
+@pytest.mark.parametrize(("name", "fault", "moment"), list(rows()))
 async def test_nothing_begins_after_the_next_holder_has_begun(tmp_path, name, fault, moment):
     async with scene_of(tmp_path, HOLDERS[name], fault) as scene:
         if moment == "wait":
