@@ -74,6 +74,23 @@ def harness(
             print(found.said(), contents(kubectl), installation.said(), sep="\n")  # noqa: T201
 
 
+@pytest.fixture(scope="module")
+def second_harness(
+    request: pytest.FixtureRequest,
+    tmp_path_factory: pytest.TempPathFactory,
+    harness: Harness,
+    api: Reader,
+    table: Table,
+) -> Iterator[Harness]:
+    """The harness of a second PartiCluster, in a namespace of its own."""
+    failed, folder = request.session.testsfailed, tmp_path_factory.mktemp("notes")
+    with scratch_namespace(harness.cluster.kubectl) as kubectl:
+        found = Harness(harness.cluster, kubectl, api, harness.images, table, folder)
+        yield found
+        if request.session.testsfailed > failed:
+            print(found.said(), contents(kubectl), sep="\n")  # noqa: T201
+
+
 @pytest.fixture
 def uncached_dns(cluster: Cluster) -> Iterator[None]:
     """CoreDNS without its cache, since sidecars before 0.6 find a replaced pod only by its name."""

@@ -9,6 +9,7 @@ Every file is saved and every command is run as written, with these substitution
 - The port-forward takes a free local port.
 - db.example.com is a PostgreSQL on this machine, without TLS, and the bucket is in SeaweedFS.
 - Of the Prometheus operator, only two CRDs without schemas are installed.
+- The new version of the cart also changes its sidecars and its Service.
 
 The upgrade of parti is to the same version; test_upgrade.py changes the version.
 """
@@ -23,10 +24,17 @@ import yaml
 
 from tests.kube.app.counting_shopper import CARTS
 from tests.kube.scenarios.bucket import endpoint  # noqa: F401 - a fixture
-from tests.kube.scenarios.clients import DEADLINE_S, outcomes, plain_pod, start_client
-from tests.kube.scenarios.console import commands, difference, section
+from tests.kube.scenarios.clients import (
+    DEADLINE_S,
+    assert_all_succeed,
+    outcomes,
+    plain_pod,
+    start_client,
+)
+from tests.kube.scenarios.console import Pasted, commands, difference, section
 from tests.kube.scenarios.counters import PASSWORD
 from tests.kube.scenarios.manual_steps import bare, paste  # noqa: F401 - a fixture
+from tests.kube.scenarios.objects import FOLDER, notes_claim
 from tests.kube.scratch import contents
 from tests.kube.testbed import buildah, layout
 from tests.kube.testbed.api import condition
@@ -40,6 +48,11 @@ DEPLOY, PRODUCTION = (written(DOCS / "start" / name) for name in ("deploy.md", "
 BACKUPS = DOCS / "run/backups.md"
 POSTGRES = "docker.io/library/postgres:15"
 MONITORING = {"PodMonitor": "podmonitors", "PrometheusRule": "prometheusrules"}
+EXAMPLE_IMAGE = "localhost/parti/cart:test"
+FURTHER_CHANGES = """
+  sidecar: {resources: {requests: {cpu: 0.05}}}
+  service: {labels: {team: shop}, ipFamilyPolicy: PreferDualStack}
+"""
 
 
 class Reader:
@@ -159,12 +172,20 @@ def test_the_cart_is_deployed_and_released_without_a_failed_request(reader, imag
     first = outcomes(reader.kubectl, "shopper")["ok"]
 
     assert_that_a_wrong_password_stops_an_update(reader)
+    before, manifest = reader.uids(), reader.folder / "cart.yaml"
+    manifest.write_text(manifest.read_text() + FURTHER_CHANGES)
     reader.follow(section(DEPLOY, "Release a new version"))
 
+    assert not before & reader.uids(), "the wait ended before the roll"
     tags = [pod["spec"]["containers"][0]["image"].rpartition(":")[2] for pod in reader.pods()]
     assert tags == ["2"] * 3
     assert set(counted := outcomes(reader.kubectl, "shopper")) == {"ok"}, counted
-    assert counted["ok"] > first + 50
+    assert counted["ok"] > first + 100
+    sidecar = reader.kubectl.json("pod", "cart-0")["spec"]["initContainers"][0]
+    assert sidecar["resources"]["requests"]["cpu"] == "50m"
+    service = reader.kubectl.json("service", "cart")
+    assert service["metadata"]["labels"]["team"] == "shop"
+    assert service["spec"]["ipFamilyPolicy"] == "PreferDualStack"
     reader.follow(section(DEPLOY, "Clean up"))
 
 
@@ -252,3 +273,29 @@ def test_the_cart_runs_in_production_and_is_backed_up(reader, prerequisites):
         DEADLINE_S,
         "the time of the backup in the status",
     )
+
+
+def example_cluster(image):
+    """Return the example's manifest, with SQLite on a shared volume instead of PostgreSQL."""
+    resource = yaml.safe_load((layout.REPOSITORY / "examples/cart/cluster.yaml").read_text())
+    pod = resource["spec"]["template"]["spec"]
+    worker, web = pod["containers"]
+    worker["image"] = web["image"] = image
+    worker["env"] = [{"name": "STORE", "value": f"sqlite:///{FOLDER}/carts.db"}]
+    worker["volumeMounts"] = [{"name": "notes", "mountPath": FOLDER}]
+    pod["volumes"] = [{"name": "notes", "persistentVolumeClaim": {"claimName": "notes"}}]
+    return resource
+
+
+@pytest.mark.usefixtures("installation")
+def test_the_manifest_of_the_cart_example_serves(cluster, namespace, tmp_path):
+    """The example is the pages' cart with a read-only file system, so it is not rolled again."""
+    testbed, dockerfile = cluster.nodes(), layout.REPOSITORY / "tests/kube/app/cart.Dockerfile"
+    buildah.build(layout.REPOSITORY, "", EXAMPLE_IMAGE, dockerfile)
+    testbed.load_built((EXAMPLE_IMAGE,))
+    namespace.apply(notes_claim(), example_cluster(EXAMPLE_IMAGE))
+    wait = Pasted(f"kubectl parti wait cart --timeout=240s -n {namespace.namespace}", ())
+    paste(wait, namespace, tmp_path, DEADLINE_S)
+    url = f"http://{namespace.json('service', 'cart')['spec']['clusterIP']}:8000"
+    start_client(namespace, plain_pod("shopper", EXAMPLE_IMAGE, "tests.kube.app.shopper", url))
+    assert_all_succeed(namespace, "shopper")
