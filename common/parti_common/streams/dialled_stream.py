@@ -50,6 +50,7 @@ class DialledStream:
     ) -> None:
         loop = asyncio.get_running_loop()
         self._owner = owner
+        self.take = owner.take  # a forwarding method would run twice for each frame
         self._side = side
         self._hello = hello
         self._bytes_max = bytes_max
@@ -109,9 +110,6 @@ class DialledStream:
         if not self._is_open:
             raise BadFrameError("received a DATA frame before the stream was accepted")
         self._owner.received(body)
-
-    def take(self) -> bytes | None:
-        return self._owner.take()
 
     def ended(self, error: Exception) -> None:
         if self._is_open:

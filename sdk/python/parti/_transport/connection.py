@@ -108,7 +108,6 @@ class Sidecar:
         """Open a stream and run it until it ends; raise the error that ended it."""
         hello = stream_pb2.AppStreamHello(kind=kind, first=first, packed=True).SerializeToString()
         stream = DialledStream(owner, SIDE, hello=hello, bytes_max=limits.GRPC_MESSAGE_BYTES_MAX)
-        stream.take = owner.take  # type: ignore[method-assign]  # spares two calls for each frame
         await stream.run(self._dial, handshake_ms=limits.CONNECT_MS_MAX)
 
     async def _dial(self, make: Make) -> None:
