@@ -55,7 +55,7 @@ _NOTICE_AFTER_S: Final = 5.0
 _LOAD_ATTEMPTS: Final = 3
 _FENCE_HINT: Final = (
     "If the worker's fences remember an earlier run, empty its database, or add "
-    "`--first-epoch $(date +%s)000`."
+    "`--first-epoch $(date +%s)000`. If it was empty, check that writes use the newest epoch."
 )
 
 

@@ -65,6 +65,8 @@ MISTAKES = {
     "keeps-its-cache-after-revoke": ("stale-cache", "`revoke`, another process had replied b'2'"),
     "keeps-its-cache-after-cancel": ("stale-cache", "after `cancel`"),
     "keeps-its-cache-after-lost": ("stale-cache", "after the end of the stream"),
+    "unloads-early-after-revoke": ("stale-cache", "`revoke` during the slow message"),
+    "unloads-early-after-cancel": ("stale-cache", "`cancel` during the slow message"),
     "dies-at-sigterm": ("sigterm", "before `closing`"),
     "drops-the-stream-at-sigterm": ("sigterm", "before `released`"),
     "returns-after-sigterm": ("sigterm", "attached again"),

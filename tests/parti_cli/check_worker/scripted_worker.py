@@ -140,8 +140,10 @@ class Epoch:
         is_hasty = does(f"releases-early-after-{self.ending}") and self.running
         if is_hasty:
             stream.write(released=[pb.Released(**self.name)])
-        await asyncio.gather(*self.running)
+        if not does(f"unloads-early-after-{self.ending}"):
+            await asyncio.gather(*self.running)
         unload(self.order.partition, self.ending)
+        await asyncio.gather(*self.running)
         if does("releases-only-under-a-lease") and self.ending == "revoke":
             await stream.until(stream.has_lease)
         await asyncio.sleep(LAG_S)

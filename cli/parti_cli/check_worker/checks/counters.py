@@ -56,15 +56,23 @@ async def stale_cache(sidecar: Sidecar) -> None:
     """End an epoch in each way, count in another process, and move the partition back.
 
     A worker that saves only at `revoke` may lose a count in the other two ways. The other process
-    counts twice, so that a stale cache repeats one of its replies even then.
+    counts twice, so that a stale cache repeats one of its replies even then. An epoch also ends
+    during the slow message, whose handler refills a cache that was dropped too early.
     """
     _require_counts(sidecar)
-    endings = {"`revoke`": _revoke, "`cancel`": _cancel, "the end of the stream": _break_stream}
+    orders = {"`revoke`": _revoke, "`cancel`": _cancel}
+    endings = orders | {"the end of the stream": _break_stream}
+    busy = {f"{name} during the slow message": end for name, end in orders.items()}
+    if sidecar.options.slow_message is not None:
+        endings |= busy
     epoch = await sidecar.assign()
     partition, key = epoch.partition, sidecar.key_of(epoch)
     replies = [await _count(sidecar, epoch, key)]
     async with sidecar.other_member() as other:
         for ending, end in endings.items():
+            if ending in busy:
+                sidecar.deliver(epoch, [sidecar.slow_message()], key=key)
+                await sidecar.catch_up()
             await end(sidecar, epoch)
             between = await _count_elsewhere(other, partition, key)
             if replies[0] in between:
