@@ -8,7 +8,6 @@ changed the field since. Other languages save a JSON object.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 
@@ -22,8 +21,7 @@ from parti.entities._model.values.codec import Forms, warn_once
 from parti.entities._model.values.json_values import has_rounded_number
 from parti.entities._model.wire import pack, state_within_limit, to_json, within_limit
 
-# With bytes, `in` first tries to read its operand as a number, which costs an exception.
-_find_exact_mark: Final = re.compile(re.escape(pack(EXACT_KEY))).search
+_EXACT_MARK: Final = pack(EXACT_KEY)
 _MEMBERS_MARK: Final = pack(MEMBERS_KEY)
 _json_fields: Final = msgspec.json.Decoder(dict[str, Raw]).decode
 _msgpack_fields: Final = msgspec.msgpack.Decoder(dict[str, Raw]).decode
@@ -53,7 +51,7 @@ def joined(forms: Mapping[str, Forms]) -> bytes:
 
 def may_have_exact(data: bytes) -> bool:
     """Return False if a state certainly has no exact form, without decoding it."""
-    return _find_exact_mark(data) is not None
+    return data.find(_EXACT_MARK) >= 0  # `in` first tries to read the mark as a number
 
 
 def with_tables(state: bytes, tables: Mapping[str, bytes]) -> bytes:
