@@ -25,10 +25,14 @@ _CLAIMS = {
         "crash pauses keys for # s, or # s when tuned",
         r"\| a follower is killed \| [\d.]+ / # / # \|",
     ),
-    "lone message": ("Python takes about # times as long", r"\| Python \| # \|"),
 }
-# The README gives these as a range, which covers the table's machine and the second one.
+# The README gives these as a range, which covers the table's machine and the others.
 _RANGES = {
+    "lone message": (
+        "Python takes # to # times as long",
+        r"\| Python \| # \|",
+        "Python took # to # times as long",
+    ),
     "messages": (
         "carries # to # times as many to one owner",
         r"\| Python \| [\d.]+ \| # \|",
@@ -37,7 +41,7 @@ _RANGES = {
     "entities": (
         "PostgreSQL answer # to # times as many calls",
         r"\| entity calls on PostgreSQL, 64 in flight, per second \|[^|]+\|[^|]+\| # ",
-        "entities answered # times",
+        "entities answered # to # times",
     ),
 }
 
