@@ -24,13 +24,7 @@ import yaml
 
 from tests.kube.app.counting_shopper import CARTS
 from tests.kube.scenarios.bucket import endpoint  # noqa: F401 - a fixture
-from tests.kube.scenarios.clients import (
-    DEADLINE_S,
-    assert_all_succeed,
-    outcomes,
-    plain_pod,
-    start_client,
-)
+from tests.kube.scenarios.clients import DEADLINE_S, outcomes, plain_pod, start_client
 from tests.kube.scenarios.console import Pasted, commands, difference, section
 from tests.kube.scenarios.counters import PASSWORD
 from tests.kube.scenarios.manual_steps import bare, paste  # noqa: F401 - a fixture
@@ -288,14 +282,29 @@ def example_cluster(image):
 
 
 @pytest.mark.usefixtures("installation")
-def test_the_manifest_of_the_cart_example_serves(cluster, namespace, tmp_path):
-    """The example is the pages' cart with a read-only file system, so it is not rolled again."""
+def test_the_manifest_of_the_cart_example_rolls_without_a_failed_request(
+    cluster, namespace, tmp_path
+):
+    def roll_out():
+        namespace.apply(resource)
+        wait = Pasted(f"kubectl parti wait cart --timeout=240s -n {namespace.namespace}", ())
+        paste(wait, namespace, tmp_path, DEADLINE_S)
+        pods = namespace.items("pods", "--selector=parti.dev/cluster=cart")
+        return {pod["metadata"]["uid"] for pod in pods}
+
     testbed, dockerfile = cluster.nodes(), layout.REPOSITORY / "tests/kube/app/cart.Dockerfile"
     buildah.build(layout.REPOSITORY, "", EXAMPLE_IMAGE, dockerfile)
     testbed.load_built((EXAMPLE_IMAGE,))
-    namespace.apply(notes_claim(), example_cluster(EXAMPLE_IMAGE))
-    wait = Pasted(f"kubectl parti wait cart --timeout=240s -n {namespace.namespace}", ())
-    paste(wait, namespace, tmp_path, DEADLINE_S)
+    namespace.apply(notes_claim())
+    resource = example_cluster(EXAMPLE_IMAGE)
+    before = roll_out()
     url = f"http://{namespace.json('service', 'cart')['spec']['clusterIP']}:8000"
     start_client(namespace, plain_pod("shopper", EXAMPLE_IMAGE, "tests.kube.app.shopper", url))
-    assert_all_succeed(namespace, "shopper")
+    first = outcomes(namespace, "shopper")["ok"]
+
+    resource["spec"] |= yaml.safe_load(FURTHER_CHANGES)
+    after = roll_out()
+
+    assert (len(after), after & before) == (3, set()), "the wait ended before the roll"
+    assert set(counted := outcomes(namespace, "shopper")) == {"ok"}, counted
+    assert counted["ok"] > first + 100
