@@ -48,6 +48,7 @@ def paste(
     environment = {
         **os.environ,
         "KUBECONFIG": str(kubectl.kubeconfig),
+        "PARTI_COMPILE": "0",  # `.ci/full` sets it for the images, but a reader does not
         "PATH": os.pathsep.join(map(str, paths)),
     }
     done = subprocess.run(
