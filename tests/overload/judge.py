@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from statistics import median
 
 ANSWERED, REFUSED, UNKNOWN, FAILED = "answered", "not executed", "unknown", "failed"
+USEFUL_SHARE = 0.9
 
 
 @dataclass(slots=True)
@@ -76,10 +77,12 @@ def used_capacity(calls: Iterable[Call], handlers: int, from_s: float, until_s: 
     return useful_s / (handlers * (until_s - from_s))
 
 
-def assert_useful(calls: Sequence[Call], handlers: int, from_s: float, until_s: float) -> None:
-    """Assert G8 for a period of overload: answers use 90 % of the capacity, the rest is refused."""
+def assert_useful(
+    calls: Sequence[Call], handlers: int, from_s: float, until_s: float, share: float = USEFUL_SHARE
+) -> None:
+    """Assert G8 for an overload: answers use this share of the capacity, the rest is refused."""
     used = used_capacity(calls, handlers, from_s, until_s)
-    assert used >= 0.9, f"answers use {used:.0%} of the capacity: {summary(calls)}"
+    assert used >= share, f"answers use {used:.0%} of the capacity: {summary(calls)}"
     assert_surplus_refused(calls)
 
 

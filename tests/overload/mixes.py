@@ -15,6 +15,7 @@ from xxhash import xxh3_64_intdigest
 
 from tests.overload.cluster import PARTITIONS, STEP_MS, Cluster, Message
 from tests.overload.judge import (
+    USEFUL_SHARE,
     arrivals_s,
     assert_surplus_refused,
     assert_unharmed,
@@ -24,6 +25,7 @@ from tests.overload.judge import (
 
 END_S = 7
 FOR_EVER_S = 9_999
+ONE_CREDIT_SHARE = 0.6  # after each call of two steps, the handler waits one step for the next
 LARGE = bytes(1 << 20)
 KEYS = defaultdict(list)  # by partition
 for _number in range(40 * PARTITIONS):
@@ -39,6 +41,7 @@ class Mix:
         self.unused = {me: list(range(me - 1, PARTITIONS, 3)) for me in (1, 2, 3)}
         self.calls, self.bystanders, self.checks, self.moves, self.movable = [], [], [], [], []
         self.neighbours = set()  # the bystanders' keys in a hot key's partition
+        self.hot_share = USEFUL_SHARE
         for member in (1, 2, 1, 2):
             self.movable.append(self.partition(member))
             self.add_bystander(KEYS[self.movable[-1]][0])
@@ -105,7 +108,7 @@ def hot_key(mix):
     hot, *others = KEYS[mix.movable[-1]]
     calls = mix.add([hot], mix.steadily(300), 2, 0.01)
     calls += mix.add([hot], mix.steadily(100), 2, 0.01, client=(2, "main"))
-    mix.checks.append(partial(assert_useful, calls, 1, 1, END_S))
+    mix.checks.append(partial(assert_useful, calls, 1, 1, END_S, mix.hot_share))
     for key in others[:2] if mix.concurrency == "key" else ():
         mix.add_bystander(key)
         mix.neighbours.add(key)
@@ -169,6 +172,9 @@ def generated(seed):
     rng = random.Random(seed)
     mix = Mix(seed, rng.choice(("partition", "key")))
     chosen = sorted(rng.sample(SITUATIONS, rng.randint(2, 4)), key=SITUATIONS.index)
+    if mix.concurrency == "key" and {long_calls, moves} <= {*chosen}:
+        # A hot key can move to a worker whose spare credits are taken, which is a limit of G8.
+        mix.hot_share = ONE_CREDIT_SHARE
     for situation in chosen:
         situation(mix)
     return mix, [situation.__name__ for situation in chosen]
