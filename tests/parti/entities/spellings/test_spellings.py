@@ -57,7 +57,7 @@ def misfits(module):
 
 def check(program, file):
     with imported(program.plain) as module:
-        expected, (given, expected_misfits) = behaviour(module, program), misfits(module)
+        expected, expected_misfits = behaviour(module, program), misfits(module)[1]
         assert expected["field"] == repr(module.value())
         saved = {place: write(module, place, module.value()) for place in PLACES}
     with imported(program.spelled) as module:
@@ -66,7 +66,8 @@ def check(program, file):
         for place, data in saved.items() if program.has_clear_plain_form else ():
             assert shown(place, read(module, place, data)) == expected[place], place
         # Release 0.8 may have accepted a value that the plain expansion refuses.
-        for place, found in misfits(module)[1].items() if given else ():
+        given, outcomes = misfits(module)
+        for place, found in outcomes.items() if expected_misfits else ():
             assert found in (expected_misfits[place], given), place
         check_shapes(file, module.Shop, record=True)
     if "Order" in expected["shape"]:
