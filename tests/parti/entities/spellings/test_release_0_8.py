@@ -73,7 +73,7 @@ def test_what_0_9_serves_is_served_after_an_upgrade_and_a_rollback(count, tmp_pa
     expected = rightly_served(alone, 2)
     assert not expected - rightly_served(rolled, 3)
     assert not expected - rightly_served(new, 2)
-    assert replayed or len(expected) > count * 3
+    assert replayed or len(expected) > count * 2  # 0.9 cannot serve some of the programs
 
 
 @pytest.mark.external
