@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import zlib
+from datetime import datetime
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -147,3 +149,25 @@ async def test_a_store_that_transforms_states_saves_an_entity_that_it_has_loaded
         await box.restart()
         assert await box.entity(Log, "a", timeout=10).add() == 2
         assert not box.worker.entity_counts.fenced
+
+
+class Visits(parti.Entity):
+    times: list[datetime] = []
+
+    async def add(self, zone: str) -> list[str]:
+        self.times.append(datetime(2027, 1, 1, tzinfo=ZoneInfo(zone) if zone else None))
+        return [str(time.tzinfo or "") for time in self.times]
+
+
+@pytest.mark.parametrize("zone", ["", "Asia/Tokyo"])  # a zone needs an exact form
+@pytest.mark.parametrize("buffer", [bytearray, memoryview])
+async def test_a_store_may_return_the_buffers_of_its_driver(buffer, zone):
+    class Buffers(MemoryStore):
+        async def load(self, ids):
+            rows = await super().load(ids)
+            return {name: x._replace(data=buffer(x.data)) for name, x in rows.items()}
+
+    async with Sandbox(Visits, store=Buffers()) as box:
+        await box.entity(Visits, "a").add(zone)
+        await box.restart()
+        assert await box.entity(Visits, "a").add(zone) == [zone, zone]
