@@ -175,6 +175,8 @@ def generated(seed):
     if mix.concurrency == "key" and {long_calls, moves} <= {*chosen}:
         # A hot key can move to a worker whose spare credits are taken, which is a limit of G8.
         mix.hot_share = ONE_CREDIT_SHARE
+    if {slow_member, slow_reader, large_replies} <= {*chosen}:
+        del mix.unused[3][15:]  # with 17 stuck ones, this is G6's limit of 32 slow partitions
     for situation in chosen:
         situation(mix)
     return mix, [situation.__name__ for situation in chosen]

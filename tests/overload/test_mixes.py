@@ -45,10 +45,13 @@ def test_one_situation_harms_no_bystander(situation, concurrency):
 
 
 @pytest.mark.slow
-def test_replies_of_1_mib_leave_room_beside_32_stuck_partitions():
+@pytest.mark.parametrize("has_slow_readers", [False, True])
+def test_replies_of_1_mib_leave_room_beside_32_stuck_partitions(has_slow_readers):
     mix = Mix(18, "partition")
     mixes.stuck_handlers(mix)
     mixes.stuck_handlers(mix)
+    if has_slow_readers:
+        mixes.slow_reader(mix)
     mixes.large_replies(mix)
     mix.run()
 
