@@ -53,6 +53,7 @@ RELEASE_0_8: Final = "262263e1e1a5bb7f86e6381d3d254db8a6f5d6e8"
 RELEASE_0_9: Final = "d48c89e6472d5cba454e8833aaf001e1b4a8071d"
 RELEASE_0_10: Final = "6925cc030b50466a561a40606695c7a9b22c453a"
 RELEASE_0_11: Final = "0a1cc7007359d2599399ba400a6f5f58615c2d14"
+RELEASE_0_12: Final = "f45543c05810e9ffd722fc7acb5b427c9fedefe3"
 RELEASES: Final[Mapping[str, str]] = {
     "0.1.0": BASELINE,
     "0.2.0": RELEASE_0_2,
@@ -65,6 +66,7 @@ RELEASES: Final[Mapping[str, str]] = {
     "0.9.0": RELEASE_0_9,
     "0.10.0": RELEASE_0_10,
     "0.11.0": RELEASE_0_11,
+    "0.12.0": RELEASE_0_12,
 }
 LAST_VERSION, LAST_RELEASE = list(RELEASES.items())[-1]
 # Installed from the release's development requirements, where it has them.
