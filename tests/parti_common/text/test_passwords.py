@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import re
 import time
 
 import pytest
@@ -21,6 +22,7 @@ SECRET = "XYZZY" * 3
         "host=db password={}",
         "host=db password='a {}'",
         "nats://{}@b",
+        "nats://a/{0}/{0}@b",
         "x?PASSWORD={}&y=1",
     ],
 )
@@ -36,8 +38,41 @@ def test_an_address_without_credentials_stays():
     assert reported_text("no answer from redis://db:6379") == "no answer from redis://db:6379"
 
 
+# What release 0.11 masked in any URL. It needs quadratic time.
+CREDENTIALS_IN_0_11 = re.compile(r"(?<=://)\S+(?=@)")
+PATH_SCHEMES = ["http", "https", "file", "s3", "s3a", "s3n", "gs", "gcs", "az"]
+OTHER_SCHEMES = [
+    "nats",
+    "mssql",
+    "oracle",
+    "redis",
+    "amqps",
+    "postgresql+asyncpg",
+    "jdbc:mysql",
+    "",
+]
+# These only begin or end like a scheme of the first list.
+OTHER_SCHEMES += ["logs", "profile", "aws3", "httpx", "clickhouse+https", "x-http", "x.gs", "x_az"]
+# Release 0.12 masked only these, whose first sign is not a `/`.
+BEFORE_A_SLASH = ["{}@b", "a:{}@b/c", ":{}/x@b", "a@b:{}/x@c/d", "a:1/{}@b"]
+AFTER_A_SLASH = ["c2Vj/{}+Q==@b:4222", "/{}@b", "OFFICE/app:{}@db/orders", "a/{}@x/y@b"]
+
+
+@pytest.mark.parametrize("scheme", PATH_SCHEMES + OTHER_SCHEMES)
+def test_only_the_paths_of_pages_files_and_objects_keep_an_at_sign(scheme):
+    for spelled in (scheme, scheme.upper(), scheme.title()):
+        for around in ("{}", "to {} now", "url={}", "('{}')", '{{"at":"{}"}}', "接続{}"):
+            for rest in BEFORE_A_SLASH + AFTER_A_SLASH:
+                text = around.format(f"{spelled}://{rest.format(SECRET)}")
+                if scheme in PATH_SCHEMES and rest in AFTER_A_SLASH:
+                    assert reported_text(text) == text
+                else:
+                    assert reported_text(text) == CREDENTIALS_IN_0_11.sub("***", text)
+                    assert SECRET not in reported_text(text)
+
+
 def harmless_url(rng):
-    start = rng.choice(["https://localhost", "file://", "s3://bucket", "git+ssh://10.0.0.1"])
+    start = rng.choice(["https://localhost", "file://", "s3://bucket", "HTTP://10.0.0.1"])
     parts = ["users", "a@example.com", "@shop", "index.js:3:1", "app:1@sha256:ab", "?to=a@b", "C:"]
     return "/".join([start, *rng.choices(parts, k=rng.randint(1, 4))])
 
@@ -54,9 +89,11 @@ def credentials(rng):
         [
             ("postgresql://{}@db:5432/carts", f"{user}:{in_url}"),
             ("redis://{}@[::1]", f"{user}:{in_url}"),
-            ("nats://{}@broker", password("@?#")),
+            ("nats://{}@broker", password("/+=@?#")),
+            ("mssql://{}@db/orders", f"OFFICE/app:{in_url}"),
             ("password={}&user=cart", password("/@:=")),
-            ("mysql://db/carts?PASSWORD={}&user=cart", password("/@:=")),
+            ("mysql://db/carts?PASSWORD={}&user=cart", password("/:=")),
+            ("https://db/carts?PASSWORD={}&user=cart", password("/@:=")),
             ("password={}", f"'{password('/@:& ')}'"),
         ]
     )
@@ -94,12 +131,16 @@ def test_a_cut_in_the_path_of_a_url_hides_nothing():
 @pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "part",
-    ['"s3://a/b",', "a://b:1/", "://", "a", ":", "@", "://a@b ", "password=' ", "password="],
+    [
+        *('"s3://a/b",', " s3://a", "s3", "a://b/", "a://b:1/", "://", "a", ":", "@", "://a@b "),
+        *("password=' ", "password="),
+    ],
 )
 @pytest.mark.parametrize("mask", [without_passwords, lambda text: reported_text(text, len(text))])
-def test_the_work_is_linear(mask, part):
+@pytest.mark.parametrize("start", ["://", "s3://"])
+def test_the_work_is_linear(start, mask, part):
     def cpu_s(repeats, texts):
-        text, began_s = f"://{part * repeats} .", time.thread_time()
+        text, began_s = f"{start}{part * repeats} .", time.thread_time()
         for _ in range(texts):
             mask(text)
         return time.thread_time() - began_s
