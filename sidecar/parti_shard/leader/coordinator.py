@@ -159,6 +159,12 @@ class Coordinator:
             self._keeper.sessions_changed(now_ms, self._table.sessions)
             self._standings_changed(now_ms)
 
+    def discount_pause(self, now_ms: int) -> None:
+        """Keep a pause of this leader from ending sessions. Call it before each `poll`."""
+        if paused_ms := self._keeper.discount_pause(now_ms):
+            for partition, since_ms in self._revoking.items():
+                self._revoking[partition] = min(now_ms, since_ms + paused_ms)
+
     def rejected(self, command: Command) -> None:
         """Note that the table rejected a command, so that the decision is made again."""
         self.stats.rejected += 1

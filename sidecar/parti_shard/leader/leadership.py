@@ -178,6 +178,7 @@ class Leadership:
         if not self._attention or not self._in_force():
             return
         self._attention = False
+        self.coordinator.discount_pause(now_ms)
         for commands in (*self.coordinator.poll(now_ms), *self.level_upgrade.poll(now_ms)):
             tag = BatchTag(tuple(commands))
             self._replica.propose(

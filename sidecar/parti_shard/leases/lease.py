@@ -41,6 +41,9 @@ ROUNDS_PER_INTERVAL = 32
 # The most lease renewals that wait for a quorum check, at most one per session.
 WAITING_MAX = 4_096
 DEAF_TTLS = 5  # a session that receives no acknowledgement for this many TTLs is stopped
+# A longer gap than this fraction of the TTL between two steps of the leader is a pause. The
+# settings allow no longer tick.
+STEPS_PER_TTL_MIN = 4
 _RATE_PERCENT = round(CLOCK_RATE_ERROR * 100)
 _CONTEXT = Struct("<cQ")
 
@@ -209,6 +212,7 @@ class LeaseKeeper:
         self._rounds_begun = 0  # never reset, so that round contexts are unique
         self._next_round_ms = 0
         self._next_scan_ms = 0  # no session expires or becomes deaf before this time
+        self._ran_at_ms = 0
         self.stats = KeeperStats()
 
     def use(self, times: LeaseTimes) -> None:
@@ -222,6 +226,7 @@ class LeaseKeeper:
         """Treat all sessions as renewed now. Call it once an entry of this term is applied."""
         self.lost_leadership()
         self._leading = True
+        self._ran_at_ms = now_ms
         for session, member in open_sessions.items():
             self._kept[session] = _Kept(member, received_at_ms=now_ms)
 
@@ -312,6 +317,24 @@ class LeaseKeeper:
         kept.stopped = True
         self._silence(session)
         self.stats.stopped += 1
+
+    def discount_pause(self, now_ms: int) -> int:
+        """Postpone expiries by the time for which this leader was paused, and return that time.
+
+        Call it at every step. A paused leader receives no renewals, so the pause says nothing about
+        the members. A later expiry is always safe (3). The first part of each pause still counts,
+        so a leader that pauses repeatedly expires a dead member in the end.
+        """
+        paused_ms = now_ms - self._ran_at_ms - self._ttl_ms // STEPS_PER_TTL_MIN
+        self._ran_at_ms = now_ms
+        if paused_ms <= 0:
+            return 0
+        for kept in self._kept.values():
+            if not kept.stopped:
+                kept.received_at_ms = min(now_ms, kept.received_at_ms + paused_ms)
+            if kept.unheard_since_ms is not None:
+                kept.unheard_since_ms = min(now_ms, kept.unheard_since_ms + paused_ms)
+        return paused_ms
 
     def expirable(self, now_ms: int) -> list[SessionId]:
         """Stop and return the sessions whose lease has ended on every clock.

@@ -10,7 +10,7 @@ from parti_raft.types import Message, MessageType, Term
 from parti_shard.errors import MalformedFrameError, Reason
 from parti_shard.ids import NO_MEMBER, NO_SESSION, Epoch, LogIndex, MemberId, PartitionId, SessionId
 from parti_shard.leader.leadership import BatchTag, RoundTag
-from parti_shard.leases.lease import ROUNDS_IN_FLIGHT_MAX
+from parti_shard.leases.lease import ROUNDS_IN_FLIGHT_MAX, STEPS_PER_TTL_MIN
 from parti_shard.member.member import Member
 from parti_shard.protocol.member_frames import (
     Frame,
@@ -37,7 +37,7 @@ from parti_shard.state_machine.commands import (
     Revoke,
     SetIntent,
 )
-from tests.parti_shard.member_harness import TICK_MS, A, B, C, D, Harness
+from tests.parti_shard.member_harness import TICK_MS, TTL_MS, A, B, C, D, Harness
 
 P0, SESSION = PartitionId(0), SessionId(1)
 
@@ -279,3 +279,53 @@ def test_a_command_that_the_table_rejects_is_decided_again(harness: Harness) -> 
     tag = BatchTag((late, ExpireSession(SESSION)))
     leader.leadership.applied(tag, [Outcome(Rejection.WRONG_EPOCH), Outcome()])
     assert leader.coordinator.stats.rejected == before + 1
+
+
+def single_voter() -> Harness:
+    """Return a cluster whose leader A still leads after any pause, with the learners B and C."""
+    harness = Harness(A)
+    harness.wait(harness.settled)
+    for member in (B, C):
+        harness.join(member, via=A)
+    harness.wait(lambda: harness.settled() and set(harness.served_by()) == {A, B, C})
+    return harness
+
+
+def pause(harness: Harness, for_ms: int) -> None:
+    """Freeze A. When it resumes, it runs a tick before it reads any renewal."""
+    node = harness.nodes[A]
+    node.frozen = True
+    harness.run(for_ms)
+    node.frozen = False
+    node.up.tick(harness.clock(A))
+    harness.poll(node)
+
+
+@pytest.mark.parametrize("pause_ms", [TTL_MS - 200, TTL_MS + 100, 6 * TTL_MS])
+def test_a_pause_of_the_leader_ends_no_session(pause_ms: int) -> None:
+    harness = single_voter()
+    sessions = dict(harness.up(A).table.sessions)
+    pause(harness, pause_ms)
+    harness.run(TTL_MS)
+    assert (harness.up(A).table.sessions, harness.settled()) == (sessions, True)
+
+
+def test_a_pause_of_the_leader_makes_no_move_overdue() -> None:
+    harness = single_voter()
+    table, session = harness.up(A).table, harness.session(B)
+    partition = PartitionId(harness.served_by().index(B))
+    harness.nodes[B].never_releases = True
+    harness.propose(A, "move", Revoke(partition, table.epoch[partition], C, Cause.MANUAL))
+    harness.run(TICK_MS)
+    pause(harness, table.policy.move_deadline_ms)
+    harness.run(2 * TTL_MS)
+    assert (harness.session(B), harness.up(A).coordinator.stats.moves_overdue) == (session, 0)
+
+
+def test_a_leader_that_keeps_pausing_still_expires_a_dead_member() -> None:
+    harness = single_voter()
+    harness.crash(C)
+    for _ in range(STEPS_PER_TTL_MIN + 1):
+        pause(harness, TTL_MS // 2)
+        harness.run(TICK_MS)
+    assert C not in harness.up(A).table.sessions.values()
