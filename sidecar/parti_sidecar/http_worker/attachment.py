@@ -102,7 +102,8 @@ class Attachment:
         self._ownership.update({}, 0)
         self._report(now_ms)
         sidecar.remove_writer(destination_of(WORKER, self._worker))
-        self._member.router.detach_worker(self._worker, now_ms)
+        # A server that still accepts connections may only be frozen.
+        self._member.router.detach_worker(self._worker, now_ms, may_resume=not self.pool.refused)
         reason = self._detach_reason or "the sidecar is stopping"
         event(_log, "worker left", worker=self._config.worker_url, reason=reason)
         sidecar.settle()

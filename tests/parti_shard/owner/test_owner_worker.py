@@ -299,6 +299,25 @@ def test_after_the_grace_everything_is_released() -> None:
     assert sorted(bench.router.take_released()) == [(0, 1), (1, 1)]
 
 
+@pytest.mark.parametrize("grace_ms", [1, 699, 700, 5_000])
+@pytest.mark.parametrize("lease_ms", [700, 2_000, 10_000])
+@pytest.mark.parametrize("overtime_ms", [0, 60_000])
+@pytest.mark.parametrize("cause", ["", "was_silent", "may_resume"])
+def test_only_a_worker_that_may_resume_keeps_its_partitions_until_its_lease_ends(
+    grace_ms: int, lease_ms: int, overtime_ms: int, cause: str
+) -> None:
+    bench = serving(RouterLimits(worker_grace_ms=grace_ms))
+    router, end_ms = bench.router, bench.now_ms + lease_ms
+    session, from_ms = router._gate.session, end_ms if overtime_ms else 0
+    router.set_lease(session, end_ms + overtime_ms, bench.now_ms, overtime_from_ms=from_ms)
+    router.detach_worker(WORKER, bench.now_ms, **({cause: True} if cause else {}))
+    router.set_lease(session, end_ms + 99_000, bench.now_ms)  # not the worker's copy
+    bench.tick((max(grace_ms, lease_ms) if cause else grace_ms) - 1)
+    assert (router.worker_ready, router.take_released()) == (True, [])
+    bench.tick(1)
+    assert (router.worker_ready, router.take_released()) == (False, [(0, 1)])
+
+
 def test_a_new_worker_cuts_off_the_old_one_and_gets_new_epochs_only() -> None:
     bench = serving()
     bench.arrive(forward(b"a", epoch=1, first=1))

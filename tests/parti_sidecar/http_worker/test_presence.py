@@ -137,6 +137,22 @@ async def test_an_unresponsive_worker_is_detached_until_it_responds(
         assert set(rig.app.probes) == {"OPTIONS *"}
 
 
+@pytest.mark.parametrize("has_exited", [False, True])
+async def test_partitions_wait_for_the_lease_unless_the_server_has_exited(monkeypatch, has_exited):
+    monkeypatch.setattr(bridge, "PROBE_S_MAX", 60 if has_exited else 0.05)
+    async with running(worker_health_path="/health") as rig:
+        grace_ms = rig.sidecar.limits.worker_grace_ms
+        rig.lease(grace_ms + 700)
+        rig.app.health = 0
+        if has_exited:
+            await rig.app.aclose()
+        await until(lambda: rig.router.stats.workers_lost)
+        rig.passes(grace_ms)
+        assert rig.router.worker_ready != has_exited
+        rig.passes(700)
+        assert rig.sidecar.take_released() == [(0, 1), (1, 1)]
+
+
 async def test_only_consecutive_probe_failures_count(monkeypatch: pytest.MonkeyPatch) -> None:
     """None stands for a probe that is not answered while messages are."""
     script = [SILENT, SILENT, HEALTHY, SILENT, SILENT, None, SILENT, SILENT, SILENT]
