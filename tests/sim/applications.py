@@ -132,7 +132,9 @@ class Worker(Application):
 
     def _read(self, data: bytes) -> None:
         frame = app_pb2.SidecarFrame.FromString(data)
-        if frame.HasField("lease"):
+        # The SDKs read the lease last, so that a new session's lease revives no cancelled epoch.
+        is_lease_last = self.sim.plan.checks_failover
+        if frame.HasField("lease") and not is_lease_last:
             self._prolong(frame.lease.until_boottime_ms)
         for assign in frame.assign:
             self._assign((assign.partition, assign.epoch))
@@ -144,6 +146,8 @@ class Worker(Application):
             self._end_epoch((cancel.partition, cancel.epoch), cut=True)
         for revoke in frame.revoke:
             self._end_epoch((revoke.partition, revoke.epoch), cut=False)
+        if frame.HasField("lease") and is_lease_last:
+            self._prolong(frame.lease.until_boottime_ms)
 
     def _prolong(self, lease_until_ms: int) -> None:
         """Extend the lease, and resume the messages that waited for it."""
@@ -211,6 +215,8 @@ class Worker(Application):
             else:
                 epoch.running = True
                 self.sim.message_checks.executed(self.name, uid, epoch.row[1])
+                if self.sim.plan.checks_failover:
+                    self.sim.failover_checks.handler_begins(self.name, *epoch.row)
                 if self.rng.random() < self.behaviour.hangs:
                     self.sim.counts["fault: message hangs"] += 1
                     return

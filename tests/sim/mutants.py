@@ -36,7 +36,7 @@ from parti_shard.owner.held_partition import HeldPartition, Stage
 from parti_shard.state_machine import table
 from parti_shard.state_machine.commands import Grant, Outcome
 from parti_shard.state_machine.table_state import Phase
-from tests.sim.plan import LAPSE_SEEDS, Plan, make_plan
+from tests.sim.plan import FAILOVER_SEEDS, LAPSE_SEEDS, Plan, make_plan
 from tests.sim.run import run_plan
 from tests.sim.timeline import MS, S
 from tests.support.memory_storage import MemoryDisk
@@ -48,6 +48,7 @@ LOST_LEADERS: Final = ("isolate leader", "split", "pause", "long pause")
 RESTARTS: Final = ("kill", "graceful restart", "power cut")
 MOVES: Final = ("pin", "intent", "worker replaced", "slow path")
 LAPSES: Final = ("lapse",)
+FAILOVERS: Final = ("silent worker", "stall leader")
 
 
 @dataclass(frozen=True)
@@ -76,6 +77,8 @@ class Mutant:
     def plan(self, seed: int) -> Plan:
         if self.disruptions == LAPSES:
             return make_plan(LAPSE_SEEDS[seed])
+        if self.disruptions == FAILOVERS:
+            return make_plan(FAILOVER_SEEDS[seed])
         plan = replace(
             make_plan(seed),
             disruptions=self.disruptions,
@@ -228,6 +231,10 @@ def _trusts_every_refusal(original: Callable[..., None]) -> Callable[..., None]:
     return hold
 
 
+def _as_if_exited(original: Any) -> Any:
+    return lambda router, worker, now_ms, **_how: original(router, worker, now_ms)
+
+
 def _trusts_every_worker(original: Callable[..., None]) -> Callable[..., None]:
     """An owner assumes that its worker holds its messages, until the worker refuses one."""
 
@@ -341,6 +348,14 @@ MUTANTS: Final[dict[str, Mutant]] = {
     ),
     "a hold ends whatever the worker does": Mutant(
         ((Router, "attach_worker", _trusts_every_worker),), LAPSES, seen_by=12
+    ),
+    "a silent worker waits only for the grace": Mutant(
+        ((Router, "detach_worker", _as_if_exited),), FAILOVERS, seen_by=0
+    ),
+    "a leader counts its own pause": Mutant(
+        ((LeaseKeeper, "discount_pause", lambda _: lambda _keeper, _now_ms: 0),),
+        FAILOVERS,
+        seen_by=8,
     ),
     "refused proposals repeated at once": Mutant(
         ((Leadership, "not_applied", _retry_at_once),),

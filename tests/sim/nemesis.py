@@ -100,6 +100,15 @@ class Nemesis:
         leader = self.sim.leader()
         return leader is not None and self._freeze([leader], LONG_US)
 
+    def stall_leader(self) -> bool:
+        """Freeze the leader for up to two leases, if no other sidecar is frozen."""
+        sim, ttl_us = self.sim, self.sim.plan.lease_ttl_ms * MS
+        leader = sim.leader()
+        if leader is None or any(process.paused for process in sim.processes()):
+            return False
+        sim.failover_checks.paused.add(leader.me)
+        return self._freeze([leader], (ttl_us // 4, 2 * ttl_us))
+
     def lapse(self) -> bool:
         """Freeze an owner until just after its lease's end, and at times its worker for longer."""
         owners, leader = self.sim.raft_checks.canon.table.owner, self.sim.leader()
@@ -359,6 +368,17 @@ class Nemesis:
         if machine is None or machine.worker is None:
             return False
         return self._freeze([machine.worker], LONG_US)
+
+    def silent_worker(self) -> bool:
+        """Freeze a worker until its sidecar has dropped it, and for up to a lease longer."""
+        machine, ttl_us = self._machine(), self.sim.plan.lease_ttl_ms * MS
+        worker = machine and machine.worker
+        if not worker or not worker.alive or worker.paused or worker.end is None:
+            return False
+        process, end = machine.process, worker.end.peer
+        silence_us = self.rng.randint(ttl_us // 5, ttl_us)
+        process.after(silence_us, partial(process.drop_silent_worker, worker, end))
+        return self._freeze([worker], (silence_us, silence_us + ttl_us))
 
     def client_crash(self) -> bool:
         machine = self._machine()

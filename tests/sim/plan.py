@@ -59,7 +59,7 @@ OPERATIONS: Final = (
 )
 # Faults that a majority can serve through. Only seeds from OUTAGE_SEEDS_FROM on draw them.
 OUTAGES: Final = ("slow syncs", "flap", "pause leader", "isolate member")
-DISTURBING: Final = (*FAULTS, *OUTAGES, "lapse", "full restart", "full stop")
+DISTURBING: Final = (*FAULTS, *OUTAGES, "lapse", "stall leader", "full restart", "full stop")
 AVAILABLE_SHARE: Final = 0.1  # of the seeds run in mode available, which gives up G1 for a time
 UPGRADED_SHARE: Final = 0.25  # of the seeds mix old and new programs
 QUIET_SHARE: Final = 0.08  # of the seeds: operations only, and then nothing may fail
@@ -72,6 +72,8 @@ KEY_SEEDS_FROM: Final = 200_000_000  # from here on every second hundred has wor
 SHARED_SEEDS: Final = range(300_000_000, 400_000_000)
 # In these, leases lapse beside slow calls, and so they do in every eighth hundred of later seeds.
 LAPSE_SEEDS: Final = range(400_000_000, 500_000_000)
+# These vary the lease and the worker's grace, and so does every sixteenth hundred of later seeds.
+FAILOVER_SEEDS: Final = range(500_000_000, 600_000_000)
 # Most runs are short, because many short runs find more than a few long ones.
 DISRUPTION_FOR_US: Final = (1 * S, 2 * S, 2 * S, 3 * S, 3 * S, 5 * S, 8 * S, 15 * S)
 PACES_US: Final = ((50 * MS, 500 * MS), (200 * MS, 2 * S), (1 * S, 4 * S))  # between disruptions
@@ -113,6 +115,7 @@ class Plan(msgspec.Struct, frozen=True):
     lapses: bool = False  # some calls take longer than a lease
     older_share: float = 0.0  # of the sidecars behave like 0.10 when a lease lapses
     refusing_share: float = 0.0  # of the workers answer LEASE_EXPIRED
+    checks_failover: bool = False  # see `failover_checks.py`
 
     @property
     def slots(self) -> int:
@@ -126,6 +129,8 @@ class Plan(msgspec.Struct, frozen=True):
 
 
 def make_plan(seed: int) -> Plan:
+    if seed in FAILOVER_SEEDS or (seed >= FAILOVER_SEEDS.stop and seed // 100 % 16 == 7):
+        return _failover_plan(seed)
     if seed in LAPSE_SEEDS or (seed >= LAPSE_SEEDS.stop and seed // 100 % 8 == 3):
         return _lapse_plan(seed)
     if seed in SHARED_SEEDS or (seed >= SHARED_SEEDS.stop and seed // 100 % 4 == 0):
@@ -198,6 +203,29 @@ def _lapse_plan(seed: int) -> Plan:
         send_every_us=(20 * MS, 200 * MS),
         timeouts_ms=rng.choice(((5_000,), (300, 5_000))),
         store_users=0,
+    )
+
+
+def _failover_plan(seed: int) -> Plan:
+    """Return a plan with a short lease or grace, in which workers fail and the leader pauses.
+
+    A single voter still leads after its pause. Short leases get the manual's quick election.
+    """
+    rng = Random(f"failover {seed}")
+    lease_ttl_ms = rng.choice((700, 700, rng.randint(700, 2_000), 2_000, 3_000))
+    grace_ms = rng.choice((1, 1, rng.randint(1, lease_ttl_ms), 2_000))
+    is_quick = lease_ttl_ms < 2_000 or rng.random() < 0.5
+    return replace(
+        usual_plan(seed, *rng.choice(((3, 1), (3, 3), (3, 3), (4, 3)))),
+        checks_failover=True,
+        workers_check_lease=True,
+        lease_ttl_ms=lease_ttl_ms,
+        router=RouterLimits(worker_grace_ms=grace_ms),
+        replica=ReplicaLimits(election_ticks=4, heartbeat_ticks=1) if is_quick else ReplicaLimits(),
+        disruptions=("silent worker", "silent worker", "worker crash", "stall leader"),
+        disruption_every_us=(500 * MS, 2 * S),
+        disruption_for_us=8 * S,
+        send_every_us=(50 * MS, 300 * MS),
     )
 
 

@@ -30,6 +30,7 @@ from parti_sidecar.storage.base import Identity, StorageError, WriteBatch
 from tests.parti_shard.invariants import check_member
 from tests.sim.applications import Client, Worker, WorkerBehaviour
 from tests.sim.coverage import of_member
+from tests.sim.failover_checks import FailoverChecks
 from tests.sim.fence_checks import FenceChecks
 from tests.sim.level_checks import LevelChecks
 from tests.sim.loops import ActorLoop
@@ -80,6 +81,9 @@ class Simulation:
         self.fence_checks = FenceChecks()
         self.database = Database()
         self.table_watchers: list[Callable[[Table], None]] = []
+        self.failover_checks = FailoverChecks(self)
+        if plan.checks_failover:
+            self.table_watchers.append(self.failover_checks.first_applied)
         self.machines: list[Machine] = []
         self.loops: list[ActorLoop] = []
         self._workers = 0

@@ -1,0 +1,45 @@
+"""Checks for plans with short failover times, whose only faults are of workers and of the leader.
+
+A worker begins no handler under an epoch that has a successor. G1 excepts a worker that is given up
+during a move, so epochs whose move began before that are not checked. And only a member that was
+paused may lose its session, because the network and the disks are healthy.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from parti_shard.ids import NO_MEMBER, MemberId, SessionId
+from parti_shard.state_machine.table import Phase, Table
+
+if TYPE_CHECKING:
+    from tests.sim.simulation import Simulation
+
+
+class FailoverChecks:
+    """Follows the table of one run until it heals."""
+
+    def __init__(self, sim: Simulation) -> None:
+        self._sim = sim
+        self._moving: set[tuple[int, int]] = set()  # partition, epoch
+        self._sessions: dict[SessionId, MemberId] = {}
+        self.paused: set[MemberId] = set()  # members that were ever paused
+
+    def first_applied(self, table: Table) -> None:
+        """Note the moves that have begun, and check the sessions that have ended."""
+        ready = {member.me for _, member in self._sim.members() if member.router.worker_ready}
+        for partition in range(table.partitions):
+            moves = table.phase[partition] == Phase.REVOKING or table.target[partition] != NO_MEMBER
+            if moves and table.owner[partition] in ready:
+                self._moving.add((partition, table.epoch[partition]))
+        for session in self._sessions.keys() - table.sessions.keys():
+            member = self._sessions[session]
+            assert self._sim.healthy or member in self.paused, f"healthy {member:x} has expired"
+        self._sessions = dict(table.sessions)
+
+    def handler_begins(self, worker: str, partition: int, epoch: int) -> None:
+        """Check that the partition has no next owner yet."""
+        newest = self._sim.raft_checks.canon.table.epoch[partition]
+        assert epoch == newest or (partition, epoch) in self._moving, (
+            f"partition {partition}: {worker} begins a handler under epoch {epoch}, beside {newest}"
+        )
