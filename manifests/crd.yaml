@@ -978,6 +978,16 @@ spec:
                     x-kubernetes-validations:
                     - rule: duration(self) >= duration('1ms') && duration(self) <= duration('1h')
                       message: entities.turnTimeout must lie between 1ms and 1h
+                  appGrace:
+                    type: string
+                    maxLength: 16
+                    pattern: ^([0-9]+(ms|s|m|h))+$
+                    description: How long partitions wait for an application that refuses connections
+                      before they are given to other pods; not set means 5s. timeouts.workerGrace applies
+                      only if the entity host itself exits.
+                    x-kubernetes-validations:
+                    - rule: duration(self) >= duration('1ms') && duration(self) <= duration('1h')
+                      message: entities.appGrace must lie between 1ms and 1h
                   sleepAfter:
                     type: string
                     maxLength: 16

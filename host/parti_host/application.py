@@ -88,11 +88,14 @@ class Application:
             self._jobs.remove(job)
             self._withdraw(job)
 
-    async def watch(self, silence_s: Callable[[], float], turn_timeout_s: float) -> str:
+    async def watch(
+        self, silence_s: Callable[[], float], turn_timeout_s: float, grace_s: float
+    ) -> str:
         """Probe the application until it is down or has changed; then close and return why.
 
         An application that is merely silent may be at a breakpoint, or in a turn that blocks its
         event loop. It gets `silence_s`, or the turn timeout while the jobs of that moment run.
+        An application that refuses connections gets `grace_s` to restart.
         """
         failures, refusing_since_s, running = 0, math.inf, set[Request]()
         while not self._closed:
@@ -104,7 +107,7 @@ class Application:
             except ConnectionError as error:
                 self._doubt()
                 refusing_since_s = min(refusing_since_s, self._loop.time())
-                if self._loop.time() - refusing_since_s >= limits.GRACE_S:
+                if self._loop.time() - refusing_since_s >= grace_s:
                     self.close(f"the application does not accept connections: {error}")
             except (OSError, ValueError) as error:
                 running = running if failures else set(self._requests)

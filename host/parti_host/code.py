@@ -229,10 +229,18 @@ class HostWorker(EntityWorker):
         if not is_first:
             self._health.reached.set()
 
-    async def watch_application(self) -> str:
-        """Probe the application until it is down or has changed, and return why."""
-        ownership = self._ownership
-        return await self._application.watch(lambda: ownership.sidecar_silence_s, self._timeout_s)
+    async def watch_application(self, grace_s: float) -> str:
+        """Probe the application until it is down or has changed, and return why.
+
+        No call can finish here after that. So tell the sidecar that this worker has no time left,
+        which makes it move the partitions without waiting for their calls.
+        """
+        ownership, application = self._ownership, self._application
+        why = await application.watch(lambda: ownership.sidecar_silence_s, self._timeout_s, grace_s)
+        if (attachment := self._attachment) is not None and attachment.welcomed:
+            attachment.close(0)
+            attachment.outbox.close(1)  # `close` sends nothing if the host was already stopping
+        return why
 
     def _code(self, _kinds: tuple[type[Entity], ...], turn_timeout_s: float) -> Code:
         self._timeout_s, common = turn_timeout_s, self._common

@@ -20,7 +20,10 @@ _log = logging.getLogger(__name__)
 class Host:
     """Keeps a worker attached while the application is up. `options` go to `EntityWorker`."""
 
-    def __init__(self, endpoint: Endpoint, **options: Any) -> None:
+    def __init__(
+        self, endpoint: Endpoint, *, grace_s: float = limits.GRACE_MS / 1000, **options: Any
+    ) -> None:
+        self._grace_s = grace_s
         self.counts = HostCounts()
         self.application: Application | None = None
         self.worker: HostWorker | None = None
@@ -72,7 +75,7 @@ class Host:
         for text in manifest.warnings:
             event(_log, "the application's set-up is faulty", level=logging.WARNING, reason=text)
         running = asyncio.create_task(worker.run())
-        watching = asyncio.create_task(worker.watch_application())
+        watching = asyncio.create_task(worker.watch_application(self._grace_s))
         stopping = asyncio.create_task(self._stopping.wait())
         tasks: list[asyncio.Task[Any]] = [running, watching, stopping]
         try:

@@ -57,7 +57,11 @@ async def _run() -> int:
     try:
         settings, address = read_settings(os.environ), resolve_address(None)
         host = Host(
-            settings.app_url, address=address, store=settings.open_store(), **settings.options
+            settings.app_url,
+            grace_s=settings.app_grace_ms / 1000,
+            address=address,
+            store=settings.open_store(),
+            **settings.options,
         )
         server.add_routes(routes(host))
         await server.start(settings.http_address)

@@ -12,6 +12,7 @@ import msgspec
 from parti.entities._hosting import Store, entity_limits, store_at, store_from_file
 from parti_common.logs import LogFormat
 from parti_common.text.user_input import bare
+from parti_host import limits
 from parti_http1.dialling import Endpoint
 from parti_server.settings.definitions import setting, settings_of
 from parti_server.settings.kinds import BadValueError, BindAddress, Choice, Number
@@ -63,6 +64,9 @@ class HostConfig:
         BindAddress(), "serves /healthz, /readyz and /metrics", default="127.0.0.1:5107"
     )
     turn_timeout_ms: int = _ms(60_000, 1, "a turn that takes longer fails")
+    app_grace_ms: int = _ms(
+        limits.GRACE_MS, 1, "how long partitions wait for an application that refuses connections"
+    )
     sleep_after_ms: int = _ms(300_000, 0, "an entity leaves memory after this time without a call")
     remember_calls_ms: int = _ms(
         300_000, entity_limits.RECEIPT_MS_MIN, "how long after its deadline a call's id is known"

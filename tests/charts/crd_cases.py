@@ -263,7 +263,8 @@ REFUSED_BY_RULES = (
             f"{field} must lie between",
             by_rule=True,
         )
-        for field in ("entities.turnTimeout", "entities.sleepAfter", "entities.rememberCalls")
+        for name in ("turnTimeout", "appGrace", "sleepAfter", "rememberCalls")
+        for field in [f"entities.{name}"]
     ),
     Creation(
         "an external traffic policy of an internal Service",

@@ -16,7 +16,7 @@ from tests.parti_host.hosted import Hosted, call_route
 @pytest.fixture(autouse=True)
 def _patient_and_prompt(monkeypatch: pytest.MonkeyPatch) -> None:
     """Keep a slow machine from looking like a dead application, and shorten the pauses."""
-    for name, value in {"PROBE_TIMEOUT_S": 60, "GRACE_S": 60, "ATTACH_PAUSE_S": 0.01}.items():
+    for name, value in {"PROBE_TIMEOUT_S": 60, "ATTACH_PAUSE_S": 0.01}.items():
         monkeypatch.setattr(limits, name, value)
 
 
@@ -36,9 +36,14 @@ def script() -> list:
 
 
 @pytest.fixture
-async def box(app: Application, store, script: list) -> AsyncIterator[Hosted]:  # noqa: F811
+def grace_s() -> float:
+    return 60
+
+
+@pytest.fixture
+async def box(app: Application, store, script: list, grace_s) -> AsyncIterator[Hosted]:  # noqa: F811
     async with (
-        Hosted(app, store=store, drain_timeout=5) as sandbox,
+        Hosted(app, grace_s, store=store, drain_timeout=5) as sandbox,
         call_route(sandbox.client, script) as app.url,
     ):
         yield sandbox

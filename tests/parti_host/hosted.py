@@ -27,8 +27,9 @@ class Hosted(Sandbox):
 
     host: Host | None = None
 
-    def __init__(self, application: Application, **options: Any) -> None:
+    def __init__(self, application: Application, grace_s: float = 60, **options: Any) -> None:
         super().__init__(**options)
+        self._grace_s = grace_s
         self.application = application
 
     async def restart(self, *kinds: type[parti.Entity], after: float = 0) -> None:
@@ -47,7 +48,8 @@ class Hosted(Sandbox):
             await super()._start_worker()
             return
         endpoint = Endpoint("127.0.0.1", self.application.port)
-        self.host = Host(endpoint, address=self.sidecar.address, **self._options)
+        address = self.sidecar.address
+        self.host = Host(endpoint, grace_s=self._grace_s, address=address, **self._options)
         self._running = asyncio.create_task(self.host.run())
         self._open.push_async_callback(self._stop_host)
         await self.attached(1)

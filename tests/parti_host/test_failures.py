@@ -8,6 +8,7 @@ from asyncio import ensure_future, gather
 import pytest
 
 import parti
+from parti.testing import FakeSidecar
 from parti_host import application, limits
 from parti_host.code import without_traceback
 from parti_host.lines import Job
@@ -158,8 +159,42 @@ async def test_calls_wait_for_an_application_that_restarts(box, app):
     assert box.host.counts.attaches == 1
 
 
-async def test_partitions_leave_an_absent_application_and_return(box, app, monkeypatch):
-    monkeypatch.setattr(limits, "GRACE_S", 0)
+@pytest.fixture
+def closing_within_ms(monkeypatch) -> list[int]:
+    """The time that the host grants its moves, for each request to close that it has sent."""
+    sent, take = [], FakeSidecar.worker_said
+
+    def record(self, worker, frame):
+        if frame.closing:
+            sent.append(frame.closing_within_ms)
+        take(self, worker, frame)
+
+    monkeypatch.setattr(FakeSidecar, "worker_said", record)
+    return sent
+
+
+@pytest.mark.parametrize("grace_s", [0.001])
+async def test_no_move_waits_for_the_calls_of_a_dead_application(box, app, closing_within_ms):
+    await app.stop()
+    await until(lambda: box.host.worker is None)
+    assert closing_within_ms == [1]
+
+
+@pytest.mark.parametrize("grace_s", [0.001])
+async def test_a_stopping_host_waits_only_while_its_application_lives(box, app, closing_within_ms):
+    turn = ensure_future(box.entity(Log, "a").add_slowly("g"))
+    await until(lambda: app.seen)
+    box.host.stop()
+    await until(lambda: closing_within_ms)
+    assert closing_within_ms == [5_000]
+    await app.stop()
+    await until(lambda: box.host.worker is None)
+    assert closing_within_ms == [5_000, 1]
+    turn.cancel()
+
+
+@pytest.mark.parametrize("grace_s", [0.001])
+async def test_partitions_leave_an_absent_application_and_return(box, app):
     await app.stop()
     turn = ensure_future(box.entity(Log, "a").add())
     await until(lambda: box.host.worker is None)

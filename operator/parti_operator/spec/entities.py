@@ -16,6 +16,7 @@ _TIMES: Final = {
     "turnTimeout": ("PARTI_HOST_TURN_TIMEOUT_MS", 1, _HOUR_MS),
     "sleepAfter": ("PARTI_HOST_SLEEP_AFTER_MS", 1, 24 * _HOUR_MS),
     "rememberCalls": ("PARTI_HOST_REMEMBER_CALLS_MS", 60_000, 720 * _HOUR_MS),
+    "appGrace": ("PARTI_HOST_APP_GRACE_MS", 1, _HOUR_MS),
 }
 # Fields of `spec.http` that configure the delivery of messages, which the host replaces.
 _OF_MESSAGES: Final = (
