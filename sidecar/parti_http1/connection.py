@@ -11,7 +11,7 @@ from typing import Final, cast
 
 import httptools
 
-from parti_http1.dialling import Endpoint, acknowledge_at_once, dial
+from parti_http1.dialling import Endpoint, acknowledge_at_once, dial, skip_time_wait
 
 HEAD_BYTES_MAX: Final = 64 << 10
 EXCERPT_BYTES: Final = 1_024  # how much of a body `fetch` keeps by default, for messages
@@ -168,6 +168,16 @@ class Connection(asyncio.Protocol):
     def on_message_complete(self) -> None:
         if self._response is not None and self._response.status:
             self._complete, self._keep = True, self._parser.should_keep_alive()
+            if _is_chunked_event_stream(self._response.headers):
+                # Some servers, such as llama.cpp's, close after a stream without announcing it.
+                self._keep = False
+                skip_time_wait(self._transport)
+
+
+def _is_chunked_event_stream(headers: dict[bytes, bytes]) -> bool:
+    if b"transfer-encoding" not in headers:
+        return False
+    return headers.get(b"content-type", b"").lower().startswith(b"text/event-stream")
 
 
 class _Awaited(Response):

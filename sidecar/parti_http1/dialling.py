@@ -73,3 +73,16 @@ def acknowledge_at_once(transport: asyncio.Transport) -> None:
         with suppress(OSError):  # a unix socket has no TCP options
             held = transport.get_extra_info("socket")
             held.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+
+
+def skip_time_wait(transport: asyncio.Transport) -> None:
+    """Make the connection's port free as soon as the server has acknowledged its close (Linux).
+
+    Each event stream uses up a connection. In TIME_WAIT, 470 of them per second would occupy all
+    ephemeral ports. `SO_LINGER` would avoid that too, but servers log its reset as an error. With
+    this option, they first read an ordinary end of file.
+    """
+    if hasattr(socket, "TCP_LINGER2"):
+        with suppress(OSError):  # a unix socket has no TCP options
+            held = transport.get_extra_info("socket")
+            held.setsockopt(socket.IPPROTO_TCP, socket.TCP_LINGER2, -1)

@@ -34,6 +34,7 @@ _HEAD: Final = re.compile(_STATUS + rb"\r((?:\n%b:%b\r)*)\n\r\n" % (NAME, VALUE)
 _SPECIAL_LINE: Final = re.compile(rb"\n((?i:%b)):[ \t]*+([^\r]*+)\r" % b"|".join(sorted(_SPECIAL)))
 _LINE: Final = re.compile(rb"(\n([^:]++)[^\r]*+\r)")
 _STATUS_LINE: Final = re.compile(rb"(%b)\r?\n" % _STATUS)
+_EVENT_STREAM: Final = re.compile(rb"\n(?i:content-type:[ \t]*+text/event-stream)")
 _HEAD_END: Final = re.compile(rb"\n\r?\n")
 _NO_STATUS_LINE: Final = "it does not begin with a line such as HTTP/1.1 200 OK"
 
@@ -54,6 +55,7 @@ class ResponseReader:
         "head",
         "interim",
         "is_complete",
+        "is_event_stream",
         "is_reusable",
         "status",
     )
@@ -62,6 +64,7 @@ class ResponseReader:
         self.status = 0
         self.interim = self.head = b""
         self.is_complete = False
+        self.is_event_stream = False  # the body is a chunked event stream
         self.is_reusable = False  # the connection can carry another request after this response
         self._flags = flags
         self._partial = b""  # the start of a head
@@ -142,6 +145,9 @@ class ResponseReader:
             stays_open = b"keep-alive" in options if minor == b"0" else b"close" not in options
             self.is_reusable = stays_open and not self._flags & FOR_UPGRADE
             own = self._read_framing(status, special)
+            if self._chunked is not None and _EVENT_STREAM.search(lines):
+                # Some servers, such as llama.cpp's, close after a stream without announcing it.
+                self.is_event_stream, self.is_reusable = True, False
         written = b"".join([b"HTTP/1.1 ", digits, b" ", phrase, b"\r", lines, b"\n", own, b"\r\n"])
         if status >= 200 or status == SWITCHING_PROTOCOLS:
             self.status, self.head = status, written

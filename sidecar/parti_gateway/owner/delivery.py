@@ -22,7 +22,7 @@ from parti_gateway.links.link import Link
 from parti_gateway.owner.ends import EndsOwner, OwnerEnd, send_refusal
 from parti_gateway.owner.gate import Gate, HeldEpoch
 from parti_gateway.owner.pool import Pool, ServerConnection
-from parti_http1.dialling import acknowledge_at_once
+from parti_http1.dialling import acknowledge_at_once, skip_time_wait
 
 # The statuses of a handler that has failed. 503 stands for overload, and 504 for a timeout.
 _INCONCLUSIVE: Final = frozenset({503, 504})
@@ -320,6 +320,8 @@ class Delivery(OwnerEnd):
         is_settled = (self._is_uploaded or self.is_tunnel) and not unsent_bytes
         is_reusable = is_reusable and is_settled and not self._is_read_paused
         if not is_reusable:
+            if self._reader.is_event_stream and server.is_open:
+                skip_time_wait(server.transport)
             server.abort(resets=not (is_clean and is_settled))
         owner.finished(self, now_ms)
         if is_reusable:
