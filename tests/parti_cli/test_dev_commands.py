@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 import shutil
 import signal
 import ssl
@@ -126,11 +127,63 @@ def test_up_fails_and_shows_the_log_when_workers_exit_immediately() -> None:
     assert "ended" in result.stdout
     stderr = "the worker of m1 has exited: see `parti dev logs m1 --part worker`"
     assert stderr in result.stderr
+    assert "not attached" not in result.stderr
     assert "No module named 'no_such_module'" in result.stderr
     assert dev("add").exit_code == 1
     assert dev("restart", "m1").exit_code == 1
     assert dev("reload").exit_code == 1
     assert dev("status", "-o", "json").exit_code == 0, "the cluster keeps running"
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("project")
+def test_commands_name_the_workers_that_they_started_and_that_have_not_attached(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def status(cluster: DevCluster, name: str) -> admin_pb2.Status:
+        return admin_pb2.Status(state="ready", worker_attached=name in attached)
+
+    def named(*command: str) -> list[str]:
+        result = dev(*command)
+        assert result.exit_code == 0, result.output
+        return re.findall(r"(m\d) has not attached.*logs \1 --part worker", result.stderr)
+
+    attached = {"m2"}
+    monkeypatch.setattr(DevCluster, "status", status)
+    monkeypatch.setitem(DevCluster.workers_ended.__kwdefaults__, "timeout_s", 0.0)
+    monkeypatch.setitem(DevCluster.refusals.__kwdefaults__, "timeout_s", 0.0)
+    assert named("up", "-n", "2", "--worker", _SLEEP) == ["m1"]
+    assert named("add") == ["m3"]
+    assert named("reload") == ["m1", "m3"]
+    assert named("reload", "m2", "m3") == ["m3"]
+    assert named("restart") == ["m1", "m3"]
+    attached |= {"m1", "m3"}
+    assert named("reload") == []
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("project")
+def test_up_without_a_worker_misses_none() -> None:
+    assert "not attached" not in dev("up", "-n", "1").stderr
+
+
+@pytest.mark.slow
+def test_a_crash_in_native_code_leaves_a_traceback(
+    project: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("PYTHONFAULTHANDLER", "PYTHONDEVMODE"):
+        monkeypatch.delenv(name, raising=False)
+    (project / "app.py").write_text(
+        "import ctypes, resource\n"
+        "resource.setrlimit(resource.RLIMIT_CORE, (0, 0))\n"
+        "def predict(): ctypes.string_at(0)\n"
+        "predict()\n"
+    )
+    dev("up", "-n", "1", "--worker", f"{sys.executable} app.py")
+    wait_until(lambda: "ended" in dev("status").stdout)
+    log = dev("logs", "m1", "--part", "worker").stdout
+    assert "Segmentation fault" in log
+    assert "line 3 in predict" in log
 
 
 @pytest.mark.slow

@@ -149,7 +149,8 @@ def up(  # noqa: PLR0913 - one for each option
     """Start a new cluster and wait until it is ready.
 
     The worker finds its sidecar through PARTI_ADDRESS. If a worker exits immediately, the exit code
-    is 1 and the cluster keeps running. Ctrl-C stops the processes started so far.
+    is 1 and the cluster keeps running. A worker that has not attached after 3 s is reported, but
+    not awaited. Ctrl-C stops the processes started so far.
     """
     try:
         command = shlex.split(worker)
@@ -190,7 +191,7 @@ def up(  # noqa: PLR0913 - one for each option
     for member in cluster.members()[:1]:  # all members run the same application
         for warning in host_warnings(cluster.files, member.name):
             output.note(f"the entity host of {member.name} warns: {warning}")
-    _fail_if_workers_exited(cluster, ended)
+    _report_workers(cluster, (), ended)
 
 
 @dev.command()
@@ -231,7 +232,7 @@ def add(cluster: DevCluster) -> None:
         _note_missing_quorum(cluster)
         name = cluster.add()
     output.echo(name)
-    _fail_if_workers_exited(cluster, cluster.workers_ended([name]))
+    _report_workers(cluster, [name], cluster.workers_ended([name]))
 
 
 @dev.command()
@@ -310,9 +311,10 @@ def restart(cluster: DevCluster, member: str | None, *, lose_disk: bool) -> None
             cluster.restart(member, lose_disk=lose_disk, timeout_s=timeout_s)
         else:
             cluster.start_ended(timeout_s=START_TIMEOUT_S)
-        ended = cluster.workers_ended([member] if member else [])
+        started = [member] if member else []
+        ended = cluster.workers_ended(started)
     _print_status(cluster)
-    _fail_if_workers_exited(cluster, ended)
+    _report_workers(cluster, started, ended)
 
 
 @dev.command()
@@ -330,7 +332,7 @@ def reload(cluster: DevCluster, members: tuple[str, ...]) -> None:
     if not cluster.running():
         output.note(f"no member is running: `{cluster.files.command('restart')}` starts them again")
         click.get_current_context().exit(ExitCode.FAILED if ended else ExitCode.OK)
-    _fail_if_workers_exited(cluster, ended)
+    _report_workers(cluster, members, ended)
 
 
 @dev.command()
@@ -427,22 +429,26 @@ def _note_missing_quorum(cluster: DevCluster, name: str = "") -> None:
             output.note(f"  {each} has stopped: `{cluster.files.command('restart')}`")
 
 
-def _fail_if_workers_exited(cluster: DevCluster, names: Sequence[str]) -> None:
-    """If `names` is not empty, report that their workers exited, show a log and exit with 1.
+def _report_workers(cluster: DevCluster, started: Sequence[str], ended: Sequence[str]) -> None:
+    """Report the workers that do not serve, after those of `started` (default: all) were started.
 
-    Workers that wait for their database or refuse partitions are only reported, because what they
-    need may still be starting.
+    If any have `ended`, show a log and exit with 1. Workers that have not attached, wait for their
+    database or refuse partitions are only reported, because they may serve soon.
     """
+    for name in cluster.workers_unattached(started):
+        if name not in ended:
+            logs_command = cluster.files.command("logs", f"{name} --part worker -f")
+            output.note(f"the worker of {name} has not attached yet: see `{logs_command}`")
     for name, problem in cluster.database_problems().items():
         output.note(f"the entities of {name} are not served: {problem}")
     for name, error in cluster.refusals().items():
         output.note(f"the worker of {name} refuses its partitions: {error or 'see its log'}")
-    if not names:
+    if not ended:
         return
-    for name in names:
+    for name in ended:
         logs_command = cluster.files.command("logs", f"{name} --part worker")
         output.note(f"the worker of {name} has exited: see `{logs_command}`")
-    output.note(log_tail(cluster.files.log(names[0], Part.WORKER)), multiline=True)
+    output.note(log_tail(cluster.files.log(ended[0], Part.WORKER)), multiline=True)
     output.note(f"`{cluster.files.command('reload')}` starts the workers again.")
     click.get_current_context().exit(ExitCode.FAILED)
 

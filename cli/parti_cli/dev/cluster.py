@@ -357,11 +357,14 @@ class DevCluster:
         First waits up to `timeout_s` for starting workers to attach or exit.
         """
         deadline = time.monotonic() + timeout_s
-        members = [self.member(name) for name in among] or self.members()
-        names = [member.name for member in members if member.worker is not None]
+        names = self._with_workers(among)
         while time.monotonic() < deadline and any(map(self._worker_is_starting, names)):
             time.sleep(_POLL_S)
         return [name for name in names if not runs(self.member(name).worker)]
+
+    def workers_unattached(self, among: Sequence[str] = ()) -> list[str]:
+        """Return the members (default: among all) whose sidecar waits for its worker."""
+        return [name for name in self._with_workers(among) if self._awaits_worker(name)]
 
     def wait_balanced(self, timeout_s: float = _BALANCE_TIMEOUT_S) -> None:
         """Wait up to `timeout_s` until members whose workers are all attached own even shares.
@@ -479,14 +482,19 @@ class DevCluster:
         except CliError:
             return False
 
+    def _with_workers(self, among: Sequence[str]) -> list[str]:
+        members = [self.member(name) for name in among] or self.members()
+        return [member.name for member in members if member.worker is not None]
+
     def _worker_is_starting(self, name: str) -> bool:
+        return self._awaits_worker(name) and runs(self.member(name).worker)
+
+    def _awaits_worker(self, name: str) -> bool:
         try:
             status = self.status(name)
         except CliError:
             return False
-        return not (status.worker_attached or status.database_problem) and runs(
-            self.member(name).worker
-        )
+        return not (status.worker_attached or status.database_problem)
 
     def _unsettled(self, name: str) -> int:
         try:

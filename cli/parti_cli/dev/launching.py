@@ -42,6 +42,7 @@ _PORTS_PER_MEMBER = 10
 # while its worker is down.
 _WORKER_PORTS = range(30_000, 32_768)
 _UNBUFFERED = {"PYTHONUNBUFFERED": "1"}  # buffered output is logged late, or lost on a kill
+_TRACED = {"PYTHONFAULTHANDLER": "1"}  # otherwise a crash in native code logs nothing
 _MARK = "_PARTI_DEV_WORKER"
 _POLL_S = 0.02
 _TAIL_LINES = 8
@@ -125,6 +126,7 @@ def start_worker(files: ClusterFiles, state: ClusterState, member: MemberState) 
             state.worker_command,
             log=files.log(member.name, "worker"),
             environment=_UNBUFFERED
+            | _TRACED
             | repairs_environment()
             | application_environment(member, state.tls_dir(member))
             | own,
