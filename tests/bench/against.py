@@ -100,11 +100,15 @@ def gateway(stack: ExitStack, seconds: float) -> Loads:
             cluster.up(1, worker=[tool, "serve"], sidecar_arguments=flags, tls=True)
             yield cluster.addresses(add_router(cluster)).gateway
 
-    def measure(address: str) -> Load:
-        command = [tool, "requests", address, "64", str(seconds)]
+    def measure(address: str, mode: str) -> Load:
+        command = [tool, mode, address, "64", str(seconds)]
         return Load(int(subprocess.check_output(command, timeout=seconds + 60)) / seconds, nan, nan)
 
-    return {"gateway requests, 64 in flight": Side.start(stack, two_members()).runner(measure)}
+    side = Side.start(stack, two_members())
+    return {
+        "gateway requests, 64 in flight": side.runner(measure, "requests"),
+        "gateway, short event streams *": side.runner(measure, "streams"),
+    }
 
 
 def store(stack: ExitStack, seconds: float) -> Loads:

@@ -1,4 +1,4 @@
-"""Measure the gateway beside nginx: `python -m tests.bench.gateway requests|sockets|grpc` (Linux).
+"""Measure the gateway: `python -m tests.bench.gateway requests|streams|sockets|grpc` (Linux).
 
 Clients enter at a member that only routes, so all traffic crosses a link with TLS. The gateway's
 figures add up the gateway processes and the sidecars of both members. nginx has one worker, and
@@ -28,6 +28,7 @@ from tests.support.nginx import running_nginx
 IN_FLIGHT = 64
 TIMES_NGINX_MAX = 2.5
 IDLE_KB_MAX = 5.0
+PORTS_MAX = 2_800  # a tenth of the ephemeral ports
 TWO_HOPS, LOGGED = "two members, TLS", "the same with the access log"
 LOG_COST_MAX = 1.15  # times the CPU without the access log
 NGINX_CONFIG = """
@@ -138,6 +139,25 @@ def grpc_calls(cluster: DevCluster, folder: Path, rounds: int, seconds: float) -
     return times <= GRPC_TIMES_NGINX_MAX
 
 
+def streams(cluster: DevCluster, seconds: float) -> bool:
+    """Print the rate of short event streams; return whether they leave most ports free."""
+
+    def ports_in_use() -> int:
+        rows = map(str.split, Path("/proc/net/tcp").read_text().splitlines())
+        return sum(row[2].endswith(server) for row in rows)
+
+    server, address = f":{cluster.member('m1').worker_port:04X}", cluster.addresses("m2").gateway
+    command = [program("gateway_go"), "streams", address, str(IN_FLIGHT), str(seconds / 6)]
+    counts, ports = [], 0
+    for _ in range(6):
+        counts.append(int(subprocess.check_output(command, timeout=seconds + 60)))
+        ports = max(ports, ports_in_use())
+    rates = ", ".join(f"{6 * count / seconds:,.0f}" for count in counts)
+    print(f"{sum(counts):,} streams in {seconds:g} s; per second, in six parts: {rates}")
+    print(f"At most {ports:,} ports were in use for the server after a part, including TIME_WAIT")
+    return ports <= PORTS_MAX
+
+
 def sockets(cluster: DevCluster, count: int, busy: int, seconds: float) -> bool:
     """Print the cost of WebSockets; return whether they are small and change no epoch."""
     pids, epochs = processes(cluster, "m1", "m2"), [row.epoch for row in cluster.partitions("m1")]
@@ -161,9 +181,11 @@ def sockets(cluster: DevCluster, count: int, busy: int, seconds: float) -> bool:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("part", choices=["requests", "sockets", "grpc"])
+    parser.add_argument("part", choices=["requests", "streams", "sockets", "grpc"])
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seconds", type=float, help="default: 2 per round, 20 for sockets")
+    parser.add_argument(
+        "--seconds", type=float, help="default: 2 per round, 60 for streams, 20 for sockets"
+    )
     parser.add_argument("--open", type=int, default=10_000)
     parser.add_argument("--busy", type=int, default=4_000)
     given = parser.parse_args()
@@ -176,6 +198,8 @@ def main() -> int:
         add_router(cluster)
         if given.part == "requests":
             is_met = requests(cluster, Path(name), given.rounds, given.seconds or 2)
+        elif given.part == "streams":
+            is_met = streams(cluster, given.seconds or 60)
         elif given.part == "grpc":
             is_met = grpc_calls(cluster, Path(name), given.rounds, given.seconds or 2)
         else:

@@ -28,6 +28,7 @@ SHORT_RUNS = [
     ("feeds", "rate --sources redis --partitions 4 --records 2000", "", "| redis | 4 |"),
     ("gateway", f"requests {BRIEFLY}", "", "Load average"),
     ("gateway", f"grpc {BRIEFLY}", "", "Load average"),
+    ("gateway", "streams --seconds 0.6", "", "Load average"),
     ("gateway", "sockets --open 50 --busy 10 --seconds 1", "", "Load average"),
     ("entries", f"ways {BRIEFLY}", "", "send-many"),
     ("entries", f"members {BRIEFLY}", "", "512 in flight"),

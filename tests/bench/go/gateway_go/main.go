@@ -2,6 +2,7 @@
 //
 //	gateway_go serve                                answers requests and echoes WebSockets on $PORT
 //	gateway_go requests ADDRESS IN_FLIGHT SECONDS   prints the number of requests
+//	gateway_go streams ADDRESS IN_FLIGHT SECONDS    the same for POSTs that get short event streams
 //	gateway_go sockets ADDRESS OPEN BUSY SECONDS    prints "open", waits for a line, then prints
 //	                                                the number of echoed messages
 //
@@ -38,6 +39,12 @@ func must[T any](value T, err error) T {
 }
 
 func serve(w http.ResponseWriter, r *http.Request) {
+	if r.Method == http.MethodPost {
+		w.Header().Set("Content-Type", "text/event-stream")
+		fmt.Fprintf(w, "data: %s\n\n", body)
+		w.(http.Flusher).Flush()
+		return
+	}
 	if r.Header.Get("Upgrade") == "" {
 		w.Header().Set("Content-Type", "text/plain")
 		w.Write(body)
@@ -54,9 +61,10 @@ func serve(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func get(connection net.Conn, reader *bufio.Reader, key int64, headers string, status int) {
-	const form = "GET /docs/key%d HTTP/1.1\r\nHost: a\r\nUser-Agent: bench\r\nAccept: */*\r\n%s\r\n"
-	must(fmt.Fprintf(connection, form, key%10000, headers))
+func ask(connection net.Conn, reader *bufio.Reader, method string, key int64, headers string,
+	status int) {
+	const form = "%s /docs/key%d HTTP/1.1\r\nHost: a\r\nUser-Agent: bench\r\nAccept: */*\r\n%s\r\n"
+	must(fmt.Fprintf(connection, form, method, key%10000, headers))
 	response := must(http.ReadResponse(reader, nil))
 	if text := must(io.ReadAll(response.Body)); response.StatusCode != status {
 		log.Fatalf("%s: %s", response.Status, text)
@@ -113,12 +121,13 @@ func main() {
 		connections[index] = must(net.Dial("tcp", os.Args[2]))
 		readers[index] = bufio.NewReaderSize(connections[index], 512)
 		if mode == "sockets" {
-			get(connections[index], readers[index], int64(index), upgrade, 101)
+			ask(connections[index], readers[index], "GET", int64(index), upgrade, 101)
 		}
 	})
-	if mode == "requests" {
+	if mode != "sockets" {
+		method := map[string]string{"requests": "GET", "streams": "POST"}[mode]
 		fmt.Println(repeat(len(connections), seconds, func(index int, call int64) {
-			get(connections[index], readers[index], call, "", 200)
+			ask(connections[index], readers[index], method, call, "", 200)
 		}))
 		return
 	}
