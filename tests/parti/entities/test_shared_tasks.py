@@ -1,9 +1,13 @@
-"""A task that several entities need survives with a context of its own, or its end is logged."""
+"""A task that several entities need survives with a context of its own, or its end is logged.
+
+What an entity leaves in the event loop does not keep it in memory.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextvars
+import weakref
 
 import pytest
 
@@ -104,3 +108,57 @@ async def test_a_held_task_that_is_still_cleaning_up_at_the_eviction_is_not_name
         await box.advance(301)
         await until(TASKS[-1].cancelled)
     assert "outlast_cancellation" not in caplog.text
+
+
+class Weights:
+    pass
+
+
+ALIVE: weakref.WeakSet[Weights] = weakref.WeakSet()
+TIMERS: list[asyncio.TimerHandle] = []
+
+
+class Heavy(parti.Entity):
+    def __init__(self) -> None:
+        self._weights = Weights()
+        ALIVE.add(self._weights)
+
+    async def turn(self) -> None:
+        TIMERS.append(asyncio.get_running_loop().call_later(3600, int))
+
+    @parti.shared
+    async def read(self) -> None:
+        TIMERS.append(asyncio.get_running_loop().call_later(3600, int))
+
+
+@pytest.mark.parametrize("method", ["turn", "read"])
+async def test_the_context_of_a_timer_does_not_keep_an_evicted_entity(method):
+    ALIVE.clear()
+    async with Sandbox(Heavy, awake_max=2) as box:
+        for key in "abcdef":
+            await getattr(box.entity(Heavy, key), method)()
+        await until(lambda: len(ALIVE) == 2)
+
+
+class Deferring(parti.Entity):
+    async def prepare(self) -> None:
+        CONTEXTS.append(contextvars.copy_context())
+
+
+class Slotted(parti.Entity):
+    __slots__ = ()
+
+    async def prepare(self) -> None:
+        CONTEXTS.append(contextvars.copy_context())
+
+
+CONTEXTS: list[contextvars.Context] = []
+
+
+@pytest.mark.parametrize("kind", [Deferring, Slotted])
+async def test_a_task_that_a_callback_starts_after_the_turn_still_ends_with_the_entity(kind):
+    async with Sandbox(kind) as box:
+        await box.entity(kind, "a").prepare()
+        task = CONTEXTS.pop().run(asyncio.create_task, run_batches())
+        await box.advance(301)
+        await until(task.cancelled)
