@@ -18,7 +18,8 @@ from typing import Final
 import click
 import uvloop
 
-from tests.bench.overload.computing_worker import Busy, Model
+import parti
+from tests.bench.overload.computing_worker import BusyError, Model
 from tests.bench.overload.kinds.python import as_message, called_from_python
 from tests.bench.overload.service import PARTITIONS, WAIT_S, Service, cluster_of
 from tests.feeds.servers import running
@@ -52,14 +53,19 @@ def http(cure, programs):
 
 @asynccontextmanager
 async def _entities(method, programs, options_for):
-    def make(client, call):
+    async def make(client, call):
         model = client.entity(Model, call.key, timeout=call.timeout_s)
-        return getattr(model, method)(float(call.work_s))
+        try:
+            await getattr(model, method)(float(call.work_s))
+        except parti.HandlerFailed as error:
+            if "Busy" in error.message:
+                raise BusyError from None
+            raise
 
     async def send(call):
         try:
             return await service.send(call)
-        except Busy:
+        except BusyError:
             return REFUSED, "Busy"
 
     with running_postgres() as postgres:

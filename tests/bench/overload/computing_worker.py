@@ -21,7 +21,7 @@ def compute(work_s: float) -> None:
         sum(range(1_000))
 
 
-class Busy(parti.EntityError):
+class BusyError(Exception):
     pass
 
 
@@ -31,7 +31,7 @@ async def in_thread(function, *arguments):
         async with asyncio.timeout(0.25):
             await cores.acquire()
     except TimeoutError:
-        raise Busy from None
+        raise BusyError from None
     try:
         return await asyncio.to_thread(function, *arguments)
     finally:

@@ -1,6 +1,6 @@
 // The TypeScript entities of computing.py. With the argument "cured", they refuse old calls.
 
-import { entity, EntityError, serve } from "parti";
+import { entity, serve } from "parti";
 
 const cured = process.argv[2] === "cured";
 
@@ -13,7 +13,7 @@ const Model = entity("Model", {
   state: { calls: 0 },
   turns: {
     on_loop(c, seconds: number) {
-      if (cured && Date.now() - c.now.getTime() > 200) throw new EntityError("Busy");
+      if (cured && Date.now() - c.now.getTime() > 200) throw new Error("Busy");
       for (const until = cpuSeconds() + seconds; cpuSeconds() < until; );
       c.state.calls++;
     },
