@@ -142,6 +142,18 @@ def python_library(name: str, package: str, version: str) -> Built:
     return Built(f"{version}-{sys.implementation.cache_tag}", build)
 
 
+def python_requirements(name: str, file: Path) -> Built:
+    """The packages of an example's requirements file, as a folder for `PYTHONPATH`."""
+
+    def build(home: Path) -> None:
+        run([sys.executable, "-m", "venv", home / "venv"], deadline_s=BUILD_S)
+        options = [f"--target={home / name}", f"--requirement={file}"]
+        run([home / "venv/bin/pip", "install", *options], deadline_s=BUILD_S)
+
+    digest = hashlib.sha256(file.read_bytes()).hexdigest()[:12]
+    return Built(f"{digest}-{sys.implementation.cache_tag}", build)
+
+
 def restate_server(version: str) -> Built:
     """Restate's program, without the launcher and the usage reporter of its main npm package.
 
@@ -300,6 +312,9 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "staticcheck": go_module("honnef.co/go/tools/cmd/staticcheck", "v0.8.2"),
     "curl": Packaged("curl"),
     "example-docs": docs_example(),
+    "example-embeddings": python_requirements(
+        "example-embeddings", ROOT / "examples/embeddings/requirements.txt"
+    ),
     "nginx": Packaged("nginx-light", "usr/sbin/nginx"),
     "promtool": Built("debian", unpack_promtool),
     "lua5.1": Packaged("lua5.1"),  # the version of Lua in Argo CD

@@ -54,6 +54,11 @@ GROUPS: Final = {
         ("examples/docs/",), ("examples/docs/", "tests/examples/docs/"), ("example-docs",)
     ),
     "the agent in a browser": Group(("examples/test_agent.py",), ("examples/agent/",)),
+    "a real model": Group(
+        ("examples/embeddings/",),
+        ("examples/embeddings/", "tests/examples/embeddings/", "docs/build/computing.md"),
+        ("example-embeddings",),
+    ),
     "Java": Group(
         ("examples/test_java.py", f"{_HELLO}[java]"),
         ("examples/java/", "examples/http/java/"),

@@ -45,6 +45,7 @@ RUN_BY = {
     "batching": "manual/test_protocol_page.py",
     "cpu_limits": "process/limits/test_cpu_limits.py",
     "dead_members": "process/networks/test_networks.py",
+    "embeddings": "examples/embeddings/test_real_model.py",
     "instructions/__main__": "bench/instructions/test_command.py",
     "items": "process/features/test_items.py",
     "long_calls": "process/partitions/test_long_calls.py",

@@ -24,7 +24,7 @@ from parti_cli.dev.cluster import DevCluster
 from parti_operator.spec import parse
 from tests.charts import crd
 from tests.manual.pages import ROOT
-from tests.manual.terminal import type_in
+from tests.manual.terminal import follow, type_in
 from tests.parti_operator.defaults import SIDECAR_IMAGE, with_defaults
 from tests.support.waiting import DEADLINE_S, eventually, until
 
@@ -128,6 +128,14 @@ def test_the_operator_accepts_the_manifest():
     assert not list(crd.unknown_fields({"spec": resource["spec"]}, crd.schema()))
     resource["metadata"] |= {"uid": "a-uid", "generation": 1, "namespace": "default"}
     assert parse(with_defaults(resource), SIDECAR_IMAGE).replicas == 3
+
+
+@pytest.mark.process
+@pytest.mark.timeout(300)
+def test_the_session_prints_what_it_shows(tmp_path):
+    (tmp_path / "examples").symlink_to(ROOT / "examples")
+    with DevCluster(tmp_path / ".parti" / "dev"):
+        follow(EXAMPLE / "README.md", tmp_path)
 
 
 @pytest.mark.process

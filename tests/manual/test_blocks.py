@@ -79,9 +79,12 @@ RUN: dict[str, dict[str, str]] = {
         "go": "process/http_workers/test_hello.py",
         "console": "process/http_workers/test_hello.py",
     },
-    "docs/build/computing.md": dict.fromkeys(
-        ("python", "console"), "manual/test_computing_page.py"
-    ),
+    "docs/build/computing.md": {
+        "python": "manual/test_computing_page.py",
+        "console": "examples/embeddings/test_real_model.py",
+    },
+    "examples/embeddings/README.md": {"console": "examples/embeddings/test_real_model.py"},
+    "examples/search/README.md": {"console": "examples/test_search.py"},
     "docs/build/items.md": {"python": "parti/test_items.py"},
     "docs/build/jetstream.md": dict.fromkeys(("python", "go"), "consumers/test_consume.py"),
     "docs/build/java.md": dict.fromkeys(("java", "console"), "examples/test_java.py"),

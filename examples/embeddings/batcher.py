@@ -1,0 +1,69 @@
+"""Joins the calls of different keys into batches for one model."""
+
+import asyncio
+import contextvars
+import math
+import time
+from collections import deque
+from collections.abc import Callable, Iterable
+from typing import Any, NamedTuple
+
+
+class BusyError(Exception):
+    """The model is overloaded. This is no `EntityError`, so parti retries a tell or reminder."""
+
+
+class Call(NamedTuple):
+    item: Any
+    result: asyncio.Future[Any]
+    arrived: float
+
+
+class Batcher:
+    """Calls `function` in a thread, with the items that have arrived during its previous call.
+
+    It rejects new items while `waiting_max` wait, or the oldest has waited `delay_max` seconds.
+    """
+
+    def __init__(
+        self,
+        function: Callable[[list[Any]], Iterable[Any]],
+        batch_max: int = 16,
+        waiting_max: int = 256,
+        delay_max: float = math.inf,
+    ) -> None:
+        self._function, self._batch_max = function, batch_max
+        self._waiting_max, self._delay_max = waiting_max, delay_max
+        self._waiting: deque[Call] = deque()
+        self._task: asyncio.Task[None] | None = None
+
+    async def submit(self, item: Any) -> Any:
+        """Return the function's result for one item, or raise its error for that item."""
+        call = Call(item, asyncio.get_running_loop().create_future(), time.monotonic())
+        is_late = self._waiting and call.arrived - self._waiting[0].arrived > self._delay_max
+        if is_late or len(self._waiting) >= self._waiting_max:
+            raise BusyError(f"{len(self._waiting)} calls are waiting for the model: retry later")
+        self._waiting.append(call)
+        if self._task is None or self._task.done():
+            # Without its own context, the task would be cancelled with the calling entity.
+            self._task = asyncio.create_task(self._drain(), context=contextvars.Context())
+        return await call.result
+
+    async def _drain(self) -> None:
+        while count := min(len(self._waiting), self._batch_max):
+            await self._run([self._waiting.popleft() for _ in range(count)])
+
+    async def _run(self, batch: list[Call]) -> None:
+        if not (batch := [call for call in batch if not call.result.done()]):
+            return  # all these calls were cancelled
+        try:
+            values = await asyncio.to_thread(self._function, [call.item for call in batch])
+            for call, value in list(zip(batch, values, strict=True)):
+                if not call.result.done():
+                    call.result.set_result(value)
+        except Exception as error:  # noqa: BLE001 - the caller gets it
+            if len(batch) > 1:
+                for call in batch:  # one by one, so that a bad item fails only its own call
+                    await self._run([call])
+            elif not batch[0].result.done():
+                batch[0].result.set_exception(error)
