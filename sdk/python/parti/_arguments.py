@@ -29,8 +29,11 @@ def kind_of(value: object) -> str:
 
 
 def as_bytes(data: object, what: str) -> bytes:
-    """Convert text (as UTF-8) or a buffer to bytes. `what` names the argument in errors."""
-    if isinstance(data, bytes):
+    """Convert text (as UTF-8) or a buffer to bytes. `what` names the argument in errors.
+
+    The result is never a subclass, which the encoder of frames would refuse with its whole frame.
+    """
+    if type(data) is bytes:
         return data
     if isinstance(data, str):
         try:
@@ -38,8 +41,8 @@ def as_bytes(data: object, what: str) -> bytes:
         except UnicodeEncodeError as error:
             text = f"the {what} contains the lone surrogate {data[error.start]!r}: invalid UTF-8"
             raise ValueError(text) from None
-    if isinstance(data, bytearray | memoryview):
-        return bytes(data)
+    if isinstance(data, bytes | bytearray | memoryview):
+        return memoryview(data).tobytes()  # `bytes` would call a subclass's own conversion
     raise TypeError(f"the {what} must be bytes or str, not {kind_of(data)}")
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 
+import numpy as np
 import pytest
 
 import parti
@@ -13,6 +14,7 @@ from parti.entities.stores import store_at
 from parti.feeds import Source
 from parti.testing import FakeSidecar
 from tests.manual.pages import ROOT, blocks
+from tests.parti.value_rows import Unprintable
 from tests.parti_operator.virtual_time import run_virtual
 from tests.support.health_reports import asking_for_checks, next_report
 
@@ -41,7 +43,12 @@ async def reports_of(function, count, every_s=1.0, **others):
         (None, ""),
         (True, ""),
         (False, "it returned False"),
+        (np.float32(1) < 2, ""),
+        (np.float32(1) > 2, "it returned False"),
+        (np.zeros(2), ""),
+        (0, ""),
         (TimeoutError(), "TimeoutError"),
+        (LookupError(Unprintable()), "LookupError"),
         (OSError("postgresql://u:hunter2@db \ud800"), "OSError: postgresql://***@db ?"),
         (StopIteration(), "RuntimeError"),
     ],

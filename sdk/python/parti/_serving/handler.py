@@ -12,7 +12,7 @@ from datetime import timedelta
 from types import AsyncGeneratorType, CoroutineType
 from typing import Any, Final, TypeVar, cast
 
-from parti._arguments import seconds
+from parti._arguments import as_bytes, seconds
 from parti._errors import PartiError
 from parti._runtime.waiting import EXPIRED, ShedError, give_up_ms
 from parti._serving.lease import Lease
@@ -189,12 +189,12 @@ def payload_of(result: object) -> bytes:
     if result is None:
         return b""
     payload = result.encode() if isinstance(result, str) else result
-    if isinstance(payload, bytearray | memoryview):
-        return bytes(payload)
-    if not isinstance(payload, bytes):
+    if type(payload) is bytes:
+        return payload
+    if not isinstance(payload, bytes | bytearray | memoryview):
         text = f"the handler must return bytes, str or None, not {type(result).__name__}"
         raise TypeError(text)
-    return payload
+    return as_bytes(payload, "reply")
 
 
 def async_callback(callback: OnRevoked | None, threads: Executor) -> AsyncOnRevoked | None:

@@ -7,8 +7,10 @@ hangs has failed, so reports never wait for it. It is not started again until it
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import inspect
 import logging
+import sys
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
@@ -111,13 +113,20 @@ async def _problem_of(check: AsyncCheck) -> str:
     limit = asyncio.timeout(limits.HEALTH_CHECK_MS_MAX / 1000)
     try:
         async with limit:
-            return "it returned False" if await check() is False else ""
+            return "it returned False" if _is_false(await check()) else ""
     except Exception as error:  # noqa: BLE001 - any error is the check's result
         if limit.expired():
             return _NO_ANSWER
-        text = f"{type(error).__name__}: {error}".removesuffix(": ")
+        text = type(error).__name__
+        with contextlib.suppress(Exception):  # its `__str__` is application code
+            text = f"{text}: {error}".removesuffix(": ")
         text = without_passwords(text[: 2 * limits.ERROR_TEXT_CHARS_MAX])
         return text[: limits.ERROR_TEXT_CHARS_MAX].encode(errors="replace").decode()
+
+
+def _is_false(result: object) -> bool:
+    """Return whether a result is False, or NumPy's False, which comparing its numbers gives."""
+    return result is False or result is getattr(sys.modules.get("numpy"), "False_", False)
 
 
 async def _awaited(result: object) -> object:

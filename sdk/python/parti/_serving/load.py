@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections import Counter, defaultdict
+from numbers import Real
 from time import perf_counter
 from typing import Final
 
@@ -32,17 +33,24 @@ class Charges:
         """Add to a partition's charges. Raises TypeError and ValueError for invalid arguments."""
         number = bounded(partition, "partition", 0, PARTITIONS_MAX - 1)
         if not isinstance(amount, int | float):
-            raise TypeError(f"the amount must be an int or a float, not {kind_of(amount)}")
+            amount = _other_amount(amount)
         if not 0 <= amount <= AMOUNT_MAX:
             raise ValueError(f"the amount must be between 0 and {AMOUNT_MAX:g}, not {amount}")
         with self._lock:
-            self._amounts[number] = min(self._amounts.get(number, 0.0) + amount, AMOUNT_MAX)
+            self._amounts[number] = min(self._amounts.get(number, 0.0) + float(amount), AMOUNT_MAX)
 
     def take(self) -> dict[int, float]:
         """Return and clear the charges per partition."""
         with self._lock:
             amounts, self._amounts = self._amounts, {}
         return amounts
+
+
+def _other_amount(amount: object) -> float:
+    """Convert another library's number, such as NumPy's `int64`."""
+    if not isinstance(amount, Real):
+        raise TypeError(f"the amount must be an int or a float, not {kind_of(amount)}")
+    return float(amount)
 
 
 class QueuedTime:

@@ -14,6 +14,7 @@ from parti._serving.handler import Handler, async_handler, payload_of
 from parti._serving.lease import Lease
 from parti._serving.threads.handler_threads import HandlerThreads
 from parti._values import Message, boottime_ms
+from parti_common.formats.headers import decode_headers
 
 
 class _EndlessLease(Lease):
@@ -41,14 +42,15 @@ async def run_handler(
     As in a worker, plain functions run in a thread. The chunks of a generator are joined.
     """
     check_function(handler, "handler")
-    header_bytes(headers or {})  # reject headers that a client would reject
+    received = decode_headers(header_bytes(headers or {}))
+    assert received is not None
     timeout_s = math.inf if timeout is None else seconds(timeout)
     message = Message(
         partition=partition,
         epoch=epoch,
         key=as_bytes(key, "key"),
         payload=as_bytes(payload, "payload"),
-        headers=dict(headers or {}),
+        headers=received,
         deadline_ms=0 if timeout_s == math.inf else boottime_ms() + int(timeout_s * 1000),
     )
     with closing(HandlerThreads()) as threads:
