@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import sys
+import time
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -31,6 +33,8 @@ from parti_proto import app_pb2
 
 APP_PORT: Final = 5100
 ADDRESS_VARIABLE: Final = "PARTI_ADDRESS"
+_CLOCK_REALTIME_COARSE: Final = 5  # Linux's number; time-machine replaces `CLOCK_REALTIME` too
+_SHIFT_S_MIN: Final = 1.0  # far above the lag of that clock, so that real dates are left alone
 
 # Keepalive closes a link to a frozen sidecar; reconnecting is quick, since the peer is local.
 CHANNEL_OPTIONS: Final[tuple[tuple[str, int], ...]] = (
@@ -83,7 +87,7 @@ async def close_channel(channel: Any) -> None:
     _forks.closed(channel)
 
 
-def stream_address_call(channel: Any, timeout: float) -> Any:
+def stream_address_call(channel: Any, timeout: float | None = None) -> Any:
     """Call `Router.StreamAddress`."""
     return channel.unary_unary(
         "/parti.v1.Router/StreamAddress",
@@ -112,13 +116,30 @@ async def call(
 ) -> Any:
     """Call a unary method."""
     if timeout_s is not None:
-        timeout_s = min(timeout_s, limits.WAIT_MS_MAX / 1000)
+        timeout_s = _timeout_for_grpc(timeout_s)
     with raising_if_closed():
         return await channel.unary_unary(
             f"/parti.v1.{method}",
             request_serializer=type(request).SerializeToString,
             response_deserializer=reply.FromString,
         )(request, timeout=timeout_s, wait_for_ready=True)
+
+
+def _timeout_for_grpc(timeout_s: float) -> float:
+    """Return the timeout that makes a call end after `timeout_s`, even if a test has set the date.
+
+    grpcio adds a timeout to `time.time()`, which freezegun and time-machine replace, and compares
+    the sum with the system's clock.
+    """
+    return min(timeout_s, limits.WAIT_MS_MAX / 1000) - _date_shift_s()
+
+
+def _date_shift_s() -> float:
+    """Return how far `time.time` is ahead of the system's clock; 0 if that cannot be read."""
+    if sys.platform != "linux":
+        return 0.0
+    shift_s = time.time() - time.clock_gettime(_CLOCK_REALTIME_COARSE)
+    return shift_s if abs(shift_s) >= _SHIFT_S_MIN else 0.0
 
 
 class Watch:

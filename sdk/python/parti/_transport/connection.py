@@ -112,7 +112,8 @@ class Sidecar:
 
     async def _dial(self, make: Make) -> None:
         try:
-            reply = await transport.stream_address_call(self.channel, limits.CONNECT_MS_MAX / 1000)
+            # The timeout of the handshake covers this call, and does not depend on the date.
+            reply = await transport.stream_address_call(self.channel)
         except grpc.aio.AioRpcError as error:
             if error.code() is grpc.StatusCode.UNIMPLEMENTED:
                 text = "the sidecar is older than this SDK: upgrade it first"
