@@ -51,7 +51,7 @@ def joined(forms: Mapping[str, Forms]) -> bytes:
 
 def may_have_exact(data: bytes) -> bool:
     """Return False if a state certainly has no exact form, without decoding it."""
-    return _EXACT_MARK in data  # a custom store may return a memoryview, which has no `find`
+    return _EXACT_MARK in data
 
 
 def with_tables(state: bytes, tables: Mapping[str, bytes]) -> bytes:
