@@ -65,12 +65,12 @@ def unencodable():
 
 
 @pytest.fixture(params=["real", "fake"])
-async def rig(request, monkeypatch):
+async def rig(request, monkeypatch, tmp_path):
     is_real = request.param == "real"
     settings = {"partitions": 4, "initial_level": STREAMS_LEVEL, "lease_ttl_ms": 10_000}
     started = real_sidecar.sidecar(monkeypatch, **settings) if is_real else None
     async with started or FakeSidecar(partitions=4) as sidecar, Client(sidecar.address) as client:
-        yield Rig(client)
+        yield Rig(client, f"sqlite:///{tmp_path}/entities.db")
 
 
 @asynccontextmanager

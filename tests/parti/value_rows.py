@@ -33,6 +33,7 @@ class Rig:
     """A client and a worker. The worker calls the function that a message's key names."""
 
     client: Client
+    store: str  # the URL of the entities' database
     worker: Any = None
     functions: dict[bytes, Callable[[], Any]] = field(default_factory=dict)
 
@@ -109,6 +110,10 @@ def raising(value):
 
 async def located(rig, **arguments):
     return (await rig.client.locate(**arguments)).partition
+
+
+async def hashed(_rig, key="k", partitions=8):
+    return parti.partition_of(key, partitions)
 
 
 async def charged(rig, partition=1, amount=1):
@@ -199,6 +204,8 @@ ROWS = {
     "locate key": Row(DATA, lambda r, v: located(r, key=v)),
     "locate partition": Row(WHOLE, lambda r, v: located(r, partition=v)),
     "locate timeout": Row(SECONDS, lambda r, v: located(r, key="k", timeout=v)),
+    "partition_of key": Row(DATA, lambda r, v: hashed(r, key=v)),
+    "partition_of count": Row(WHOLE, lambda r, v: hashed(r, partitions=v)),
     "charge partition": Row(WHOLE, lambda r, v: charged(r, partition=v)),
     "charge amount": Row(SECONDS, lambda r, v: charged(r, amount=v)),
     "put key": Row(DATA, lambda r, v: put(r, key=v)),
@@ -305,6 +312,12 @@ async def served(rig, **options):
         return await sent(rig, key="k"), worker.credits, worker.partition_credits
 
 
+async def served_entities(rig, **options):
+    worker = parti.EntityWorker(Box, store=rig.store, address=rig.client.address, **options)
+    async with worker:
+        return await noted(rig)
+
+
 OPTION_ROWS = {
     f"worker {name}": Row(samples, lambda r, v, name=name: served(r, **{name: v}))
     for name, samples in {
@@ -316,5 +329,13 @@ OPTION_ROWS = {
         "threads": WHOLE,
         "drain_timeout": SECONDS,
         "blocked_after": SECONDS,
+    }.items()
+} | {
+    f"entity worker {name}": Row(samples, lambda r, v, name=name: served_entities(r, **{name: v}))
+    for name, samples in {
+        "sleep_after": SECONDS,
+        "awake_max": WHOLE,
+        "remember_calls": (90.0, 90),
+        "turn_timeout": SECONDS,
     }.items()
 }
