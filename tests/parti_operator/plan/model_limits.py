@@ -66,7 +66,8 @@ class Limited(Harness):
             if ordinal not in self.pods:
                 self._start_pod(ordinal)
         for pod in filter(None, map(self.pods.get, ordinals)):
-            pod.node = pod.node or self._place(self.claims[pod.ordinal])
+            if not pod.node and (node := self._place(self.claims[pod.ordinal])):
+                pod.node, pod.since_ms = node, self.now_ms  # it counts as unready from its launch
         super()._control_pods()
 
     def _start_pod(self, ordinal):

@@ -158,3 +158,79 @@ def test_a_slow_start_within_its_probe_keeps_the_scale_up_postponed():
         sizes.append(harness.replicas)
     assert [size for size, _ in groupby(sizes)] == [4, 3, 4]
     assert harness.current_revision == harness.revision
+
+
+def canary_beyond_the_room(limit):
+    """Return a cluster of 4 pods in a canary, which has waited 5 minutes for room for 6."""
+    harness = Limited(nodes=6, replicas=4, timeouts={"failure": "200s"})
+    settle(harness)
+    setattr(harness, limit, 4)
+    harness.edit(minReadySeconds=3_600)
+    harness.set_image("app:2")
+    work(harness, 12)
+    harness.edit(replicas=6)
+    work(harness, 60)
+    return harness
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("limit", ["quota", "node_room"])
+def test_during_a_canary_added_pods_wait_for_room_and_start_with_the_old_revision(limit):
+    harness = canary_beyond_the_room(limit)
+    assert harness.replicas == 6
+    setattr(harness, limit, 6)
+    work(harness, 10)
+    images = list(serving(harness).values())
+    assert (len(images), images.count("app:2")) == (6, 1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("limit", ["quota", "node_room"])
+@pytest.mark.parametrize("min_ready_s", [0, 30])
+def test_after_a_canary_the_replaced_pods_get_the_room_and_the_status_says_so(limit, min_ready_s):
+    harness = canary_beyond_the_room(limit)
+    harness.edit(minReadySeconds=min_ready_s)
+    messages = set()
+    for _ in range(90):
+        assert work(harness, 1) >= 3
+        if "roll" in harness.status:
+            assert verdict(harness.resource) == "InProgress"
+        messages |= {row["message"] for row in harness.status["conditions"]}
+    assert serving(harness) == dict.fromkeys(range(4), "app:2")
+    assert (harness.replicas, harness.current_revision) == (6, harness.revision)
+    assert any("scale-up to 6 pods is postponed" in message for message in messages)
+
+
+@pytest.mark.slow
+def test_added_pods_stay_away_while_a_pod_of_a_batch_is_still_being_replaced():
+    harness = Limited(nodes=7, replicas=6, minReadySeconds=30, rollingUpdate={"maxUnavailable": 2})
+    settle(harness)
+    harness.quota = 6
+    harness.edit(replicas=7)
+    work(harness, 2)
+    harness.set_image("app:2")
+    batches = 0
+    for _ in range(80):
+        replaced = harness.status.get("roll", {}).get("pod")
+        work(harness, 1)
+        batches += "pods" in harness.status.get("roll", {})
+        assert not replaced or harness.replicas == 6
+    assert batches
+    assert serving(harness) == dict.fromkeys(range(6), "app:2")
+
+
+@pytest.mark.slow
+def test_a_replaced_pod_that_has_lost_its_room_stops_no_release_when_it_is_scaled_away():
+    harness = Limited(nodes=5, replicas=5, minReadySeconds=3_600)
+    settle(harness)
+    harness.set_image("app:2")
+    work(harness, 12)
+    [canary] = (pod for pod in harness.pods.values() if pod.revision == harness.revision)
+    assert canary.ordinal == 4
+    harness.node_room, canary.node = 4, ""
+    harness.now_ms += 180_000
+    harness.edit(replicas=4)
+    for _ in range(20):
+        work(harness, 1)
+        assert "stopped" not in harness.status["roll"]
+    assert list(serving(harness).values()).count("app:2") == 1

@@ -267,7 +267,7 @@ def _events_down(
     before = state.status.get("scaling")
     text = f"to {state.want} members; pods {ordinals} are drained first"
     if state.want < state.requested:
-        text = f"to {state.want} pods until the rolling update ends: pods {ordinals} have no room"
+        text = f"to {state.want} pods while the update advances: pods {ordinals} have no room"
     if not before or before.get("phase") == JOINING:
         return (Event(EventReason.SCALING_DOWN, text),)
     if skip:
