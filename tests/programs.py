@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import fcntl
 import hashlib
+import json
 import os
 import shutil
 import sys
@@ -96,6 +97,19 @@ def go_module(module: str, version: str, name: str = "") -> Built:
         run(command, environment=environment, folder=home, deadline_s=BUILD_S)
         if name:
             next(home.iterdir()).rename(home / name)
+
+    return Built(version, build)
+
+
+def go_files(module: str, version: str, name: str, *paths: str) -> Built:
+    """A folder with some files of a published Go module, which is not compiled."""
+
+    def build(home: Path) -> None:
+        command = ["go", "mod", "download", "-json", f"{module}@{version}"]
+        source = Path(json.loads(run(command, folder=home, deadline_s=BUILD_S))["Dir"])
+        (home / name).mkdir()
+        for path in paths:
+            shutil.copyfile(source / path, home / name / Path(path).name)
 
     return Built(version, build)
 
@@ -317,6 +331,13 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     ),
     "nginx": Packaged("nginx-light", "usr/sbin/nginx"),
     "promtool": Built("debian", unpack_promtool),
+    "keda-schemas": go_files(
+        "github.com/kedacore/keda/v2",
+        "v2.20.2",
+        "keda-schemas",
+        "config/crd/bases/keda.sh_scaledobjects.yaml",
+        "schema/generated/scalers-schema.json",
+    ),
     "lua5.1": Packaged("lua5.1"),  # the version of Lua in Argo CD
     "spin": Packaged("spin"),
     "valgrind": Packaged("valgrind"),

@@ -1,11 +1,11 @@
-# Autoscaling of the PartiCluster orders on the mean of parti_load. With `placement.loadBy: time`
-# that is the number of running handlers in a pod. Never scale on the maximum: no new pod relieves a
-# hot key.
+# Autoscaling of the PartiCluster orders on the CPU of its container app, which needs a CPU request.
+# Leave `replicas` out of the PartiCluster's manifest. docs/run/autoscaling.md has the steps.
 #
-# The custom metrics API must serve the gauge. The rule for prometheus-adapter is:
+# That page also shows how to scale on parti_load, for handlers that wait for limited slots. The
+# custom metrics API must then serve the gauge. The rule for prometheus-adapter is:
 #   - seriesQuery: parti_load
 #     resources: {overrides: {namespace: {resource: namespace}, pod: {resource: pod}}}
-#     metricsQuery: sum by (<<.GroupBy>>) (avg_over_time(<<.Series>>{<<.LabelMatchers>>}[1m]))
+#     metricsQuery: avg by (<<.GroupBy>>) (avg_over_time(<<.Series>>{<<.LabelMatchers>>}[1m]))
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:
@@ -13,13 +13,14 @@ metadata:
 spec:
   scaleTargetRef: {apiVersion: parti.dev/v1alpha1, kind: PartiCluster, name: orders}
   minReplicas: 3
-  maxReplicas: 20  # a slow database also raises the time in handlers
+  maxReplicas: 20
   metrics:
-    - type: Pods
-      pods:
-        metric: {name: parti_load}
-        target: {type: AverageValue, averageValue: "40"}  # 70 % of what a pod can handle
+    - type: ContainerResource
+      containerResource:
+        name: cpu
+        container: app
+        target: {type: Utilization, averageUtilization: 70}
   behavior:
     scaleUp:
-      # Let a new pod receive its partitions before the next step.
-      policies: [{type: Percent, value: 10, periodSeconds: 60}]
+      stabilizationWindowSeconds: 60  # ignore the CPU that a pod needs to start
+      policies: [{type: Percent, value: 50, periodSeconds: 60}]

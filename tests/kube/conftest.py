@@ -27,6 +27,7 @@ _ORDER = (
     # These have a control plane of their own.
     "test_shared_operator.py",
     "test_adoption.py",
+    "test_replicas_handover.py",
     # These need no images, which are built meanwhile.
     "test_kustomize.py",
     "test_crd.py",
@@ -58,6 +59,7 @@ _ORDER = (
     "test_go_worker.py",
     "test_database.py",
     "test_autoscaling.py",
+    "test_resizing.py",
     "test_scaling_bench.py",
     "test_operating.py",
     "test_encryption.py",

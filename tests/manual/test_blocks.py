@@ -120,6 +120,10 @@ RUN: dict[str, dict[str, str]] = {
         ("python", "dockerfile", "yaml", "console"), _TO_PRODUCTION
     ),
     "docs/start/production.md": dict.fromkeys(("yaml", "console"), _TO_PRODUCTION),
+    "docs/run/autoscaling.md": {
+        "yaml": "manual/test_autoscaling_page.py",
+        "console": "kube/scenarios/test_autoscaling.py",
+    },
     "docs/run/backups.md": {"console": _TO_PRODUCTION},
     "docs/start/tutorial.md": {
         "python": "examples/test_tutorial.py",

@@ -24,7 +24,7 @@ FIRST_RESULTS = {
     "Istio": "platforms",
     "debugger": "getting-started",
     "macOS": "getting-started",
-    "autoscaling": "moves",
+    "autoscaling": "autoscaling",
     "streaming": "streaming",
     "WebSocket": "gateway/index",
     "agent": "examples/agent/index",

@@ -1,8 +1,8 @@
-"""Serve the sidecars' gauge `parti_load` as the custom metrics API of Kubernetes.
+"""Serve two metrics APIs of Kubernetes: the sidecars' gauge `parti_load`, and the pods' CPU.
 
-`python -m tests.kube.app.metrics_adapter CLUSTER TLS_FOLDER`, in the cluster's namespace. It stands
-in for Prometheus with prometheus-adapter: it scrapes every pod at each request, and authenticates
-no caller.
+`python -m tests.kube.app.metrics_adapter CLUSTER TLS_FOLDER`, in the cluster's namespace. For the
+gauge, it stands in for Prometheus with prometheus-adapter, and scrapes every pod at each request.
+For the CPU, it stands in for metrics-server. It authenticates no caller.
 """
 
 from __future__ import annotations
@@ -14,21 +14,30 @@ import re
 import signal
 import ssl
 import sys
+import threading
 import time
+import urllib.parse
 import urllib.request
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+from tests.kube.app.cpu_usage import CpuUsage
 
 PORT = 8443
 VERSION = "custom.metrics.k8s.io/v1beta2"
 METRIC = "parti_load"
 _OF_PODS = re.compile(rf"/apis/{VERSION}/namespaces/([^/]+)/pods/(?:\*|%2A)/{METRIC}")
-_RESOURCE = {"name": f"pods/{METRIC}", "namespaced": True, "kind": "MetricValueList"}
-_DISCOVERY = {
-    "apiVersion": "v1",
-    "kind": "APIResourceList",
-    "groupVersion": VERSION,
-    "resources": [{**_RESOURCE, "singularName": "", "verbs": ["get"]}],
+CPU_VERSION = "metrics.k8s.io/v1beta1"
+_CPU_OF_PODS = re.compile(rf"/apis/{CPU_VERSION}/namespaces/([^/]+)/pods")
+_RESOURCES = {
+    VERSION: {"name": f"pods/{METRIC}", "kind": "MetricValueList", "verbs": ["get"]},
+    CPU_VERSION: {"name": "pods", "kind": "PodMetrics", "verbs": ["list"]},
 }
+
+
+def discovery(version):
+    resources = [{**_RESOURCES[version], "namespaced": True, "singularName": ""}]
+    kind = {"apiVersion": "v1", "kind": "APIResourceList"}
+    return {**kind, "groupVersion": version, "resources": resources}
 
 
 def loads(cluster):
@@ -58,12 +67,18 @@ def metric_values(cluster, namespace):
 
 
 class Adapter(BaseHTTPRequestHandler):
+    usage = CpuUsage()
+
     def do_GET(self):
-        path = self.path.partition("?")[0]
+        path, _, query = self.path.partition("?")
         if found := _OF_PODS.fullmatch(path):
             self._answer(metric_values(sys.argv[1], found[1]))
-        elif path == f"/apis/{VERSION}":
-            self._answer(_DISCOVERY)
+        elif found := _CPU_OF_PODS.fullmatch(path):
+            selector = dict(urllib.parse.parse_qsl(query)).get("labelSelector", "")
+            items = self.usage.of_pods(found[1], selector)
+            self._answer({"apiVersion": CPU_VERSION, "kind": "PodMetricsList", "items": items})
+        elif (version := path.removeprefix("/apis/")) in _RESOURCES:
+            self._answer(discovery(version))
         else:
             self.send_error(404)
 
@@ -78,6 +93,7 @@ class Adapter(BaseHTTPRequestHandler):
 
 if __name__ == "__main__":
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))  # process 1 has no default action
+    threading.Thread(target=Adapter.usage.follow, daemon=True).start()
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(f"{sys.argv[2]}/tls.crt", f"{sys.argv[2]}/tls.key")
     server = ThreadingHTTPServer(("", PORT), Adapter)

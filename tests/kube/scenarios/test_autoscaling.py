@@ -1,28 +1,37 @@
-"""Kubernetes' autoscaler adds a pod on `parti_load`, and a roll returns each partition."""
+"""Kubernetes' autoscaler follows the manual's recipes, and a roll returns each partition."""
 
 from __future__ import annotations
 
 import json
 import statistics
 import time
+from dataclasses import replace
 
 import pytest
 import yaml
 
 from parti_common.kube.quantities import amount
-from tests.kube.app import metrics_adapter
+from tests.kube.app import computing_app, metrics_adapter
 from tests.kube.app.busy_worker import EVEN_LOAD, HOT_PARTITION
-from tests.kube.scenarios.clients import PATIENT, plain_pod, roll
+from tests.kube.scenarios.clients import PATIENT, outcomes, plain_pod, roll, start_client
+from tests.kube.scenarios.console import commands, difference, section
+from tests.kube.scenarios.manual_steps import paste
+from tests.kube.scenarios.metrics_api import serving_metrics
 from tests.kube.scenarios.objects import NAME, SIDECAR, WORKER, container
-from tests.kube.testbed import layout
-from tests.kube.testbed.commands import run
+from tests.manual.pages import DOCS, blocks
 
 pytestmark = [pytest.mark.slow_on_kube, pytest.mark.timeout(1500)]
+PAGE = (DOCS / "run/autoscaling.md").read_text(encoding="utf-8")
+ON_CPU, _, ON_HANDLERS, _ = blocks(DOCS / "run/autoscaling.md", "yaml")
+CALLER = "caller"
+# A few calls that have begun also time out when an overload begins.
+SHED = {"NotExecuted DEADLINE_EXCEEDED", "UnknownOutcome DEADLINE_EXCEEDED"}
+GROWTH_S = 240.0
 PARTITIONS = 128
 DEADLINE_S = 600.0
 SAMPLE_EVERY_S = 3.0
 SAMPLES = 10
-# Longer than the example's period between two steps, and than three of the autoscaler's decisions.
+# Longer than the recipe's period between two steps, and than three of the autoscaler's decisions.
 STEADY_S = 90.0
 # With its tolerance of 10 %, the autoscaler leaves 8 pods and keeps 9 for a need of 8.8 to 9.9.
 PODS_NEEDED = 9.3
@@ -42,34 +51,8 @@ def apply(harness, replicas, placement):
 
 @pytest.fixture
 def adapter(harness, tmp_path):
-    """Register the custom metrics API. The apiserver does not verify its certificate."""
-    kubectl, key, certificate = harness.kubectl, tmp_path / "key", tmp_path / "certificate"
-    files = ("-keyout", key, "-out", certificate)
-    run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=a", *files])
-    kubectl("create", "secret", "tls", "adapter", f"--cert={certificate}", f"--key={key}")
-    pod = plain_pod("adapter", harness.images.app, metrics_adapter.__name__, NAME, "/tls")
-    pod["spec"]["volumes"] = [{"name": "tls", "secret": {"secretName": "adapter"}}]
-    pod["spec"]["containers"][0]["volumeMounts"] = [{"name": "tls", "mountPath": "/tls"}]
-    kubectl.apply(pod)
-    kubectl("expose", "pod", "adapter", "--port=443", f"--target-port={metrics_adapter.PORT}")
-    name = f"{VERSION}.{GROUP}"
-    spec = {
-        "group": GROUP,
-        "version": VERSION,
-        "service": {"namespace": kubectl.namespace, "name": "adapter"},
-        "insecureSkipTLSVerify": True,
-        "groupPriorityMinimum": 100,
-        "versionPriority": 100,
-    }
-    kind = {"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService"}
-    kubectl.apply({**kind, "metadata": {"name": name}, "spec": spec})
-    try:
-        available = ("--for=condition=Available", "--timeout=120s")
-        kubectl("wait", f"apiservice/{name}", *available, deadline_s=130)
+    with serving_metrics(harness, metrics_adapter.VERSION, tmp_path):
         yield
-    finally:
-        kubectl("delete", "hpa", NAME, "--ignore-not-found")
-        kubectl("delete", "apiservice", name)  # an unavailable API blocks namespace deletions
 
 
 def mean_loads(harness):
@@ -89,11 +72,102 @@ def table(harness):
 
 
 def autoscaler(target):
-    """Return the example's autoscaler with another target."""
-    example = layout.REPOSITORY / "examples" / "autoscaling" / "autoscaler.yaml"
-    made = yaml.safe_load(example.read_text())
+    """Return the manual's autoscaler for running handlers, with a measured target."""
+    made = yaml.safe_load(ON_CPU)
+    made["spec"] |= yaml.safe_load(ON_HANDLERS)["spec"]
     made["spec"]["metrics"][0]["pods"]["target"]["averageValue"] = f"{round(target * 1000)}m"
     return made
+
+
+@pytest.fixture
+def computing(second_harness, tmp_path):
+    """Three pods that compute, of a manifest without `replicas`, and a caller at a low rate."""
+    harness = second_harness
+    with serving_metrics(harness, metrics_adapter.CPU_VERSION, tmp_path):
+        try:
+            release(harness, harness.images.app)
+            harness.wait_whole(DEADLINE_S)
+            caller = plain_pod(
+                CALLER, harness.images.app, computing_app.__name__, "call", sends=True
+            )
+            start_client(harness.kubectl, caller)
+            yield harness
+        finally:
+            harness.kubectl("delete", "pod", CALLER, "--ignore-not-found", "--wait=false")
+            harness.kubectl("delete", "particluster", NAME, "--ignore-not-found", "--wait=false")
+
+
+def release(harness, image):
+    """Apply the whole manifest. The limit overloads three pods without using the whole machine."""
+    app = container("app", image, computing_app.__name__, "serve")
+    app["resources"] = {"requests": {"cpu": "150m"}, "limits": {"cpu": "150m"}}
+    spec = {"partitions": computing_app.PARTITIONS, "template": {"spec": {"containers": [app]}}}
+    kind = {"apiVersion": "parti.dev/v1alpha1", "kind": "PartiCluster"}
+    harness.kubectl.apply({**kind, "metadata": {"name": NAME}, "spec": spec | PATIENT})
+
+
+def cpu_of_apps(harness):
+    """Return the cores that each pod's application uses, as the autoscaler reads them."""
+    path = f"/apis/{metrics_adapter.CPU_VERSION}/namespaces/{harness.kubectl.namespace}/pods"
+    return {
+        pod["metadata"]["name"]: float(amount(each["usage"]["cpu"]))
+        for pod in json.loads(harness.kubectl("get", "--raw", path))["items"]
+        for each in pod["containers"]
+        if each["name"] == "app"
+    }
+
+
+def test_the_recipe_on_the_cpu_follows_the_load_through_a_release(
+    computing, tmp_path, record_property
+):
+    harness, kubectl, begun_s = computing, computing.kubectl, time.monotonic()
+
+    def note(what):
+        figures = (harness.status()["ready"], cpu_of_apps(harness), outcomes(kubectl, CALLER))
+        text = f"after {time.monotonic() - begun_s:.0f} s: {figures}"
+        record_property(what, text)
+        print(what, text)  # noqa: T201 - shown if the test fails
+
+    def size():
+        return harness.resource()["spec"]["replicas"]
+
+    def shares_are_even():
+        time.sleep(SAMPLE_EVERY_S)
+        used = list(cpu_of_apps(harness).values())
+        return len(used) == size() and min(used) >= 0.8 * statistics.mean(used)
+
+    (tmp_path / "autoscaler.yaml").write_text(ON_CPU)
+    for pasted in commands(section(PAGE, "Scale on the CPU")):
+        scoped = replace(pasted, command=f"{pasted.command} --namespace={kubectl.namespace}")
+        assert not difference(pasted, paste(scoped, kubectl, tmp_path, DEADLINE_S))
+    assert size() == 3
+    note("quiet")
+
+    harness.kill_container(harness.pod(CALLER), CALLER, computing_app.BUSY.name)
+    harness.wait("five pods", lambda: size() >= 5, GROWTH_S)
+    note("overloaded")
+    harness.wait_whole(DEADLINE_S)
+    harness.wait("each pod's share", shares_are_even, GROWTH_S)
+    note("grown")
+    before = outcomes(kubectl, CALLER)
+    assert set(before) <= {"ok", *SHED}, before
+
+    grown, generation = size(), harness.resource()["metadata"]["generation"]
+    release(harness, harness.images.app_next)
+    harness.wait_whole(DEADLINE_S)
+    harness.wait("each pod's share", shares_are_even, GROWTH_S)
+    note("released")
+    images = [pod["spec"]["containers"][0]["image"] for pod in harness.pods()]
+    assert images == [harness.images.app_next] * grown
+    assert harness.resource()["metadata"]["generation"] == generation + 1, "it was scaled"
+
+    harness.kill_container(harness.pod(CALLER), CALLER, computing_app.QUIET.name)
+    sooner = {"spec": {"behavior": {"scaleDown": {"stabilizationWindowSeconds": 15}}}}
+    kubectl("patch", "hpa", NAME, f"--patch={json.dumps(sooner)}")  # instead of five minutes
+    harness.wait("three pods", lambda: size() == 3, GROWTH_S)
+    harness.wait_whole(DEADLINE_S)
+    note("shrunk")
+    assert set(outcomes(kubectl, CALLER) - before) == {"ok"}
 
 
 @pytest.mark.usefixtures("adapter")
