@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import ssl
 import sys
@@ -22,7 +23,8 @@ _COUNTER = re.compile(
 def read(path):
     """Return the response of the API server of the cluster in which this pod runs."""
     headers = {"Authorization": f"Bearer {(_ACCOUNT / 'token').read_text()}"}
-    request = urllib.request.Request(f"https://kubernetes.default.svc/api/v1/{path}", None, headers)
+    url = f"https://{os.environ['KUBERNETES_SERVICE_HOST']}/api/v1/{path}"
+    request = urllib.request.Request(url, headers=headers)
     context = ssl.create_default_context(cafile=_ACCOUNT / "ca.crt")
     with urllib.request.urlopen(request, timeout=10, context=context) as response:
         return response.read().decode()
