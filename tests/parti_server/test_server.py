@@ -128,6 +128,17 @@ async def test_turns_that_wait_for_a_failing_database_are_no_reason_to_restart(p
     assert (await answer(HttpRequest("GET", "/handlerz", "", {}))).status == status
 
 
+@pytest.mark.parametrize("problem", ["", "connection refused"])
+@pytest.mark.parametrize(
+    ("query", "status"), [("", 200), ("frozen=false", 200), ("frozen=true", 503), ("frozen", 503)]
+)
+async def test_a_frozen_worker_fails_only_the_probe_that_asks(problem, query, status):
+    view = View()
+    view.frozen_worker = lambda: ("frozen",)
+    answer = sidecar_routes(view, echo, database_problem=lambda: problem)["/handlerz"]["GET"]
+    assert (await answer(HttpRequest("GET", "/handlerz", query, {}))).status == status
+
+
 async def test_with_certificates_only_this_machine_sees_the_members() -> None:
     answer = sidecar_routes(View(), echo, guarded=True)["/"]["GET"]
     headers = {"host": "10.0.0.7:5103"}

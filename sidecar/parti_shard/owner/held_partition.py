@@ -92,12 +92,12 @@ class HeldPartition:
         self.backoff_ms = 0  # the last backoff after a failed start; 0 after a successful one
         self.backoff_until_ms = 0
         self.load = 0  # The number of messages admitted since the last load report.
-        self.succeeded_ms = 0  # when the worker last answered a call without an error
+        self.succeeded_ms = 0  # when the worker last answered a call of this epoch without an error
 
     def begin(self, epoch: Epoch) -> None:
         assert epoch > self.epoch, "epochs rise"
         self.epoch = epoch
-        self.in_worker = 0
+        self.in_worker = self.succeeded_ms = 0
         self.interruptible.clear()
         self.move_to(Stage.GRANTED)
 

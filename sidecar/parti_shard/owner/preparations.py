@@ -110,6 +110,11 @@ class Preparations:
             if known is not None:
                 known.finish()
 
+    def running(self) -> list[PartitionId]:
+        """Return the partitions whose order was sent, and which the worker has not yet prepared."""
+        unfinished = (each for each, known in self._asked.items() if known.waiting is not None)
+        return [partition for partition in unfinished if partition not in self.orders]
+
     def assigned(self, partition: PartitionId) -> None:
         """End the preparation of a partition whose assignment is being sent."""
         self.orders.pop(partition, None)

@@ -77,6 +77,10 @@ class WarmMoves:
         else:
             done()
 
+    def preparing(self) -> list[PartitionId]:
+        """Return the partitions that the worker is preparing now."""
+        return self._preparations.running()
+
     # -- called by the owner
 
     def worker_changed(self, worker: Worker | None) -> None:

@@ -47,6 +47,7 @@ def status_of(sidecar: RunningSidecar, version: str) -> admin_pb2.Status:
         _fill_traffic(status, member, sidecar.now_ms())
         _fill_recent_calls(status, member)
         fill_assign_failures(status, member)
+        status.worker_history.CopyFrom(sidecar.worker_history.report())
         if (health := worker_health(member, sidecar.now_ms())) is not None:
             status.worker_health.CopyFrom(health)
     # Report the stored term and commit index, by which the survivor of a forced quorum is chosen.

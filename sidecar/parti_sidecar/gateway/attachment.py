@@ -16,6 +16,7 @@ from parti_shard.ids import PartitionId
 from parti_shard.member.member import Member
 from parti_shard.messages.batches import WorkerInput, WorkerLoad, WorkerOutput, WorkerResults
 from parti_shard.messages.outboxes import WORKER, destination_of
+from parti_shard.owner.loading import Loading
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.gateway.child import Child
 from parti_sidecar.gateway.epochs import Epochs, Owned, Stage, follows_a_release
@@ -68,7 +69,7 @@ class Attachment:
         )
         sidecar.add_writer(destination_of(WORKER, self._worker), self._woken.set)
         unsubscribe = sidecar.on_table_changed(self._note_announcements)
-        event(_log, "worker attached", worker=url)
+        sidecar.worker_history.attached(self._worker, url)
         try:
             async with asyncio.TaskGroup() as group:
                 watching = group.create_task(self._watch_server())
@@ -82,7 +83,9 @@ class Attachment:
             unsubscribe()
             sidecar.remove_writer(destination_of(WORKER, self._worker))
             router.detach_worker(self._worker, sidecar.now_ms())
-            event(_log, "worker left", worker=url, reason=self._detach_reason or "stopping")
+            is_expected = self._member.draining or self._server.declines
+            lost = Loading() if self._detach_reason and not is_expected else None
+            sidecar.worker_history.left(self._worker, url, self._detach_reason or "stopping", lost)
             sidecar.settle()
 
     def on_notice(self, notice: control.Notice) -> None:

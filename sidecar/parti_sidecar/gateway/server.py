@@ -28,6 +28,7 @@ class LocalServer:
     def __init__(self, config: SidecarConfig) -> None:
         self.endpoint = worker_endpoint(config.gateway_server_url)
         self.has_answered = False  # a client, since the latest health check began
+        self.declines = False  # it responded to the health check that ended its attachment
         self._config = config
         self._hooks = asyncio.Semaphore(HOOKS_MAX)
         url, path = config.gateway_server_url, config.gateway_health_path
@@ -43,7 +44,7 @@ class LocalServer:
         A check that times out passes if the server has answered a client meanwhile. That server is
         only busy, and moving its keys would overload the next one.
         """
-        failures = 0
+        failures, self.declines = 0, False
         while True:
             await asyncio.sleep(WATCH_S)
             self.has_answered = False
@@ -54,6 +55,7 @@ class LocalServer:
             if isinstance(answer.error, NOT_LISTENING):
                 return "it refuses connections"
             if failures >= FAILURES_MAX:
+                self.declines = answer.error is None
                 return f"{failures} health checks failed: {answer.text}"
 
     async def call_hook(self, request: bytes, has_lease: Callable[[], bool]) -> str:

@@ -457,7 +457,12 @@ paths:
   /readyz:
     get: {operationId: ready, summary: Whether the member serves., responses: *probe}
   /handlerz:
-    get: {operationId: handlersRun, summary: Whether the handlers return., responses: *probe}
+    get:
+      operationId: handlersRun
+      summary: Whether the handlers return.
+      parameters:
+        - {name: frozen, in: query, schema: {type: boolean}, description: Also fail while the worker is frozen.}
+      responses: *probe
   /metrics:
     get:
       operationId: metrics

@@ -4,6 +4,8 @@
 - `/healthz`: the event loop is running and no task has failed; otherwise a restart helps.
 - `/readyz`: the member is in a cluster, its table is current, and it is not draining.
 - `/handlerz`: the application's handlers do not hang; only a user's own liveness probe asks.
+  With `?frozen=true`, the worker is not frozen either. Older sidecars ignore the query, whereas a
+  new path would fail there.
 
 A probe answers 200 or 503 with JSON, in which `reasons` lists the unmet conditions. All routes only
 read the driver's view. The page's assets and events are in `live`.
@@ -25,6 +27,7 @@ from parti_server.http.exchange import (
     json_response,
 )
 from parti_server.http.local_callers import why_not_local
+from parti_server.http.queries import flag, parse_query
 from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
 from parti_sidecar.http_api.live.markup import document
 from parti_sidecar.http_api.openapi import describe_api
@@ -50,6 +53,8 @@ class SidecarView(Protocol):
 
     def handlers_missing(self) -> tuple[str, ...]: ...
 
+    def frozen_worker(self) -> tuple[str, ...]: ...
+
     def cluster_page(self) -> ClusterPage: ...
 
 
@@ -72,7 +77,7 @@ def sidecar_routes(
         "/startupz": {"GET": _probe(view.start_missing)},
         "/healthz": {"GET": _probe(view.health_missing)},
         "/readyz": {"GET": _probe(lambda: view.ready_missing() + also_missing())},
-        "/handlerz": {"GET": _probe(lambda: () if database_problem() else view.handlers_missing())},
+        "/handlerz": {"GET": _handlers_probe(view, database_problem)},
         "/metrics": {"GET": exposition},
         "/openapi.json": {"GET": describe_api},
     }
@@ -80,11 +85,22 @@ def sidecar_routes(
 
 def _probe(missing: Callable[[], tuple[str, ...]]) -> Handler:
     async def answer(_request: HttpRequest) -> HttpResponse:
-        reasons = missing()
-        status = HTTPStatus.SERVICE_UNAVAILABLE if reasons else HTTPStatus.OK
-        return json_response(status, {"ok": not reasons, "reasons": reasons})
+        return _probe_response(missing())
 
     return answer
+
+
+def _handlers_probe(view: SidecarView, database_problem: Callable[[], str]) -> Handler:
+    async def answer(request: HttpRequest) -> HttpResponse:
+        frozen = view.frozen_worker() if flag(parse_query(request.query), "frozen") else ()
+        return _probe_response(frozen or (() if database_problem() else view.handlers_missing()))
+
+    return answer
+
+
+def _probe_response(reasons: tuple[str, ...]) -> HttpResponse:
+    status = HTTPStatus.SERVICE_UNAVAILABLE if reasons else HTTPStatus.OK
+    return json_response(status, {"ok": not reasons, "reasons": reasons})
 
 
 def _local_only(page: Handler) -> Handler:

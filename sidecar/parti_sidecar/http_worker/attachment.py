@@ -14,20 +14,26 @@ from parti_common.logs import event
 from parti_shard.member.member import Member
 from parti_shard.messages.batches import WorkerInput
 from parti_shard.messages.outboxes import WORKER, destination_of
+from parti_shard.owner.loading import Loading
 from parti_shard.owner.memory import ANY_FORMAT
 from parti_sidecar.config.settings import SidecarConfig, WorkerOrder
 from parti_sidecar.http_api.ownership import Ownership
+from parti_sidecar.http_worker.answers import Answer, Verdict
 from parti_sidecar.http_worker.calls import Call
 from parti_sidecar.http_worker.load import RequestLoad
 from parti_sidecar.http_worker.pool import Pool
 from parti_sidecar.http_worker.schedule import Schedule
 from parti_sidecar.http_worker.streamed_calls import StreamedCalls
 from parti_sidecar.http_worker.waiting import credits_for
+from parti_sidecar.running.member_states import loss_of
 from parti_sidecar.running.sidecar import RunningSidecar
 
 TICK_S = 0.05
 # Time for a stopping worker to finish its requests after it has closed its listener.
 FINISH_MS = 5_000
+# How long a load without a response counts as a possible cause of the worker's loss. The health
+# checks take up to 20 s to find a frozen worker.
+SUSPECTED_MS = 30_000
 
 _log = logging.getLogger(__name__)
 
@@ -62,6 +68,10 @@ class Attachment:
         self._due = False
         self._detach_reason = ""
         self._detach_by_ms = 0
+        self._is_lost = False
+        # Loads whose requests got no response. The router forgets them before the worker leaves.
+        self._unanswered = Loading()
+        self._unanswered_until_ms = 0
 
     async def run(self) -> None:
         """Attach the worker and serve until it is gone or unhealthy, then detach it."""
@@ -75,7 +85,7 @@ class Attachment:
         if self._config.worker_partitions_path:
             router.warm.describe_worker(ANY_FORMAT, prepares=self._config.worker_prepares)
         sidecar.add_writer(destination_of(WORKER, self._worker), self._wake)
-        event(_log, "worker attached", worker=url)
+        sidecar.worker_history.attached(self._worker, url)
         self._tick()
         try:
             await self._over
@@ -84,12 +94,12 @@ class Attachment:
             self._detach()
             await self.pool.close()
 
-    def leave(self, reason: str) -> None:
+    def leave(self, reason: str, *, is_lost: bool = True) -> None:
         """Stop sending, and detach when the running requests have finished or `FINISH_MS` has
-        passed.
+        passed. A worker that declares itself unhealthy is not lost.
         """
         if not self._detach_reason:
-            self._detach_reason = reason
+            self._detach_reason, self._is_lost = reason, is_lost
             self._detach_by_ms = self._sidecar.now_ms() + FINISH_MS
 
     def _detach(self) -> None:
@@ -102,10 +112,13 @@ class Attachment:
         self._ownership.update({}, 0)
         self._report(now_ms)
         sidecar.remove_writer(destination_of(WORKER, self._worker))
+        lost = loss_of(self._member, self._worker) if self._is_lost else None
+        if lost is not None:
+            lost = lost.joined(self._recently_unanswered(now_ms))
         # A server that still accepts connections may only be frozen.
         self._member.router.detach_worker(self._worker, now_ms, may_resume=not self.pool.refused)
         reason = self._detach_reason or "the sidecar is stopping"
-        event(_log, "worker left", worker=self._config.worker_url, reason=reason)
+        sidecar.worker_history.left(self._worker, self._config.worker_url, reason, lost)
         sidecar.settle()
 
     def _tick(self) -> None:
@@ -153,7 +166,10 @@ class Attachment:
             self._over.set_result(None)
 
     def _take_answers(self, now_ms: int) -> None:
-        for call, answer in self.pool.take_ended():
+        ended = self.pool.take_ended()
+        if unanswered := [(call, answer) for call, answer in ended if not answer.status]:
+            self._note_unanswered(unanswered, now_ms)
+        for call, answer in ended:
             self._load.answered(call, answer.cost, now_ms)
             if call.streamed:
                 self._streams.answered(call, answer)
@@ -161,6 +177,21 @@ class Attachment:
                 self._verdicts[self._schedule.ended(call, answer, now_ms)] += 1
         for verdict in self._streams.advance(now_ms):
             self._verdicts[verdict] += 1
+
+    def _note_unanswered(self, ended: list[tuple[Call, Answer]], now_ms: int) -> None:
+        """Remember the loads among requests without a response, and report those that broke off."""
+        loading, known = loss_of(self._member, self._worker), self._recently_unanswered(now_ms)
+        failed = [each for each in ended if each[1].verdict in (Verdict.LOST, Verdict.TIMED_OUT)]
+        if loading is None or not failed:
+            return
+        found = known.joined(loading.only(frozenset(call.owned.partition for call, _ in failed)))
+        if found != known:
+            self._unanswered, self._unanswered_until_ms = found, now_ms + SUSPECTED_MS
+            if any(answer.verdict is Verdict.LOST for _, answer in failed):
+                self._sidecar.worker_history.connection_broke(self._config.worker_url, found)
+
+    def _recently_unanswered(self, now_ms: int) -> Loading:
+        return self._unanswered if now_ms < self._unanswered_until_ms else Loading()
 
     def _report(self, now_ms: int) -> None:
         if not self._schedule.has_input:

@@ -72,4 +72,5 @@ class Bridge:
             failures = 0 if works or self._health.passes(answer) else failures + 1
             pause_s = self._probe_s - (self._sidecar.now_ms() - began_ms) / 1000
         self._was_unhealthy = True
-        attachment.leave(f"{FAILURES_MAX} health checks failed: {answer.text}")
+        reason = f"{FAILURES_MAX} health checks failed: {answer.text}"
+        attachment.leave(reason, is_lost=not answer.status)

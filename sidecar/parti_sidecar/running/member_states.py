@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from parti_shard.ids import MemberId
+from parti_shard.ids import MemberId, WorkerId
 from parti_shard.member.member import Member
+from parti_shard.owner.loading import Loading
 from parti_shard.state_machine.commands import Intent
 
 
@@ -44,6 +45,11 @@ def ready_missing(member: Member | None, now_ms: int) -> tuple[str, ...]:
 def has_lost_worker(member: Member) -> bool:
     """Return whether a worker was attached before but none is now. Some members never have one."""
     return member.router.stats.workers_attached > 0 and not member.router.worker_attached
+
+
+def loss_of(member: Member | None, worker: WorkerId) -> Loading | None:
+    """Return what a worker that goes away now was loading; None if its end is expected."""
+    return None if member is None or member.draining else member.router.worker_loading(worker)
 
 
 def is_ready(member: Member, each: MemberId) -> bool:

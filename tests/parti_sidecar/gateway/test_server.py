@@ -50,7 +50,7 @@ def test_a_timeout_does_not_count_while_the_server_answers_clients(status, check
 
     local.health.probe = AsyncMock(side_effect=probe)
     run_virtual(local.wait_until_unhealthy())
-    assert local.health.probe.call_count == checks
+    assert (local.health.probe.call_count, local.declines) == (checks, bool(status))
 
 
 async def test_a_grpc_check_without_an_answer_counts_as_a_timeout() -> None:

@@ -52,6 +52,24 @@ async def test_the_workers_exit_is_detected_without_traffic() -> None:
         assert rig.sidecar.take_released() == [(0, 1), (1, 1)]
 
 
+@pytest.mark.parametrize("draining", [False, True])
+async def test_an_exit_is_no_loss_while_the_member_drains(draining: bool) -> None:
+    async with running() as rig:
+        rig.sidecar.member.draining = draining
+        await rig.app.aclose()
+        await until(lambda: rig.sidecar.worker_history.report().left_unix_ms)
+        assert rig.sidecar.worker_history.report().lost != draining
+
+
+async def test_a_load_that_breaks_off_is_reported_although_the_worker_stays() -> None:
+    async with running(worker_partitions_path="/partitions") as rig:
+        loads = [await rig.app.next(), await rig.app.next()]
+        next(each for each in loads if each.line == "PUT /partitions/1").writer.transport.abort()
+        await until(lambda: rig.sidecar.worker_history.report().lost_unix_ms)
+        history = rig.sidecar.worker_history.report()
+        assert (history.lost, list(history.loading)) == (False, [1])
+
+
 async def test_a_server_that_shuts_down_has_some_time_to_answer() -> None:
     async with running(3, worker_timeout_ms=3_600_000) as rig:
         sent = rig.send(0)
@@ -94,6 +112,7 @@ async def test_the_health_path_controls_attachment(monkeypatch: pytest.MonkeyPat
         asked = len(rig.app.probes)
         await until(lambda: len(rig.app.probes) > asked + 1)
         assert rig.router.stats.workers_attached == 1
+        assert not rig.sidecar.worker_history.report().lost, "it has declared itself unhealthy"
         rig.app.health = 200
         await rig.attached(2)
         assert set(rig.app.probes) == {"GET /healthz"}
@@ -132,6 +151,8 @@ async def test_an_unresponsive_worker_is_detached_until_it_responds(
         rig.passes(30_000)
         await until(lambda: len(rig.app.probes) > bridge.FAILURES_MAX + 1)
         assert (rig.router.stats.workers_lost, rig.router.stats.workers_attached) == (1, 1)
+        history = rig.sidecar.worker_history.report()
+        assert (history.lost, list(history.loading)) == (True, [0])
         rig.app.health = 501
         await rig.attached(2)
         assert set(rig.app.probes) == {"OPTIONS *"}

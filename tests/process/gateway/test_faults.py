@@ -67,6 +67,7 @@ async def test_a_restarted_server_gets_new_epochs_and_a_sender_reaches_it(tmp_pa
         await harness.kill("m1", part=Part.WORKER)
         waiting = asyncio.create_task(harness.ask(sender, "/docs/a"))
         await harness.wait_log("m1", "worker left")
+        assert (await harness.status("m1")).worker_history.lost
         await asyncio.to_thread(harness.cluster.reload_workers, ["m1"])
         assert int((await waiting).json()["parti-epoch"]) > int(before["parti-epoch"])
 

@@ -1,0 +1,98 @@
+"""Remembers how this member's last worker went away, for the log, the status and the probe.
+
+A worker is *lost* if it goes away without notice while its member is not draining. The latest loss
+stays known after the next worker has attached, since restarts can be quicker than the operator.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from typing import Final
+
+from parti_common.logs import event
+from parti_proto import admin_pb2
+from parti_shard.ids import WorkerId
+from parti_shard.owner.loading import Loading
+from parti_sidecar.running.worker_connection import WorkerConnection
+
+LISTED_MAX: Final = 256  # partitions in the status, and in each field of a log line
+CAUSE_CHARS_MAX: Final = 250
+
+_log = logging.getLogger(__name__)
+
+
+class WorkerHistory:
+    """The latest departure and the latest loss of a worker."""
+
+    def __init__(self, wall_unix_ms: Callable[[], int]) -> None:
+        self._wall_unix_ms = wall_unix_ms
+        self._report = admin_pb2.WorkerHistory()
+        self._current: WorkerId | None = None
+        self._silent: WorkerConnection | None = None
+
+    @property
+    def is_frozen(self) -> bool:
+        """Whether the last worker was dropped for its silence, and has neither woken nor exited."""
+        return self._silent is not None and self._silent.is_open
+
+    def report(self) -> admin_pb2.WorkerHistory:
+        """Return the history for the status."""
+        self._report.frozen = self.is_frozen
+        return self._report
+
+    def attached(self, worker: WorkerId, name: str) -> None:
+        """Record and log that a worker has attached."""
+        self.close()
+        self._current = worker
+        self._report.left_unix_ms, self._report.lost = 0, False
+        event(_log, "worker attached", worker=name)
+
+    def left(self, worker: WorkerId, name: str, reason: str, lost: Loading | None) -> None:
+        """Record and log that a worker is gone. `lost` is None unless the worker was lost."""
+        if worker == self._current:
+            self._report.left_unix_ms, self._report.lost = self._wall_unix_ms(), lost is not None
+        if lost is None:
+            event(_log, "worker left", worker=name, reason=reason)
+        else:
+            self._note_loss("worker left", name, reason, lost)
+
+    def connection_broke(self, name: str, loading: Loading) -> None:
+        """Record and log that an HTTP worker broke off a request that may have been a load.
+
+        Such a worker may restart before the sidecar finds it missing, and so never leave.
+        """
+        self._note_loss("worker broke off a load", name, "a connection to it broke", loading)
+
+    def watch_silent(self, worker: WorkerId, connection: WorkerConnection) -> None:
+        """Take over the connection of a worker that was dropped for its silence."""
+        if worker == self._current:
+            self._silent = connection
+            connection.watch()
+        else:
+            connection.close()
+
+    def close(self) -> None:
+        """Stop watching a silent worker."""
+        if self._silent is not None:
+            self._silent.close()
+            self._silent = None
+
+    def _note_loss(self, sentence: str, name: str, reason: str, loading: Loading) -> None:
+        report = self._report
+        report.lost_unix_ms, report.cause = self._wall_unix_ms(), reason[:CAUSE_CHARS_MAX]
+        report.loading[:] = sorted(loading.partitions)[:LISTED_MAX]
+        steps = {
+            "starting": loading.starting,
+            "preparing": loading.preparing,
+            "in_first_call": loading.first_call,
+        }
+        listed = {step: _listed(partitions) for step, partitions in steps.items() if partitions}
+        event(
+            _log, sentence, level=logging.WARNING, error=None, worker=name, reason=reason, **listed
+        )
+
+
+def _listed(partitions: frozenset[int]) -> str:
+    text, more = ",".join(map(str, sorted(partitions)[:LISTED_MAX])), len(partitions) - LISTED_MAX
+    return f"{text} and {more} more" if more > 0 else text
