@@ -6,6 +6,7 @@ get pods`. A problem that needs a user ranks above one that may resolve itself.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from parti_operator.observed import NodeState, PodProblem, PodSeen
@@ -13,6 +14,7 @@ from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_remedies import remedy
 
 LISTED_MAX = 3  # pods to list in one message; the rest are only counted
+NAMED_MAX = 20  # the same for bare names
 # How long normal waits may last before they are reported: for a volume, the network, a node from
 # the autoscaler, or a readiness probe. A release also waits that long for an image or a Secret.
 CREATING_MS_MAX = 120_000
@@ -121,6 +123,12 @@ def listed(failing: list[FailingPod]) -> str:
     texts = [each.text for each in failing[:LISTED_MAX]]
     more = len(failing) - len(texts)
     return "; ".join([*texts, f"and {more} more pods"] if more else texts)
+
+
+def some_of(names: Sequence[object], most: int = NAMED_MAX) -> str:
+    """Return the first names, separated by commas, and the number of the others."""
+    text, more = ", ".join(map(str, names[:most])), len(names) - most
+    return f"{text} and {more} more" if more > 0 else text
 
 
 def _severity(problem: PodProblem) -> int:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.pod_problems import some_of
 from parti_operator.plan.settings.voter_nodes import shared_node_warnings
 from parti_operator.plan.status.bypasses import bypass_warnings
 from parti_operator.plan.status.storage_classes import class_warnings
@@ -17,10 +18,23 @@ def spec_warnings(state: ClusterState) -> list[str]:
         *_of_spec(state),
         *shared_node_warnings(state),
         *class_warnings(state),
+        *_of_deleted_claims(state),
         *bypass_warnings(state),
         *_of_secrets(state),
         *state.observed.failed_reads,
     ]
+
+
+def _of_deleted_claims(state: ClusterState) -> Iterator[str]:
+    """Yield a warning if claims are deleted, and only their running pods still keep them."""
+    staying = (pod for pod in state.desired_pods if not pod.deleting)
+    claims = (state.claim(pod.ordinal) for pod in staying if state.has_joined(pod.ordinal))
+    if deleted := [claim.name for claim in claims if claim is not None and claim.deleting]:
+        yield (
+            f"deleted volume claims last only until their pods stop: {some_of(deleted)}. Make a"
+            " backup now. With three or more voters, then delete these pods one at a time, and wait"
+            " after each until the cluster has all its voters again. With fewer, restore the backup"
+        )
 
 
 def _of_secrets(state: ClusterState) -> Iterator[str]:
