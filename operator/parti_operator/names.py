@@ -168,6 +168,8 @@ class EventReason(StrEnum):
     MEMBER_REMOVED = "MemberRemoved"
     ROLL_STARTED = "RollStarted"
     POD_FAILING = "PodFailing"
+    WORKER_LOST = "WorkerLost"
+    WORKER_MISSING = "WorkerMissing"
     POD_REPLACED = "PodReplaced"
     ROLL_WAITING = "RollWaiting"
     ROLL_COMPLETED = "RollCompleted"

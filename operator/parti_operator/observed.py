@@ -236,6 +236,19 @@ class SidecarTls:
 
 
 @dataclass(frozen=True, slots=True)
+class WorkerHistory:
+    """How a sidecar's workers have gone away. Times are those of the pod's node; 0 means never."""
+
+    left_unix_ms: int = 0  # 0 also while a worker is attached
+    lost: bool = False  # the last worker went away without notice, and none has followed
+    frozen: bool = False  # it was dropped for its silence, and has neither woken up nor exited
+    # These three describe the latest loss, even if another worker has attached since.
+    lost_unix_ms: int = 0
+    cause: str = ""
+    loading: tuple[int, ...] = ()  # the partitions that it may have been loading
+
+
+@dataclass(frozen=True, slots=True)
 class SidecarSeen:
     """The status of one pod's sidecar, from GetStatus at the pod's IP address."""
 
@@ -267,6 +280,7 @@ class SidecarSeen:
     feeds_connected: frozenset[str] = frozenset()
     feeds_disconnected: frozenset[str] = frozenset()
     entity_versions: Mapping[str, int] = field(default_factory=dict)  # by kind; 0: unknown
+    worker_history: WorkerHistory = WorkerHistory()  # empty if the sidecar is too old to tell
 
 
 @dataclass(frozen=True, slots=True)

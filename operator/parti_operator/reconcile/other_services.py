@@ -14,7 +14,7 @@ from parti_operator.kube.parsing import service_seen
 from parti_operator.observed import ServiceSeen
 from parti_operator.spec import ClusterSpec
 
-ASK_AGAIN_S = 55.0  # just below the interval of an idle cluster's passes
+ASK_AGAIN_S = 55.0  # just below the interval of every second pass over an idle cluster
 
 
 class OtherServices:

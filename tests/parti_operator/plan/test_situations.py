@@ -18,6 +18,7 @@ from parti_operator.observed import (
     Observed,
     PodProblem,
     PodSeen,
+    WorkerHistory,
 )
 from parti_operator.plan import plan
 from tests.parti_operator.plan.observations import (
@@ -36,6 +37,11 @@ from tests.parti_operator.plan.observations import (
 PAGE = Path(__file__).parents[3] / "docs" / "reference/particluster.md"
 COLUMNS = ("Ready", "Progressing", "Degraded", "QuorumHealthy", "Rebalancing")
 LONG_MS, MOMENT_MS = 180_000, 5_000
+
+
+def without_worker(history: WorkerHistory) -> Observed:
+    seen = quiet(members=[member(0), member(1, ready=False), member(2)])
+    return replace(seen, sidecars={**seen.sidecars, "orders-1": sidecar(1, worker_history=history)})
 
 
 def unplaced(ordinal: int, since_ms: int) -> PodSeen:
@@ -150,6 +156,8 @@ SITUATIONS: dict[str, Observed] = {
     "a node does not answer": on_lost_node(MOMENT_MS),
     "a member has been silent for `timeouts.failure`": on_lost_node(2 * LONG_MS),
     "no worker is attached anywhere": counts(quiet(members=UNOWNED), free=64),
+    "a worker is frozen": without_worker(WorkerHistory(lost=True, frozen=True)),
+    "a worker has died, and its container keeps running": without_worker(WorkerHistory(lost=True)),
     "the members elect another leader": silent(MOMENT_MS, sidecars=LEADERLESS),
     "no majority for half a minute": silent(LONG_MS, sidecars=LEADERLESS),
     "the operator has reached no sidecar for half a minute": silent(LONG_MS, sidecars={}),

@@ -27,6 +27,7 @@ from parti_operator.plan.rollout.error_hold import recorded_hold
 from parti_operator.plan.rollout.fallback import is_restoring
 from parti_operator.plan.rollout.release import is_template_pending
 from parti_operator.plan.status.findings import Findings
+from parti_operator.plan.status.missing_workers import frozen_workers, lost_workers
 from parti_operator.plan.status.storage_classes import missing_volumes
 
 # Longest condition message. The CRD allows eight times as much, which would be unreadable.
@@ -263,6 +264,8 @@ def _degradations(state: ClusterState, found: Findings) -> list[tuple[str, str]]
         *((worst.problem.reason, listed(failing)) for worst in failing[:1]),
         ("DrainStalled", found.scaling.stalled),
         ("RollStalled", found.rolling.stalled),
+        ("WorkerFrozen", frozen_workers(state)),
+        ("WorkerLost", lost_workers(state)),
     )
     return [(reason, message) for reason, message in candidates if message]
 

@@ -26,6 +26,7 @@ from parti_operator.plan.model.values import Event
 from parti_operator.plan.rollout.route_changes import key_change_warning
 from parti_operator.plan.status.conditions import message_of, was_paused
 from parti_operator.plan.status.findings import Findings
+from parti_operator.plan.status.missing_workers import worker_events
 from parti_operator.plan.status.spec_warnings import spec_warnings
 
 
@@ -51,7 +52,7 @@ def events_of(
 
 
 def warning_events(state: ClusterState) -> Iterator[Event]:
-    """Yield Events for spec warnings and failing pods that the status does not report yet."""
+    """Yield Events for new spec warnings, newly failing pods and recently lost workers."""
     known = state.status.get("warnings", ())
     for text in spec_warnings(state):
         if text not in known:
@@ -60,6 +61,7 @@ def warning_events(state: ClusterState) -> Iterator[Event]:
     for pod in failing_pods(state)[:LISTED_MAX]:
         if pod.headline not in reported:
             yield Event(EventReason.POD_FAILING, pod.text, warning=True)
+    yield from worker_events(state)
 
 
 def _of_action(state: ClusterState, action: Action) -> Event | None:

@@ -25,6 +25,7 @@ from parti_operator.plan.status.conditions import (
     is_silence_short,
 )
 from parti_operator.plan.status.findings import Findings
+from parti_operator.plan.status.missing_workers import worker_warnings
 from parti_operator.plan.status.outcome import outcome
 from parti_operator.plan.status.spec_warnings import spec_warnings
 
@@ -59,7 +60,7 @@ def status_of(state: ClusterState, found: Findings) -> dict[str, Any]:
         "intents": [record.as_status() for record in found.asked],
         "forcedQuorum": found.quorum.record,
         "leaderlessSince": found.quorum.leaderless_since,
-        "warnings": spec_warnings(state),
+        "warnings": [*spec_warnings(state), *worker_warnings(state)],
         **_of_view(state),
     }
     return {name: value for name, value in status.items() if value not in (None, "", [])}
