@@ -175,7 +175,7 @@ async def test_the_database_of_entities_is_checked_beside_the_function(tmp_path)
 
 
 async def test_the_health_function_of_the_manual_follows_its_server(monkeypatch):
-    (code,) = blocks(ROOT / "docs/run/unhealthy-pods.md", "python")
+    code, *_ = blocks(ROOT / "docs/run/unhealthy-pods.md", "python")
     server = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0)
     monkeypatch.setenv("PRICES_HOST", "127.0.0.1")
     monkeypatch.setenv("PRICES_PORT", str(server.sockets[0].getsockname()[1]))

@@ -1,0 +1,61 @@
+"""A worker that dies while it loads partition 3, in the step that the file `fatal` names.
+
+`python loading_worker.py KIND FOLDER`, where KIND is `sdk`, `http`, or `guarded` for the manual's
+recipe, whose modules must be in the folder. Each death adds a line to the file `deaths`.
+"""
+
+import os
+import runpy
+import sys
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import parti
+
+FATAL = 3
+KIND, FOLDER = sys.argv[1], Path(sys.argv[2])
+
+
+def reach(step, partition):
+    fatal = FOLDER / "fatal"
+    if partition == FATAL and fatal.exists() and fatal.read_text() == step:
+        with (FOLDER / "deaths").open("a") as deaths:
+            deaths.write("died\n")
+        os._exit(9)
+
+
+async def prepare(partition):
+    reach("preparing", partition)
+
+
+async def load(partition, *_):
+    reach("starting", partition)
+
+
+async def handle(message):
+    reach("in_first_call", message.partition)
+    return b"ok"
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def respond(self):
+        self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        step = "preparing" if self.path.endswith("/prepare") else "in_first_call"
+        steps = {"PUT": "starting", "POST": step}
+        reach(steps.get(self.command), int(self.headers.get("Parti-Partition", -1)))
+        self.send_response(200)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+    do_PUT = do_POST = do_DELETE = respond  # noqa: N815
+
+
+if KIND == "http":
+    ThreadingHTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_forever()
+elif KIND == "guarded":
+    sys.path.insert(0, str(FOLDER))
+    runpy.run_path(str(FOLDER / "serving.py"), {"load": load, "handle": handle})
+else:
+    parti.Worker(handle, prepare=prepare, on_assigned=load).run_forever()
