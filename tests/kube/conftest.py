@@ -49,6 +49,7 @@ _ORDER = (
     "test_stops.py",
     "test_stopping_voters.py",
     "test_hung_handlers.py",
+    "test_failing_application.py",
     "test_bad_release.py",
     "test_helm_wait.py",
     "test_releases.py",
