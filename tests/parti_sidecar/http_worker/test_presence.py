@@ -53,7 +53,7 @@ async def test_the_workers_exit_is_detected_without_traffic() -> None:
 
 
 @pytest.mark.parametrize("draining", [False, True])
-async def test_an_exit_is_no_loss_while_the_member_drains(draining: bool) -> None:
+async def test_an_exit_is_no_loss_while_the_member_drains(draining) -> None:
     async with running() as rig:
         rig.sidecar.member.draining = draining
         await rig.app.aclose()
