@@ -14,6 +14,7 @@ from unittest.mock import AsyncMock, patch
 
 import parti
 from parti import _worker
+from parti._limits import CHUNK_OVERHEAD_BYTES
 from parti.entities._model import proxy
 from parti.entities._model.proxy import Proxy
 from parti.entities._runtime import database_health
@@ -38,6 +39,7 @@ class Sidecar:
     def __init__(self):
         self.started, self._woken = asyncio.Event(), asyncio.Event()
         self._ids, self._replies, self._closed = itertools.count(1), {}, False
+        self._chunks = {}
         self.on_awaiting = lambda _keys: None
         self.connected_ms = 0
 
@@ -63,15 +65,30 @@ class Sidecar:
 
     async def close(self): ...
 
-    async def send(self, *, key, payload, headers, timeout):  # noqa: ASYNC109
-        reply = self._replies[number := next(self._ids)] = asyncio.Future()
-        columns = {"key": [key.encode()], "payload": [payload], "timeout_ms": [int(timeout * 1000)]}
-        self._tell(deliver=app_pb2.Deliver(id=[number], epoch=[1], **columns))
+    async def send(self, *, key, payload, timeout, **_options):  # noqa: ASYNC109
+        _, reply = self._deliver(key, payload, timeout)
         try:
             async with asyncio.timeout(timeout):
                 return await reply
         except TimeoutError:
             raise parti.UnknownOutcome("no answer", parti.Reason.DEADLINE_EXCEEDED) from None
+
+    async def stream(self, *, key, payload, timeout, **_options):  # noqa: ASYNC109
+        number, reply = self._deliver(key, payload, timeout, streams={"at": [0]})
+        chunks = self._chunks[number] = asyncio.Queue()
+        reply.add_done_callback(lambda _: chunks.put_nowait(None))
+        while (chunk := await chunks.get()) is not None:
+            window = {"window_id": [number], "window_bytes": [len(chunk) + CHUNK_OVERHEAD_BYTES]}
+            self._tell(deliver=app_pb2.Deliver(streams=window))
+            yield chunk
+        await reply
+
+    def _deliver(self, key, payload, timeout_s, **more):
+        reply = self._replies[number := next(self._ids)] = asyncio.Future()
+        columns = {"key": [key.encode()], "payload": [payload], **more}
+        columns["timeout_ms"] = [int(timeout_s * 1000)]
+        self._tell(deliver=app_pb2.Deliver(id=[number], epoch=[1], **columns))
+        return number, reply
 
     def _tell(self, **parts):
         self._worker.received(app_pb2.SidecarFrame(**parts).SerializeToString())
@@ -83,6 +100,9 @@ class Sidecar:
             self.on_awaiting(frozenset(keys))
         if frame.closing:
             self._tell(revoke=[app_pb2.Revoke(partition=0, epoch=1)])
+        chunks = frame.results.chunks
+        for number, chunk in zip(chunks.id, chunks.payload, strict=True):
+            self._chunks[number].put_nowait(chunk)
         errors = {error.position: error.detail for error in frame.results.errors}
         for position, number in enumerate(frame.results.id):
             if (reply := self._replies.pop(number)).done():

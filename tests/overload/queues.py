@@ -58,7 +58,12 @@ _SHED = Failure(Reason.DEADLINE_EXCEEDED, Executed.NO, "overloaded")
 
 def play(kind, callers):
     """Run callers against a new queue of this kind, and return all their calls."""
-    calls = [call for caller in callers for call in caller.calls]
+    run_with(kind, lambda queue: Playing(queue).play(callers))
+    return [call for caller in callers for call in caller.calls]
+
+
+def run_with(kind, scenario):
+    """Await `scenario` with a new queue of this kind, and return its result."""
 
     async def main():
         loop = asyncio.get_running_loop()
@@ -74,11 +79,10 @@ def play(kind, callers):
             for change in (*clocks, *kind.patches()):
                 patches.enter_context(patch.object(*change))
             async with (queue := kind()).serving():
-                await Playing(queue).play(callers)
+                return await scenario(queue)
 
     with patch.object(logging.getLogger("parti.worker"), "disabled", new=True):
-        run_virtual(main())
-    return calls
+        return run_virtual(main())
 
 
 class Queue:

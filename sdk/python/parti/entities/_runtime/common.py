@@ -13,6 +13,7 @@ from typing import Any, Generic, TypeVar
 
 from parti._values import Message, end_of
 from parti.entities import _limits as limits
+from parti.entities._runtime.time_slices import Pauses
 from parti.entities.stores import EntityId, OptionalMethods, Store, StoreRefusedError
 
 logger = logging.getLogger("parti.entities")
@@ -66,6 +67,7 @@ class Common:
     _quiet_until: dict[str, float] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
+        self.pauses = Pauses()
         self.optional = OptionalMethods.of(self.database)
         # The reads of all logs share their queries. Each request is a list of entries.
         self.entries = Batcher(self, _for_all(self.database.load), len)

@@ -34,8 +34,13 @@ from parti.entities._runtime.records import Cell, Effect, Outcome
 from parti.entities._runtime.turns import Turns
 from parti.entities.stores import Due, DueId, StoreRefusedError
 
+
+class _SliceOverError(Exception):
+    """The time slice ended while the entity was loading, so its turn must queue again."""
+
+
 _NEEDS_NEWER_CODE: Final = (NewerArgumentsError, NewerStateError)
-_NOT_BEGUN: Final = (GiveBack, *_NEEDS_NEWER_CODE)
+_NOT_BEGUN: Final = (GiveBack, _SliceOverError, *_NEEDS_NEWER_CODE)
 
 
 @dataclass
@@ -60,8 +65,13 @@ class DueTurns:
             self._refused[row[:3]] = why
         return b""
 
-    async def run_row(self, message: Message, cell: Cell, row: Due) -> Effect:
-        """Run one reminder or tell while the entity's lock is held; return what to save."""
+    async def run_row(
+        self, message: Message, cell: Cell, row: Due, *, may_requeue: bool = False
+    ) -> Effect:
+        """Run one reminder or tell while the entity's lock is held; return what to save.
+
+        With `may_requeue`, raise _SliceOverError instead of waiting for the next time slice.
+        """
         plan: Plan = PLANS.unpack(row.call)
         title = f"{row.kind}.{plan.name}"
         effect = Effect(cell, source=row, size_bytes=len(row.call) + limits.ROW_BYTES)
@@ -79,12 +89,13 @@ class DueTurns:
             kinds = self.turns.code.kinds
             target = target_of(kinds, row.kind, plan.name, plan.unwrapped(), msgpack=plan.msgpack)
             await self.admission.prepare(message, cell, target.kind)
+            await self._wait_for_slice(message, cell, may_requeue=may_requeue)
             turn = Turn(title, asyncio.current_task(), missed, given_headers=plan.headers)
             turn.is_reminder = not row.name.startswith("~")
             turn.origin = pack((*row[:3], plan.at_ms, plan.nonce))
             if plan.headers:
                 join_trace(plan.headers)
-            await self.turns.execute(effect, target, turn, msgpack=True)
+            await self.pacer.slice.timed(self.turns.execute(effect, target, turn, msgpack=True))
         except _NOT_BEGUN:
             raise
         except asyncio.CancelledError:
@@ -103,6 +114,14 @@ class DueTurns:
             self.common.warn(title, text, error)
         return effect
 
+    async def _wait_for_slice(self, message: Message, cell: Cell, *, may_requeue: bool) -> None:
+        """Check the time slice again: one load or commit wakes many turns that passed the pacer."""
+        while self.pacer.slice.is_over:
+            if may_requeue:
+                raise _SliceOverError
+            await self.pacer.slice.wait()
+            await self.admission.prepare(message, cell, None)  # the lease may have ended
+
 
 @dataclass
 class _QueueRun:
@@ -113,6 +132,9 @@ class _QueueRun:
     cell: Cell
     _started: list[tuple[Due, Effect, asyncio.Future[Outcome]]] = field(default_factory=list)
     _unsaved_bytes: int = 0
+    # It queues again without the entity's lock, which calls need. It does so only once, or an
+    # entity whose lock is always busy could miss every time slice.
+    _may_requeue: bool = True
 
     async def run(self) -> list[tuple[Due, str]]:
         """Run the queue; return the rows whose turn the database refused, with the reason."""
@@ -151,7 +173,13 @@ class _QueueRun:
             else:
                 if row.at_ms < self.cell.holding.taken_ms and row.name not in queue.counted:
                     await self._count_first_attempts(queue)
-                effect = await self.due.run_row(self.message, self.cell, row)
+                try:
+                    effect = await self.due.run_row(
+                        self.message, self.cell, row, may_requeue=self._may_requeue
+                    )
+                except _SliceOverError:
+                    self._may_requeue = False
+                    return
             self._unsaved_bytes += effect.size_bytes
             self.due.pacer.track(effect)
             self._started.append((row, effect, self.due.committer.add(effect)))

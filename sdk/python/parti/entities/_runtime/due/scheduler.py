@@ -30,7 +30,7 @@ class Scheduler:
     """Polls the database for all partitions of a worker, one query at a time."""
 
     def __init__(self, common: Common, holdings: Holdings, send: Send) -> None:
-        self.pacer = Pacer()
+        self.pacer = Pacer(common.pauses)
         self._common = common
         self._held = holdings.held
         self._wake = holdings.changed

@@ -15,17 +15,23 @@ from parti._serving.generators import ClosingChunks
 from parti.entities._model.activity import Turn
 from parti.entities._model.methods import Method
 from parti.entities._runtime.common import logger
+from parti.entities._runtime.time_slices import Pauses, SlicedChunks
 
 
 async def pass_chunks(
-    chunks: AsyncGenerator[object, None], method: Method, turn: Turn, *, msgpack: bool
+    chunks: AsyncGenerator[object, None],
+    method: Method,
+    turn: Turn,
+    pauses: Pauses,
+    *,
+    msgpack: bool,
 ) -> None:
     """Pass each chunk to `turn.on_chunk`. If cancelled, stop the generator and always raise."""
     stopped = False
 
     async def run() -> None:
         async with ClosingChunks(chunks):
-            async for chunk in chunks:
+            async for chunk in SlicedChunks(chunks, pauses):
                 if stopped:
                     break
                 encoded = method.answer(chunk, msgpack=msgpack)

@@ -17,7 +17,7 @@ async def within(timeout_s: float, work: Coroutine[Any, Any, Any], title: str) -
     limit = asyncio.timeout(timeout_s)
     try:
         async with limit:
-            result = await _rest(work, waits_for)
+            result = await resumed(work, waits_for)
     except (TimeoutError, asyncio.CancelledError) as error:
         # Before Python 3.13, a failed TaskGroup leaves its task marked as cancelling. The timeout
         # then mistakes its own cancellation for an external one and raises CancelledError.
@@ -37,7 +37,10 @@ def _too_long(title: str, timeout_s: float) -> TimeoutError:
 
 
 @types.coroutine
-def _rest(work: Coroutine[Any, Any, Any], waits_for: Any) -> Generator[Any, Any, Any]:
+def resumed(
+    work: Coroutine[Any, Any, Any] | Generator[Any, Any, Any], waits_for: Any
+) -> Generator[Any, Any, Any]:
+    """Await the rest of a coroutine whose first step has yielded `waits_for`."""
     try:
         while True:
             try:

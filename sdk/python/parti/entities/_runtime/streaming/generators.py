@@ -20,6 +20,7 @@ from parti.entities._runtime.repeats import Repeats
 from parti.entities._runtime.request import Request
 from parti.entities._runtime.streaming.runs import Run, Runs
 from parti.entities._runtime.streaming.subscriptions import SavedStates, Subscriptions
+from parti.entities._runtime.time_slices import SlicedChunks
 from parti.entities._runtime.turns import Turns
 
 
@@ -91,7 +92,7 @@ class Generators:
             watch = self._turns.code.watch(cell, states, request.target, shared, msgpack=msgpack)
             try:
                 async with aclosing(watch):
-                    async for chunk in watch:
+                    async for chunk in SlicedChunks(watch, self._common.pauses):
                         yield with_field(chunk, "revision", states.revision)
             except GiveBack as given_back:
                 yield answer(msgpack=msgpack, unknown=f"subscribe again: {given_back}")
