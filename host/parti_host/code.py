@@ -80,10 +80,11 @@ class RemoteCode:
     async def turn(self, effect: Effect, target: Target, turn: Turn, *, msgpack: bool) -> bytes:  # noqa: ARG002
         """Run a turn and return its answer. If it raises, neither effect nor state has changed."""
         cell, now_ms = effect.cell, self._now_ms()
-        name = turn.name
+        name, more = turn.name, b""
         if not name and turn.origin:  # a reminder or tell
+            more = b',"due":true'
             name = receipt_id(cell.id[1].encode(), Call(turn.title, id=turn.id))
-        more = b',"can_erase":true,"turn_id":"%b"' % turn.id.encode()
+        more += b',"can_erase":true,"turn_id":"%b"' % turn.id.encode()
         if turn.missed_ticks:
             more += b',"missed_ticks":%d' % turn.missed_ticks
         job = _job(cell, cell.state, target, turn, now_ms, more, self._timeout_s)

@@ -149,6 +149,14 @@ async def test_periods_and_cron_schedules_report_missed_ticks(box, app):
     assert [line["missed_ticks"] for line in app.seen[1:]] == [2, 2]
 
 
+async def test_only_the_lines_of_reminders_and_tells_are_marked_as_due(box, app):
+    reminders = [{"method": "add", "args": ["reminded"], "every_ms": 1_000}]
+    tells = [{"kind": "Log", "method": "add", "key": "b", "args": ["told"]}]
+    await call(app.url, "Log.answer", "a", {"ok": 0, "reminders": reminders, "tells": tells})
+    await box.advance(1)
+    assert [line.get("due") for line in app.seen] == [None, True, True]
+
+
 async def test_a_null_state_deletes_the_row(box, app, store):
     await box.entity(Log, "a").add()
     await call(app.url, "Log.answer", "a", {"ok": 0, "state": None})

@@ -36,6 +36,19 @@ type Body = Method["run"];
 const CONVERT = "|convert";
 const EMPTY_TURN: Method = { mode: "turn", run: () => null };
 
+/** A request line. It is `suspect` if it may hold a number that JavaScript would round. */
+export interface ParsedLine {
+  line: Line;
+  suspect: boolean;
+}
+
+/** Parses a request line. Throws if it is not a JSON object. */
+export function parseLine(text: string): ParsedLine {
+  const { value, suspect } = parseExactly(text);
+  if (value === null) throw new TypeError("a line must be a JSON object, not null");
+  return { line: value as Line, suspect };
+}
+
 /** A line that has begun to run. */
 export interface Started {
   /** The answer, as JSON. It never rejects. */
@@ -77,10 +90,8 @@ export class Dispatcher implements Environment {
     this.manifest = JSON.stringify({ protocol, digest, batch, converts: true, kinds: described });
   }
 
-  /** Starts the method that a line names. Throws only if the line is not a JSON object. */
-  start(text: string, emit: Emit): Started {
-    const { value, suspect } = parseExactly(text);
-    const line = value as Line;
+  /** Starts the method that a line names. It never throws. */
+  start({ line, suspect }: ParsedLine, emit: Emit): Started {
     const invocation = new Invocation(line, this);
     const answer = this.#answer(invocation, suspect, emit).then(
       (fields) => `{"n":${line.n},${fields}}`,

@@ -13,6 +13,8 @@ export interface Line {
   now_ms: number;
   timeout_ms: number;
   missed_ticks?: number;
+  /** Set for a reminder or tell. */
+  due?: boolean;
   /** The id that the caller gave, for the log. */
   call_id?: string;
   /** Identifies a turn, also one of a reminder or tell. */

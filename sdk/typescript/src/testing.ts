@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { EventEmitter, once } from "node:events";
 import { Agenda, type Due } from "./agenda.js";
 import { type Call, Caller, type Event } from "./caller.js";
-import { Dispatcher, type Emit } from "./dispatcher.js";
+import { Dispatcher, type Emit, parseLine } from "./dispatcher.js";
 import type { Code, Kind, Method } from "./entity.js";
 import { EntityError, PartiError } from "./errors.js";
 import { traceHeaders } from "./headers.js";
@@ -286,7 +286,7 @@ export class Sandbox extends Caller {
     const times = { now_ms: this.#nowMs, timeout_ms: TURN_TIMEOUT_MS };
     const line = { n: 0, can_erase: true, ...times, ...lineFields(saved, code), read, ...target };
     this.#views.set(read, saved);
-    const started = this.#dispatcher.start(stringify(line), emit);
+    const started = this.#dispatcher.start(parseLine(stringify(line)), emit);
     if (receipt) receipt.invocation = started.invocation;
     const text = await started.answer;
     this.#views.delete(read);

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Call } from "../src/caller.js";
-import { Dispatcher } from "../src/dispatcher.js";
+import { Dispatcher, parseLine } from "../src/dispatcher.js";
 import { entity, PartiError } from "../src/index.js";
 import { Sandbox } from "../src/testing.js";
 
@@ -38,7 +38,7 @@ async function pay(keys: string[], outerMs: number, innerMs = 0) {
   const dispatcher = new Dispatcher([Purse], () => caller, unused, String);
   const call = { n: 1, kind: "Purse", method: "pay", key: "a", args: [keys, innerMs] };
   const line = { ...call, state: null, version: 1, now_ms: 0, timeout_ms: outerMs };
-  const { answer, invocation } = dispatcher.start(JSON.stringify(line), unused);
+  const { answer, invocation } = dispatcher.start(parseLine(JSON.stringify(line)), unused);
   assert.match(await answer, keys.at(-1) === "b" ? /"ok"/ : /"failed"/);
   return { leftMs: invocation.leftMs, timeoutMs: caller.timeoutMs };
 }

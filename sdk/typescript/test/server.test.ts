@@ -90,6 +90,7 @@ test("wrong requests run nothing", async (t) => {
   assert.equal(await status(line(1, "pass"), { "parti-manifest": "other" }), 409);
   assert.equal(await status(line(1, "pass"), { origin: "http://a" }), 403);
   assert.equal(await status("{"), 400);
+  assert.equal(await status("null"), 400);
   assert.equal(await status(`${line(1, "pass")}{`), 400);
   assert.match(await (await post(url, line(1, "constructor"))).text(), /"refused"/);
 });

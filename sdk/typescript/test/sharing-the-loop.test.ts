@@ -1,0 +1,138 @@
+// Calls, reminders, tells and streams share the event loop. Time is virtual: only methods take any.
+// tests/overload/test_sharing_the_loop.py has the same table for Python.
+
+import assert from "node:assert/strict";
+import { EventEmitter } from "node:events";
+import type { IncomingMessage, ServerResponse } from "node:http";
+import { test } from "node:test";
+import { setImmediate as nextIteration } from "node:timers/promises";
+import { entity, handler } from "../src/index.js";
+
+const WORK_MS = [0, 20, 100];
+const [BACKLOG_MS, ARRIVING_MS, EMPTY_STEPS, EMPTY_MS] = [6_000, 600, 24, 0.05];
+const [CALLERS, BATCH_LINES, DUE_LINES] = [3, 64, 12];
+
+/** Some work, and the times at which its steps ran and were answered. */
+interface Group {
+  name: string;
+  workMs: number;
+  count: number;
+  ran: number[];
+  answered: number[];
+}
+
+let nowMs = 0;
+performance.now = () => nowMs; // a mock would record each of the many calls
+const groups = new Map<string, Group>();
+
+function compute(name: string): void {
+  const group = groups.get(name);
+  assert.ok(group);
+  group.ran.push((nowMs += group.workMs || EMPTY_MS));
+}
+
+const listener = handler(
+  entity("Tenant", {
+    state: {},
+    turns: {
+      work: (c) => compute(c.key),
+      async *generate(c, count: number) {
+        for (let n = 0; n < count; n++) yield await Promise.resolve(compute(c.key) ?? n);
+      },
+      async report(c, count: number) {
+        for (let n = 0; n < count; n++) await nextIteration(compute(c.key));
+      },
+    },
+  }),
+);
+
+/** Sends a request in the next iteration, as the host would, and resolves when it is answered. */
+async function post(group: Group, lineCount: number, fields: object): Promise<void> {
+  const line = { kind: "Tenant", key: group.name, args: [], state: null, version: 1, now_ms: 0 };
+  const lines = Array.from({ length: lineCount }, (_, n) =>
+    JSON.stringify({ n, ...line, timeout_ms: 600_000, ...fields }),
+  );
+  await nextIteration();
+  await new Promise<void>((resolve) => {
+    const write = (text: string) => {
+      assert.doesNotMatch(text, /failed|refused/);
+      return group.answered.push(...text.split("\n").flatMap((each) => (each ? [nowMs] : [])));
+    };
+    const end = (text: string) => resolve(void write(text));
+    const route = { method: "POST", url: "/parti/turns", headers: {} };
+    const request = Object.assign(new EventEmitter(), route);
+    const response = Object.assign(new EventEmitter(), { setHeader: () => 0, write, end });
+    listener(request as IncomingMessage, response as unknown as ServerResponse);
+    request.emit("data", Buffer.from(lines.join("\n")));
+    request.emit("end");
+  });
+}
+
+/** Each source runs all steps of a group. */
+const SOURCES = {
+  async calls(group: Group) {
+    let left = group.count;
+    const keepCalling = async () => {
+      while (left-- > 0) await post(group, 1, { method: "work" });
+    };
+    await Promise.all(Array.from({ length: CALLERS }, keepCalling));
+  },
+  async "batches of calls"(group: Group) {
+    for (let left = group.count; left > 0; left -= BATCH_LINES) {
+      await post(group, Math.min(left, BATCH_LINES), { method: "work" });
+    }
+  },
+  /** The host sends both in the same way: in small requests, without waiting for answers. */
+  async "reminders and tells"(group: Group) {
+    const requests = [];
+    for (let left = group.count; left > 0; left -= DUE_LINES) {
+      requests.push(post(group, Math.min(left, DUE_LINES), { method: "work", due: true }));
+      await nextIteration();
+    }
+    await Promise.all(requests);
+  },
+  "a stream": (group: Group) => post(group, 1, { method: "generate", args: [group.count] }),
+  "a long turn": (group: Group) => post(group, 1, { method: "report", args: [group.count] }),
+};
+type Source = keyof typeof SOURCES;
+
+function newGroup(name: string, workMs: number, totalMs: number): Group {
+  const count = workMs ? totalMs / workMs : EMPTY_STEPS;
+  const group = { name, workMs, count, ran: [], answered: [] };
+  groups.set(name, group);
+  return group;
+}
+
+/** Lets the second work arrive during a backlog of the first, and checks that both progress. */
+async function check(first: Source, firstMs: number, second: Source, secondMs: number) {
+  const backlog = newGroup("first", firstMs, BACKLOG_MS);
+  const arriving = newGroup("second", secondMs, ARRIVING_MS);
+  const running = SOURCES[first](backlog);
+  while (firstMs && backlog.ran.length * firstMs < 500) await nextIteration();
+  const fromMs = nowMs;
+  await SOURCES[second](arriving);
+  const untilMs = nowMs;
+  backlog.workMs = 0;
+  await running;
+  assert.deepEqual([backlog.ran.length, arriving.ran.length], [backlog.count, arriving.count]);
+  if (first === "reminders and tells" && second === first) return; // they run oldest first
+
+  assert.ok(untilMs - fromMs < 4_500, `the second took ${untilMs - fromMs} ms`);
+  const meanwhile = [fromMs, ...backlog.ran.filter((atMs) => fromMs < atMs && atMs < untilMs)];
+  if ((backlog.ran.at(-1) ?? 0) >= untilMs) meanwhile.push(untilMs);
+  const gapMs = Math.max(...meanwhile.map((atMs, n) => atMs - (meanwhile[n - 1] ?? atMs)));
+  assert.ok(gapMs < 1_000, `the first stood still for ${gapMs} ms`);
+  if (second === "a long turn") return;
+  const waitMs = Math.max(...arriving.ran.map((atMs, n) => (arriving.answered[n] ?? NaN) - atMs));
+  assert.ok(waitMs < 1_000, `an answer waited for ${waitMs} ms`);
+}
+
+const cases = (Object.keys(SOURCES) as Source[]).flatMap((source) =>
+  WORK_MS.map((workMs) => [source, workMs] as const),
+);
+for (const first of cases) {
+  for (const second of cases) {
+    test(`${second.join(" of ")} ms beside ${first.join(" of ")} ms`, () =>
+      check(...first, ...second));
+  }
+}
