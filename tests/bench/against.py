@@ -8,11 +8,13 @@ profile-guided build lacks.
 from __future__ import annotations
 
 import argparse
+import asyncio
 import json
 import os
 import shutil
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -29,7 +31,7 @@ from tests.bench.builds import add_build_arguments, chosen_builds
 from tests.bench.entities.cluster import WAIT_S, cluster_on
 from tests.bench.entities.hosted import HERE
 from tests.bench.entities.speed import rate_of
-from tests.bench.entities.workers import Counter
+from tests.bench.entities.workers import Counter, Tally
 from tests.bench.entries import entry_cluster, from_go
 from tests.bench.gateway import add_router
 from tests.bench.message_path import routed_cluster, through_sdk
@@ -130,6 +132,27 @@ def entities(stack: ExitStack, seconds: float) -> Loads:
     return {"entity calls, 64 in flight *": _entity_calls(stack, seconds, ())}
 
 
+def tells(stack: ExitStack, seconds: float) -> Loads:
+    async def measure(cluster: DevCluster, entities: int) -> Load:
+        async with parti.Client(cluster.addresses("m1").app) as client:
+            count, began_s = max(1, round(seconds * 4_000 / entities)), time.monotonic()
+            sender = client.entity(Tally, "sender", timeout=WAIT_S)
+            last = client.entity(Tally, "done", timeout=WAIT_S)
+            expected = (await last.read())[0] + entities
+            await sender.tell_each(entities, count)
+            async with asyncio.timeout(WAIT_S):
+                while (await last.read())[0] < expected:  # noqa: ASYNC110 - in another process
+                    await asyncio.sleep(0.005)
+            return Load(entities * (count + 1) / (time.monotonic() - began_s), nan, nan)
+
+    url = f"sqlite:///{stack.enter_context(TemporaryDirectory())}/entities.db"
+    side = Side.start(stack, cluster_on(url, members=1))
+    return {
+        "tells to one entity *": side.runner(measure, 1),
+        "tells to 100 entities *": side.runner(measure, 100),
+    }
+
+
 def host(stack: ExitStack, seconds: float) -> Loads:
     return {"entity calls through the host *": _entity_calls(stack, seconds, go_app(HERE / "go"))}
 
@@ -149,7 +172,7 @@ def _entity_calls(stack: ExitStack, seconds: float, hosted: Sequence[str]) -> Ca
 
 PARTS = {
     part.__name__: part
-    for part in (messages, tls, go, owners, entries, gateway, store, log, entities, host)
+    for part in (messages, tls, go, owners, entries, gateway, store, log, entities, tells, host)
 }
 
 

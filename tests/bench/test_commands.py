@@ -14,7 +14,7 @@ from tests.released.programs import LAST_RELEASE, released
 from tests.support.layout import ROOT
 
 BRIEFLY = "--rounds 1 --seconds 0.2"
-SMALL_PARTS = "messages tls go entries gateway store log entities host"  # all but eight owners
+SMALL_PARTS = "messages tls go entries gateway store log entities tells host"  # all but owners
 # A module, its arguments, smaller values for its constants, and a word of its last figure.
 SHORT_RUNS = [
     ("against", f"HEAD HEAD --plain {BRIEFLY} --only {SMALL_PARTS}", "", "through the host"),

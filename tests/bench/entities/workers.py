@@ -30,6 +30,16 @@ class Tally(parti.Entity):
         self.count += 1
         self.total += serial
 
+    async def tell_each(self, entities: int, count: int) -> None:
+        """Send `count` tells to each entity, and one more that it passes on to the key "done"."""
+        for key in map(str, range(entities)):
+            for serial in range(count):
+                self.tell(Tally.note, key, serial)
+            self.tell(Tally.report, key)
+
+    async def report(self) -> None:
+        self.tell(Tally.note, "done", 0)
+
     @parti.shared
     async def read(self) -> tuple[int, int]:
         return self.count, self.total
