@@ -111,7 +111,7 @@ def killed_by_one_load(harness, table):
     with harness.scenario("one partition's load kills its workers", graceful=False):
         harness.kubectl.exec(PODS[0], "python", "-c", write, container=LOAD)
         parti(harness, "move", str(FATAL), PODS[0] if owner == PODS[2] else PODS[2])
-        wait_described(harness, rf"its worker while it was loading partition {FATAL}:.*OOMKilled")
+        wait_described(harness, rf"it was loading partitions? [\d, ]*\b{FATAL}\b.*OOMKilled")
         parti(harness, "move", str(FATAL), "auto")
         harness.wait("the guard to reject the partition", is_rejected)
         harness.wait("both restarts", lambda: sum(restarts(harness)) >= 4)
