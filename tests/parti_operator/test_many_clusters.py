@@ -21,7 +21,8 @@ CLUSTERS = 500
 IDLE_REQUESTS_MAX = 60  # per idle cluster and hour, excluding watches
 KIB_PER_CLUSTER_MAX = 150
 PASS_MS_MAX = 20  # CPU time
-IDLE_S = 120  # each idle cluster gets one pass a minute
+IDLE_PASSES_MAX = 120  # per idle cluster and hour; fewer would find a frozen worker too late
+IDLE_S = 60
 
 
 def _phases(rig: Rig) -> Counter[str]:
@@ -53,7 +54,7 @@ def test_one_idle_cluster_costs_few_requests() -> None:
         requests, passes = await _idle(rig, run, 3_600)
         _print(f"one idle cluster: {requests} requests and {passes} passes in an hour")
         assert requests <= IDLE_REQUESTS_MAX
-        assert passes <= 60
+        assert passes <= IDLE_PASSES_MAX
         await run.end()
 
     rig.play(main)
@@ -96,7 +97,7 @@ async def _rest(rig: Rig, run: OperatorRun) -> None:
         f"cluster and hour, {1_000 * cpu_s / passes:.2f} ms of a core a pass"
     )
     assert per_hour * requests <= IDLE_REQUESTS_MAX
-    assert per_hour * passes <= 60
+    assert per_hour * passes <= IDLE_PASSES_MAX
     assert 1_000 * cpu_s / passes < PASS_MS_MAX
 
 
@@ -108,7 +109,7 @@ async def _take_over(rig: Rig) -> OperatorRun:
     run = await rig.operator()
     for key in run.cache.clusters():
         run.queue.add(key)
-    await asyncio.sleep(30)
+    await asyncio.sleep(15)
     assert run.queue.stats.runs >= CLUSTERS
     kib = (_size(run.cache) + _size(run.reconciler)) / CLUSTERS / 1_024
     _print(f"memory: {kib:.0f} KiB a cluster of three pods")

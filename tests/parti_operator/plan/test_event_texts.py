@@ -11,7 +11,15 @@ import pytest
 
 from parti_operator import names
 from parti_operator.names import EventReason
-from parti_operator.observed import ChildKey, Intent, Observed, PodProblem, PodSeen, SidecarState
+from parti_operator.observed import (
+    ChildKey,
+    Intent,
+    Observed,
+    PodProblem,
+    PodSeen,
+    SidecarState,
+    WorkerHistory,
+)
 from parti_operator.plan import Plan, plan, refuse
 from parti_operator.plan.membership.quorum import LOST_AFTER_MS
 from parti_operator.spec import InvalidSpecError, Problem
@@ -135,6 +143,13 @@ SITUATIONS: dict[EventReason, Observed] = {
     EventReason.MEMBER_REMOVED: leaving(),
     EventReason.ROLL_STARTED: rolling(0, 1, 2, current=2, status=status()),
     EventReason.POD_FAILING: quiet(pods=(pod(0), pod(1), crashing(2))),
+    EventReason.WORKER_LOST: quiet(
+        sidecars={"orders-1": sidecar(1, worker_history=WorkerHistory(lost_unix_ms=NOW_MS))}
+    ),
+    EventReason.WORKER_MISSING: quiet(
+        members=[member(0), member(1, ready=False), member(2)],
+        pods=(pod(0), pod(1, ready_since=ago(LONG_MS)), pod(2)),
+    ),
     EventReason.POD_REPLACED: rolling(0, 1, current=2),
     EventReason.ROLL_WAITING: rolling(0, 1, 2, current=2, age_ms=LONG_MS),
     EventReason.ROLL_COMPLETED: rolling(current=0),

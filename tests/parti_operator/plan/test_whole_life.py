@@ -36,7 +36,7 @@ def test_an_idle_cluster_plans_nothing_and_its_status_stays(harness: Harness) ->
         assert not made.actions
         assert not made.needs_live_read
     assert harness.status == before
-    assert made.requeue_after_ms == 60_000
+    assert made.requeue_after_ms == 30_000
 
 
 @pytest.mark.slow_cases
