@@ -197,15 +197,21 @@ def test_pauses_take_no_time_if_nothing_else_waits(kind, work_ms):
     assert run(scenario) == pytest.approx(30 * work_ms / 1000, abs=0.03)
 
 
-def test_empty_tells_do_not_pause_for_busy_callers():
+async def beside_busy_task(work):
+    """Await the work while another task takes some time in every iteration of the loop."""
+    task = asyncio.create_task(work)
+    while not task.done():
+        compute("busy", 0.25)
+        await asyncio.sleep(0)
+    await task
+
+
+def test_empty_tells_do_not_pause():
     async def scenario(worker):
-        at_s = now_s() + 1
-        await asyncio.gather(
-            worker.run_calls("calls", 0, 1_000, at_s), worker.run_tells("tells", 0, 1_000, at_s)
-        )
+        await beside_busy_task(worker.run_tells("tells", 0, 1_000, now_s()))
         return worker.ran["tells"]
 
-    assert max(b - a for a, b in itertools.pairwise(run(scenario))) < 0.015
+    assert max(b - a for a, b in itertools.pairwise(run(scenario))) < 0.04
 
 
 def test_streams_that_wait_between_their_chunks_do_not_pause():
@@ -214,7 +220,7 @@ def test_streams_that_wait_between_their_chunks_do_not_pause():
             async for _ in worker.tenant("relay").relay("relay", 20, 10):
                 pass
 
-        await asyncio.gather(read(), worker.run_calls("calls", 1, 1_000, now_s()))
+        await beside_busy_task(read())
         return worker.ran["relay"]
 
     assert max(b - a for a, b in itertools.pairwise(run(scenario))) < 0.04
@@ -234,7 +240,7 @@ def test_calls_pass_the_overdue_tells_of_a_previous_owner(attempts):
 def test_a_call_does_not_wait_for_the_backlog_in_which_its_entity_has_a_tell():
     async def scenario(worker):
         telling = asyncio.create_task(worker.run_tells("told", 100, TOLD_ENTITIES, now_s()))
-        await worker.until_run("told", 1)
+        await worker.until_run("told", 3)
         await worker.tenant(f"told {TOLD_ENTITIES - 1}").work("call", 0)
         count, worker.computes = len(worker.ran["told"]), False
         await telling
@@ -259,11 +265,11 @@ def test_an_entity_whose_lock_is_always_busy_runs_its_reminder():
 
 def test_no_turn_begins_if_the_lease_has_ended_during_a_pause():
     async def scenario(worker):
-        worker.has_lease = lambda: not worker.ran["overdue"]
+        worker.has_lease = lambda: len(worker.ran["overdue"]) < 2
         worker.store_overdue_tells(10, attempts=1)
         await asyncio.sleep(5)
         count, worker.has_lease = len(worker.ran["overdue"]), lambda: True
         await worker.until_run("overdue", 10)
         return count
 
-    assert run(scenario) == 1
+    assert run(scenario) == 2

@@ -103,6 +103,11 @@ function newGroup(name: string, workMs: number, totalMs: number): Group {
   return group;
 }
 
+/** Returns the longest time from the end of a step to its answer. */
+function longestWaitMs({ ran, answered }: Group): number {
+  return Math.max(...ran.map((atMs, n) => (answered[n] ?? NaN) - atMs));
+}
+
 /** Lets the second work arrive during a backlog of the first, and checks that both progress. */
 async function check(first: Source, firstMs: number, second: Source, secondMs: number) {
   const backlog = newGroup("first", firstMs, BACKLOG_MS);
@@ -123,7 +128,7 @@ async function check(first: Source, firstMs: number, second: Source, secondMs: n
   const gapMs = Math.max(...meanwhile.map((atMs, n) => atMs - (meanwhile[n - 1] ?? atMs)));
   assert.ok(gapMs < 1_000, `the first stood still for ${gapMs} ms`);
   if (second === "a long turn") return;
-  const waitMs = Math.max(...arriving.ran.map((atMs, n) => (arriving.answered[n] ?? NaN) - atMs));
+  const waitMs = longestWaitMs(arriving);
   assert.ok(waitMs < 1_000, `an answer waited for ${waitMs} ms`);
 }
 
@@ -136,3 +141,45 @@ for (const first of cases) {
       check(...first, ...second));
   }
 }
+
+const [batches, due] = [SOURCES["batches of calls"], SOURCES["reminders and tells"]];
+
+test("the slices of several batches do not grow", async () => {
+  const all = ["a", "b", "c"].map((name) => newGroup(name, 20, 1_200));
+  await Promise.all(all.map(batches));
+  for (const group of all) assert.ok(longestWaitMs(group) <= 200, `${longestWaitMs(group)} ms`);
+});
+
+test("reminders get about half of the time beside several batches", async () => {
+  const running = ["a", "b", "c"].map((name) => batches(newGroup(name, 100, 6_000)));
+  const fromMs = nowMs;
+  await due(newGroup("due", 20, 2_000));
+  assert.ok(nowMs - fromMs < 6_000, `${nowMs - fromMs} ms`);
+  await Promise.all(running);
+});
+
+test("a pause has enough iterations to accept many connections", async () => {
+  const backlog = newGroup("due", 100, 1_200);
+  const running = due(backlog);
+  for (let n = 0; n < 100; n++) await nextIteration();
+  assert.ok(backlog.ran.length <= 2, `${backlog.ran.length} reminders ran`);
+  await running;
+});
+
+test("empty tells do not pause", async () => {
+  const [tells, report] = [newGroup("due", 0, 0), newGroup("report", 20, 1_000)];
+  const running = SOURCES["a long turn"](report);
+  await post(tells, 4_000, { method: "work", due: true });
+  // The first ones may use up a slice that earlier tests have begun.
+  const tookMs = (tells.ran.at(-1) ?? NaN) - (tells.ran[1_000] ?? NaN);
+  assert.ok(tookMs <= 3_000 * EMPTY_MS, `${tookMs} ms`);
+  await running;
+});
+
+test("the rest of a long slice is not kept for later reminders", async () => {
+  const running = SOURCES["a long turn"](newGroup("report", 1_000, 5_000));
+  await Promise.all([running, due(newGroup("first", 100, 200))]);
+  const later = newGroup("later", 100, 1_200);
+  await due(later);
+  assert.ok(longestWaitMs(later) <= 100, `${longestWaitMs(later)} ms`);
+});
