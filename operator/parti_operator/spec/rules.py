@@ -13,6 +13,7 @@ from typing import Any
 
 from parti_common.kube.quantities import amount
 from parti_operator import names
+from parti_operator.spec.elections import slow_election_warning
 from parti_operator.spec.gateway import gateway_problems
 from parti_operator.spec.problems import Problem
 from parti_operator.spec.readiness import unused_probe_warning
@@ -329,6 +330,7 @@ _WARNINGS = (
     _cluster_dns,
     _ephemeral_state,
     _budget_and_quorum,
+    slow_election_warning,
     _own_stop_hook,
     unused_probe_warning,
     _account_without_token,

@@ -12,7 +12,7 @@ Defaults that the pure packages also need are imported from their limits, not re
 from __future__ import annotations
 
 import socket
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, field, fields
 from enum import StrEnum
 from ipaddress import ip_address
 from pathlib import Path
@@ -567,6 +567,8 @@ class SidecarConfig(GatewaySettings):
     log_level: LogLevel = _setting(
         Choice(LogLevel), "lowest severity that is logged", default=LogLevel.INFO
     )
+    # Not a setting: the names of the settings that a file, a variable or a flag has given.
+    given: frozenset[str] = field(default=frozenset(), compare=False)
 
     def __post_init__(self) -> None:
         if not self.name:
@@ -649,9 +651,8 @@ class SidecarConfig(GatewaySettings):
         return join_address(host, port or split_address(peer_bound)[1])
 
 
-SETTINGS = settings_of(
-    sorted(fields(SidecarConfig), key=lambda row: row.name.startswith("gateway_")), "PARTI_"
-)
+_FIELDS = [row for row in fields(SidecarConfig) if row.name != "given"]
+SETTINGS = settings_of(sorted(_FIELDS, key=lambda row: row.name.startswith("gateway_")), "PARTI_")
 
 
 def shown(config: SidecarConfig) -> dict[str, object]:

@@ -144,7 +144,7 @@ def load_config(
     values, unreadable = _parse(given, problems, warnings)
     if values.get("restore"):
         values.setdefault("partitions", 0)  # the backup's count applies, not the default
-    config = SidecarConfig(**{"data_dir": _NO_DIRECTORY, **values})
+    config = SidecarConfig(**{"data_dir": _NO_DIRECTORY, **values}, given=frozenset(values))
     problems += contradictions(config, unreadable)
     if problems:
         raise ConfigError(problems)

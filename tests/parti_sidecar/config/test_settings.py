@@ -60,6 +60,7 @@ def test_defaults_match_the_limits_of_the_pure_packages() -> None:
 def test_limits_follow_the_settings() -> None:
     config = load(*DATA, "--lease-ttl-ms", "3000", "--handover-ms", "700")
     assert config.lease_ttl_ms == 3000
+    assert config.given == {"data_dir", "lease_ttl_ms", "handover_ms"}
     assert config.router_limits.handover_ms == 700
     assert (config.heartbeat_ticks, config.election_ticks) == (2, 10)
 
@@ -92,7 +93,9 @@ def test_unknown_parti_variables_are_ignored() -> None:
 def test_each_setting_has_three_names_and_help() -> None:
     flags = {each.flag for each in SETTINGS}
     variables = {each.env_name for each in SETTINGS}
-    assert len(flags) == len(variables) == len(SETTINGS) == len(fields(SidecarConfig))
+    assert (
+        len(flags) == len(variables) == len(SETTINGS) == len(fields(SidecarConfig)) - 1
+    )  # `given`
     assert all(each.help_text for each in SETTINGS)
 
 

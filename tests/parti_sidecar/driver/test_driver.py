@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 from typing import Any, cast
 
@@ -76,6 +77,26 @@ async def test_a_bootstrapped_member_serves_and_resumes_after_a_restart(
     assert again.driver.membership.cluster_id == cluster_id
     assert again.member.session.session > session
     assert again.member.table.lease_ttl_ms == 500
+
+
+@pytest.mark.parametrize("joins", [False, True])
+@pytest.mark.parametrize(
+    ("lease_ms", "is_given", "warns"), [(2_000, True, 1), (2_000, False, 0), (500, True, 0)]
+)
+async def test_a_lease_setting_that_differs_from_the_clusters_gets_one_warning(
+    harness, caplog, joins, lease_ms, is_given, warns
+):
+    await harness.found(lease_ttl_ms=500)
+    settings = {"lease_ttl_ms": lease_ms, "given": {"lease_ttl_ms"} if is_given else set()}
+    if joins:
+        run = await harness.start(2, join=("127.0.0.1:6001",), **settings)
+    else:
+        await harness.stop(1)
+        run = await harness.start(1, **settings)
+    await until(lambda: not run.driver.ready_missing())
+    records = [each for each in caplog.records if "lease_ttl_ms" in each.getMessage()]
+    assert [each.levelname for each in records] == ["WARNING"] * warns
+    assert all(re.search("2000.*500", str(vars(each))) for each in records)
 
 
 # --- input from peers
