@@ -50,6 +50,7 @@ RUN_BY = {
     "items": "process/features/test_items.py",
     "long_calls": "process/partitions/test_long_calls.py",
     "overload/computing": "process/partitions/test_overload.py",
+    "pauses/__main__": "bench/pauses/test_command.py",
     "pekko/__main__": "bench/pekko/test_command.py",
     "ray/__main__": "bench/ray/test_command.py",
     "scaling": "kube/scenarios/test_scaling_bench.py",

@@ -21,7 +21,7 @@ import pytest
 
 from parti_cli.dev.launching import import_path_environment
 from tests.bench.pekko.__main__ import positive
-from tests.bench.ray.clusters import RAY, SYSTEMS, Parti, Ray
+from tests.bench.ray.clusters import FOR_FAULTS_ONLY, RAY, SYSTEMS, Parti, Ray
 from tests.bench.ray.measurements import FAULTS, pause_s, rates
 from tests.bench.report import Report, machine, say, warnings
 from tests.bench.rounds import Plan
@@ -38,7 +38,11 @@ def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.bench.ray", description=__doc__)
     add = parser.add_argument
     add("--only", nargs="+", choices=PARTS, default=PARTS)
-    add("--systems", nargs="+", choices=SYSTEMS, default=SYSTEMS, help="rates always include parti")
+    text = (
+        "recipe is parti with a lease of 700 ms, and quick is tuned Ray with health checks as quick"
+        "; rates always include parti, and never these two"
+    )
+    add("--systems", nargs="+", choices=SYSTEMS, default=SYSTEMS, help=text)
     add("--runs", type=positive, default=3, help="of each fault")
     add("--rounds", type=positive, default=ROUNDS_MIN, help="of each rate")
     add("--seconds", type=float, default=0.7, help="of each round")
@@ -54,11 +58,13 @@ def measure(options: argparse.Namespace) -> Report:
     def started(system):
         say(f"starting {system}")
         (folder := options.inside / str(next(numbers))).mkdir()  # short, for Ray's unix sockets
-        return closing(Ray(folder, system) if system in RAY else Parti(folder))
+        return closing((Ray if system in RAY else Parti)(folder, system))
 
     if "rates" in options.only:
         with ExitStack() as stack:
-            systems = dict.fromkeys(["parti", *options.systems])
+            systems = [
+                x for x in dict.fromkeys(["parti", *options.systems]) if x not in FOR_FAULTS_ONLY
+            ]
             clusters = {system: stack.enter_context(started(system)) for system in systems}
             rates(clusters, Plan(options.rounds, options.seconds), report)
     for fault, system in itertools.product(filter(FAULTS.get, options.only), options.systems):

@@ -16,6 +16,8 @@ from collections import Counter
 from contextlib import suppress
 
 from parti_cli.dev.cluster import DevCluster
+from parti_sidecar.config.settings import SETTINGS
+from tests.bench.pauses.plan import RECIPES
 from tests.bench.pekko.clusters import Application
 from tests.bench.pekko.plan import PARTITIONS, TIMEOUT_S, probed_keys
 from tests.bench.pekko.records import Records
@@ -44,8 +46,12 @@ _TUNING = {
     "RAY_health_check_timeout_ms": "500",
     "RAY_health_check_failure_threshold": "3",
 }
-RAY = {"Ray": _DEFAULTS, "tuned": _DEFAULTS | _TUNING}
-SYSTEMS = ["parti", *RAY]
+# A silent node is dead after about 0.7 s, which is the lease of parti's recipe for new clusters.
+_QUICK = {"RAY_health_check_period_ms": "50", "RAY_health_check_timeout_ms": "180"}
+RAY = {"Ray": _DEFAULTS, "tuned": _DEFAULTS | _TUNING, "quick": _DEFAULTS | _TUNING | _QUICK}
+PARTI = {"parti": RECIPES["defaults"], "recipe": RECIPES["new"]}
+SYSTEMS = [*PARTI, *RAY]
+FOR_FAULTS_ONLY = ("recipe", "quick")  # they differ from `parti` and `tuned` only in timeouts
 
 
 class Cluster:
@@ -85,11 +91,12 @@ def send_signal(pids, number):
 
 
 class Parti(Cluster):
-    """Sidecars with production's settings, each beside a Python worker."""
+    """Sidecars with production's settings, each beside a Python worker. See `PARTI`."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, system):
         dev, worker = DevCluster(folder / "dev"), [sys.executable, *_APPLICATION, "worker"]
-        settings = ["--worker-silence-ms=5000"]
+        given = [(row.flag, PARTI[system].get(row.env_name)) for row in SETTINGS]
+        settings = ["--worker-silence-ms=5000", *(f"{flag}={ms}" for flag, ms in given if ms)]
         dev.up(len(HOSTS), partitions=PARTITIONS, worker=worker, sidecar_arguments=settings)
 
         def roles():
