@@ -2,8 +2,8 @@
 
 The system resolves the name. Its addresses are tried in the system's order, alternating between
 IPv6 and IPv4. The next attempt begins when one has failed, or after 250 ms, so an address
-whose packets vanish does not use up the caller's time. gRPC's channels connect in the same way, and
-`grpc_environment` gives them the same resolver.
+whose packets vanish does not use up the caller's time. gRPC's channels connect in the same way.
+A connection to an IP address needs no thread, so it never waits for the lookups of others.
 """
 
 from __future__ import annotations
@@ -11,12 +11,13 @@ from __future__ import annotations
 import asyncio
 import os
 import socket
-import threading
 from contextlib import suppress
 from itertools import zip_longest
 from typing import Any, Final
 
 from parti_common.net.addresses import join_address
+from parti_common.net.handover import is_uvloop
+from parti_common.net.lookups import look_up
 from parti_common.net.pacing import patient_timeout
 
 ATTEMPT_DELAY_S: Final = 0.25
@@ -54,41 +55,13 @@ async def connect(
     return winner.result()
 
 
-async def look_up(host: str, port: int) -> list[Any]:
-    """Return the result of `getaddrinfo`, from a daemon thread of its own. Raises OSError.
-
-    The event loop has few threads, so names whose lookups hang would delay all others. A closing
-    loop would also wait for them.
-    """
-    loop = asyncio.get_running_loop()
-    answers: asyncio.Queue[list[Any] | OSError] = asyncio.Queue()
-
-    def run() -> None:
-        answer: list[Any] | OSError
-        try:
-            answer = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-        except (OSError, UnicodeError) as error:
-            answer = OSError(f"{host}: {getattr(error, 'strerror', error)}")
-        with suppress(RuntimeError):  # the loop is closed
-            loop.call_soon_threadsafe(answers.put_nowait, answer)
-
-    threading.Thread(target=run, name="parti-lookup", daemon=True).start()
-    if isinstance(found := await answers.get(), OSError):
-        raise OSError(*found.args)
-    return found
-
-
 async def _resolve(host: str, port: int, found: list[Any] | None = None) -> list[_Target]:
     """Return the host's addresses in the order in which they are tried. Raises OSError."""
     family: int = socket.AF_INET6 if ":" in host else socket.AF_INET
     with suppress(OSError):  # a literal address needs no lookup
         socket.inet_pton(family, host)
         return [(family, (host, port))]
-    loop = asyncio.get_running_loop()
-    try:
-        found = found or await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    except socket.gaierror as error:
-        raise socket.gaierror(error.errno, f"{host}: {error.strerror}") from None
+    found = found or await look_up(host, port)
     by_family: dict[int, list[_Target]] = {}
     for family, address in dict.fromkeys((each[0], each[4]) for each in found):
         by_family.setdefault(family, []).append((family, address))
@@ -120,7 +93,7 @@ async def _attempt(family: int, address: Any, segment_bytes: int) -> socket.sock
         made.setblocking(False)
         if segment_bytes:
             made.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, segment_bytes)
-        await asyncio.get_running_loop().sock_connect(made, address)
+        await _connect_socket(made, address)
         if made.getsockname() != made.getpeername():
             made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             return made
@@ -129,6 +102,24 @@ async def _attempt(family: int, address: Any, segment_bytes: int) -> socket.sock
         raise
     made.close()  # TCP self-connect: the kernel picked the target port as the source
     raise ConnectionRefusedError
+
+
+async def _connect_socket(made: socket.socket, address: Any) -> None:
+    """Like `sock_connect`, which in uvloop passes even an IP address to its lookup threads."""
+    loop = asyncio.get_running_loop()
+    if not is_uvloop(loop):
+        await loop.sock_connect(made, address)
+        return
+    with suppress(BlockingIOError, InterruptedError):  # it continues in the background
+        made.connect(address)
+    has_ended = asyncio.Event()
+    loop.add_writer(made, has_ended.set)
+    try:
+        await has_ended.wait()
+    finally:
+        loop.remove_writer(made)
+    if number := made.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+        raise OSError(number, os.strerror(number))
 
 
 def _close_result(attempt: asyncio.Task[socket.socket]) -> None:

@@ -19,6 +19,11 @@ _TCP: Final = (socket.AF_INET, socket.AF_INET6)
 _ASYNCIO_BACKLOG: Final = 100
 
 
+def is_uvloop(loop: asyncio.AbstractEventLoop) -> bool:
+    """Return whether this is a loop of uvloop, without importing that optional package."""
+    return isinstance(loop, getattr(sys.modules.get("uvloop"), "Loop", ()))
+
+
 async def start_protocol(
     connected: socket.socket,
     make: Callable[[], P],
@@ -42,7 +47,7 @@ async def start_protocol(
         # asyncio closes the socket object, but uvloop closes the bare descriptor. If the first
         # write fails, or before 0.23 after a cancellation, uvloop leaves its number in the object.
         # The object would later close that number again, when it belongs to something else.
-        if isinstance(loop, getattr(sys.modules.get("uvloop"), "Loop", ())):
+        if is_uvloop(loop):
             connected.detach()
     return protocol
 

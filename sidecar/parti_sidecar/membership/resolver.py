@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 
 from parti_common.net.addresses import is_ip, join_address, split_address
-from parti_common.net.connecting import look_up
+from parti_common.net.lookups import look_up
 
 LOOKUP_TIMEOUT_S = 2.0
 
@@ -28,13 +28,15 @@ class Resolver:
         """Return whether a lookup of `name` is running or has an unread result."""
         return name in self._lookups
 
-    async def resolve(self, names: Iterable[str]) -> dict[str, tuple[str, ...]]:
+    async def resolve(
+        self, names: Iterable[str], timeout_s: float = LOOKUP_TIMEOUT_S
+    ) -> dict[str, tuple[str, ...]]:
         """Return the addresses of each `host:port`; empty for a name that does not resolve in
         time.
         """
         lookups = {name: self._lookup(name) for name in names}
         if lookups:
-            await asyncio.wait(lookups.values(), timeout=LOOKUP_TIMEOUT_S)
+            await asyncio.wait(lookups.values(), timeout=timeout_s)
         done = {name: each.result() for name, each in lookups.items() if each.done()}
         for name in done:
             self._lookups.pop(name, None)

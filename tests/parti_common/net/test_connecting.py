@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import os
 import socket
 import sys
 import time
 from contextlib import ExitStack
 
 import pytest
+import uvloop
 
 from parti_common.net import connecting
 from parti_common.net.connecting import connect
@@ -33,10 +35,10 @@ def endpoint(stack, kind):
 
 
 def resolve_to(monkeypatch, targets):
-    async def getaddrinfo(_self, *_given, **_more):
+    def getaddrinfo(*_given, **_more):
         return [(family, socket.SOCK_STREAM, 0, "", address) for family, address in targets]
 
-    monkeypatch.setattr(type(asyncio.get_running_loop()), "getaddrinfo", getaddrinfo)
+    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
 
 
 async def connect_in_vain(monkeypatch, addresses):
@@ -88,10 +90,10 @@ async def test_the_families_alternate_and_no_address_is_tried_twice(monkeypatch)
 
 
 async def test_a_name_that_does_not_resolve_is_named(monkeypatch):
-    async def fail(*_given, **_more):
+    def fail(*_given, **_more):
         raise socket.gaierror(socket.EAI_NONAME, "unknown")
 
-    monkeypatch.setattr(type(asyncio.get_running_loop()), "getaddrinfo", fail)
+    monkeypatch.setattr(socket, "getaddrinfo", fail)
     with pytest.raises(OSError, match=r"member\.test: unknown"):
         await connect("member.test", 1)
 
@@ -102,3 +104,25 @@ async def test_small_segments_bind_both_sides():
         with made, listening.accept()[0] as accepted:
             for end in (made, accepted):
                 assert end.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG) <= 1_000
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_uvloop_connects_to_an_ip_address_without_a_lookup_and_keeps_no_socket(kind):
+    class Loop(uvloop.Loop):
+        async def sock_connect(self, *_given):
+            pytest.fail("it would wait for the threads that look up names")
+
+    async def try_to_connect(address):
+        before = sorted(os.listdir("/proc/self/fd"))  # noqa: PTH208
+        try:
+            with await connect(*address, 0.05 if kind == "silent" else TIMEOUT_S) as connected:
+                outcome = connected.getpeername()
+        except OSError as error:
+            outcome = str(error).rpartition(": ")[2]
+        await until(lambda: set(os.listdir("/proc/self/fd")) <= set(before))  # noqa: PTH208
+        return outcome
+
+    with ExitStack() as stack, asyncio.Runner(loop_factory=Loop) as runner:
+        address = endpoint(stack, kind)
+        expected = {"accepts": address, "refuses": "Connection refused", "silent": "no answer"}
+        assert runner.run(try_to_connect(address)) == expected[kind]
