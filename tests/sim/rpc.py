@@ -336,6 +336,11 @@ class SimCall:
         return side
 
 
+async def sim_target(address: str, _timeout_s: float) -> str:
+    """Stand in for `resolve_target`: the simulated network delivers by name."""
+    return address
+
+
 def open_sim_channel(
     address: str, _purpose: object, _credentials: object, **_options: object
 ) -> SimChannel:

@@ -17,7 +17,6 @@ from unittest.mock import patch
 
 from msgspec.structs import replace
 
-from parti_common.net import grpc_transport
 from parti_shard.ids import NO_MEMBER, PartitionId
 from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.member.member import Member
@@ -32,7 +31,7 @@ from tests.sim.moving import Moving
 from tests.sim.nemesis import Nemesis
 from tests.sim.plan import Plan, make_plan
 from tests.sim.reached import Cells, recording
-from tests.sim.rpc import call_join, connect_to_join, open_sim_channel
+from tests.sim.rpc import call_join, connect_to_join, open_sim_channel, sim_target
 from tests.sim.simulation import Simulation
 from tests.sim.splitting import Splitting
 from tests.sim.timeline import MS, S
@@ -44,7 +43,6 @@ PROBE_TIMEOUT_MS: Final = 8_000
 LOG_TAIL: Final = 120  # lines
 FRAMES_SHOWN: Final = 12
 CHUNK_BYTES: Final = 300
-_DIAL: Final = "open_channel"
 
 
 class NotHealedError(AssertionError):
@@ -101,17 +99,15 @@ def simulated(plan: Plan) -> Iterator[Simulation]:
 def _dialling_simulated() -> Iterator[None]:
     """Route all gRPC channels into the simulation, and shrink snapshot and memory chunks."""
     chunk_bytes, piece_bytes = snapshot_transfer.CHUNK_BYTES, move_calls.PIECE_BYTES
-    dialling = (member_calls, move_calls, snapshot_transfer)
     try:
-        for module in dialling:
-            setattr(module, _DIAL, open_sim_channel)
         snapshot_transfer.CHUNK_BYTES, move_calls.PIECE_BYTES = CHUNK_BYTES, PIECE_BYTES
-        with patch.multiple(join, _connect=connect_to_join, call_once=call_join):
+        with (
+            patch.multiple(member_calls, open_channel=open_sim_channel, resolve_target=sim_target),
+            patch.multiple(join, _connect=connect_to_join, call_once=call_join),
+        ):
             yield
     finally:
         snapshot_transfer.CHUNK_BYTES, move_calls.PIECE_BYTES = chunk_bytes, piece_bytes
-        for module in dialling:
-            setattr(module, _DIAL, grpc_transport.open_channel)
 
 
 @contextmanager

@@ -22,6 +22,7 @@ def grpc_environment() -> dict[str, str]:
         "GRPC_EXPERIMENTS": ",".join(off),
         # The system's resolver, as for all other connections. gRPC's own merges the lines of
         # /etc/hosts that share an alias, and so finds other members under a member's name.
+        # It blocks gRPC's threads, so names that may hang go through `resolve_target` first.
         "GRPC_DNS_RESOLVER": "native",
     }
 

@@ -3,17 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 from typing import Final, TypeVar
 
 import grpc.aio
 from google.protobuf.message import Message
 
-from parti_common.net.grpc_transport import RECONNECT_ATTEMPT_MS, Purpose, open_channel
+from parti_common.net.grpc_transport import (
+    RECONNECT_ATTEMPT_MS,
+    Purpose,
+    open_channel,
+    resolve_target,
+)
 from parti_common.net.unary_calls import call_unary, is_ready
 from parti_proto import admin_pb2
-from parti_shard.errors import PartiError, Reason, refuse
+from parti_shard.errors import Failure, PartiError, Reason, refuse
 from parti_shard.ids import MemberId
+from parti_sidecar.peer_api.dialling import HANDSHAKE_MS
 from parti_sidecar.rpc.status import failure_of
 from parti_sidecar.running.sidecar import RunningSidecar
 
@@ -27,6 +34,21 @@ PATIENT_CONNECT_MS: Final = 5_000
 STATUS_METHOD: Final = "/parti.v1.Admin/GetStatus"
 
 Reply = TypeVar("Reply", bound=Message)
+
+
+async def channel_to(
+    sidecar: RunningSidecar,
+    address: str,
+    purpose: Purpose,
+    connect_ms: int,
+    left_s: float = math.inf,
+) -> grpc.aio.Channel:
+    """Return a channel to a member. Raises PartiError if its name does not resolve in time."""
+    try:
+        target = await resolve_target(address, min(left_s, HANDSHAKE_MS / 1000))
+    except OSError as error:
+        raise PartiError(Failure(Reason.CONNECTION_LOST, message=str(error))) from None
+    return open_channel(address, purpose, sidecar.credentials, connect_ms=connect_ms, target=target)
 
 
 async def call_member(
@@ -54,7 +76,7 @@ async def call_member(
     connect_ms = (
         PATIENT_CONNECT_MS if while_connecting else sidecar.locator.detours.connect_ms(member)
     )
-    channel = open_channel(address, Purpose.CALLS, sidecar.credentials, connect_ms=connect_ms)
+    channel = await channel_to(sidecar, address, Purpose.CALLS, connect_ms, deadline_s - now_s())
     async with channel:
         while while_connecting and await _is_still_connecting(channel, deadline_s):
             while_connecting()

@@ -20,7 +20,7 @@ from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 
 from parti_common.logs import event
-from parti_common.net.grpc_transport import Purpose, open_channel
+from parti_common.net.grpc_transport import Purpose
 from parti_common.net.unary_calls import call_unary
 from parti_proto import peer_pb2
 from parti_shard.errors import MalformedFrameError, PartiError, Reason, refuse
@@ -33,6 +33,7 @@ from parti_shard.owner.outgoing_memory import Transfer
 from parti_shard.owner.preparations import PrepareCall
 from parti_sidecar.peer_api.dialling import HANDSHAKE_MS
 from parti_sidecar.peer_api.handshake import LocalPeer
+from parti_sidecar.peer_api.member_calls import channel_to
 from parti_sidecar.rpc.status import failure_of
 from parti_sidecar.running.peers import PeerSidecar
 from parti_sidecar.running.sidecar import NOT_READY
@@ -136,25 +137,23 @@ class MoveCalls:
         )
         await _call(channel, PREPARE_METHOD, request, PREPARE_TIMEOUT_S)
 
+    async def _open_channel(self, member: MemberId) -> grpc.aio.Channel:
+        locator = self._sidecar.locator
+        if not (address := await locator.address_for_call(member, HANDSHAKE_MS / 1000)):
+            refuse(Reason.UNKNOWN_MEMBER, "the member's address is not known here")
+        connect_ms = locator.detours.connect_ms(member)
+        return await channel_to(self._sidecar, address, Purpose.SNAPSHOT, connect_ms)
+
     @asynccontextmanager
     async def _channel(self, member: MemberId) -> AsyncIterator[grpc.aio.Channel]:
         """Share one channel among the concurrent calls to a member; the last one closes it.
 
         A call that succeeded keeps the channel open for `LINGER_S`.
         """
-        address = ""
         async with self._locating.setdefault(member, asyncio.Lock()):
             if member not in self._channels:
-                address = await self._sidecar.locator.address_for_call(member, HANDSHAKE_MS / 1000)
-        shared = self._channels.get(member)
-        if shared is None:
-            if not address:
-                refuse(Reason.UNKNOWN_MEMBER, "the member's address is not known here")
-            credentials, detours = self._sidecar.credentials, self._sidecar.locator.detours
-            channel = open_channel(
-                address, Purpose.SNAPSHOT, credentials, connect_ms=detours.connect_ms(member)
-            )
-            shared = self._channels[member] = _Shared(channel)
+                self._channels[member] = _Shared(await self._open_channel(member))
+        shared = self._channels[member]
         shared.users += 1
         try:
             yield shared.channel

@@ -19,7 +19,7 @@ import msgspec
 
 from parti_common.logs import event
 from parti_common.net.backoff import Schedule
-from parti_common.net.grpc_transport import Purpose, open_channel
+from parti_common.net.grpc_transport import Purpose
 from parti_common.net.unary_calls import call_unary
 from parti_proto import peer_pb2
 from parti_raft.codec import decode_message
@@ -28,6 +28,7 @@ from parti_shard.ids import MemberId
 from parti_shard.levels import FIRST_LEVEL
 from parti_sidecar.peer_api.dialling import HANDSHAKE_MS
 from parti_sidecar.peer_api.handshake import LocalPeer
+from parti_sidecar.peer_api.member_calls import channel_to
 from parti_sidecar.rpc.grpc_streams import StreamBrokenError, StreamWriter
 from parti_sidecar.rpc.status import failure_of, failure_of_call
 from parti_sidecar.running.peers import PeerSidecar
@@ -149,9 +150,9 @@ class SnapshotSender:
         address = await self._sidecar.locator.address_for_call(self._to, HANDSHAKE_MS / 1000)
         if not address:
             raise StreamBrokenError("the address of the receiver is not known")
-        credentials, detours = self._sidecar.credentials, self._sidecar.locator.detours
+        detours = self._sidecar.locator.detours
         connect_ms = max(HANDSHAKE_MS, detours.connect_ms(self._to))  # either side may lack CPU
-        channel = open_channel(address, Purpose.SNAPSHOT, credentials, connect_ms=connect_ms)
+        channel = await channel_to(self._sidecar, address, Purpose.SNAPSHOT, connect_ms)
         async with channel:
             offset = await self._ask_offset(channel, key)
             call = channel.stream_unary(

@@ -10,11 +10,17 @@ from collections.abc import Sequence
 
 import grpc.aio
 
-from parti_common.net.grpc_transport import Purpose, open_channel
+from parti_common.net.grpc_transport import Purpose
 from parti_common.net.unary_calls import call_unary
 from parti_proto import admin_pb2
+from parti_shard.errors import PartiError
 from parti_shard.ids import MemberId
-from parti_sidecar.peer_api.member_calls import ASK_TIMEOUT_S, PATIENT_CONNECT_MS, STATUS_METHOD
+from parti_sidecar.peer_api.member_calls import (
+    ASK_TIMEOUT_S,
+    PATIENT_CONNECT_MS,
+    STATUS_METHOD,
+    channel_to,
+)
 from parti_sidecar.running.sidecar import RunningSidecar
 
 
@@ -38,9 +44,12 @@ class StatusChannels:
         if (channel := self._channels.get(member)) is None:
             if not (address := await self._sidecar.locator.address_for_call(member, ASK_TIMEOUT_S)):
                 return None
-            channel = self._channels[member] = open_channel(
-                address, Purpose.CALLS, self._sidecar.credentials, connect_ms=PATIENT_CONNECT_MS
-            )
+            try:
+                channel = self._channels[member] = await channel_to(
+                    self._sidecar, address, Purpose.CALLS, PATIENT_CONNECT_MS, ASK_TIMEOUT_S
+                )
+            except PartiError:
+                return None
         request, reply = admin_pb2.GetStatusRequest(), admin_pb2.Status
         try:
             status = await call_unary(channel, STATUS_METHOD, request, reply, ASK_TIMEOUT_S)
