@@ -20,6 +20,7 @@ import msgspec
 from parti_common.logs import event
 from parti_common.net.addresses import host_of, is_ip
 from parti_common.net.backoff import Backoff, Schedule
+from parti_common.net.connecting import ATTEMPT_DELAY_S
 from parti_proto import peer_pb2
 from parti_shard.errors import PartiError
 from parti_shard.ids import NO_MEMBER, MemberId
@@ -87,7 +88,7 @@ async def _own_ip(listens_at: str, names: Sequence[str], locator: PeerLocator) -
     resolver, backoff = Resolver(), Backoff()
     try:
         while True:
-            found = await resolver.resolve(names)
+            found = await resolver.resolve(names, ATTEMPT_DELAY_S)  # a saved address may do
             resolved = [host_of(address) for name in names for address in found[name]]
             for target in (*resolved, *locator.ips.values()):
                 if ip := resolver.source_ip(target):

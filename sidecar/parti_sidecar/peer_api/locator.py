@@ -26,6 +26,7 @@ from typing import Any, Final
 from parti_common.net.addresses import host_of, is_ip, join_address, split_address
 from parti_common.net.connecting import ATTEMPT_DELAY_S
 from parti_common.net.grpc_transport import RECONNECT_ATTEMPT_MS
+from parti_common.net.lookups import is_looking_up
 from parti_common.net.pacing import HandshakeQueue, own_lag
 from parti_proto import peer_pb2
 from parti_shard.errors import PartiError
@@ -59,11 +60,15 @@ class PeerLocator:
         self._on_new_ip = on_new_ip
         self._answered: dict[MemberId, tuple[str, float]] = {}  # where and when, last time
         self._runs: dict[MemberId, int] = {}
+        self._noted: dict[MemberId, int] = {}  # how often its present IP address was noted again
         self._handshakes = HandshakeQueue()
         self._queued: dict[MemberId, Kept] = {}  # of the links that wait in that queue
 
     def note_ip(self, member: MemberId, ip: str) -> None:
-        if ip == self.ips.get(member) or not is_ip(ip):
+        if not is_ip(ip):
+            return
+        if ip == self.ips.get(member):
+            self._noted[member] = self._noted.get(member, 0) + 1
             return
         self.forget(member)
         self.ips[member] = ip
@@ -77,6 +82,7 @@ class PeerLocator:
         self.ips.pop(member, None)
         self._answered.pop(member, None)
         self._runs.pop(member, None)
+        self._noted.pop(member, None)
 
     def run_of(self, member: MemberId) -> int:
         return self._runs.get(member, 0)
@@ -232,7 +238,8 @@ class PeerLocator:
         """Begin a further attempt after each failure or delay, and return the first answer.
 
         While this process lags, only a failure begins one, because it would add to the lag.
-        A probe of the path does not wait for that, because a detour waits for the probe.
+        A probe of the path does not wait for that, because a detour waits for the probe. Nor does
+        the attempt after a hanging lookup, which has cost no CPU.
         """
         lag = own_lag()
         now_s = lag.now_s
@@ -240,8 +247,14 @@ class PeerLocator:
         attempts: dict[str, asyncio.Task[peer_pb2.StreamPortReply]] = {}
         asking: asyncio.Task[str] | None = None
         tasks: list[asyncio.Task[object]] = []
+        lookup_hangs = partial(is_looking_up, *split_address(name))
+        noted = self._noted.get(member)
         try:
             while True:
+                if noted != self._noted.get(member) and lookup_hangs():
+                    # The member has called, so it may have restarted at an address that has failed.
+                    noted = self._noted.get(member)
+                    attempts = {a: t for a, t in attempts.items() if a == name or not t.done()}
                 told = asking.result() if asking is not None and asking.done() else ""
                 untried = [a for a in self._addresses(member, name, told) if a not in attempts]
                 left_s = max(deadline_s - now_s(), 0)
@@ -254,7 +267,12 @@ class PeerLocator:
                 if not (running := [each for each in tasks if not each.done()]):
                     return name, attempts[name].result()  # raises its failure
                 wait = partial(asyncio.wait, timeout=ATTEMPT_DELAY_S, return_when="FIRST_COMPLETED")
-                while not (await wait(running))[0] and lag.is_recent and not is_probe:
+                only_name = running == [attempts.get(name)]
+                while (
+                    not (await wait(running))[0]
+                    and lag.is_recent
+                    and not (is_probe or (only_name and lookup_hangs()))
+                ):
                     deadline_s += ATTEMPT_DELAY_S  # the next attempt still gets its time
                 for address, each in attempts.items():
                     if each.done() and not isinstance(each.exception(), PartiError):

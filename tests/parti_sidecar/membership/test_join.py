@@ -15,6 +15,7 @@ from parti_shard.ids import MemberId
 from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.limits import PROTOCOL_VERSION
 from parti_sidecar.membership import join as joining
+from parti_sidecar.membership import resolver as resolving
 from parti_sidecar.membership.join import (
     CannotJoinError,
     Joiner,
@@ -47,7 +48,9 @@ class FakeResolver(Resolver):
     def is_looking_up(self, name: str) -> bool:
         return name == self.looking_up
 
-    async def resolve(self, names: Iterable[str]) -> dict[str, tuple[str, ...]]:
+    async def resolve(
+        self, names: Iterable[str], _timeout_s: float = 0
+    ) -> dict[str, tuple[str, ...]]:
         self.resolved += 1
         return {name: self.names.get(name, (name,)) for name in names}
 
@@ -302,6 +305,36 @@ async def test_bootstrap_is_refused_while_a_name_is_being_resolved(
     assert not asked.may_bootstrap
     resolver.looking_up = ""
     await asked.stop_for_bootstrap()
+
+
+@pytest.mark.parametrize(
+    ("names", "suggested_at_s", "lookup_s", "admitted_at_s"),
+    [
+        (["hangs.test:1", "10.0.0.1:1"], None, 0, 0.25),
+        (["hangs.test:1"], 0.6, 0, 0.75),
+        (["hangs.test:1", "slow.test:1"], None, 1.4, 1.5),
+        (["slow.test:1"], None, 1.4, 1.4),
+    ],
+)
+def test_a_hanging_lookup_delays_no_other_address(
+    play, monkeypatch, names, suggested_at_s, lookup_s, admitted_at_s
+):
+    async def addresses_of(name):
+        await asyncio.sleep({"hangs.test:1": 60, "slow.test:1": lookup_s}.get(name, 0))
+        return (name.replace("slow.test", "10.0.0.1"),)
+
+    async def admitted():
+        loop, asked = asyncio.get_running_loop(), Joiner(names, REQUEST)
+        began_s = loop.time()
+        if suggested_at_s:
+            loop.call_later(suggested_at_s, asked.suggest, "10.0.0.1:1")
+        assert await asked.admission() is ADMITTED
+        return loop.time() - began_s
+
+    script = play(ADMITTED)
+    monkeypatch.setattr(resolving, "addresses_of", addresses_of)
+    assert run_virtual(admitted()) == pytest.approx(admitted_at_s, abs=0.02)
+    assert script.asked == ["10.0.0.1:1"]
 
 
 async def test_an_admission_in_the_last_round_before_bootstrap_is_kept(

@@ -174,6 +174,37 @@ def test_a_lagging_member_still_tries_the_ip_address_when_the_name_hangs(monkeyp
     assert address == "127.0.0.2:1"
 
 
+@pytest.mark.parametrize("lags", [False, True])
+@pytest.mark.parametrize("listens_at_s", [0, 0.6])
+def test_a_hanging_lookup_does_not_delay_the_ip_address(monkeypatch, lags, listens_at_s):
+    """A member that restarts at its old address is dialled again as soon as it has called."""
+    monkeypatch.setattr(pacing.Lag, "is_recent", lags)
+    monkeypatch.setattr(locator, "is_looking_up", lambda host, _port: host == "two.test")
+    one, asked = StubSidecar(1, None), []
+
+    async def ask_port(address, _request, _credentials, left_s, *_more):
+        asked.append(address)
+        if address == "two.test:1":
+            await asyncio.sleep(left_s)
+        elif asyncio.get_running_loop().time() >= began_s[0] + listens_at_s:
+            return peer_pb2.StreamPortReply()
+        raise StreamBrokenError("no answer")
+
+    async def dial():
+        loop = asyncio.get_running_loop()
+        began_s.append(loop.time())
+        loop.call_later(listens_at_s, one.locator.note_ip, 2, "127.0.0.2")
+        await one.locator.ask_port(request_of(one, 2), 2, asks_others=False)
+        return loop.time() - began_s[0]
+
+    began_s = []
+    monkeypatch.setattr(locator, "ask_port", ask_port)
+    one.addresses, one.locator.local = {2: "two.test:1"}, LocalPeer(CLUSTER, one.me, "")
+    one.locator.note_ip(2, "127.0.0.2")
+    assert run_virtual(dial()) < listens_at_s + 0.3
+    assert asked.count("127.0.0.2:1") == (2 if listens_at_s else 1)
+
+
 @pytest.mark.slow
 async def test_names_whose_lookups_hang_do_not_delay_the_link_to_another_member(monkeypatch):
     answered, really = threading.Event(), socket.getaddrinfo

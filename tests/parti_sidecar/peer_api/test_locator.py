@@ -15,11 +15,13 @@ import pytest
 from parti_common.net.addresses import split_address
 from parti_proto import peer_pb2
 from parti_shard.errors import Failure, PartiError, Reason
-from parti_sidecar.membership.announcing import read_ips
+from parti_sidecar.membership import resolver
+from parti_sidecar.membership.announcing import _own_ip, read_ips
 from parti_sidecar.peer_api import duplicate_identity, locator
 from parti_sidecar.peer_api.dialling import ask_port
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.process.grpc_servers import ApiAddresses
+from tests.parti_operator.virtual_time import run_virtual
 from tests.parti_sidecar.stub_sidecar import ANY_PORT, CLUSTER, FakeCluster, Node, StubSidecar
 from tests.support.waiting import until
 
@@ -144,3 +146,12 @@ def test_a_damaged_file_of_addresses_is_ignored(tmp_path, damaged):
     assert read_ips(path) == {18446744073709551000: "::1"}
     path.write_bytes(damaged)
     assert read_ips(path) == {}
+
+
+def test_a_member_finds_its_own_ip_address_without_waiting_for_dns(monkeypatch):
+    monkeypatch.setattr(resolver, "addresses_of", lambda _name: asyncio.sleep(60))
+    monkeypatch.setattr(resolver.Resolver, "source_ip", lambda _self, _target: NEW_IP)
+    restarted = StubSidecar(3, None).locator
+    restarted.note_ip(1, OLD_IP)
+    finding = _own_ip("::", ["three.test:1"], restarted)
+    assert run_virtual(asyncio.wait_for(finding, 0.3)) == NEW_IP
