@@ -300,6 +300,30 @@ class GatewayCluster(Cluster):
         return Sent(name, host, number, outcome, reason, epoch, in_order=False)
 
 
+class HttpWorkerCluster(SdkCluster):
+    """HTTP workers, to which the sidecar opens a new connection for each message."""
+
+    name, long_kinds = "http", ()
+
+    def flags(self, host):
+        return [*super().flags(host), f"--worker-url=http://127.0.0.1:{self.base_port + 8}/message"]
+
+    def start_application(self, host):
+        module = "tests.process.networks.server"
+        self.spawn(host, module, self.notes, self.base_port + 8, PARTI_MEMBER=host)
+
+    async def call(self, host, partition, timeout_s, _padding):
+        number, outcome = next(self._numbers), Outcome.UNKNOWN
+        with suppress(parti.PartiError):
+            key = self.new_key(partition)
+            await self._clients[host].send(key=key, payload=b"", timeout=timeout_s)
+            outcome = Outcome.ACKNOWLEDGED
+        return Sent(f"{host}:{number}", host, number, outcome, "", 0, in_order=False)
+
+    def judge(self):
+        return "not judged"
+
+
 class CacheCluster(SdkCluster):
     """Workers that are caches, and hand their memory over in a move. They record nothing."""
 

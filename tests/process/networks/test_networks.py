@@ -5,42 +5,26 @@ Each scenario runs in namespaces of its own, so it reaches no other host and lea
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
-import tempfile
-from pathlib import Path
 
 import pytest
 
 from parti_cli.dev.launching import import_path_environment
-from tests.process.networks.namespaces import UNSHARE
+from tests.process.networks.isolation import MARKS, SCENARIO_S, namespace_programs, run_isolated
 from tests.process.networks.scenarios import SCENARIOS
-from tests.programs import program
 from tests.released.programs import released
 from tests.support.layout import ROOT
 
-pytestmark = [
-    pytest.mark.process,
-    pytest.mark.external,
-    pytest.mark.skipif(
-        sys.platform != "linux" or os.geteuid() != 0,
-        reason="network namespaces and nftables need root on Linux",
-    ),
-]
+pytestmark = MARKS
 
-SCENARIO_S = 280
-LOG_LINES_SHOWN = 25
 IN_CI = ("ipv6-dropped", "forgotten-connections", "detour")
 LONG = [name for name in SCENARIOS if name not in IN_CI]
 
 
 @pytest.fixture
 def programs():
-    probe = subprocess.run([*UNSHARE, "true"], capture_output=True, text=True, check=False)
-    if probe.returncode:
-        pytest.skip(f"this root cannot make namespaces: {probe.stderr.strip()}")
-    return program("ip"), program("nft")
+    return namespace_programs()
 
 
 @pytest.mark.timeout(SCENARIO_S + 20)
@@ -50,21 +34,7 @@ def programs():
 def test_calls_through_the_sdk_and_the_gateway_survive_the_network(name, programs):
     if SCENARIOS[name].release:
         released(SCENARIOS[name].release)  # builds it while the package index can be reached
-    with tempfile.TemporaryDirectory() as folder:  # short, for the paths of unix sockets
-        command = [sys.executable, "-m", "tests.process.networks.scenarios", name, folder]
-        try:
-            ended = subprocess.run(
-                [*UNSHARE, *command, *programs],
-                env=import_path_environment(),
-                cwd=ROOT,
-                timeout=SCENARIO_S,
-                check=False,
-            )
-        finally:
-            for log in sorted(Path(folder).glob("*/*.log")):
-                lines = log.read_text().splitlines()[-LOG_LINES_SHOWN:]
-                sys.stdout.write("\n".join([f"--- {log}", *lines, ""]))
-    assert ended.returncode == 0, "the scenario's traceback is in the captured stderr"
+    run_isolated("scenarios", name, programs=programs)
 
 
 @pytest.mark.long
