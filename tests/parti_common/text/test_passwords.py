@@ -93,7 +93,7 @@ def credentials(rng):
             ("mssql://{}@db/orders", f"OFFICE/app:{in_url}"),
             ("password={}&user=cart", password("/@:=")),
             ("mysql://db/carts?PASSWORD={}&user=cart", password("/:=")),
-            ("https://db/carts?PASSWORD={}&user=cart", password("/@:=")),
+            ("https://localhost/carts?PASSWORD={}&user=cart", password("/@:=")),
             ("password={}", f"'{password('/@:& ')}'"),
         ]
     )
