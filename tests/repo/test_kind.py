@@ -98,6 +98,11 @@ def test_no_variable_of_the_user_leads_to_another_cluster(install, monkeypatch):
     assert shell.read("helm").split() == [str(kind.KUBECONFIG)]
 
 
+def test_kubectl_reads_no_preferences_of_the_user(install, monkeypatch):
+    monkeypatch.setenv("KUBERC", "confirms-deletions")
+    assert install(kubectl="echo $KUBERC").read("kubectl").split() == ["off"]
+
+
 @pytest.mark.slow
 def test_a_slow_command_shows_progress_and_ends_at_its_deadline(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(commands, "PROGRESS_S", 0.05)

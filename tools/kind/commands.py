@@ -53,6 +53,7 @@ class Shell:
         self._environment = kept | {
             "KUBECONFIG": str(kubeconfig),
             "KUBECACHEDIR": str(kubeconfig.with_name("cache")),
+            "KUBERC": "off",  # a user's defaults could make `kubectl delete` ask for confirmation
         }
 
     def start(self, *command: str, **streams: Any) -> subprocess.Popen[str]:

@@ -23,6 +23,7 @@ from typing import IO, Any
 
 from parti_cli import output
 from parti_cli.errors import CannotConnectError, CliError, UsageError
+from parti_cli.kube.preferences import environment_without_defaults
 from parti_cli.kube.prompts import ErrorOutput
 from parti_common.kube.clusters import ADMIN_PORT, APP_PORT
 
@@ -161,15 +162,18 @@ class Kubectl:
     ) -> Iterator[tuple[subprocess.Popen[bytes], ErrorOutput]]:
         """Start kubectl, and end it afterwards. It shares the terminal's input, for a sign-in."""
         command = self._command(arguments)
-        process = subprocess.Popen(command, stdin=stdin, stdout=stdout, stderr=subprocess.PIPE)
-        assert process.stderr is not None, "a pipe was asked for"
-        try:
-            yield process, ErrorOutput(process.stderr)
-        finally:
-            process.terminate()
-            if not _has_exited(process, _END_TIMEOUT_S):
-                process.kill()
-                process.wait()
+        with environment_without_defaults() as environment:
+            process = subprocess.Popen(
+                command, stdin=stdin, stdout=stdout, stderr=subprocess.PIPE, env=environment
+            )
+            assert process.stderr is not None, "a pipe was asked for"
+            try:
+                yield process, ErrorOutput(process.stderr)
+            finally:
+                process.terminate()
+                if not _has_exited(process, _END_TIMEOUT_S):
+                    process.kill()
+                    process.wait()
 
     def _command(self, arguments: Sequence[str]) -> list[str]:
         program = shutil.which("kubectl")
