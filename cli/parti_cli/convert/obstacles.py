@@ -50,7 +50,12 @@ def name_obstacles(draft: Draft, source: Source) -> None:
                 f"{draft.name}-0.{draft.name}-peers. Let clients use the name of a Service."
             )
     amounts = [each.get("resources", {}) for each in draft.containers]
-    if all(_is_guaranteed(each.get("requests", {}), each.get("limits", {})) for each in amounts):
+    if any(draft.pod.get("resources", {}).values()):  # these also decide the QoS class
+        draft.warnings.append(
+            "The sidecar will share the pod's own resources with the application. Raise them by "
+            "the amounts in spec.sidecar.resources, or move them to your container."
+        )
+    elif all(_is_guaranteed(each.get("requests", {}), each.get("limits", {})) for each in amounts):
         draft.warnings.append(
             "The pods lose the QoS class Guaranteed. To keep it, give spec.sidecar.resources equal "
             "requests and limits for cpu and memory."

@@ -339,6 +339,8 @@ GROUP = {"securityContext": {"fsGroup": 1}}
         ([deployment(subdomain="all")], "subdomain all", "name of a Service"),
         ([deployment(hostNetwork=True)], "ports of their node", "Use a Service"),
         ([deployment(dnsPolicy="None")], "dnsPolicy None", "dnsConfig"),
+        ([deployment(resources={"limits": {"memory": "1Gi"}})], "pod's own", "sidecar.resources"),
+        ([deployment(resources={"requests": {"cpu": 1}})], "pod's own", "sidecar.resources"),
         ([deployment(containers=[app(lifecycle={"preStop": {}})])], "preStop", "/wait-for-drain"),
         ([deployment(containers=[app(envFrom=[{}])])], "PORT=8080", "name it in env"),
         ([deployment(containers=[app(env=LABEL)])], "label app", "value orders"),
