@@ -145,17 +145,6 @@ def python_package(package: str, version: str, *more: str, name: str = "") -> Bu
     return Built(version, build)
 
 
-def python_library(name: str, package: str, version: str) -> Built:
-    """Another version of an installed package, as a folder for `sys.path`."""
-
-    def build(home: Path) -> None:
-        run([sys.executable, "-m", "venv", home / "venv"], deadline_s=BUILD_S)
-        options = ["--no-deps", f"--target={home / name}", f"{package}=={version}"]
-        run([home / "venv/bin/pip", "install", *options], deadline_s=BUILD_S)
-
-    return Built(f"{version}-{sys.implementation.cache_tag}", build)
-
-
 def python_requirements(name: str, file: Path) -> Built:
     """The packages of an example's requirements file, as a folder for `PYTHONPATH`."""
 
@@ -319,7 +308,6 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "grpc-go": Built(go_client.version(), go_client.build),
     "pyright": npm_package("pyright", "1.1.414"),
     "schemathesis": python_package("schemathesis", "4.32.5"),
-    "newer-grpcio": python_library("newer-grpcio", "grpcio", "1.86.1"),
     "uwsgi": python_package("uwsgi", "2.0.31"),
     "typescript-tools": npm_folder(ROOT / "sdk" / "typescript"),
     "jest-tools": npm_folder(ROOT / "tests" / "sdks" / "jest"),

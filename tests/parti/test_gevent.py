@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 
 import pytest
 
 from parti.testing import FakeSidecar
 from tests.parti.embedded_programs import address, run
-from tests.programs import program
 
 __all__ = ["address"]  # a fixture
 
@@ -91,15 +89,6 @@ with parti.SyncClient() as client:
 @pytest.mark.parametrize("patched", ["all", "all but threads"])
 async def test_programs_start_beside_an_open_client(address: str, patched: str, count: int) -> None:
     assert await run(GEVENT_PROGRAMS, address, patched, str(count)) == "." * count
-
-
-@pytest.mark.external
-async def test_programs_also_start_with_a_newer_grpcio_than_the_pinned_one(address: str) -> None:
-    """`make dependencies` does the same with the newest one."""
-    folder = str(await asyncio.to_thread(program, "newer-grpcio"))
-    script = f"import sys; sys.path.insert(0, {folder!r}){GEVENT_PROGRAMS}"
-    printed = await run(f"{script}print(sys.modules['grpc'].__file__)", address, "all", "50")
-    assert printed.startswith("." * 50 + folder)
 
 
 GEVENT_COLLECTION = """
