@@ -35,6 +35,7 @@ from tests.support.optional import cannot, require_external
 REQUIRED: Final = "PARTI_PROGRAMS_REQUIRED"
 BUILD_S: Final = 1_200.0
 NEWEST_PYTHON: Final = "3.15.1"  # the newest for which all pinned packages have wheels
+NEWEST_POSTGRES: Final = "18.6"
 BENCH: Final = Path(__file__).with_name("bench") / "go"
 
 

@@ -1,17 +1,21 @@
-"""The egress policy of docs/run/platforms.md opens what the cluster's own policy restricts.
+"""The egress policy and the tested versions of docs/run/platforms.md agree with the code.
 
 `tests/parti_operator/injection/test_meshes.py` runs the page's blocks on meshes.
 """
 
 from __future__ import annotations
 
+import re
+
 import kubernetes_validate
 import pytest
 import yaml
 
 from parti_operator.children import network_policy
+from tests.kube.testbed.layout import KUBERNETES_VERSION
 from tests.manual.pages import ROOT, fenced
 from tests.parti_operator.defaults import cluster_spec
+from tests.programs import NEWEST_POSTGRES, PROGRAMS
 
 
 @pytest.mark.slow
@@ -24,3 +28,22 @@ def test_the_egress_policy_opens_every_port_between_members():
     needed = {port["port"] for rule in own["ingress"] if "from" in rule for port in rule["ports"]}
     assert {port["port"] for port in egress["ports"]} == needed
     assert egress["to"] == [{"podSelector": own["podSelector"]}]
+
+
+@pytest.mark.parametrize(
+    ("server", "version"),
+    [
+        ("Kubernetes", KUBERNETES_VERSION),
+        ("PostgreSQL", NEWEST_POSTGRES.partition(".")[0]),
+        ("NATS", PROGRAMS["nats-server"].version),
+        ("NATS", PROGRAMS["old-nats-server"].version),
+        ("Apache Kafka", PROGRAMS["kafka"].version),
+        ("SeaweedFS", PROGRAMS["weed"].version),
+        ("Azurite", PROGRAMS["azurite"].version),
+        ("Traefik", PROGRAMS["traefik"].version),
+    ],
+)
+def test_the_tested_versions_include_those_that_the_tests_pin(server, version):
+    page = (ROOT / "docs/run/platforms.md").read_text("utf-8")
+    [listed] = re.findall(rf"^\| {server} \| (.*?) \|", page, re.MULTILINE)
+    assert ".".join(version.lstrip("v").split(".")[:2]) in re.findall(r"\d+(?:\.\d+)?", listed)
