@@ -3,7 +3,8 @@
 
 import assert from "node:assert/strict";
 import { EventEmitter } from "node:events";
-import type { IncomingMessage, ServerResponse } from "node:http";
+import { IncomingMessage, type ServerResponse } from "node:http";
+import { Socket } from "node:net";
 import { test } from "node:test";
 import { setImmediate as nextIteration } from "node:timers/promises";
 import { entity, handler } from "../src/index.js";
@@ -25,10 +26,10 @@ let nowMs = 0;
 performance.now = () => nowMs; // a mock would record each of the many calls
 const groups = new Map<string, Group>();
 
-function compute(name: string): void {
+function compute(name: string): number {
   const group = groups.get(name);
   assert.ok(group);
-  group.ran.push((nowMs += group.workMs || EMPTY_MS));
+  return group.ran.push((nowMs += group.workMs || EMPTY_MS));
 }
 
 const listener = handler(
@@ -37,7 +38,7 @@ const listener = handler(
     turns: {
       work: (c) => compute(c.key),
       async *generate(c, count: number) {
-        for (let n = 0; n < count; n++) yield await Promise.resolve(compute(c.key) ?? n);
+        for (let n = 0; n < count; n++) yield await Promise.resolve(compute(c.key));
       },
       async report(c, count: number) {
         for (let n = 0; n < count; n++) await nextIteration(compute(c.key));
@@ -59,10 +60,10 @@ async function post(group: Group, lineCount: number, fields: object): Promise<vo
       return group.answered.push(...text.split("\n").flatMap((each) => (each ? [nowMs] : [])));
     };
     const end = (text: string) => resolve(void write(text));
-    const route = { method: "POST", url: "/parti/turns", headers: {} };
-    const request = Object.assign(new EventEmitter(), route);
+    const route = { method: "POST", url: "/parti/turns" };
+    const request = Object.assign(new IncomingMessage(new Socket()), route);
     const response = Object.assign(new EventEmitter(), { setHeader: () => 0, write, end });
-    listener(request as IncomingMessage, response as unknown as ServerResponse);
+    listener(request, response as unknown as ServerResponse);
     request.emit("data", Buffer.from(lines.join("\n")));
     request.emit("end");
   });
@@ -142,7 +143,8 @@ for (const first of cases) {
   }
 }
 
-const [batches, due] = [SOURCES["batches of calls"], SOURCES["reminders and tells"]];
+const batches = (group: Group) => SOURCES["batches of calls"](group);
+const due = (group: Group) => SOURCES["reminders and tells"](group);
 
 test("the slices of several batches do not grow", async () => {
   const all = ["a", "b", "c"].map((name) => newGroup(name, 20, 1_200));
