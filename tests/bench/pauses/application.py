@@ -2,7 +2,7 @@
 
 Each answer holds the member's name and a number, which is the epoch or an entity's count. Handlers
 of messages append their start to the file `handlers`, which all pods share. The way `load` only
-sends, and appends its numbers of answered calls to the file `answered`.
+sends, and appends its numbers of answered calls to the file `MEMBER.answered`.
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ async def send_load():
             group.create_task(call_repeatedly(client, f"load{number}"))
         while True:
             await asyncio.sleep(0.2)
-            os.write(_opened("answered"), b"%d\n" % answered)
+            os.write(_opened(f"{os.environ['PARTI_NAME']}.answered"), b"%d\n" % answered)
             answered = 0
 
 

@@ -17,6 +17,7 @@ import parti
 from tests.bench.pauses.cluster import APPLICATION, Cluster, Pod
 from tests.bench.pauses.plan import ENTITY_WAYS
 from tests.bench.usage import cpu_s
+from tests.support.waiting import eventually
 
 STEP_S = 0.025  # between two calls of a key, whether or not the first was answered
 ENTITY_STEP_S = 0.1  # each call of an entity waits for the commit of the one before it
@@ -149,6 +150,12 @@ class Load(NamedTuple):
     elections: int
 
 
+def _answered(cluster: Cluster) -> list[int]:
+    """Return how many calls of each pod's load have been answered."""
+    paths = (cluster.folder / f"{pod.name}.answered" for pod in cluster.pods)
+    return [sum(map(int, path.read_text().split())) if path.exists() else 0 for path in paths]
+
+
 async def measure_load(cluster: Cluster, seconds: float) -> Load:
     """Measure the idle sidecars briefly, and then let every pod send as much as it can."""
     sidecars, idle_s = [pod.processes["sidecar"].pid for pod in cluster.pods], min(seconds, 10)
@@ -158,9 +165,11 @@ async def measure_load(cluster: Cluster, seconds: float) -> Load:
     expiries, terms = cluster.expiries(), cluster.terms()
     for pod in cluster.pods:
         pod.spawn("load", *APPLICATION, "load")
+    await eventually(lambda: all(_answered(cluster)), "every pod sends", RECOVERY_S_MAX)
+    answered = sum(_answered(cluster))
     await asyncio.sleep(seconds)
     for pod in cluster.pods:
         assert all(each.poll() is None for each in pod.processes.values()), f"{pod.name} has failed"
-    answered = sum(map(int, (cluster.folder / "answered").read_text().split()))
+    answered = sum(_answered(cluster)) - answered
     expiries, terms = cluster.expiries() - expiries, cluster.terms() - terms
     return Load(millicores, answered / seconds, expiries, terms)
