@@ -141,7 +141,7 @@ async def test_a_server_killed_in_a_request_and_back_in_time_keeps_its_partition
 async def test_the_partitions_of_a_frozen_server_move(tmp_path: Path) -> None:
     server = [program("http-ledger"), tmp_path / "ledger"]
     quick = ("--worker-timeout-ms", "1s", "--worker-grace-ms", "200")
-    async with serving(tmp_path, 2, server, *quick) as harness:
+    async with serving(tmp_path, 2, server, *quick, lease_ms=6_000) as harness:
         partition = (await harness.owned("m2", "m1"))[0]
         harness.pause("m2", Part.WORKER)
         assert (await send(harness, "m1", f"partition={partition}&idempotent")).text == "m1"
