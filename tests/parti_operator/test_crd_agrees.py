@@ -175,7 +175,7 @@ def durations() -> list[tuple[str, Mapping[str, Any]]]:
 
 
 def test_the_schema_has_duration_fields() -> None:
-    assert len(durations()) == 18
+    assert len(durations()) == 19
 
 
 @pytest.mark.parametrize(
