@@ -17,7 +17,6 @@ from tests.process.holders.scenarios import (
     scene_of,
 )
 from tests.released.programs import TODAY
-from tests.support.repetitions import FULL_COUNTS
 from tests.support.sdks import go_worker_app, typescript_app
 
 HERE = Path(__file__).parent
@@ -66,15 +65,12 @@ IN_EVERY_RUN = {
 
 
 def rows():
-    """Yield each holder with each fault. Without `FULL_COUNTS`, the two moments alternate."""
-    for first, (name, holder) in enumerate(HOLDERS.items()):
-        moments = ("backlog", "wait" if holder.is_lock else "move")
-        for turn, fault in enumerate(FAULTS, first):
-            for moment in moments:
-                if (name, fault, moment) in IN_EVERY_RUN:
-                    yield pytest.param(name, fault, moment)
-                elif FULL_COUNTS or moment == moments[turn % 2]:
-                    yield pytest.param(name, fault, moment, marks=pytest.mark.long)
+    """Yield each holder with each fault at each moment. Every row is a distinct case of G1."""
+    for name, holder in HOLDERS.items():
+        for fault in FAULTS:
+            for moment in ("backlog", "wait" if holder.is_lock else "move"):
+                marks = () if (name, fault, moment) in IN_EVERY_RUN else pytest.mark.long
+                yield pytest.param(name, fault, moment, marks=marks)
 
 
 @pytest.mark.process
