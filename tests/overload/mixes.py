@@ -167,14 +167,14 @@ SITUATIONS = (
 )
 
 
-def generated(seed):
+def generated(seed, moved_hot_share=ONE_CREDIT_SHARE):
     """Return a mix of two to four situations, and their names."""
     rng = random.Random(seed)
     mix = Mix(seed, rng.choice(("partition", "key")))
     chosen = sorted(rng.sample(SITUATIONS, rng.randint(2, 4)), key=SITUATIONS.index)
     if mix.concurrency == "key" and {long_calls, moves} <= {*chosen}:
         # A hot key can move to a worker whose spare credits are taken, which is a limit of G8.
-        mix.hot_share = ONE_CREDIT_SHARE
+        mix.hot_share = moved_hot_share
     if {slow_member, slow_reader, large_replies} <= {*chosen}:
         del mix.unused[3][15:]  # with 17 stuck ones, this is G6's limit of 32 slow partitions
     for situation in chosen:

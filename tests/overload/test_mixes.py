@@ -26,6 +26,19 @@ def test_a_generated_mix_harms_no_bystander_and_does_useful_work(seed):
         raise
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("seed", "share"), [(169, 0.9), (189, 0.9), (340, 0.9), (27010200010, 0.85)]
+)
+def test_a_hot_key_that_moves_beside_long_calls_keeps_its_usual_share(seed, share):
+    """New seeds of this kind need only `ONE_CREDIT_SHARE`, which would hide a loss of a third."""
+    mix, names = mixes.generated(seed, moved_hot_share=share)
+    assert ("hot_key" in names, mix.hot_share) == (True, share)
+    assert mix.concurrency == "key"
+    assert {"long_calls", "moves"} <= set(names)
+    mix.run()
+
+
 @pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("situation", "concurrency"),
