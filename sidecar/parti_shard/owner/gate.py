@@ -93,7 +93,7 @@ class Gate:
     def refusal(self, reason: Reason, partition: PartitionId) -> Failure:
         """Return a refusal with the table's state, so that the origin knows when to retry."""
         core, table = self._core, self._core.table
-        text = f"partition {partition} refused by member {core.me}"
+        text = f"partition {partition} refused by member {core.me:016x}"
         if error := self.assignment_failures.error_of(partition):
             text += f"{WORKER_REFUSES}{error}"
         return Failure(

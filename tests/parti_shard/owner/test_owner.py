@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
+from parti_cli.params.members import format_id
 from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason
 from parti_shard.ids import Epoch, SessionId, StreamId
 from parti_shard.limits import RouterLimits
@@ -245,6 +246,13 @@ def test_a_full_intake_is_overloaded(limits: RouterLimits, name: str) -> None:
     assert bench.answers() == {3: "OVERLOADED/NO"}
     assert bench.router.stats.limits_hit == {name: 1}
     assert payloads(bench.delivered()) == [b"a", b"b"]
+
+
+def test_a_refusal_names_its_member_as_the_commands_print_it() -> None:
+    bench = serving(RouterLimits(intake_messages_per_partition=2))
+    bench.arrive(forward(b"a", b"b", b"c", epoch=1, first=1))
+    [failure] = bench.router.take_inbound(INBOUND).failures.values()
+    assert failure.message.endswith(f"member {format_id(ME)}")
 
 
 @pytest.mark.parametrize("ids", [[2, 2], [2, 1], [0]])
