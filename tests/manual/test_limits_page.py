@@ -16,6 +16,7 @@ from parti_host import limits as host
 from parti_kv import limits as kv
 from parti_server.http import events, request_reader, server
 from parti_shard import limits as shard
+from parti_shard.messages.context import LIMITS
 from parti_shard.protocol.kv_frames import COMMAND_BYTES_MAX
 from parti_sidecar.app_api import worker_service
 from parti_sidecar.config.settings import PAYLOAD_BYTES_LIMIT
@@ -39,6 +40,11 @@ def exists(test: str) -> bool:
 def test_each_limit_names_tests_that_exist() -> None:
     assert [row.what for row in ROWS if not row.tests] == []
     assert [test for row in ROWS for test in row.tests if not exists(test)] == []
+
+
+def test_the_page_has_each_name_that_the_routers_errors_and_metrics_use() -> None:
+    page = (ROOT / "docs/reference/limits.md").read_text()
+    assert [name for name in LIMITS if f"`{name}`" not in page] == []
 
 
 EQUAL = {

@@ -6,6 +6,7 @@ from parti import _limits as sdk
 from parti_common.streams.frame_stream import WRITE_STALL_MS
 from parti_http1.connection import HEAD_BYTES_MAX as WORKER_HEAD_BYTES_MAX
 from parti_http1.health import FAILURES_MAX
+from parti_shard.limits import STREAM_WINDOW_BYTES
 from parti_shard.owner.reported_load import AMOUNT_MAX
 from parti_shard.senders import SENDERS_MAX
 from parti_sidecar.app_api import router_service, worker_service
@@ -22,6 +23,7 @@ from tools.limit_tables.rows import (
     ROUTER,
     SIDECAR_TEST,
     TOO_LARGE,
+    named,
     row,
     setting,
     size,
@@ -82,12 +84,14 @@ MESSAGES = (
     ),
     row(
         f"Parked messages of clients that have over {ROUTER.backlog_from:,} unanswered ones",
-        f"{ROUTER.backlog_messages_max:,} or {size(ROUTER.backlog_bytes_max)} in one sidecar",
+        f"{named('backlog_messages_max', ROUTER.backlog_messages_max)} or "
+        f"{named('backlog_bytes_max', size(ROUTER.backlog_bytes_max))} in one sidecar",
         "The three limits above apply to further ones.",
         "parti_shard/member/test_overload.py::test_a_clients_backlog_is_parked_under_its_own_limits",
     ),
     row(
-        f"A client's messages, if they have waited {span(ROUTER.slow_target_ms)} for a partition",
+        "A client's messages, if they have waited "
+        f"{named('slow_target_ms', span(ROUTER.slow_target_ms))} for a partition",
         "15/16 of its limit on messages, bytes or requests",
         f"{OVERLOADED} for the slow key or partition; the rest is kept for others.",
         "parti_shard/member/test_overload.py::"
@@ -95,17 +99,25 @@ MESSAGES = (
     ),
     row(
         "Messages that wait for the worker at their owner",
-        f"{ROUTER.intake_messages_per_partition:,} for a partition; "
-        f"{ROUTER.intake_messages_max:,} or {size(ROUTER.intake_bytes_max)} in all",
+        f"{named('intake_messages_per_partition', ROUTER.intake_messages_per_partition)} per "
+        f"partition; {named('intake_messages_max', ROUTER.intake_messages_max)} or "
+        f"{named('intake_bytes_max', size(ROUTER.intake_bytes_max))} in all",
         OVERLOADED,
         "parti_shard/owner/test_owner.py::test_a_full_intake_is_overloaded",
     ),
     row(
         "Open streamed replies of one sidecar",
-        ROUTER.streamed_replies_max,
+        named("streamed_replies_max", ROUTER.streamed_replies_max),
         OVERLOADED,
         "parti_shard/member/test_streamed_replies.py::"
         "test_streams_beyond_the_limit_are_refused_until_one_ends",
+    ),
+    row(
+        "Chunks of a streamed reply that its caller has not read",
+        named("stream_window_bytes", size(STREAM_WINDOW_BYTES)),
+        "An SDK's handler waits. If a worker sends more anyway, that stream fails.",
+        "parti_shard/member/test_streamed_replies.py::"
+        "test_a_worker_that_ignores_its_window_loses_only_that_stream",
     ),
     row(
         "Streams of SDK clients and workers at one sidecar; a client has one or two",

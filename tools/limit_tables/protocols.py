@@ -20,6 +20,7 @@ from tools.limit_tables.rows import (
     OVERLOADED,
     ROUTER,
     SIDECAR_TEST,
+    named,
     row,
     size,
     span,
@@ -45,20 +46,21 @@ PROTOCOL = (
     ),
     row(
         "Unanswered messages of a stream",
-        f"{ROUTER.client_in_flight_max:,} or {size(ROUTER.client_in_flight_bytes_max)}",
+        f"{named('client_in_flight_max', ROUTER.client_in_flight_max)} or "
+        f"{named('client_in_flight_bytes_max', size(ROUTER.client_in_flight_bytes_max))}",
         OVERLOADED,
         "process/limits/test_bad_input.py::test_more_in_flight_than_allowed_is_refused",
         f"{ORIGIN_TEST}too_many_bytes_in_flight_is_overloaded_until_answers_come",
     ),
     row(
         "Unread answers of a stream",
-        ROUTER.answers_unread_max,
+        named("answers_unread_max", ROUTER.answers_unread_max),
         "The stream ends.",
         f"{ORIGIN_TEST}a_client_that_reads_no_answers_is_cut_off",
     ),
     row(
         "Unread replies of a stream",
-        size(ROUTER.answers_unread_bytes_max),
+        named("answers_unread_bytes_max", size(ROUTER.answers_unread_bytes_max)),
         "An error replaces the reply; the message ran.",
         "parti_shard/origin/test_pace.py::"
         "test_an_answer_without_room_is_dropped_and_reported_as_executed",

@@ -44,6 +44,11 @@ def span(span_ms: float) -> str:
     return f"{span_ms / 1000:,g} s"
 
 
+def named(name: str, value: int | str) -> str:
+    """Return the value of a fixed limit, with the name that errors and metrics give it."""
+    return f"{value:,} (`{name}`)" if isinstance(value, int) else f"{value} (`{name}`)"
+
+
 def setting(name: str, default: str) -> str:
     """Return the value of a limit that a setting changes."""
     return f"`{name}`, by default {default}"
