@@ -10,6 +10,7 @@ spec:
     store:
       secretKeyRef: {name: shop-db, key: url}
     turnTimeout: 8s
+    appGrace: 3s
     sleepAfter: 10m
     rememberCalls: 1h
     repairs: false
