@@ -196,4 +196,5 @@ async def test_forty_keys_with_a_model_each_never_hold_more_than_ten(tmp_path, m
 def test_the_benchmark_prints_its_figures():
     options = ["--cores=2", "--rounds=1", "--seconds=0.2"]
     done = run_python("-m", "tests.bench.embeddings", *options, folder=ROOT)
-    assert "answered within 1 s" in done.stdout, done.stdout + done.stderr
+    sys.stdout.write(done.stdout)
+    assert "answered within 1 s" in done.stdout, done.stderr
