@@ -1,7 +1,7 @@
 """One release with the protections of production, beside events that are not its fault.
 
 From its first pass on, a bad release must have one pod at most. A good one must end, and never
-count as failed. Each case that is left out names its row of "Special cases" in `releases.md`.
+count as failed. Each case that is left out names its row of "Special cases" in `rollouts.md`.
 """
 
 from __future__ import annotations
