@@ -17,20 +17,30 @@ import time
 import parti
 
 PARTITIONS = 256
-HANDLER_S = 0.02  # of CPU, however busy the machine is
-TIMEOUT_S = 20.0
+CALL_S = 0.011  # under the scenario's CPU limit, a call takes about 70 ms
+TIMEOUT_S = 5.0  # below the handover timeout, as the manual advises
 QUIET, BUSY = signal.SIGUSR1, signal.SIGUSR2
-# With its overhead, the higher rate needs just under half a core.
-PER_S = {QUIET: 3, BUSY: 22}
+# The higher rate needs 0.48 cores: more than the scenario's three pods have, and 65 % of five.
+PER_S = {QUIET: 5, BUSY: 44}
 # Consecutive calls go to distant partitions, because a pod may own a run of neighbours.
 _STRIDE = 97
 
 
-async def handle(message):
-    digest, until_s = message.payload, time.thread_time() + HANDLER_S
-    while time.thread_time() < until_s:
-        digest = hashlib.pbkdf2_hmac("sha256", digest, b"salt", 200)
-    return digest
+class Computing:
+    """Computes until the process has used `CALL_S` of CPU since the previous call ended.
+
+    The SDK's own share of that varies with the machine's load.
+    """
+
+    def __init__(self):
+        self._until_s = 0.0
+
+    async def handle(self, message):
+        digest = message.payload
+        self._until_s = max(self._until_s + CALL_S, time.process_time() + CALL_S / 4)
+        while time.process_time() < self._until_s:
+            digest = hashlib.pbkdf2_hmac("sha256", digest, b"salt", 200)
+        return digest
 
 
 async def call(client, partition):
@@ -57,6 +67,6 @@ async def keep_calling():
 
 if __name__ == "__main__":
     if sys.argv[1] == "serve":
-        parti.Worker(handle).run_forever()
+        parti.Worker(Computing().handle).run_forever()
     else:
         asyncio.run(keep_calling())

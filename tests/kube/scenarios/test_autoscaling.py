@@ -24,8 +24,8 @@ pytestmark = [pytest.mark.slow_on_kube, pytest.mark.timeout(1500)]
 PAGE = (DOCS / "run/autoscaling.md").read_text(encoding="utf-8")
 ON_CPU, _, ON_HANDLERS, _ = blocks(DOCS / "run/autoscaling.md", "yaml")
 CALLER = "caller"
-# A few calls that have begun also time out when an overload begins.
-SHED = {"NotExecuted DEADLINE_EXCEEDED", "UnknownOutcome DEADLINE_EXCEEDED"}
+SHED = "NotExecuted DEADLINE_EXCEEDED"
+LATE = "UnknownOutcome DEADLINE_EXCEEDED"  # of a few calls, when an overload begins
 GROWTH_S = 240.0
 PARTITIONS = 128
 DEADLINE_S = 600.0
@@ -150,7 +150,8 @@ def test_the_recipe_on_the_cpu_follows_the_load_through_a_release(
     harness.wait("each pod's share", shares_are_even, GROWTH_S)
     note("grown")
     before = outcomes(kubectl, CALLER)
-    assert set(before) <= {"ok", *SHED}, before
+    assert set(before) <= {"ok", SHED, LATE}, before
+    assert before[LATE] <= 0.02 * before.total(), before
 
     grown, generation = size(), harness.resource()["metadata"]["generation"]
     release(harness, harness.images.app_next)

@@ -55,11 +55,11 @@ def test_a_release_ends_while_replicas_changes_every_20_seconds(harness, record_
         return images == {harness.images.app_next} and not harness.status().get("roll")
 
     with harness.scenario("a release while replicas changes", graceful=True):
-        release(harness, harness.images.app_next)
+        release(harness, harness.images.app_next, minReadySeconds=12)
         harness.wait("the end of the release", has_ended, DEADLINE_S)
         harness.wait_whole(DEADLINE_S)
     record_property("sizes during the release", changes)
-    assert len(changes) > 1, "the release was too quick to meet a scale-down"
+    assert len(changes) > 2, "the release was too quick to meet two scale-downs"
     assert {pod["spec"]["containers"][0]["image"] for pod in harness.pods()} == {
         harness.images.app_next
     }
