@@ -27,6 +27,10 @@ class Loading(msgspec.Struct, frozen=True):
             self.starting & partitions, self.preparing & partitions, self.first_call & partitions
         )
 
+    def without_calls(self) -> Loading:
+        """Return what applies to a frozen worker, at which calls kept arriving after the cause."""
+        return Loading(self.starting, self.preparing)
+
     def joined(self, other: Loading) -> Loading:
         return Loading(
             self.starting | other.starting,

@@ -18,7 +18,7 @@ from parti_shard.owner.loading import Loading
 from parti_shard.owner.memory import ANY_FORMAT
 from parti_sidecar.config.settings import SidecarConfig, WorkerOrder
 from parti_sidecar.http_api.ownership import Ownership
-from parti_sidecar.http_worker.answers import Answer, Verdict
+from parti_sidecar.http_worker.answers import Verdict
 from parti_sidecar.http_worker.calls import Call
 from parti_sidecar.http_worker.load import RequestLoad
 from parti_sidecar.http_worker.pool import Pool
@@ -31,8 +31,7 @@ from parti_sidecar.running.sidecar import RunningSidecar
 TICK_S = 0.05
 # Time for a stopping worker to finish its requests after it has closed its listener.
 FINISH_MS = 5_000
-# How long a load without a response counts as a possible cause of the worker's loss. The health
-# checks take up to 20 s to find a frozen worker.
+# How long a load that broke off counts as a possible cause of the worker's loss.
 SUSPECTED_MS = 30_000
 
 _log = logging.getLogger(__name__)
@@ -69,9 +68,9 @@ class Attachment:
         self._detach_reason = ""
         self._detach_by_ms = 0
         self._is_lost = False
-        # Loads whose requests got no response. The router forgets them before the worker leaves.
-        self._unanswered = Loading()
-        self._unanswered_until_ms = 0
+        # Loads whose requests broke off. The router forgets them before the worker leaves.
+        self._broken = Loading()
+        self._broken_until_ms = 0
 
     async def run(self) -> None:
         """Attach the worker and serve until it is gone or unhealthy, then detach it."""
@@ -114,7 +113,8 @@ class Attachment:
         sidecar.remove_writer(destination_of(WORKER, self._worker))
         lost = loss_of(self._member, self._worker) if self._is_lost else None
         if lost is not None:
-            lost = lost.joined(self._recently_unanswered(now_ms))
+            # Requests that broke off are known by now. Other calls only came after the cause.
+            lost = lost.without_calls().joined(self._recently_broken(now_ms))
         # A server that still accepts connections may only be frozen.
         self._member.router.detach_worker(self._worker, now_ms, may_resume=not self.pool.refused)
         reason = self._detach_reason or "the sidecar is stopping"
@@ -167,8 +167,11 @@ class Attachment:
 
     def _take_answers(self, now_ms: int) -> None:
         ended = self.pool.take_ended()
-        if unanswered := [(call, answer) for call, answer in ended if not answer.status]:
-            self._note_unanswered(unanswered, now_ms)
+        lost = (
+            call for call, answer in ended if not answer.status and answer.verdict is Verdict.LOST
+        )
+        if broken := frozenset(call.owned.partition for call in lost):
+            self._note_broken(broken, now_ms)
         for call, answer in ended:
             self._load.answered(call, answer.cost, now_ms)
             if call.streamed:
@@ -178,20 +181,15 @@ class Attachment:
         for verdict in self._streams.advance(now_ms):
             self._verdicts[verdict] += 1
 
-    def _note_unanswered(self, ended: list[tuple[Call, Answer]], now_ms: int) -> None:
-        """Remember the loads among requests without a response, and report those that broke off."""
-        loading, known = loss_of(self._member, self._worker), self._recently_unanswered(now_ms)
-        failed = [each for each in ended if each[1].verdict in (Verdict.LOST, Verdict.TIMED_OUT)]
-        if loading is None or not failed:
-            return
-        found = known.joined(loading.only(frozenset(call.owned.partition for call, _ in failed)))
-        if found != known:
-            self._unanswered, self._unanswered_until_ms = found, now_ms + SUSPECTED_MS
-            if any(answer.verdict is Verdict.LOST for _, answer in failed):
-                self._sidecar.worker_history.connection_broke(self._config.worker_url, found)
+    def _note_broken(self, partitions: frozenset[int], now_ms: int) -> None:
+        """Remember and report the loads among the partitions whose requests broke off."""
+        loading, known = loss_of(self._member, self._worker), self._recently_broken(now_ms)
+        if loading is not None and (found := known.joined(loading.only(partitions))) != known:
+            self._broken, self._broken_until_ms = found, now_ms + SUSPECTED_MS
+            self._sidecar.worker_history.connection_broke(self._config.worker_url, found)
 
-    def _recently_unanswered(self, now_ms: int) -> Loading:
-        return self._unanswered if now_ms < self._unanswered_until_ms else Loading()
+    def _recently_broken(self, now_ms: int) -> Loading:
+        return self._broken if now_ms < self._broken_until_ms else Loading()
 
     def _report(self, now_ms: int) -> None:
         if not self._schedule.has_input:

@@ -93,7 +93,7 @@ def frozen(harness, table):
         harness.kill_container(harness.pod(PODS[1]), WORKER, "SIGSTOP")
         harness.wait("the condition Degraded", is_reported)
         assert PODS[1] in degraded(harness)["message"]
-        wait_described(harness, rf"WorkerLost .*{PODS[1]} lost its worker: the worker was silent")
+        wait_described(harness, rf"WorkerLost .*{PODS[1]} lost its worker.*the worker was silent")
         harness.wait("its restart", lambda: harness.restarts(PODS[1], WORKER))
     assert "Liveness probe failed" in harness.kubectl("describe", "pod", PODS[1])
     assert restarts(harness) == [1, 1, 0]

@@ -152,7 +152,7 @@ async def test_an_unresponsive_worker_is_detached_until_it_responds(
         await until(lambda: len(rig.app.probes) > bridge.FAILURES_MAX + 1)
         assert (rig.router.stats.workers_lost, rig.router.stats.workers_attached) == (1, 1)
         history = rig.sidecar.worker_history.report()
-        assert (history.lost, list(history.loading)) == (True, [0])
+        assert (history.lost, list(history.loading)) == (True, []), "the call is no load"
         rig.app.health = 501
         await rig.attached(2)
         assert set(rig.app.probes) == {"OPTIONS *"}

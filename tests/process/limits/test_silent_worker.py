@@ -26,3 +26,4 @@ async def test_a_pause_that_is_too_long_names_the_setting(tmp_path, idempotent):
         await harness.wait_log("m1", "the worker was silent with unanswered messages")
         lines = harness.logs().splitlines()
         assert any("worker left" in line and "worker_silence_ms" in line for line in lines)
+        assert not any("in_first_call" in line for line in lines)
