@@ -35,6 +35,7 @@ from tests.support.layout import ROOT
 
 INHERITED = ("PATH", "PYTHONPATH", "HOME", "XDG_CACHE_HOME")  # no proxy, and no setting of parti
 JOB_S_MAX = 3_600
+ENDS_WITH_PARENT = ("setpriv", "--pdeathsig=KILL")  # `unshare` ignores SIGTERM
 
 
 def parse() -> argparse.Namespace:
@@ -73,7 +74,7 @@ def jobs_of(options: argparse.Namespace) -> list[Job]:
 def run_job(job: Job) -> list:
     """Return the job's results. If it fails, keep its logs and return none."""
     folder, title = tempfile.mkdtemp(prefix="pauses-"), job.failure.title if job.failure else "load"
-    command = [*UNSHARE, sys.executable, "-m", "tests.bench.pauses.isolated"]
+    command = [*ENDS_WITH_PARENT, *UNSHARE, sys.executable, "-m", "tests.bench.pauses.isolated"]
     environment = {x: value for x, value in import_path_environment().items() if x in INHERITED}
     environment["PYTHONPATH"] = os.pathsep.join(
         str(Path(path).resolve()) for path in [*environment["PYTHONPATH"].split(os.pathsep), ROOT]
