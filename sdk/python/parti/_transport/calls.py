@@ -136,7 +136,7 @@ def _timeout_for_grpc(timeout_s: float) -> float:
 
 def _date_shift_s() -> float:
     """Return how far `time.time` is ahead of the system's clock; 0 if that cannot be read."""
-    if sys.platform != "linux":
+    if sys.platform != "linux" or not hasattr(time, "clock_gettime"):
         return 0.0
     shift_s = time.time() - time.clock_gettime(_CLOCK_REALTIME_COARSE)
     return shift_s if abs(shift_s) >= _SHIFT_S_MIN else 0.0
