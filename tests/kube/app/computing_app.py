@@ -20,8 +20,9 @@ PARTITIONS = 256
 CALL_S = 0.011  # under the scenario's CPU limit, a call takes about 70 ms
 TIMEOUT_S = 5.0  # below the handover timeout, as the manual advises
 QUIET, BUSY = signal.SIGUSR1, signal.SIGUSR2
-# The higher rate needs 0.48 cores: more than the scenario's three pods have, and 65 % of five.
-PER_S = {QUIET: 5, BUSY: 44}
+# The higher rate needs 0.52 cores. That is more than the scenario's three pods have, 86 % of four,
+# which is well beyond the autoscaler's tolerance, and 69 % of five.
+PER_S = {QUIET: 5, BUSY: 47}
 # Consecutive calls go to distant partitions, because a pod may own a run of neighbours.
 _STRIDE = 97
 

@@ -49,6 +49,7 @@ def _start_adapter(harness, folder):
     kubectl("create", "secret", "tls", "adapter", f"--cert={certificate}", f"--key={key}")
     pod = plain_pod("adapter", harness.images.app, metrics_adapter.__name__, NAME, "/tls")
     pod["spec"]["serviceAccountName"] = "adapter"
+    pod["spec"]["containers"][0]["resources"] = {"requests": {"cpu": "100m"}}  # or it may starve
     pod["spec"]["volumes"] = [{"name": "tls", "secret": {"secretName": "adapter"}}]
     pod["spec"]["containers"][0]["volumeMounts"] = [{"name": "tls", "mountPath": "/tls"}]
     kubectl.apply(pod)

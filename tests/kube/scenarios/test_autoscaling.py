@@ -26,7 +26,7 @@ ON_CPU, _, ON_HANDLERS, _ = blocks(DOCS / "run/autoscaling.md", "yaml")
 CALLER = "caller"
 SHED = "NotExecuted DEADLINE_EXCEEDED"
 LATE = "UnknownOutcome DEADLINE_EXCEEDED"  # of a few calls, when an overload begins
-GROWTH_S = 240.0
+GROWTH_S = 400.0
 PARTITIONS = 128
 DEADLINE_S = 600.0
 SAMPLE_EVERY_S = 3.0
@@ -120,6 +120,7 @@ def cpu_of_apps(harness):
 def test_the_recipe_on_the_cpu_follows_the_load_through_a_release(
     computing, tmp_path, record_property
 ):
+    """Run it on an otherwise idle machine: pods that are starved of CPU report too little load."""
     harness, kubectl, begun_s = computing, computing.kubectl, time.monotonic()
 
     def note(what):
@@ -130,6 +131,11 @@ def test_the_recipe_on_the_cpu_follows_the_load_through_a_release(
 
     def size():
         return harness.resource()["spec"]["replicas"]
+
+    def has_size(is_right):
+        time.sleep(SAMPLE_EVERY_S)
+        print(size(), cpu_of_apps(harness))  # noqa: T201 - shown if the test fails
+        return is_right(size())
 
     def shares_are_even():
         time.sleep(SAMPLE_EVERY_S)
@@ -144,7 +150,7 @@ def test_the_recipe_on_the_cpu_follows_the_load_through_a_release(
     note("quiet")
 
     harness.kill_container(harness.pod(CALLER), CALLER, computing_app.BUSY.name)
-    harness.wait("five pods", lambda: size() >= 5, GROWTH_S)
+    harness.wait("five pods", lambda: has_size(lambda pods: pods >= 5), GROWTH_S)
     note("overloaded")
     harness.wait_whole(DEADLINE_S)
     harness.wait("each pod's share", shares_are_even, GROWTH_S)
@@ -165,7 +171,7 @@ def test_the_recipe_on_the_cpu_follows_the_load_through_a_release(
     harness.kill_container(harness.pod(CALLER), CALLER, computing_app.QUIET.name)
     sooner = {"spec": {"behavior": {"scaleDown": {"stabilizationWindowSeconds": 15}}}}
     kubectl("patch", "hpa", NAME, f"--patch={json.dumps(sooner)}")  # instead of five minutes
-    harness.wait("three pods", lambda: size() == 3, GROWTH_S)
+    harness.wait("three pods", lambda: has_size(lambda pods: pods == 3), GROWTH_S)
     harness.wait_whole(DEADLINE_S)
     note("shrunk")
     assert set(outcomes(kubectl, CALLER) - before) == {"ok"}
