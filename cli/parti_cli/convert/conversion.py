@@ -139,8 +139,15 @@ def _copy_metadata(draft: Draft, source: Source, name: str) -> None:
 def _copy_size(draft: Draft, source: Source) -> None:
     replicas = source.replicas
     draft.cluster["spec"] = {}
-    if not source.autoscalers:  # otherwise each apply would reset the autoscaler's number
-        _write_replicas(draft, source)
+    if "replicas" in source.deployment["spec"]:
+        draft.spec["replicas"] = replicas
+    elif not source.autoscalers:
+        text = (
+            "The Deployment names no number and starts this many. The operator's default is "
+            f"{REPLICAS_DEFAULT}. If an autoscaler sets the number, delete this line before the "
+            "first apply."
+        )
+        draft.write(("spec", "replicas"), replicas, text)
     if not 1 <= replicas <= REPLICAS_MAX:
         draft.refusals.append(
             f"The Deployment has {replicas} replicas. Set a number from 1 to {REPLICAS_MAX}."
@@ -158,23 +165,16 @@ def _copy_size(draft: Draft, source: Source) -> None:
         draft.warnings.append(" ".join(_autoscaler_advice(draft, scaler)))
 
 
-def _write_replicas(draft: Draft, source: Source) -> None:
-    if "replicas" in source.deployment["spec"]:
-        draft.spec["replicas"] = source.replicas
-        return
-    text = (
-        "The Deployment names no number and starts this many. The operator's default is "
-        f"{REPLICAS_DEFAULT}. If an autoscaler sets the number, delete this line before the first "
-        "apply."
-    )
-    draft.write(("spec", "replicas"), source.replicas, text)
-
-
 def _autoscaler_advice(draft: Draft, scaler: Autoscaler) -> Iterator[str]:
     manifest, least, most = scaler
     yield f"The {manifest['kind']} {name_of(manifest)} scales the Deployment."
+    if "replicas" in draft.spec:
+        yield (
+            f"Each apply of this manifest would reset the pods to {draft.spec['replicas']}. To "
+            "prevent that, delete `replicas` before the first one. Deleting it later can shrink "
+            "the cluster, unless you hand it over as docs/run/autoscaling.md describes."
+        )
     yield (
-        "Keep `replicas` out of the manifest, or each apply resets the number of pods. "
         f"Without `replicas`, the cluster starts with {REPLICAS_DEFAULT} pods, so give it enough "
         f"with `kubectl scale particluster {draft.name}` before it gets requests. When the "
         "Deployment is gone, give the autoscaler the scaleTargetRef "

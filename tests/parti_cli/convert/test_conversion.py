@@ -167,9 +167,6 @@ def test_the_templates_rules_follow_the_pods_but_those_for_others_stay():
         ),
         ([deployment(spec={"replicas": None})], "replicas", 1),
         ([deployment(spec={"replicas": None}), SCALER], "replicas", None),
-        ([deployment(spec={"replicas": 12}), SCALER], "replicas", None),
-        ([deployment(spec={"replicas": 12}), KEDA], "replicas", None),
-        ([deployment(spec={"replicas": 12})], "replicas", 12),
         ([deployment(spec={"replicas": None}), KEDA], "replicas", None),
         (
             [deployment(spec={"replicas": None}, volumes=CLAIMED), claim("ReadWriteOnce"), KEDA],
@@ -317,7 +314,8 @@ GROUP = {"securityContext": {"fsGroup": 1}}
         ),
         ([deployment(spec={"strategy": {"canary": {}}})], "strategy.canary", "spec.rollingUpdate"),
         ([deployment(spec={"volumeClaimTemplates": [{}]})], "volumeClaimTemplates", "Copy it"),
-        ([deployment(), SCALER], "resets the number of pods", "Keep `replicas` out"),
+        ([deployment(), SCALER], "reset the pods to 3", "delete `replicas`"),
+        ([deployment(), SCALER], "Deleting it later", "autoscaling.md"),
         ([deployment(spec={"replicas": None}), SCALER], "starts with 3 pods", "kubectl scale"),
         ([deployment(), namespace(**{"istio.io/rev": "1-24"})], "mesh", "parti.dev/mesh: istio"),
         (
@@ -597,7 +595,7 @@ def test_only_selectors_that_reach_the_pods_count(kind, place, spec, count):
     [
         (None, SCALER, "scale particluster orders --replicas=4"),
         (None, KEDA, "parti wait orders"),
-        (5, SCALER, "scale particluster orders --replicas=5"),
+        (5, SCALER, "parti wait orders"),
     ],
 )
 def test_the_steps_reach_the_autoscalers_minimum_before_the_switch(replicas, scaler, first):
