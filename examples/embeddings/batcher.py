@@ -6,6 +6,7 @@ import math
 import time
 from collections import deque
 from collections.abc import Callable, Iterable
+from concurrent.futures import CancelledError
 from typing import Any, NamedTuple
 
 
@@ -23,6 +24,7 @@ class Batcher:
     """Calls `function` in a thread, with the items that have arrived during its previous call.
 
     It rejects new items while `waiting_max` wait, or the oldest has waited `delay_max` seconds.
+    An item that has waited twice that long is rejected instead of computed.
     """
 
     def __init__(
@@ -54,10 +56,14 @@ class Batcher:
             await self._run([self._waiting.popleft() for _ in range(count)])
 
     async def _run(self, batch: list[Call]) -> None:
+        for call in batch:
+            waited = time.monotonic() - call.arrived
+            if waited > 2 * self._delay_max and not call.result.done():
+                call.result.set_exception(BusyError(f"the call waited {waited:.1f} s: retry later"))
         if not (batch := [call for call in batch if not call.result.done()]):
-            return  # all these calls were cancelled
+            return  # all these calls were cancelled or rejected
         try:
-            values = await asyncio.to_thread(self._function, [call.item for call in batch])
+            values = await asyncio.to_thread(self._compute, [call.item for call in batch])
             for call, value in list(zip(batch, values, strict=True)):
                 if not call.result.done():
                     call.result.set_result(value)
@@ -67,3 +73,13 @@ class Batcher:
                     await self._run([call])
             elif not batch[0].result.done():
                 batch[0].result.set_exception(error)
+
+    def _compute(self, items: list[Any]) -> list[Any]:
+        try:
+            return list(self._function(items))
+        except BaseException as error:
+            is_ordinary = isinstance(error, Exception)  # the panic of a Rust library is not
+            if is_ordinary and not isinstance(error, StopIteration | CancelledError):
+                raise
+            # Unchanged, the error would end or block the batcher's task.
+            raise RuntimeError(f"the model raised {error!r}") from error

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import random
 import threading
 from types import SimpleNamespace
@@ -56,6 +57,62 @@ async def test_new_calls_are_rejected_while_the_oldest_has_waited_too_long(monke
         await calls.pop()
     assert await asyncio.gather(*calls) == [0, 20, 30]
     assert await batcher.submit(1) == 2
+
+
+async def test_a_call_that_has_waited_twice_the_delay_is_rejected_and_not_computed(monkeypatch):
+    now_s, batcher = 0, Batcher(model := Doubler(), delay_max=5)
+    monkeypatch.setattr(
+        "examples.embeddings.batcher.time", SimpleNamespace(monotonic=lambda: now_s)
+    )
+    running = asyncio.create_task(batcher.submit(0))
+    await until(lambda: model.batches)
+    calls = []
+    for now_s in (1, 2, 3):
+        calls.append(asyncio.create_task(batcher.submit(now_s)))
+        await asyncio.sleep(0)
+    cancelled, late, in_time = calls
+    cancelled.cancel()
+    now_s = 13
+    model.gate.set()
+    async with asyncio.timeout(DEADLINE_S):
+        with pytest.raises(BusyError, match=r"11\.0 s"):
+            await late
+        assert (await running, await in_time) == (0, 6)
+    assert model.batches == [[0], [3]]
+
+
+class Panic(BaseException):
+    """Like PyO3's `PanicException`, this is no `Exception`."""
+
+
+@pytest.mark.parametrize(
+    "kind",
+    [
+        Panic,
+        SystemExit,
+        KeyboardInterrupt,
+        GeneratorExit,
+        StopIteration,
+        asyncio.CancelledError,
+        concurrent.futures.CancelledError,
+    ],
+)
+@pytest.mark.parametrize("is_lazy", [False, True])
+async def test_an_error_that_asyncio_treats_specially_fails_only_its_own_call(kind, is_lazy):
+    def upper(text):
+        if text == "bad":
+            raise kind
+        return text.upper()
+
+    def predict(texts):
+        return (upper(text) for text in texts) if is_lazy else [upper(text) for text in texts]
+
+    batcher = Batcher(predict)
+    async with asyncio.timeout(DEADLINE_S):
+        calls = map(batcher.submit, ("a", "bad", "b"))
+        first, error, last = await asyncio.gather(*calls, return_exceptions=True)
+        assert (first, last, await batcher.submit("c")) == ("A", "B", "C")
+    assert (type(error), type(error.__cause__)) == (RuntimeError, kind)
 
 
 @pytest.mark.seeded
