@@ -9,6 +9,7 @@ import pytest
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import GATES, Log
 from tests.parti.entities.tapped import Gate
+from tests.parti_host.inspection_helpers import rows
 from tests.support.waiting import until
 
 
@@ -44,14 +45,24 @@ async def interrupt_turn(box):
     await box.sidecar.wait_started(60)
 
 
+async def listed_failure(box):
+    """Return the failures that `parti entities reminders` lists, and whether it names a crash."""
+    [row] = await rows(box, "reminders", "Report")
+    return row["failures"], "killing its worker" in (row["error"] or "")
+
+
 @pytest.mark.slow_cases
 @pytest.mark.parametrize("how", ["tell", "reminder"])
 async def test_work_that_keeps_killing_its_worker_backs_off_and_is_not_lost(how, caplog):
     GATES.clear()
     async with Sandbox(Report, partitions=1) as box:
         await box.entity(Report, "a").order(how)
-        for _ in range(3):
+        for _ in range(2):
+            await GATES["g"].reached.wait()
+            assert await listed_failure(box) == (0, False)  # an attempt that runs is no failure
             await interrupt_turn(box)
+        await interrupt_turn(box)
+        assert await listed_failure(box) == (1, True)
         for quiet_s, until_retry_s in ((13, 17), (57, 63)):
             await box.advance(quiet_s)
             assert not GATES["g"].reached.is_set()
@@ -59,6 +70,7 @@ async def test_work_that_keeps_killing_its_worker_backs_off_and_is_not_lost(how,
             box.worker._calls.scheduler.rescan()
             await interrupt_turn(box)
         assert "Report.add_slowly of 'a' did not finish in 2 attempts" in caplog.text
+        assert await listed_failure(box) == (3, True)
         GATES["g"].open.set()
         await box.advance(480)
         assert await box.entity(Report, "a").read() == ["g"]

@@ -148,6 +148,10 @@ def _fields(saved: Saved, room_bytes: int) -> dict[str, Raw]:
 def _reminder(row: Due) -> dict[str, object]:
     plan: Plan = PLANS.unpack(row.call).unwrapped()
     cron, timezone = plan.method.split("|")[1:] or (None, None)
+    unfinished = max(plan.attempts - 1, 0)  # the latest attempt may still be running
+    error = plan.error or None
+    if unfinished:
+        error = f"may be killing its worker: {unfinished} or more attempts did not finish"
 
     def shown(data: Raw) -> Raw:
         return _shown(data, ARGUMENT_BYTES_MAX, msgpack=plan.msgpack)
@@ -162,8 +166,8 @@ def _reminder(row: Due) -> dict[str, object]:
         "every_ms": plan.every_ms or None,
         "cron": cron,
         "timezone": timezone,
-        "failures": plan.failures,
-        "error": plan.error or None,
+        "failures": plan.failures + unfinished,
+        "error": error,
     }
 
 
