@@ -126,6 +126,8 @@ class Pauses:
         # An undiallable member renews, or leads, until it notices that it gets no answers.
         is_late = self.fault == "undiallable"
         own_us += is_late * S
+        if self.fault == "stalled disk":  # a longer lease also tolerates a longer sync
+            own_us += max(0, LeaseTimes(self.lease_ttl_ms).stall_ms - LeaseTimes().stall_ms) * MS
         # A move needs a leader, and an election can outlast a lease below the default.
         moved_us = own_us if self.led else 2 * UNPAUSED_US
         is_short = self.lease_ttl_ms < LeaseTimes().ttl_ms
