@@ -75,6 +75,7 @@ class Progress:
         "recent_active",
         "sent_commit",
         "state",
+        "was_active",
     )
 
     def __init__(self, next_index: int, inflights: Inflights, *, is_learner: bool) -> None:
@@ -86,6 +87,7 @@ class Progress:
         self.state = ProgressState.PROBE
         self.pending_snapshot = 0  # the index of the snapshot being sent; 0 in other states
         self.recent_active = False  # has responded since the leader's last quorum check
+        self.was_active = False  # the value that this check cleared; Raft itself does not read it
         # No appends are sent while a probe is unanswered, the window is full, or a snapshot has
         # just been sent. A heartbeat response clears it, so a lost message cannot stall the member.
         self.append_paused = False
@@ -100,6 +102,7 @@ class Progress:
         twin.state = self.state
         twin.pending_snapshot = self.pending_snapshot
         twin.recent_active = self.recent_active
+        twin.was_active = self.was_active
         twin.append_paused = self.append_paused
         return twin
 

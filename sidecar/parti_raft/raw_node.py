@@ -185,7 +185,7 @@ class RawNode:
 
     @property
     def silent_ticks(self) -> int:
-        """The number of ticks since this follower last heard from its leader."""
+        """The ticks since a follower last heard from its leader, or a leader checked its quorum."""
         return self._core.election_elapsed
 
     @property

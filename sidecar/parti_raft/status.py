@@ -22,6 +22,7 @@ class ProgressStatus(msgspec.Struct, frozen=True):
     pending_snapshot: int
     inflight_count: int
     inflight_full: bool
+    was_active: bool = False
 
 
 class BasicStatus(msgspec.Struct, frozen=True):
@@ -71,6 +72,7 @@ def progress_status(progress: Progress) -> ProgressStatus:
         state=progress.state,
         is_learner=progress.is_learner,
         recent_active=progress.recent_active,
+        was_active=progress.was_active,
         paused=progress.paused,
         pending_snapshot=progress.pending_snapshot,
         inflight_count=len(progress.inflights),

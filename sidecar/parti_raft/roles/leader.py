@@ -84,6 +84,7 @@ def check_quorum(core: Core) -> None:
         core.become_follower(core.term, NO_MEMBER)
     for member, progress in core.tracker.progress.items():
         if member != core.id:
+            progress.was_active = progress.recent_active
             progress.recent_active = False
 
 

@@ -42,6 +42,9 @@ from parti_shard.state_machine.commands import MemberRecord
 from parti_shard.state_machine.table import Table
 
 CHECK_EVERY_MS = 200
+# For this many ticks after Raft has cleared its marks, the cleared ones still count. Otherwise,
+# with an election timeout as long as the check interval, every check could find them just cleared.
+CLEARED_MARK_TICKS = 3
 LIVE_FOR_MS = 1_500  # A member counts as live for this long after it was last seen active.
 CHANGE_DEADLINE_MS = 10_000  # a change that is neither applied nor dropped by then is forgotten
 
@@ -139,8 +142,10 @@ class Voters:
 
     def _membership(self, now_ms: int) -> Membership:
         status = self._replica.raw.status()
+        is_just_cleared = self._replica.raw.silent_ticks < CLEARED_MARK_TICKS
         for member, progress in status.progress.items():
-            active = progress.recent_active or member == self._replica.member
+            responds = progress.recent_active or (is_just_cleared and progress.was_active)
+            active = responds or member == self._replica.member
             if active and not self._is_stalled(member, progress):
                 self._active_at_ms[member] = now_ms
             self._matched[member] = progress.match_index

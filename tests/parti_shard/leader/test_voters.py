@@ -50,6 +50,25 @@ def voters(harness: Harness) -> set[int]:
     return set(conf(harness).voters)
 
 
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("phase", range(4))
+@pytest.mark.parametrize("election_ticks", [4, 3, 5, 8, 10])
+def test_exactly_the_responding_members_are_live_at_any_phase_of_the_checks(election_ticks, phase):
+    """The manual's election timeout of 200 ms equals the interval of the checks."""
+    limits = ReplicaLimits(election_ticks=election_ticks, heartbeat_ticks=1)
+    harness = grown(B, C, D, limits=limits)
+    harness.run(2_000)
+    leader = harness.up(harness.leader)
+    controller = leader.leadership.voters
+    controller._checked_at_ms += phase * CHECK_EVERY_MS // 4
+    silent = next(member for member in (B, C, D) if member != harness.leader)
+    harness.cut.add(silent)
+    harness.run(LIVE_FOR_MS + 1_000)
+    heard, now_ms = controller._active_at_ms, harness.clock(leader.me)
+    recent = {each for each in heard if now_ms - heard[each] < LIVE_FOR_MS}
+    assert recent == {A, B, C, D} - {silent}
+
+
 def test_members_come_as_learners_and_three_of_them_vote() -> None:
     harness = grown(B)
     harness.run(2_000)
