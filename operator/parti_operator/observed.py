@@ -239,6 +239,7 @@ class SidecarTls:
 class WorkerHistory:
     """How a sidecar's workers have gone away. Times are those of the pod's node; 0 means never."""
 
+    attached: bool = False  # a worker is attached, even if it is stopping and so not ready
     left_unix_ms: int = 0  # 0 also while a worker is attached
     lost: bool = False  # the last worker went away without notice, and none has followed
     frozen: bool = False  # it was dropped for its silence, and has neither woken up nor exited
@@ -265,12 +266,14 @@ class SidecarSeen:
     tls: SidecarTls | None = None  # None if it has no certificate
     database_problem: str = ""  # why its entity worker or host cannot use the database
     lacks_cpu: bool = False
+    has_stuck_handler: bool = False  # one still runs long after its deadline
     failed_check: str = ""  # the name and error of a health check that fails or has not passed yet
     unhealthy: bool = False  # that has lasted, or the member has given up its partitions
     partitions_starting: int = 0  # assigned to its worker, and neither accepted nor refused yet
     # The partitions that its worker has repeatedly failed to accept, even if they have moved away.
     partitions_failed: int = 0
     failure: str = ""  # the worker's error for one of them
+    errors_by_partition: Mapping[int, str] = field(default_factory=dict)  # the newest 100 of them
     # These four cover the 30 s before its application's last answer.
     failing_keys: int | None = None  # None if the sidecar is too old to count
     calls: int = 0

@@ -177,20 +177,22 @@ class Status(_message.Message):
     def __init__(self, cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., name: _Optional[str] = ..., version: _Optional[str] = ..., state: _Optional[str] = ..., raft_role: _Optional[str] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., session: _Optional[int] = ..., lease_remaining_ms: _Optional[int] = ..., worker_attached: _Optional[bool] = ..., partitions: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., partitions_free: _Optional[int] = ..., partitions_revoking: _Optional[int] = ..., parked_messages: _Optional[int] = ..., in_flight_messages: _Optional[int] = ..., policy: _Optional[_Union[Policy, _Mapping]] = ..., mode: _Optional[str] = ..., lease_ttl_ms: _Optional[int] = ..., drained: _Optional[bool] = ..., apply_lag: _Optional[int] = ..., protocol_version: _Optional[int] = ..., config_index: _Optional[int] = ..., incarnation: _Optional[int] = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., level: _Optional[int] = ..., newest_level: _Optional[int] = ..., partitions_unsplit: _Optional[int] = ..., former_partitions: _Optional[_Iterable[int]] = ..., worker_ignores_splits: _Optional[bool] = ..., move_waits_for: _Optional[str] = ..., missing_answer: _Optional[str] = ..., worker_item_sets: _Optional[_Union[_app_pb2.ItemSets, _Mapping]] = ..., troubles: _Optional[_Iterable[_Union[Trouble, _Mapping]]] = ..., database_problem: _Optional[str] = ..., failing_items: _Optional[_Mapping[str, _app_pb2.FailingItems]] = ..., partitions_starting: _Optional[int] = ..., health: _Optional[_Union[Health, _Mapping]] = ..., recent_calls: _Optional[_Union[RecentCalls, _Mapping]] = ..., feeds_connected: _Optional[_Mapping[str, bool]] = ..., entity_versions: _Optional[_Mapping[str, int]] = ..., lacks_cpu: _Optional[bool] = ..., worker_health: _Optional[_Union[WorkerHealth, _Mapping]] = ..., suggested_peer: _Optional[str] = ..., worker_history: _Optional[_Union[WorkerHistory, _Mapping]] = ...) -> None: ...
 
 class WorkerHistory(_message.Message):
-    __slots__ = ("left_unix_ms", "lost", "frozen", "lost_unix_ms", "cause", "loading")
+    __slots__ = ("left_unix_ms", "lost", "frozen", "lost_unix_ms", "cause", "loading", "attached")
     LEFT_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     LOST_FIELD_NUMBER: _ClassVar[int]
     FROZEN_FIELD_NUMBER: _ClassVar[int]
     LOST_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     CAUSE_FIELD_NUMBER: _ClassVar[int]
     LOADING_FIELD_NUMBER: _ClassVar[int]
+    ATTACHED_FIELD_NUMBER: _ClassVar[int]
     left_unix_ms: int
     lost: bool
     frozen: bool
     lost_unix_ms: int
     cause: str
     loading: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, left_unix_ms: _Optional[int] = ..., lost: _Optional[bool] = ..., frozen: _Optional[bool] = ..., lost_unix_ms: _Optional[int] = ..., cause: _Optional[str] = ..., loading: _Optional[_Iterable[int]] = ...) -> None: ...
+    attached: bool
+    def __init__(self, left_unix_ms: _Optional[int] = ..., lost: _Optional[bool] = ..., frozen: _Optional[bool] = ..., lost_unix_ms: _Optional[int] = ..., cause: _Optional[str] = ..., loading: _Optional[_Iterable[int]] = ..., attached: _Optional[bool] = ...) -> None: ...
 
 class WorkerHealth(_message.Message):
     __slots__ = ("check", "problem", "unhealthy", "given_up", "returns_in_ms", "passing_ms", "quick_ms")

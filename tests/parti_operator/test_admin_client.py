@@ -205,6 +205,21 @@ async def test_waiting_moves_are_fetched_only_with_manual_rebalancing(*, rebalan
     assert seen.view.waiting == (() if rebalance else (MoveSeen(3, "orders-0", "orders-1"),))
 
 
+async def test_an_observation_has_the_problems_of_each_worker() -> None:
+    troubled, other = _Admin(_status(8)), _Admin(_status(9))
+    troubled.status.health.problems.add(kind="handler stuck")
+    troubled.status.troubles.add(partition=3, error="corrupt row")
+    troubled.status.worker_history.attached = True
+    other.status.health.problems.add(kind="no leader")
+    async with _serving(troubled, other) as addresses:
+        seen = await _Fixture().sidecars.observe(addresses)
+    assert troubled.asked[0].health
+    assert [
+        (each.has_stuck_handler, each.errors_by_partition, each.worker_history.attached)
+        for each in seen.sidecars.values()
+    ] == [(True, {3: "corrupt row"}, True), (False, {}, False)]
+
+
 async def test_without_a_leader_there_is_no_view() -> None:
     async with _serving(_Admin(_status(8)), _Admin(_status(9))) as addresses:
         seen = await _Fixture().sidecars.observe(addresses)

@@ -46,12 +46,14 @@ class WorkerHistory:
         self.close()
         self._current = worker
         self._report.left_unix_ms, self._report.lost = 0, False
+        self._report.attached = True
         event(_log, "worker attached", worker=name)
 
     def left(self, worker: WorkerId, name: str, reason: str, lost: Loading | None) -> None:
         """Record and log that a worker is gone. `lost` is None unless the worker was lost."""
         if worker == self._current:
             self._report.left_unix_ms, self._report.lost = self._wall_unix_ms(), lost is not None
+            self._report.attached = False
         if lost is None:
             event(_log, "worker left", worker=name, reason=reason)
         else:

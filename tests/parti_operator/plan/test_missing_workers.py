@@ -89,6 +89,15 @@ def test_any_other_pod_gets_only_a_warning_after_two_minutes(history, changes):
     assert [len(events(made, "WorkerMissing")) for made in plans] == [0, 0, 1, 0, 0]
 
 
+def test_a_worker_that_is_stopping_or_has_just_attached_is_not_missing():
+    """The leader calls its member not ready, and its pod has been ready for a day."""
+    attached = without_worker(WorkerHistory(attached=True), OLD)
+    unanswered = replace(attached, sidecars={o: sidecars()[o] for o in ("orders-0", "orders-2")})
+    for seen in (attached, unanswered):
+        [made] = passes(seen, (0,))
+        assert (warned(made), events(made, "WorkerMissing")) == ("", [])
+
+
 def test_a_cluster_whose_pods_never_have_workers_is_only_not_ready():
     seen = counts(without_worker(NEVER, OLD, (0, 1, 2)), free=64)
     for made in passes(seen, (0, 3, 60)):
@@ -122,6 +131,12 @@ def test_an_idle_cluster_shows_a_frozen_worker_within_a_minute():
     assert limits.worker_silence_ms + 2_000 + limits.worker_grace_ms + IDLE_MS < MINUTE_MS
 
 
+def test_a_stuck_handler_gives_a_warning_and_changes_no_condition():
+    [made] = passes(quiet(sidecars=sidecars(pod2={"has_stuck_handler": True})), (0,))
+    assert all(part in warned(made) for part in ("in orders-2:", "PartiHandlerStuck"))
+    assert made.status["conditions"] == plan(quiet(), NOW_MS).status["conditions"]
+
+
 def after_losses(*loads):
     histories = (WorkerHistory(lost_unix_ms=NOW_MS, loading=loading) for loading in loads)
     changes = {f"pod{o}": {"worker_history": each} for o, each in enumerate(histories)}
@@ -134,6 +149,14 @@ def test_a_loss_yields_the_same_event_for_two_minutes_although_the_worker_is_bac
     assert (second, late) == (first, [])
     [text] = first
     assert all(part in text for part in ("orders-0", "loading partition 37", "OOMKilled"))
+
+
+def test_the_second_event_of_one_freeze_reports_the_restart():
+    [frozen] = passes(without_worker(FROZEN, OLD), (0,))
+    [restarted] = passes(without_worker(LOST, RESTARTED), (0,))
+    [first], [second] = events(frozen, "WorkerLost"), events(restarted, "WorkerLost")
+    assert first.startswith("orders-1 lost its worker")
+    assert second.startswith("a container restarted after orders-1 lost its worker")
 
 
 def test_an_earlier_exit_is_not_given_as_the_cause():

@@ -38,7 +38,7 @@ def test_the_next_pod_stays_until_the_updated_one_has_accepted_its_partitions(st
 
 
 def test_a_partition_that_fails_on_every_worker_does_not_stop_the_roll() -> None:
-    failing = {f"pod{o}": {"partitions_failed": 1} for o in range(3)}
+    failing = {f"pod{o}": refusing(3) for o in range(3)}
     made = roll([0, 1], [member(0), drained(1), member(2)], at=1, sidecars=sidecars(**failing))
     assert isinstance(made.replace, EvictPod)
 
@@ -83,6 +83,42 @@ def test_a_refusal_is_reported_after_the_partitions_have_moved_away() -> None:
     degraded = conditions(members=members, sidecars=sidecars(pod2=REFUSES))["Degraded"]
     assert degraded["reason"] == "PartitionsRefused"
     assert "orders-2: its worker refuses partitions: KeyError" in degraded["message"]
+
+
+def refusing(*partitions):
+    errors = {each: f"corrupt row {each}" for each in partitions}
+    return {"partitions_failed": len(errors), "errors_by_partition": errors}
+
+
+@pytest.mark.parametrize(
+    ("refused", "named"),
+    [
+        ([(3,), (3,), (3,)], "partition 3: corrupt row 3"),
+        ([(1, 3), (3,), (2, 3)], "partition 3: corrupt row 3"),
+        ([(5, 3), (3, 5), (3, 5)], "partitions 3, 5: corrupt row 3"),
+        ([(3,), None, (3,)], "partition 3: corrupt row 3"),
+        ([(1,), (2,), (3,)], None),
+        ([(), (), ()], None),
+    ],
+)
+def test_a_partition_that_every_worker_refuses_degrades_the_cluster(refused, named) -> None:
+    """None stands for a pod without a worker."""
+    members = [member(o, ready=each is not None) for o, each in enumerate(refused)]
+    changes = {f"pod{o}": refusing(*each or ()) for o, each in enumerate(refused)}
+    found = conditions(members=members, sidecars=sidecars(**changes))
+    if named is None:
+        assert found == conditions(sidecars=sidecars())
+    else:
+        degraded = found["Degraded"]
+        assert (degraded["status"], degraded["reason"]) == ("True", "PartitionsRefused")
+        assert f"every worker refuses {named}" in degraded["message"]
+        assert found["Ready"]["status"] == "True"
+
+
+def test_a_partition_may_be_served_by_a_pod_whose_sidecar_does_not_answer() -> None:
+    answering = sidecars(pod0=refusing(3), pod1=refusing(3))
+    del answering["orders-2"]
+    assert conditions(sidecars=answering)["Degraded"]["status"] == "False"
 
 
 def test_a_check_that_has_not_passed_yet_delays_the_roll_without_stopping_it() -> None:

@@ -63,6 +63,17 @@ async def test_a_worker_that_wakes_up_finds_its_stream_ended_and_may_attach_agai
         assert not history.is_frozen
 
 
+def test_a_worker_counts_as_attached_until_it_has_left():
+    history = WorkerHistory(lambda: 7)
+    assert not history.report().attached
+    history.attached(1, "old")
+    history.attached(2, "new")
+    history.left(1, "old", "replaced", None)
+    assert history.report().attached
+    history.left(2, "new", "it stopped", None)
+    assert not history.report().attached
+
+
 async def test_a_replaced_worker_says_nothing_about_its_successor():
     async with dropped(socket.AF_UNIX) as (history, theirs):
         history.attached(2, "new")

@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from parti_operator.observed import SidecarSeen
 from parti_operator.plan.model.cluster_state import ClusterState
-from parti_operator.plan.model.pod_problems import LISTED_MAX
+from parti_operator.plan.model.pod_problems import LISTED_MAX, some_of
 
 
 def worker_problem(state: ClusterState, ordinal: int) -> str:
@@ -65,6 +65,21 @@ def refusal(state: ClusterState, ordinal: int) -> str:
     if serves_some and sidecar.partitions_failed <= fewest:
         return ""
     return f"its worker refuses partitions: {sidecar.failure or 'see its log'}"
+
+
+def refused_everywhere(state: ClusterState) -> str:
+    """Return a message that names the partitions which every worker refuses, or "".
+
+    Such a partition counts against no pod, so that a roll can repair it, but its calls fail.
+    """
+    ready = (member for member in state.members.values() if member.ready)
+    sidecars = (state.observed.sidecars.get(member.name) for member in ready)
+    errors = [each.errors_by_partition if each is not None else {} for each in sidecars]
+    common = sorted(set(errors[0]).intersection(*errors)) if errors else []
+    if not common:
+        return ""
+    named = f"partition {common[0]}" if len(common) == 1 else f"partitions {some_of(common)}"
+    return f"every worker refuses {named}: {errors[0][common[0]] or 'see their logs'}"
 
 
 def described(state: ClusterState, problem_of: Callable[[ClusterState, int], str]) -> str:

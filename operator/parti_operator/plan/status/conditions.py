@@ -21,6 +21,7 @@ from parti_operator.plan.model.worker_problems import (
     database_problem,
     described,
     refusal,
+    refused_everywhere,
     unhealthy_worker,
 )
 from parti_operator.plan.rollout.error_hold import recorded_hold
@@ -259,6 +260,7 @@ def _degradations(state: ClusterState, found: Findings) -> list[tuple[str, str]]
         ("DatabaseUnavailable", described(state, database_problem)),
         ("WorkerUnhealthy", described(state, unhealthy_worker)),
         (_PARTITIONS_REFUSED, state.refusal_of_workers or described(state, refusal)),
+        (_PARTITIONS_REFUSED, "" if state.refusal_of_workers else refused_everywhere(state)),
         ("PartitionsDiffer", found.splitting.differs),
         *(("MemberLost", text) for text in found.replacing.lost),
         *((worst.problem.reason, listed(failing)) for worst in failing[:1]),

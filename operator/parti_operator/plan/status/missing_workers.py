@@ -1,7 +1,7 @@
-"""Report the pods that are ready without a worker, and the workers that were lost. Pure.
+"""Report the pods that are ready without a worker, lost workers and stuck handlers. Pure.
 
-Readiness shows neither: a pod stays ready while its worker is frozen, and a crashed container is
-ready again within seconds.
+Readiness shows none of them: a pod stays ready while its worker is frozen, and a crashed container
+is ready again within seconds.
 
 Only a worker that was lost degrades the cluster, and only until its container has restarted. Any
 other pod without a worker may be loading, or may be meant to have none. It gets a warning, so that
@@ -55,7 +55,8 @@ def lost_workers(state: ClusterState) -> str:
 
 def worker_warnings(state: ClusterState) -> list[str]:
     """Return the warnings about workers for `status.warnings`."""
-    return [text for text in (_long_without_worker(state), _common_loads(state)) if text]
+    texts = (_long_without_worker(state), _common_loads(state), _stuck_handlers(state))
+    return [text for text in texts if text]
 
 
 def worker_events(state: ClusterState) -> Iterator[Event]:
@@ -111,10 +112,19 @@ def _long_without_worker(state: ClusterState) -> str:
 
 def _is_overdue(state: ClusterState, pod: PodSeen) -> bool:
     history = _history(state, pod)
-    if history.frozen or _stays_lost(state, pod):
+    if state.sidecar(pod) is None or history.attached or history.frozen or _stays_lost(state, pod):
         return False
     began_ms = max(read_ms(pod.ready_since, state.now_ms), history.left_unix_ms)
     return state.now_ms - began_ms >= CREATING_MS_MAX
+
+
+def _stuck_handlers(state: ClusterState) -> str:
+    """Return a warning about the pods in which a handler runs long after its deadline, or ""."""
+    sidecars = ((pod.name, state.sidecar(pod)) for pod in state.desired_pods)
+    pods = [name for name, sidecar in sidecars if sidecar and sidecar.has_stuck_handler]
+    if not pods:
+        return ""
+    return f"a handler is stuck in {some_of(pods)}: see the runbook PartiHandlerStuck"
 
 
 def _lost_within(state: ClusterState, time_ms: int) -> list[PodSeen]:
@@ -127,8 +137,11 @@ def _lost_within(state: ClusterState, time_ms: int) -> list[PodSeen]:
 def _loss_text(state: ClusterState, pod: PodSeen) -> str:
     history = _history(state, pod)
     loading = f" while it was loading {_partitions(history.loading)}" if history.loading else ""
-    exited = f". Container {pod.last_exit}" if _has_restarted(state, pod) else ""
-    return f"{pod.name} lost its worker{loading}: {history.cause}{exited}; {_RUNBOOK}"
+    loss = f"{pod.name} lost its worker{loading}: {history.cause}"
+    if not _has_restarted(state, pod):
+        return f"{loss}; {_RUNBOOK}"
+    # An earlier pass may have reported this loss, so this Event must not read like another one.
+    return f"a container restarted after {loss}. Container {pod.last_exit}; {_RUNBOOK}"
 
 
 def _common_loads(state: ClusterState) -> str:
