@@ -12,10 +12,14 @@ from parti_cli.kube.kubectl import Kubectl
 from tests.kube.testbed import programs
 from tests.support.optional import cannot
 
-# Prints the file that kubectl would read.
+# Prints the file that kubectl would read. With $OLD, it has no preferences, like kubectl 1.29.
 SHOWING = f"""#!{sys.executable}
-import json, os, pathlib
-path = pathlib.Path(os.environ.get("KUBERC", os.environ["HOME"] + "/.kube/kuberc"))
+import json, os, pathlib, sys
+if sys.argv[1] == "options":
+    sys.exit("" if "OLD" in os.environ else "--kuberc")
+named = sys.argv[1].partition("--kuberc=")[2]
+assert not (named and "OLD" in os.environ), "unknown flag"
+path = pathlib.Path(named or os.environ.get("KUBERC", os.environ["HOME"] + "/.kube/kuberc"))
 print(json.dumps(path.read_bytes().decode("latin-1") if path.exists() else str(path)))
 """
 POLICY = {"credentialPluginPolicy": "Allowlist", "credentialPluginAllowlist": [{"command": "sso"}]}
@@ -68,15 +72,22 @@ def test_defaults_are_removed_and_the_policy_for_credentials_stays(
     assert yaml.safe_load(seen()) == written
 
 
-@pytest.mark.parametrize("text", ["credentialPluginPolicy: DenyAll # kept\n", "defaults: [", "- 1"])
-def test_kubectl_reads_a_file_without_valid_defaults_itself(kuberc, seen, text):
-    kuberc.write_text(text)
+def test_kubectl_reads_an_unreadable_file_itself(kuberc, seen):
+    kuberc.write_text(text := "credentialPluginPolicy: DenyAll\ndefaults: [")
     assert seen() == text
 
 
-def test_disabled_or_absent_preferences_stay_so(kuberc, seen, monkeypatch):
-    assert seen() == str(kuberc)
+def test_an_old_kubectl_gets_no_flag_that_it_lacks(kuberc, seen, monkeypatch):
+    monkeypatch.setenv("OLD", "1")
+    kuberc.write_text(text := yaml.safe_dump(preferences("v1beta1", output="name") | POLICY))
+    assert seen() == text
+
+
+def test_preferences_without_a_policy_are_turned_off(kuberc, seen, monkeypatch):
+    assert seen() == "off"
     kuberc.write_text(yaml.safe_dump(preferences("v1beta1", output="name")))
+    assert seen() == "off"
+    kuberc.write_text(yaml.safe_dump(POLICY))
     monkeypatch.setenv("KUBERC", "off")
     assert seen() == "off"
 
@@ -89,9 +100,10 @@ def real_kubectl(monkeypatch):
 
 
 @pytest.mark.external
+@pytest.mark.parametrize("policy", [{}, POLICY], ids=["no policy", "policy"])
 @pytest.mark.parametrize("version", SPELLINGS)
-def test_the_real_kubectl_applies_no_default(real_kubectl, kuberc, version):
-    kuberc.write_text(yaml.safe_dump(preferences(version, output="json")))
+def test_the_real_kubectl_applies_no_default(real_kubectl, kuberc, version, policy):
+    kuberc.write_text(yaml.safe_dump(preferences(version, output="json") | policy))
     kubectl = Kubectl(kubeconfig="/dev/null", flags=("--server=https://127.0.0.1:1", "--token=x"))
     printed = kubectl.text("create", "namespace", "shop", "--dry-run=client")
     assert printed.startswith("namespace/shop")

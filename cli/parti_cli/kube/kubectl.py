@@ -23,7 +23,7 @@ from typing import IO, Any
 
 from parti_cli import output
 from parti_cli.errors import CannotConnectError, CliError, UsageError
-from parti_cli.kube.preferences import environment_without_defaults
+from parti_cli.kube.preferences import without_defaults
 from parti_cli.kube.prompts import ErrorOutput
 from parti_common.kube.clusters import ADMIN_PORT, APP_PORT
 
@@ -161,8 +161,7 @@ class Kubectl:
         self, arguments: Sequence[str], *, stdout: IO[bytes] | int, stdin: IO[bytes] | None = None
     ) -> Iterator[tuple[subprocess.Popen[bytes], ErrorOutput]]:
         """Start kubectl, and end it afterwards. It shares the terminal's input, for a sign-in."""
-        command = self._command(arguments)
-        with environment_without_defaults() as environment:
+        with without_defaults(self._command(arguments)) as (command, environment):
             process = subprocess.Popen(
                 command, stdin=stdin, stdout=stdout, stderr=subprocess.PIPE, env=environment
             )
