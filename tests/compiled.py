@@ -29,6 +29,10 @@ PLAIN_ONLY = (
     "tests/parti/test_worker_life.py::test_revoke_while_assigning_never_starts",
     "tests/parti_raft/test_exhaustive.py",  # pickles members
     (
+        "tests/parti_sidecar/app_api/test_pauses.py"  # passes mocks as compiled classes
+        "::test_partitions_wait_for_the_lease_unless_the_worker_has_exited"
+    ),
+    (
         "tests/parti_sidecar/rpc/test_http2_conformance.py"  # subclasses `Call`
         "::test_an_interoperability_case_of_grpc_go_passes[custom_metadata]"
     ),
