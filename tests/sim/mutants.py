@@ -138,6 +138,7 @@ def _without_wait(original: Callable[..., None]) -> Callable[..., None]:
         self: LeaseKeeper, now_ms: int, open_sessions: Mapping[SessionId, MemberId]
     ) -> None:
         original(self, now_ms - 10_000, open_sessions)
+        self._ran_at_ms = now_ms  # otherwise those ten seconds would be discounted as a pause
 
     return became_leader
 
