@@ -155,9 +155,9 @@ class Day:
         pods = self.harness.pods.values()
         members = {member.name for member in self.harness.cluster.members.values()}
         highest = max(pod.ordinal for pod in pods if pod.node or pod.name in members)
-        rivals = [pod.name for pod in self.waiting() if pod.ordinal > highest]
+        competing = [pod.name for pod in self.waiting() if pod.ordinal > highest]
         frees_room = any(pod.name == name and pod.node for pod in pods)
-        assert not (frees_room and rivals), f"{rivals} may take the room of {name}"
+        assert not (frees_room and competing), f"{competing} may take the room of {name}"
 
 
 @pytest.mark.slow
