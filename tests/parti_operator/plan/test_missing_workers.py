@@ -131,6 +131,17 @@ def test_an_idle_cluster_shows_a_frozen_worker_within_a_minute():
     assert limits.worker_silence_ms + 2_000 + limits.worker_grace_ms + IDLE_MS < MINUTE_MS
 
 
+@pytest.mark.parametrize("history", [FROZEN, LOST])
+def test_a_frozen_or_lost_worker_holds_up_no_pipeline(history):
+    for made in passes(without_worker(history, OLD), (0, 3, 60)):
+        found = {row["type"]: row["status"] for row in made.status["conditions"]}
+        assert [found[each] for each in ("Degraded", "Reconciling", "Stalled")] == [
+            "True",
+            "False",
+            "False",
+        ]
+
+
 def test_a_stuck_handler_gives_a_warning_and_changes_no_condition():
     [made] = passes(quiet(sidecars=sidecars(pod2={"has_stuck_handler": True})), (0,))
     assert all(part in warned(made) for part in ("in orders-2:", "PartiHandlerStuck"))

@@ -101,24 +101,23 @@ def refusing(*partitions):
         ([(), (), ()], None),
     ],
 )
-def test_a_partition_that_every_worker_refuses_degrades_the_cluster(refused, named) -> None:
+def test_a_partition_that_every_worker_refuses_gives_only_a_warning(refused, named) -> None:
     """None stands for a pod without a worker."""
     members = [member(o, ready=each is not None) for o, each in enumerate(refused)]
     changes = {f"pod{o}": refusing(*each or ()) for o, each in enumerate(refused)}
+    status = plan(observed(members=members, sidecars=sidecars(**changes)), NOW_MS).status
+    warned = [text for text in status.get("warnings", ()) if "every worker" in text]
+    assert warned == ([] if named is None else [f"every worker refuses {named}"])
     found = conditions(members=members, sidecars=sidecars(**changes))
-    if named is None:
+    assert "every worker refuses" not in str(found)
+    if len({len(each or ()) for each in refused}) == 1:  # a pod that refuses more is at fault
         assert found == conditions(sidecars=sidecars())
-    else:
-        degraded = found["Degraded"]
-        assert (degraded["status"], degraded["reason"]) == ("True", "PartitionsRefused")
-        assert f"every worker refuses {named}" in degraded["message"]
-        assert found["Ready"]["status"] == "True"
 
 
 def test_a_partition_may_be_served_by_a_pod_whose_sidecar_does_not_answer() -> None:
     answering = sidecars(pod0=refusing(3), pod1=refusing(3))
     del answering["orders-2"]
-    assert conditions(sidecars=answering)["Degraded"]["status"] == "False"
+    assert "every worker" not in str(plan(observed(sidecars=answering), NOW_MS).status)
 
 
 def test_a_check_that_has_not_passed_yet_delays_the_roll_without_stopping_it() -> None:

@@ -21,7 +21,6 @@ from parti_operator.plan.model.worker_problems import (
     database_problem,
     described,
     refusal,
-    refused_everywhere,
     unhealthy_worker,
 )
 from parti_operator.plan.rollout.error_hold import recorded_hold
@@ -260,12 +259,12 @@ def _degradations(state: ClusterState, found: Findings) -> list[tuple[str, str]]
         ("DatabaseUnavailable", described(state, database_problem)),
         ("WorkerUnhealthy", described(state, unhealthy_worker)),
         (_PARTITIONS_REFUSED, state.refusal_of_workers or described(state, refusal)),
-        (_PARTITIONS_REFUSED, "" if state.refusal_of_workers else refused_everywhere(state)),
         ("PartitionsDiffer", found.splitting.differs),
         *(("MemberLost", text) for text in found.replacing.lost),
         *((worst.problem.reason, listed(failing)) for worst in failing[:1]),
         ("DrainStalled", found.scaling.stalled),
         ("RollStalled", found.rolling.stalled),
+        # These two come last, because `outcome.py` ignores Degraded if it has their reason.
         ("WorkerFrozen", frozen_workers(state)),
         ("WorkerLost", lost_workers(state)),
     )

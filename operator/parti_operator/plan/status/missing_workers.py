@@ -20,6 +20,7 @@ from parti_operator.plan.model.pod_health import workers_exist
 from parti_operator.plan.model.pod_problems import CREATING_MS_MAX, LISTED_MAX, some_of
 from parti_operator.plan.model.timestamps import read_ms
 from parti_operator.plan.model.values import Event
+from parti_operator.plan.model.worker_problems import refused_everywhere
 
 # A container can restart this long before its sidecar finds that an HTTP server has gone.
 NOTICED_WITHIN_MS = 30_000
@@ -55,8 +56,8 @@ def lost_workers(state: ClusterState) -> str:
 
 def worker_warnings(state: ClusterState) -> list[str]:
     """Return the warnings about workers for `status.warnings`."""
-    texts = (_long_without_worker(state), _common_loads(state), _stuck_handlers(state))
-    return [text for text in texts if text]
+    checks = (_long_without_worker, _common_loads, _stuck_handlers, refused_everywhere)
+    return [text for check in checks if (text := check(state))]
 
 
 def worker_events(state: ClusterState) -> Iterator[Event]:
