@@ -16,7 +16,7 @@ from tests.process.ports import claimed_base_port
 from tests.support.clusters import wait_settled
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.alone, pytest.mark.timeout(900)]
 
 # Each item has its own partition, because the items of a partition wait for each other in a move.
 ITEMS = list({parti.partition_of(f"r{n}", 64): f"r{n}" for n in range(1_000)}.values())

@@ -144,6 +144,7 @@ async def test_an_answer_survives_a_reload_and_a_drain_and_a_stopped_one_is_kept
 @pytest.mark.process
 @pytest.mark.external
 @pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.timeout(400)
 async def test_a_deployment_waits_for_an_answer_that_has_no_reader(
     running: Running, monkeypatch: pytest.MonkeyPatch

@@ -85,7 +85,9 @@ with parti.SyncClient() as client:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("count", [50, pytest.param(500, marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "count", [50, pytest.param(500, marks=[pytest.mark.long, pytest.mark.alone])]
+)
 @pytest.mark.parametrize("patched", ["all", "all but threads"])
 async def test_programs_start_beside_an_open_client(address: str, patched: str, count: int) -> None:
     assert await run(GEVENT_PROGRAMS, address, patched, str(count)) == "." * count

@@ -152,6 +152,7 @@ async def test_a_signal_to_the_process_and_one_to_its_group_count_once(later_s, 
     assert answers == [waits]
 
 
+@pytest.mark.alone
 @pytest.mark.parametrize("cause", [pytest.param("loss", marks=pytest.mark.long), "SIGTERM"])
 async def test_a_command_may_start_programs_to_clean_up(rig, cause):
     script = "trap 'sleep 0.3 && touch cleaned; exit 7' TERM; ./child one & wait"

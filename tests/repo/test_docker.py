@@ -18,7 +18,7 @@ from tests.support.docker_engine import docker_engine, unpacked
 from tests.support.layout import ROOT
 from tools.images import image_name
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(2_400)]
+pytestmark = [pytest.mark.long, pytest.mark.alone, pytest.mark.timeout(2_400)]
 
 # This script does for the testbed what kind does for its own cluster.
 KIND = """#!/bin/sh -e

@@ -31,6 +31,7 @@ def test_the_module_and_its_examples_are_linted(module):
 
 
 @pytest.mark.long  # it analyses all of grpc-go first
+@pytest.mark.alone
 @pytest.mark.parametrize("module", [GO_WORKER, GO_NATS], ids=["worker", "nats"])
 def test_the_module_passes_staticcheck(module):
     output([program("staticcheck"), "./..."], module, CGO_ENABLED="0", GOFLAGS="-trimpath")

@@ -11,7 +11,13 @@ from tests.bench.overload.service import Kind
 from tests.bench.overload.situations import KEYS, Trial
 from tests.overload.judge import Call, summary
 
-pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [
+    pytest.mark.process,
+    pytest.mark.external,
+    pytest.mark.long,
+    pytest.mark.alone,
+    pytest.mark.timeout(900),
+]
 
 
 @pytest.mark.parametrize("language", [go, typescript])

@@ -65,6 +65,7 @@ def test_the_manuals_manifests_give_the_measured_settings(number, recipe):
 @pytest.mark.process
 @pytest.mark.external
 @pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.timeout(400)
 @pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="needs root on Linux")
 @pytest.mark.parametrize(

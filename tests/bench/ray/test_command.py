@@ -36,6 +36,7 @@ def test_ray_is_neither_started_nor_imported_beside_a_network(start, tmp_path, m
 @pytest.mark.process
 @pytest.mark.external
 @pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.timeout(400)
 @pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="needs root on Linux")
 def test_a_short_run_of_parti_prints_its_figures(monkeypatch, capfd):

@@ -25,7 +25,13 @@ from tests.process.splitting import cli
 from tests.programs import program
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.process,
+    pytest.mark.external,
+    pytest.mark.long,
+    pytest.mark.alone,
+    pytest.mark.timeout(600),
+]
 
 NGINX = """
 daemon off; pid nginx.pid; error_log error.log;

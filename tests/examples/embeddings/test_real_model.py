@@ -167,6 +167,7 @@ async def test_searches_equal_the_direct_result_through_an_added_drained_and_kil
 
 
 @pytest.mark.long
+@pytest.mark.alone
 async def test_forty_keys_with_a_model_each_never_hold_more_than_ten(tmp_path, monkeypatch):
     files = {code[2:].partition("\n")[0]: code for code in blocks(PAGE, "python")}
     for name in ("model.py", "tenants.py"):
@@ -193,6 +194,7 @@ async def test_forty_keys_with_a_model_each_never_hold_more_than_ten(tmp_path, m
 
 
 @pytest.mark.long
+@pytest.mark.alone
 def test_the_benchmark_prints_its_figures():
     options = ["--cores=2", "--rounds=1", "--seconds=0.2"]
     done = run_python("-m", "tests.bench.embeddings", *options, folder=ROOT)

@@ -46,20 +46,22 @@ def test_each_check_has_a_mistake():
     assert {name for name, _ in MISTAKES.values()} == {check.name for check in CHECKS}
 
 
+def marked_mistakes():
+    for mistake, (check, _) in MISTAKES.items():
+        marks = [] if mistake in GRAVE_MISTAKES else [pytest.mark.long]
+        marks += [pytest.mark.alone] if check == "late-sidecar" else []  # it fails under load
+        yield pytest.param(mistake, marks=marks)
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "mistake",
-    [
-        pytest.param(each, marks=[] if each in GRAVE_MISTAKES else [pytest.mark.long])
-        for each in MISTAKES
-    ],
-)
+@pytest.mark.parametrize("mistake", list(marked_mistakes()))
 def test_a_check_finds_its_mistake(mistake):
     name, _ = MISTAKES[mistake]
     assert_only_failure(report_of(*OPTIONS, "--only", name, *SCRIPTED, mistake), mistake)
 
 
 @pytest.mark.long
+@pytest.mark.alone  # it includes the check `late-sidecar`
 @pytest.mark.parametrize("mistake", MISTAKES if FULL_COUNTS else GRAVE_MISTAKES[:1])
 def test_a_mistake_fails_no_other_check(mistake):
     report = report_of(*OPTIONS, *SCRIPTED, mistake)
@@ -107,6 +109,7 @@ def test_a_worker_that_does_not_count_is_not_blamed_for_a_cache(monkeypatch):
 
 
 @pytest.mark.long
+@pytest.mark.alone  # it includes the check `late-sidecar`
 @pytest.mark.parametrize("habits", HABITS, ids="+".join)
 def test_what_the_protocol_allows_fails_no_check(habits):
     serial = () if "runs-all-at-once" in habits else ("--serial",)

@@ -91,7 +91,9 @@ async def call_until(end, client, model, number):
     ("count", "rate"),
     [
         pytest.param(1_500, 300, marks=pytest.mark.timeout(300)),
-        pytest.param(100_000, 2_000, marks=[pytest.mark.long, pytest.mark.timeout(1_800)]),
+        pytest.param(
+            100_000, 2_000, marks=[pytest.mark.long, pytest.mark.alone, pytest.mark.timeout(1_800)]
+        ),
     ],
 )
 async def test_the_table_equals_the_export_and_a_model(count, rate, tmp_path):

@@ -43,12 +43,14 @@ async def test_short_and_long_logs_are_compared_on_both_databases(postgres: Post
 
 
 @pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.external
 async def test_a_host_takes_over_the_calls_of_a_crashed_one(postgres: Postgres) -> None:
     await takeover.after_a_crash(postgres, 10_000)
 
 
 @pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.external
 @pytest.mark.timeout(900)
 async def test_hosted_entities_are_exact_under_every_fault(postgres: Postgres) -> None:

@@ -39,6 +39,7 @@ async def test_a_killed_gateway_process_is_replaced_under_new_epochs(tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.parametrize("is_moving", [False, True], ids=["idle", "release overdue"])
 async def test_a_stopped_gateway_process_is_killed_before_its_partitions_move(tmp_path, is_moving):
     quick = ("handover_ms=2s", "gateway_finish_ms=1s") if is_moving else ()
@@ -73,6 +74,7 @@ async def test_a_restarted_server_gets_new_epochs_and_a_sender_reaches_it(tmp_pa
 
 
 @pytest.mark.long
+@pytest.mark.alone
 async def test_a_member_that_is_cut_off_closes_its_connections_before_the_next_owner(tmp_path):
     async with gateway_cluster(tmp_path, 3, options=("--save-s", "0.3")) as harness:
         key, _ = await harness.key_at("m3")
@@ -101,6 +103,7 @@ async def test_a_frozen_member_passes_no_byte_when_it_wakes(tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.alone
 async def test_a_leaders_death_and_a_renewed_certificate_close_no_websocket(tmp_path):
     ca = authority()
     tls = folder(tmp_path / "tls", ca)

@@ -28,7 +28,7 @@ from tests.process.limits.memory import MEMORY_BYTES_MAX, cap_memory, peak_bytes
 from tests.support.raw_http2 import connect
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.alone, pytest.mark.timeout(600)]
 
 OVERLOADED = 503, "OVERLOADED", "no"
 SLOW_STREAMS = 1_500  # their windows hold 375 MiB

@@ -29,7 +29,7 @@ from tests.process.harness import WAIT_S
 from tests.process.insisting import insist, shorten_cooldown
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.alone, pytest.mark.timeout(900)]
 
 PARTITIONS = 8
 # One key for each partition after the split, so that every member gets calls.

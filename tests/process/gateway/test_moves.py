@@ -44,6 +44,7 @@ async def test_a_document_is_saved_before_its_next_owner_opens_it(tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.alone
 async def test_without_a_save_time_a_slow_store_has_the_document_open_twice(tmp_path):
     slow_store = ("--save-s", "5")
     async with gateway_cluster(tmp_path, 2, "gateway_save_ms=0", options=slow_store) as harness:

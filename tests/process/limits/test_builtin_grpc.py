@@ -85,6 +85,7 @@ async def test_1024_interleaved_calls_of_1_mb_stay_within_the_recommended_memory
 
 
 @pytest.mark.long
+@pytest.mark.alone
 async def test_a_frozen_worker_and_an_unread_stream_are_given_up(tmp_path):
     hello = app_pb2.Hello(protocol_version=1, credits=1, partition_credits=1)
     with member(tmp_path) as running:

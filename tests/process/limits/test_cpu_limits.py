@@ -19,6 +19,7 @@ from tests.support.waiting import eventually
 pytestmark = [
     pytest.mark.process,
     pytest.mark.long,
+    pytest.mark.alone,
     pytest.mark.timeout(600),
     pytest.mark.skipif(not cpu_root(), reason="needs the right to make cgroups with a CPU limit"),
 ]

@@ -71,6 +71,7 @@ async def test_the_log_and_the_status_name_only_the_fatal_partition(tmp_path, ki
 
 
 @long
+@pytest.mark.alone
 async def test_the_guard_of_the_manual_allows_two_deaths_and_a_retry(tmp_path):
     _, guard, usage = blocks(ROOT / "docs/run/unhealthy-pods.md", "python")
     (tmp_path / "guard.py").write_text(guard)

@@ -20,6 +20,13 @@ pytestmark = MARKS
 
 IN_CI = ("ipv6-dropped", "forgotten-connections", "detour")
 LONG = [name for name in SCENARIOS if name not in IN_CI]
+# Prefixes of the scenarios that saturate the cores or measure time.
+ALONE = ("large-packets", "mtu", "silent-third", "transfers", "zones")
+
+
+def long_case(name):
+    alone = [pytest.mark.alone] if name.startswith(ALONE) else []
+    return pytest.param(name, marks=[pytest.mark.long, *alone])
 
 
 @pytest.fixture
@@ -28,9 +35,7 @@ def programs():
 
 
 @pytest.mark.timeout(SCENARIO_S + 20)
-@pytest.mark.parametrize(
-    "name", [*IN_CI, *(pytest.param(each, marks=pytest.mark.long) for each in LONG)]
-)
+@pytest.mark.parametrize("name", [*IN_CI, *map(long_case, LONG)])
 def test_calls_through_the_sdk_and_the_gateway_survive_the_network(name, programs):
     if SCENARIOS[name].release:
         released(SCENARIOS[name].release)  # builds it while the package index can be reached
@@ -38,6 +43,7 @@ def test_calls_through_the_sdk_and_the_gateway_survive_the_network(name, program
 
 
 @pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.timeout(SCENARIO_S)
 @pytest.mark.usefixtures("programs")
 def test_the_benchmark_of_dead_members_prints_its_ratio():

@@ -35,7 +35,9 @@ PATIENT = ("--lease-ttl-ms=20000", "--move-patience-ms=100")
 PER_S = 100
 
 
-@pytest.fixture(params=["python", "go", pytest.param("go-grpc", marks=pytest.mark.long)])
+@pytest.fixture(
+    params=["python", "go", pytest.param("go-grpc", marks=[pytest.mark.long, pytest.mark.alone])]
+)
 def worker(request):
     """The command of the Go worker, or none for the harness's own."""
     return [] if request.param == "python" else go_twin(grpc_only=request.param == "go-grpc")
@@ -243,6 +245,7 @@ MUTANTS = {
 
 
 @pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.parametrize("mutant", MUTANTS)
 async def test_the_scenarios_notice_a_broken_go_worker(mutant, tmp_path):
     old, new, check = MUTANTS[mutant]

@@ -62,6 +62,7 @@ async def test_a_move_waits_for_an_endless_call_only_until_the_patience_is_over(
 
 
 @pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.timeout(600)
 def test_a_drain_and_a_rolling_restart_cut_off_no_long_call(tmp_path: Path) -> None:
     for step in long_calls.measure(TODAY, tmp_path):

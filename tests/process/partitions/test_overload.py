@@ -27,6 +27,7 @@ async def test_a_cluster_keeps_doing_useful_work(kind, situation):
     assert not trial.misses
 
 
+@pytest.mark.alone
 @pytest.mark.external
 @pytest.mark.parametrize(
     "kind",

@@ -54,6 +54,7 @@ def test_a_short_round_has_all_its_figures(tmp_path: Path) -> None:
 
 @pytest.mark.external
 @pytest.mark.long  # installs Restate, which only the benchmark needs
+@pytest.mark.alone
 def test_entities_are_measured_beside_restate(tmp_path: Path) -> None:
     for name in ("restate-server", "granian", "calls_go"):
         program(name)

@@ -213,6 +213,7 @@ async def test_a_member_that_still_answers_reads_from_memory_gives_up(mode, tmp_
 
 
 @long
+@pytest.mark.alone
 async def test_a_member_that_starts_without_its_database_gets_no_partitions(tmp_path):
     with running_postgres() as postgres:
         async with serving(tmp_path, "function", postgres.url, postgres.port) as running:
@@ -236,6 +237,7 @@ async def stays(harness, before, seconds):
 
 
 @long
+@pytest.mark.alone
 @pytest.mark.parametrize("fault", ["closed", "silent"])
 async def test_an_outage_for_all_moves_nothing(fault, tmp_path):
     with running_postgres() as postgres:
@@ -252,6 +254,7 @@ async def test_an_outage_for_all_moves_nothing(fault, tmp_path):
 
 
 @long
+@pytest.mark.alone
 async def test_a_failover_of_the_database_moves_nothing(tmp_path):
     with running_replicated() as servers:
         async with serving(tmp_path, "entities", servers.fresh_url()) as (harness, load, _):
@@ -264,6 +267,7 @@ async def test_a_failover_of_the_database_moves_nothing(tmp_path):
 
 
 @long
+@pytest.mark.alone
 @pytest.mark.parametrize("of", ["workers", "database"])
 async def test_an_overload_of_all_moves_nothing(of, tmp_path):
     with running_postgres() as postgres:

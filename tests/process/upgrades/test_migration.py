@@ -20,7 +20,13 @@ from tests.process.upgrades.roll_steps import WAIT_S, replace, until
 from tests.released.programs import RELEASE_0_5, TODAY, released
 from tests.support.postgres import running_postgres
 
-pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [
+    pytest.mark.process,
+    pytest.mark.external,
+    pytest.mark.long,
+    pytest.mark.alone,
+    pytest.mark.timeout(900),
+]
 
 # The keys that rest from 0.5 on, and those that a caller of each version keeps calling.
 KEYS = {group: [f"{group}-{number}" for number in range(6)] for group in ("idle", 1, 2, 3)}

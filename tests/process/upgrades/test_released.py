@@ -21,6 +21,7 @@ pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(120
 MEMBERS = ("m3", "m2", "m1")
 
 
+@pytest.mark.alone
 @pytest.mark.parametrize(
     ("version", "level"),
     [

@@ -25,7 +25,13 @@ from tests.process.watching import room_worker
 from tests.process.watching.room_worker import Room
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [
+    pytest.mark.process,
+    pytest.mark.external,
+    pytest.mark.long,
+    pytest.mark.alone,
+    pytest.mark.timeout(900),
+]
 
 WAIT_S = 90
 SETTINGS = ["--election-ms", "2000", "--lease-ttl-ms", "6000"]

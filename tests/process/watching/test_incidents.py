@@ -263,6 +263,7 @@ async def heal(relay: HinderingRelay) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.alone
 async def test_a_detour_is_reported_until_it_ends(on_call: OnCall) -> None:
     async with (
         sending_through_a_relay(on_call) as relay,
