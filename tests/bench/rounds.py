@@ -51,6 +51,10 @@ class Run(NamedTuple):
     title: str = ""
     peer: str = ""  # the title of the only peer to compare it with
 
+    def row(self, in_flight: int) -> str:
+        """Return the name of its figures in the report."""
+        return f"{self.name}, {in_flight} in flight"
+
 
 def alternate(
     plan: Plan,
@@ -68,7 +72,7 @@ def alternate(
     runs, end = [*ours, *peers], time.monotonic() + plan.limit_s
     for count in itertools.count(1):
         ordered = runs if count % 2 else reversed(runs)
-        loads = {x: report.load(f"{x.name}, {in_flight} in flight", x.measure()) for x in ordered}
+        loads = {x: report.load(x.row(in_flight), x.measure()) for x in ordered}
         ratios = [
             report.compare(x.title, in_flight, loads[x], y.title, loads[y], by_rate=by_rate)
             for x, y in itertools.product(ours, peers)
