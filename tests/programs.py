@@ -343,6 +343,7 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
         "@modelcontextprotocol/sdk@1.32.3", "@tus/file-store@2.1.1", "@tus/server@2.4.5"
     ),
     "docker-registry": Packaged("docker-registry"),
+    "delay_link": go_folder(BENCH / "delay_link"),
     "http-load": go_folder(BENCH, "./http_load", "http-load"),
     **{name: Built(version, build) for name, version, build in http_programs.recipes()},
     "nats-server": go_module("github.com/nats-io/nats-server/v2", "v2.15.3"),

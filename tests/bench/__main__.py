@@ -55,7 +55,13 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--only", type=parts, default=every, metavar="PART,...", help=f"of {every}")
     parser.add_argument("--quick", action="store_true", help="only show that everything runs")
     parser.add_argument("--alone", action="store_true", help="only with NATS as a peer")
-    parser.add_argument("--in-flight", type=counts, default=IN_FLIGHT, metavar="COUNT,...")
+    parser.add_argument(
+        "--in-flight",
+        type=counts,
+        default=IN_FLIGHT,
+        metavar="COUNT,...",
+        help="the part `network` always uses 1 and 64",
+    )
     parser.add_argument("--rounds", type=int, default=ROUNDS_MIN, help="the fewest for each row")
     parser.add_argument("--limit", type=float, default=20, help="the most seconds for each row")
     parser.add_argument("--seconds", type=float, default=0.5, help="duration of each run")

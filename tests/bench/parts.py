@@ -11,6 +11,7 @@ import uvloop
 
 from tests.bench import etcd, group, growth, idle, kv, message_path, messages, moves
 from tests.bench.entities import beside_restate
+from tests.bench.network import part as network
 from tests.bench.report import Report
 from tests.bench.rounds import Plan, Run, alternate
 from tests.bench.sides import Side
@@ -121,6 +122,7 @@ def measure_growth(plan: Plan, report: Report) -> None:
 # The parts that need a quiet machine come first.
 PARTS: dict[str, Callable[[Plan, Report], None]] = {
     "messages": messages.measure,
+    "network": network.measure,
     "entities": beside_restate.measure,
     "tls": measure_tls,
     "group": measure_group,

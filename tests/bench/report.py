@@ -72,6 +72,7 @@ class Report:
     cpu_pairs: dict[tuple[str, str], list[tuple[float, float]]] = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
     growth: list[dict[str, float]] = field(default_factory=list)
+    network: list[dict[str, Any]] = field(default_factory=list)  # one entry per round trip
     summaries: list[list[str]] = field(default_factory=list)  # further tables, as lines
     left_out: list[str] = field(default_factory=list)
 
@@ -126,6 +127,7 @@ class Report:
             "loads": loads,
             "ratios": {" / ".join(key): Ratio.of(of).as_dict() for key, of in self.pairs.items()},
             "growth": self.growth,
+            "network": self.network,
             "left_out": self.left_out,
             "warnings": self.warnings,
             **{name: figure.as_dict() for name, figure in self.figures.items()},
