@@ -49,6 +49,7 @@ RUN_BY = {
     "instructions/__main__": "bench/instructions/test_command.py",
     "items": "process/features/test_items.py",
     "long_calls": "process/partitions/test_long_calls.py",
+    "network/plot": "bench/network/test_plot.py",
     "overload/computing": "process/partitions/test_overload.py",
     "pauses/__main__": "bench/pauses/test_command.py",
     "pekko/__main__": "bench/pekko/test_command.py",
