@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,6 +14,7 @@ from parti_sidecar.kv_api import service
 from tests.parti import real_sidecar
 
 pytestmark = pytest.mark.slow_cases
+REAL_TIME = SimpleNamespace(time=time.time)
 
 
 @pytest.fixture(params=[-400, 400], ids=["past", "future"], autouse=True)
@@ -53,6 +55,15 @@ async def test_a_call_still_times_out(sidecar):
         with pytest.raises(NotExecuted) as caught:
             await client.locate(partition=1, timeout=0.05)
     assert caught.value.reason is Reason.DEADLINE_EXCEEDED
+
+
+async def test_timeouts_hold_if_grpc_keeps_the_real_date(sidecar, monkeypatch):
+    monkeypatch.setattr("grpc.aio._utils.time", REAL_TIME)  # as freezegun's ignore=["grpc"] does
+    async with Client(sidecar.address) as client, asyncio.timeout(10):
+        assert (await client.locate(partition=1)).partition == 1
+        await sidecar.stop()
+        with pytest.raises(NotExecuted):
+            await client.locate(partition=1, timeout=0.05)
 
 
 async def test_the_sidecar_gets_the_callers_deadline(monkeypatch):

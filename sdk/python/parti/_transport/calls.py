@@ -135,10 +135,14 @@ def _timeout_for_grpc(timeout_s: float) -> float:
 
 
 def _date_shift_s() -> float:
-    """Return how far `time.time` is ahead of the system's clock; 0 if that cannot be read."""
-    if sys.platform != "linux" or not hasattr(time, "clock_gettime"):
+    """Return how far grpcio's date is ahead of the system's clock; 0 if that cannot be read.
+
+    It asks grpcio's own function, because freezegun's `ignore` can leave grpcio the real date.
+    """
+    deadline_of = getattr(sys.modules.get("grpc.aio._utils"), "_timeout_to_deadline", None)
+    if deadline_of is None or sys.platform != "linux" or not hasattr(time, "clock_gettime"):
         return 0.0
-    shift_s = time.time() - time.clock_gettime(_CLOCK_REALTIME_COARSE)
+    shift_s: float = deadline_of(0) - time.clock_gettime(_CLOCK_REALTIME_COARSE)
     return shift_s if abs(shift_s) >= _SHIFT_S_MIN else 0.0
 
 
