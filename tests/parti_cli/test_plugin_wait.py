@@ -120,6 +120,13 @@ def test_an_upgrade_that_is_not_coming_is_not_awaited(wait, state):
     assert (result.exit_code, polls) == (0, 0), result.output
 
 
+@pytest.mark.parametrize("reason", ["WorkerFrozen", "WorkerLost"])
+def test_a_missing_worker_is_awaited_only_while_partitions_have_no_owner(wait, reason):
+    unowned = objects(Degraded=("True", reason), Ready=("False", "PartitionsUnowned"))
+    result, polls = wait(unowned, objects(Degraded=("True", reason)))
+    assert (result.exit_code, polls) == (0, 1), result.output
+
+
 def test_a_failed_read_of_the_operator_is_no_success(wait):
     result, _ = wait(upgrading(cluster="old") | {"deployments.apps": "connection refused"})
     assert (result.exit_code, "connection refused" in result.stderr) == (1, True)

@@ -16,6 +16,7 @@ from typing import Any
 from parti_cli import output
 from parti_cli.errors import CliError
 from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl, is_ready
+from parti_common.kube.clusters import TOLERATED_REASONS
 
 __all__ = ["wait_for_rollout"]
 
@@ -51,8 +52,9 @@ def _pending(kubectl: Kubectl, name: str) -> str:
         cause = "Degraded" if conditions["Paused"]["status"] != "True" else "Paused"
         raise CliError(f"particluster/{name} is on hold: {_described(conditions[cause])}")
     for kind, wanted in (("Degraded", "False"), ("Progressing", "False"), ("Ready", "True")):
-        if conditions[kind]["status"] != wanted:
-            return _described(conditions[kind])
+        condition = conditions[kind]
+        if condition["status"] != wanted and condition["reason"] not in TOLERATED_REASONS:
+            return _described(condition)
     pods = _pending_pods(kubectl, name, status["selector"], cluster["spec"]["replicas"])
     return pods or _pending_upgrade(kubectl, cluster, conditions.get("UpToDate"))
 

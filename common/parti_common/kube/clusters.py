@@ -30,6 +30,9 @@ OPERATOR: Final = "parti-operator"
 SEND_TO_ANNOTATION: Final = f"{GROUP}/send-to"
 MESH_ANNOTATION: Final = f"{GROUP}/mesh"
 
+# The other pods serve all partitions meanwhile, so these causes of Degraded hold up no pipeline.
+TOLERATED_REASONS: Final = ("WorkerFrozen", "WorkerLost")
+
 SIDECAR_CONTAINER: Final = "parti-sidecar"
 VOLUME_PREFIX: Final = "parti-"
 USER_ID: Final = 65_532  # the image's user, also used as the volume's group

@@ -7,6 +7,7 @@ may resolve itself first gets `timeouts.failure`.
 
 from __future__ import annotations
 
+from parti_common.kube.clusters import TOLERATED_REASONS
 from parti_operator.names import ConditionType
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_health import is_outdated
@@ -18,16 +19,13 @@ CONFLICT_MS = (
     30_000  # time for Helm or the garbage collector to delete an object that is in the way
 )
 
-# The other pods serve all partitions meanwhile, so these causes of Degraded hold up no pipeline.
-_TOLERATED = ("WorkerFrozen", "WorkerLost")
-
 _Cause = tuple[str, str]  # a reason and a message
 
 
 def outcome(state: ClusterState, found: Findings, others: list[Condition]) -> list[Condition]:
     """Return Reconciling and Stalled, given the other conditions."""
     known = {condition.type: condition for condition in others}
-    if known[ConditionType.DEGRADED].reason in _TOLERATED:
+    if known[ConditionType.DEGRADED].reason in TOLERATED_REASONS:
         known[ConditionType.DEGRADED] = Condition(ConditionType.DEGRADED, "False", "AsExpected")
     if failure := _failure(state, found, known[ConditionType.DEGRADED]):
         return stalled(*failure)
