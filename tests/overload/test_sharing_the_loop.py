@@ -182,8 +182,11 @@ def test_neither_starves_the_other(first, first_ms, second, second_ms):
     meanwhile_s = [at_s, *(each for each in ended_s if at_s < each < end_s)]
     meanwhile_s += [end_s] if ended_s[-1] >= end_s else []
     assert all(later - earlier < 1 for earlier, later in itertools.pairwise(meanwhile_s))
+    # Each of these streams gets a slice after each call. In release 0.12, an answer waits 2.4 s.
+    is_slowest = (first, first_ms, second, second_ms) == ("shared_streams", 100, "calls", 100)
     for group, answers_s in worker.answered.items():
-        assert max(map(operator.sub, answers_s, worker.ran[group])) < 1.1, "answers wait too long"
+        waited_s = max(map(operator.sub, answers_s, worker.ran[group]))
+        assert waited_s < (1.6 if is_slowest else 1.1), "answers wait too long"
 
 
 @pytest.mark.parametrize("work_ms", WORK_MS)
@@ -197,11 +200,11 @@ def test_pauses_take_no_time_if_nothing_else_waits(kind, work_ms):
     assert run(scenario) == pytest.approx(30 * work_ms / 1000, abs=0.03)
 
 
-async def beside_busy_task(work):
+async def beside_busy_task(work, step_ms=0.25):
     """Await the work while another task takes some time in every iteration of the loop."""
     task = asyncio.create_task(work)
     while not task.done():
-        compute("busy", 0.25)
+        compute("busy", step_ms)
         await asyncio.sleep(0)
     await task
 
@@ -224,6 +227,23 @@ def test_streams_that_wait_between_their_chunks_do_not_pause():
         return worker.ran["relay"]
 
     assert max(b - a for a, b in itertools.pairwise(run(scenario))) < 0.04
+
+
+def test_a_task_with_long_steps_does_not_starve_many_streams():
+    """Release 0.12 needs 22 s. Streams that queue for their pauses exceed the turn timeout."""
+
+    async def scenario(worker):
+        async def read(key):
+            return [n async for n in worker.tenant(key).generate("streams", 50, 40)]
+
+        async def read_all():
+            await asyncio.gather(*(read(str(n)) for n in range(8)))
+
+        await beside_busy_task(read_all(), step_ms=100)
+        return worker.ran["streams"]
+
+    ran_s = run(scenario)
+    assert ran_s[-1] - ran_s[0] < 30
 
 
 @pytest.mark.parametrize("attempts", [0, 1])

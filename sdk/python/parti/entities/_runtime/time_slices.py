@@ -24,19 +24,21 @@ T = TypeVar("T")
 
 
 class Pauses:
-    """The pauses of one worker. They run one at a time, so that no other slice uses one up."""
+    """The pauses of one worker. The time of slices does not count, so no slice uses a pause up.
+
+    Pauses overlap. In a queue, each stream would wait for a step of a long turn per other stream.
+    """
 
     def __init__(self) -> None:
-        self._lock = asyncio.Lock()
+        self.sliced_ms = 0  # the time of all slices
 
     async def pause(self) -> None:
         """Leave the event loop to other tasks."""
-        async with self._lock:
-            until_ms = boottime_ms() + limits.BATCH_MS_MAX
-            for _ in range(limits.BATCH_ITEMS_MAX):
-                await asyncio.sleep(0)
-                if boottime_ms() >= until_ms:
-                    break
+        until_ms = boottime_ms() - self.sliced_ms + limits.BATCH_MS_MAX
+        for _ in range(limits.BATCH_ITEMS_MAX):
+            await asyncio.sleep(0)
+            if boottime_ms() - self.sliced_ms >= until_ms:
+                break
 
 
 class TimeSlice:
@@ -85,6 +87,7 @@ class TimeSlice:
     def _count(self, took_ms: int) -> None:
         self._steps += 1
         self._used_ms += took_ms
+        self._pauses.sliced_ms += took_ms
         if self._used_ms >= limits.BATCH_MS_MAX:
             self.is_over = True
         elif self._steps >= limits.BATCH_ITEMS_MAX:
