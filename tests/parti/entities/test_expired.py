@@ -1,4 +1,4 @@
-"""A record that was saved in its plain form still loads, whatever its validator now raises."""
+"""A record that was saved in its plain form still loads if its validator now rejects it."""
 
 import itertools
 
@@ -10,7 +10,7 @@ from parti.entities._model.values.plain import pack
 from parti.entities.testing import Sandbox
 from tests.parti.entities.validated import book
 
-ERRORS = ("Refused", "ValueError", "TypeError", "AssertionError", "KeyError", "RuntimeError")
+ERRORS = ("Refused", "ValueError")
 MORE = """
 class Ticket(pydantic.BaseModel):
     x: int
@@ -40,8 +40,7 @@ SUBJECTS = {
     "with an attribute": ("Labelled", "Labelled(x=7)", ""),
 }
 CASES = [
-    *itertools.product(SUBJECTS, ("dataclass", "model"), ERRORS[:3]),
-    *itertools.product(["record"], ("dataclass", "model"), ERRORS[3:]),
+    *itertools.product(SUBJECTS, ("dataclass", "model"), ERRORS),
     *itertools.product(["record"], ["attrs"], ERRORS),
 ]
 
@@ -68,6 +67,43 @@ async def test_an_expired_record_loads_and_an_invalid_edit_is_rejected(subject, 
             assert await one.saved() == [expected] * 3
             await one.run("self.rows.clear()")
             assert await one.saved() == [expected] * 2
+
+
+PRICED = """
+def priced(record):
+    record._price = 2 * check(Deposit(x=record.x)).x
+    return record
+@dataclass
+class PostInit:
+    x: int
+    _price = 0
+    def __post_init__(self): priced(self)
+class Model(pydantic.BaseModel):
+    x: int
+    _price: int = 0
+class ModelPostInit(Model):
+    def model_post_init(self, _): priced(self)
+class Validator(Model):
+    @pydantic.model_validator(mode="after")
+    def _priced(self): return priced(self)
+"""
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("error", ["OSError", "KeyError", "RuntimeError"])
+@pytest.mark.parametrize("hook", ["PostInit", "ModelPostInit", "Validator"])
+async def test_a_hook_that_fails_for_a_while_leaves_no_incomplete_record(hook, error):
+    with book(hook, "dataclass", error, more=PRICED) as module:
+        async with Sandbox(module.Book, partitions=1) as box:
+            one = box.entity(module.Book, "a")
+            await one.run(f"self.rows['a'] = {hook}(x=7)")
+            module.EXPIRED.append(7)
+            await box.restart()
+            with pytest.raises(parti.PartiError, match="refused"):
+                await one.run("self.got = str(self.rows['a']._price)")
+            module.EXPIRED.clear()
+            await one.run("self.got = str(self.rows['a']._price)")
+            assert (await one.saved())[-1] == "14"
 
 
 MIXED = """
