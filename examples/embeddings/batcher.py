@@ -5,7 +5,7 @@ import contextvars
 import math
 import time
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import CancelledError
 from typing import Any, NamedTuple
 
@@ -18,6 +18,16 @@ class Call(NamedTuple):
     item: Any
     result: asyncio.Future[Any]
     arrived: float
+
+
+def one_per_input(results: Iterable[Any], count: int) -> list[Any]:
+    """Return the model's results as a list, or raise unless there is one for each input."""
+    remedy = "return a list with one result per input"
+    if isinstance(results, Mapping):  # its keys would be taken for the results
+        raise TypeError(f"the model returned a {type(results).__name__}: {remedy}")
+    if len(values := list(results)) != count:
+        raise ValueError(f"the model returned {len(values)} results instead of {count}: {remedy}")
+    return values
 
 
 class Batcher:
@@ -64,7 +74,7 @@ class Batcher:
             return  # all these calls were cancelled or rejected
         try:
             values = await asyncio.to_thread(self._compute, [call.item for call in batch])
-            for call, value in list(zip(batch, values, strict=True)):
+            for call, value in zip(batch, values, strict=True):
                 if not call.result.done():
                     call.result.set_result(value)
         except Exception as error:  # noqa: BLE001 - the caller gets it
@@ -76,7 +86,7 @@ class Batcher:
 
     def _compute(self, items: list[Any]) -> list[Any]:
         try:
-            return list(self._function(items))
+            return one_per_input(self._function(items), len(items))
         except BaseException as error:
             is_ordinary = isinstance(error, Exception)  # the panic of a Rust library is not
             if is_ordinary and not isinstance(error, StopIteration | CancelledError):

@@ -135,3 +135,21 @@ async def test_a_missing_result_gives_no_call_the_result_of_another():
     batcher = Batcher(lambda items: [item for item in items if item])
     first, second = await asyncio.gather(*map(batcher.submit, ("", "b")), return_exceptions=True)
     assert (type(first), second) == (ValueError, "b")
+
+
+@pytest.mark.parametrize(
+    ("results", "kind", "cause"),
+    [
+        ({"label": ["spam"]}, TypeError, "returned a dict"),
+        ([], ValueError, "0 results instead of 1"),
+        ([1, 2], ValueError, "2 results instead of 1"),
+    ],
+)
+async def test_results_that_do_not_match_the_inputs_are_named(results, kind, cause):
+    with pytest.raises(kind, match=cause):
+        await Batcher(lambda _: results).submit("a")
+
+
+async def test_each_result_may_be_a_dict():
+    batcher = Batcher(lambda items: [{"label": item} for item in items])
+    assert await batcher.submit("a") == {"label": "a"}
