@@ -119,6 +119,7 @@ def store(stack: ExitStack, seconds: float) -> Loads:
     return {
         "a lone put": leader.runner(kv.measure, kv.put, 1, seconds),
         "puts, 512 in flight *": leader.runner(kv.measure, kv.put, 512, seconds),
+        "a lone get": leader.runner(kv.measure, kv.get, 1, seconds),
         "gets, 64 in flight": leader.runner(kv.measure, kv.get, 64, seconds),
     }
 

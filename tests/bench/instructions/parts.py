@@ -6,6 +6,7 @@ with the median count is used, which leaves out garbage collections.
 Valgrind slows a process about a hundredfold, so an entity worker would end its time slices and
 batches early, and would rescan its database after every few calls. In both versions, that worker's
 lease clock, its periodic work and its switching between threads are therefore slowed as much.
+For the same reason, the voters' commit notices wait longer for the next put.
 """
 
 from __future__ import annotations
@@ -36,6 +37,23 @@ QUIET = (
     *("--lease-ttl-ms", "600000", "--worker-silence-ms", HOUR_MS, "--parked-age-ms-max", HOUR_MS),
     *("--level-after-ms", "0"),
 )
+# The voters do their periodic work at a fifth of the default pace.
+VOTERS_SECOND_S = 5.0
+VOTERS_PACE = (
+    *("--tick-ms", "250", "--heartbeat-ms", "500", "--election-ms", "20000"),
+    *("--lease-ttl-ms", "10000", "--level-after-ms", "0"),
+)
+SLOW_TIMERS = """
+from parti_shard.leader import voters
+from parti_sidecar.driver import engine
+from parti_sidecar.metrics import loop_lag
+from parti_sidecar.storage import writer
+engine.NOTICE_WAIT_MS *= 100
+loop_lag.LOOP_PROBE_EVERY_MS *= 5
+writer.IDLE_PERIOD_MS *= 5
+voters.CHECK_EVERY_MS *= 5
+voters.LIVE_FOR_MS *= 5
+"""
 # Ids are random, and one above 2**62 costs compiled code a little more. So each gets a fixed one.
 FIXED_IDS = """
 import runpy, sys, parti_sidecar.process.open_data_dir as disk
@@ -60,6 +78,7 @@ class Load(NamedTuple):
 
     run: Callable[[int], None]
     weight: int = 1
+    idle_s: float = 0.0  # if set, the result is the idle work of this many seconds
 
 
 Started = tuple[dict[str, int], dict[str, Load]]  # the counted processes by role, and the loads
@@ -96,7 +115,6 @@ class Launcher:
         ]
         child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
         self.stack.callback(self.stack.enter_context(child).kill)
-        wait_settled(cluster, timeout_s=WAIT_S)
 
         def run(trips: int) -> None:
             child.stdin.write(b"%d\n" % trips)
@@ -133,6 +151,7 @@ def python(launcher: Launcher) -> Started:
     worker = [*launcher.counted, "-m", "tests.bench.echo_worker"]
     cluster = launcher.cluster(launcher.python, worker=worker)
     pid, run = launcher.sender(launcher.counted, "messages", cluster)
+    wait_settled(cluster, timeout_s=WAIT_S)
     run(512)
     pids = {"sender": pid, "worker": cluster.member("m1").worker.pid}
     return pids, {"a lone message in Python": Load(run)}
@@ -143,13 +162,31 @@ def entities(launcher: Launcher) -> Started:
     worker = [*launcher.counted, "-c", SLOW_CLOCK, "entities", url]
     cluster = launcher.cluster(launcher.counted, worker=worker)
     _, run = launcher.sender(launcher.python, "entities", cluster)
+    wait_settled(cluster, timeout_s=WAIT_S)
     run(32)  # SQLite has prepared its statements
     member = cluster.member("m1")
     pids = {"sidecar": member.sidecar.pid, "worker": member.worker.pid}
     return pids, {"64 entity calls at once": Load(run, 32)}
 
 
-PARTS = {part.__name__: part for part in (sidecars, tls, python, entities)}
+def voters(launcher: Launcher) -> Started:
+    command = [*launcher.counted, "-c", SLOW_TIMERS + FIXED_IDS]
+    cluster = DevCluster(launcher.folder / "cluster", sidecar_command=command)
+    launcher.stack.enter_context(cluster)
+    cluster.up(3, partitions=PARTITIONS, sidecar_arguments=VOTERS_PACE, timeout_s=3 * WAIT_S)
+    (_, put), (_, get) = (launcher.sender(launcher.python, x, cluster) for x in ("puts", "gets"))
+    put(256)  # indexes are no longer small
+    roles = {"leader": "m1", "follower": "m2", "other follower": "m3"}
+    found = [cluster.status(name).raft_role for name in roles.values()]
+    assert found == ["leader", "follower", "follower"], found
+    return {role: cluster.member(name).sidecar.pid for role, name in roles.items()}, {
+        "a single put": Load(put, 4),
+        "a single get": Load(get, 2),
+        "an idle second": Load(time.sleep, 32, VOTERS_SECOND_S),
+    }
+
+
+PARTS = {part.__name__: part for part in (sidecars, tls, python, entities, voters)}
 Window = tuple[str, float]  # a dump, and the seconds that it covers
 
 
@@ -176,12 +213,18 @@ def count(part: str, build: Path, lone_trips: int) -> dict[str, dict[str, Costs]
             busy[name] = [window(load.run, trips[name]) for _ in range(WINDOWS)]
         idle = [window(time.sleep, IDLE_S) for _ in range(2)]
     rates = {role: _lowest_rates([x[role] for x in idle]) for role in pids}
-    return {
-        name: {
-            role: _per_trip([x[role] for x in windows], rates[role], trips[name]) for role in pids
-        }
-        for name, windows in busy.items()
-    }
+
+    def costs(name: str, role: str) -> Costs:
+        windows, idle_s = [x[role] for x in busy[name]], loads[name].idle_s
+        return _during(windows, idle_s) if idle_s else _per_trip(windows, rates[role], trips[name])
+
+    return {name: {role: costs(name, role) for role in pids} for name in loads}
+
+
+def _during(windows: list[Window], duration_s: float) -> Costs:
+    share = duration_s / sum(seconds for _, seconds in windows)
+    costs = sum((costs_in(dump) for dump, _ in windows), Counter())
+    return Counter({key: cost * share for key, cost in costs.items()})
 
 
 def _lowest_rates(windows: list[Window]) -> Costs:

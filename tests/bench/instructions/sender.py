@@ -10,6 +10,7 @@ import uvloop
 import parti
 
 PAYLOAD = b"x" * 256
+VALUE = b"x" * 64
 KEYS = [f"key-{number}" for number in range(64)]
 TIMEOUT_S = 180.0
 
@@ -31,8 +32,18 @@ async def entity_calls(client: parti.Client, trips: int) -> None:
         assert len(set(await asyncio.gather(*calls))) == 1
 
 
+async def puts(client: parti.Client, trips: int) -> None:
+    for _ in range(trips):
+        await client.kv.put(KEYS[0], VALUE, timeout=TIMEOUT_S)
+
+
+async def gets(client: parti.Client, trips: int) -> None:
+    for _ in range(trips):
+        assert (await client.kv.get(KEYS[0], timeout=TIMEOUT_S)).value == VALUE
+
+
 async def serve(kind: str, address: str) -> None:
-    work = {"messages": messages, "entities": entity_calls}[kind]
+    work = {"messages": messages, "entities": entity_calls, "puts": puts, "gets": gets}[kind]
     async with parti.Client(address) as client:
         await client.ready(timeout=TIMEOUT_S)
         while line := await asyncio.to_thread(sys.stdin.readline):

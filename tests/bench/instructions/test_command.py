@@ -38,9 +38,10 @@ def test_a_routine_of_the_interpreter_is_charged_once_to_the_function_that_calle
 
 
 @pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.process
 @pytest.mark.external
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(1500)
 def test_added_work_shows_only_in_the_loads_that_do_it(tmp_path, monkeypatch, capsys):
     program("valgrind")
     builds = [shutil.copytree(ROOT / "sidecar", tmp_path / name) for name in ("before", "after")]
@@ -52,4 +53,6 @@ def test_added_work_shows_only_in_the_loads_that_do_it(tmp_path, monkeypatch, ca
     ratios = dict(re.findall(r"\| ([^|\n]+) \|.* (\d+\.\d\d) \|", capsys.readouterr().out))
     assert float(ratios.pop("a lone message in Python")) == pytest.approx(1, abs=0.1)
     assert float(ratios.pop("64 entity calls at once")) > 0.9
+    assert float(ratios.pop("an idle second")) > 0.9
+    assert min(float(ratios.pop(f"a single {x}")) for x in ("put", "get")) > 1.2
     assert [float(each) > 1.5 for each in ratios.values()] == [True] * 5, ratios
