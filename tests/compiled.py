@@ -28,6 +28,11 @@ PLAIN_ONLY = (
     "tests/parti/test_sidecar_streams.py::test_the_end_is_told_and_the_words_of_a_bug_are_not",
     "tests/parti/test_worker_life.py::test_revoke_while_assigning_never_starts",
     "tests/parti_raft/test_exhaustive.py",  # pickles members
+    *(  # these subclass the classes of leases
+        "tests/parti_shard/leader/test_coordinator_simulation.py"
+        f"::test_without_a_guard_two_members_admit[{case}]"
+        for case in ("new-leader-does-not-wait", "applied-index-ignored")
+    ),
     (
         "tests/parti_sidecar/app_api/test_pauses.py"  # passes mocks as compiled classes
         "::test_partitions_wait_for_the_lease_unless_the_worker_has_exited"

@@ -19,7 +19,7 @@ from parti_raft.codec import decode_message, encode_message
 from parti_raft.replica.values import PersistJob, ReplicaLimits
 from parti_raft.types import ConfState, HardState, LogIndex, Message, Snapshot, Term
 from parti_shard.ids import MemberId, PartitionId, SessionId, StreamId, WorkerId
-from parti_shard.leases.own_session import Profile
+from parti_shard.leases.profile import Profile
 from parti_shard.member.effects import Effects
 from parti_shard.member.member import Member
 from parti_shard.member.settings import MemberSettings

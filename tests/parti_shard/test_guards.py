@@ -6,7 +6,7 @@ import pytest
 
 from parti_shard.ids import NO_SESSION, LogIndex
 from parti_shard.kv import access
-from parti_shard.kv.access import KvReadTag
+from parti_shard.kv.tags import KvReadTag
 from parti_shard.leases.lease import (
     DEAF_TTLS,
     LeaseHolder,

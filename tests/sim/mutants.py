@@ -20,10 +20,12 @@ from parti_raft.replica.values import PersistJob
 from parti_raft.types import LogIndex
 from parti_shard.errors import Executed, Failure
 from parti_shard.ids import NO_EPOCH, MemberId, PartitionId, SessionId
-from parti_shard.kv.access import KvAccess, KvReadTag
+from parti_shard.kv.access import KvAccess
+from parti_shard.kv.tags import KvReadTag
 from parti_shard.leader.coordinator import Coordinator
-from parti_shard.leader.leadership import Leadership, OwnTag
+from parti_shard.leader.leadership import Leadership
 from parti_shard.leader.level_upgrade import LevelUpgrade
+from parti_shard.leader.tags import OwnTag
 from parti_shard.leases import lease
 from parti_shard.leases.lease import LeaseKeeper
 from parti_shard.member.router import Router

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 from parti_raft.types import ConfState, HardState, LogIndex, Snapshot, Term
 from parti_shard.errors import ClusterTooNewError
 from parti_shard.ids import NO_MEMBER, MemberId, WorkerId
-from parti_shard.leases.own_session import Profile
+from parti_shard.leases.profile import Profile
 from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.limits import LEVEL_AFTER_MS
 from parti_shard.member.effects import Effects

@@ -15,9 +15,6 @@ from __future__ import annotations
 import heapq
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field
-from typing import TypeAlias
-
-import msgspec
 
 from parti_kv.codec import decode_command, encode_command
 from parti_kv.commands import (
@@ -38,6 +35,15 @@ from parti_shard.ids import NO_MEMBER, LogIndex, MemberId
 from parti_shard.kv.refusals import undecided
 from parti_shard.kv.session_keeper import KvKeeper
 from parti_shard.kv.stats import Kind, KvStats
+from parti_shard.kv.tags import (
+    KvCommandTag,
+    KvKeepTag,
+    KvOwnTag,
+    KvReadTag,
+    KvRemoteTag,
+    KvRoundTag,
+    KvTag,
+)
 from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.protocol.kv_frames import KvKeep, KvKept, KvPropose, KvRefused
 from parti_shard.protocol.member_frames import KvFrame
@@ -57,40 +63,6 @@ _OVERLOADED = Failure(
     f"store requests fill the limit of {PENDING_MAX} or {PENDING_BYTES_MAX} bytes: retry later",
 )
 _TRANSIENT = frozenset({Reason.NO_LEADER, Reason.PROPOSAL_DROPPED})
-
-
-class KvTag(msgspec.Struct, frozen=True):
-    """Tags the proposal of a request that this member accepted as the leader."""
-
-    request: int
-
-
-class KvRemoteTag(msgspec.Struct, frozen=True):
-    """Tags the proposal of a request that another member forwarded."""
-
-    member: MemberId
-    request: int
-
-
-class KvOwnTag(msgspec.Struct, frozen=True):
-    """Tags a proposal that the leader itself originated."""
-
-
-class KvReadTag(msgspec.Struct, frozen=True):
-    """Tags a read that waits for its read index."""
-
-    read: int
-
-
-class KvKeepTag(msgspec.Struct, frozen=True):
-    """Tags a keep-alive that waits for a read round to confirm this member's leadership."""
-
-    member: MemberId
-    answer: KvKept
-
-
-KvCommandTag: TypeAlias = KvTag | KvRemoteTag | KvOwnTag
-KvRoundTag: TypeAlias = KvReadTag | KvKeepTag
 
 
 @dataclass(slots=True)
@@ -122,7 +94,8 @@ class _Read:
     asked: bool = False
 
 
-class _Keep(msgspec.Struct, frozen=True):
+@dataclass(slots=True)
+class _Keep:
     tag: Hashable
     count: int
     deadline_ms: int

@@ -9,14 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-import msgspec
-
 from parti_kv.store import KvStore
 from parti_raft.replica.replica import Replica
 from parti_shard.errors import Failure, MalformedFrameError, Reason
 from parti_shard.ids import LogIndex, MemberId, PartitionId
 from parti_shard.leader.coordinator import Coordinator
 from parti_shard.leader.level_upgrade import LevelUpgrade
+from parti_shard.leader.tags import BatchTag, OwnTag, RemoteTag, RoundTag
 from parti_shard.leader.voters import Voters, VotersTag
 from parti_shard.leases.lease import LeaseKeeper
 from parti_shard.limits import LeaseTimes
@@ -29,31 +28,8 @@ from parti_shard.protocol.member_frames import (
     RenewRefused,
 )
 from parti_shard.state_machine.command_codec import decode_batch, encode_batch
-from parti_shard.state_machine.commands import FORWARDABLE, Command, Outcome
+from parti_shard.state_machine.commands import FORWARDABLE, Outcome
 from parti_shard.state_machine.table import Table
-
-
-class BatchTag(msgspec.Struct, frozen=True):
-    """Tags a batch that the coordinator proposed."""
-
-    commands: tuple[Command, ...]
-
-
-class RemoteTag(msgspec.Struct, frozen=True):
-    """Tags a batch that another member forwarded."""
-
-    member: MemberId
-    request_id: int
-
-
-class RoundTag(msgspec.Struct, frozen=True):
-    """Tags a read round of the lease keeper."""
-
-    context: bytes
-
-
-# The tags of the proposals whose outcomes `Leadership` handles.
-OwnTag = BatchTag | RemoteTag | VotersTag
 
 
 def check_received(sender: MemberId, frame: Renew | Propose) -> None:

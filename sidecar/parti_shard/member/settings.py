@@ -6,7 +6,7 @@ import msgspec
 
 from parti_kv.limits import STORE_BYTES_MAX
 from parti_raft.replica.values import ReplicaLimits
-from parti_shard.leases.own_session import Profile
+from parti_shard.leases.profile import Profile
 from parti_shard.limits import LEVEL_AFTER_MS, RouterLimits
 
 

@@ -12,7 +12,7 @@ from parti_raft.replica.values import ReplicaLimits, RestoredState
 from parti_raft.types import ConfState, HardState, LogIndex, Snapshot, Term
 from parti_shard.errors import Reason, refuse
 from parti_shard.ids import NO_MEMBER
-from parti_shard.leases.own_session import Profile
+from parti_shard.leases.profile import Profile
 from parti_shard.member.settings import MemberSettings
 from parti_shard.state_machine.cluster_machine import snapshot_head
 from parti_shard.state_machine.commands import NewMember

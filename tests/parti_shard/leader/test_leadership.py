@@ -9,7 +9,7 @@ from parti_raft.errors import DropReason, ProposalDropped
 from parti_raft.types import Message, MessageType, Term
 from parti_shard.errors import MalformedFrameError, Reason
 from parti_shard.ids import NO_MEMBER, NO_SESSION, Epoch, LogIndex, MemberId, PartitionId, SessionId
-from parti_shard.leader.leadership import BatchTag, RoundTag
+from parti_shard.leader.tags import BatchTag, RoundTag
 from parti_shard.leases.lease import ROUNDS_IN_FLIGHT_MAX, STEPS_PER_TTL_MIN
 from parti_shard.member.member import Member
 from parti_shard.protocol.member_frames import (

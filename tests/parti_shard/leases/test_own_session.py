@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 import pytest
 
 from parti_shard.ids import NO_MEMBER, NO_SESSION, Epoch, LogIndex, MemberId, PartitionId, SessionId
-from parti_shard.leases.own_session import REFUSED_AGAIN_MS, REQUEST_AGAIN_MS, OwnSession, Profile
+from parti_shard.leases.own_session import REFUSED_AGAIN_MS, REQUEST_AGAIN_MS, OwnSession
+from parti_shard.leases.profile import Profile
 from parti_shard.protocol.member_frames import Propose, Renew, RenewAck, RenewRefusal, RenewRefused
 from parti_shard.state_machine.command_codec import decode_batch
 from parti_shard.state_machine.commands import (

@@ -5,7 +5,7 @@ from __future__ import annotations
 from parti_raft.replica.values import RestoredState
 from parti_raft.types import ConfState, HardState, Snapshot, Term
 from parti_shard.ids import NO_MEMBER
-from parti_shard.leases.own_session import Profile
+from parti_shard.leases.profile import Profile
 from parti_shard.member.member import Member
 from parti_shard.member.settings import MemberSettings
 from tests.parti_sidecar.stub_sidecar import StubSidecar
