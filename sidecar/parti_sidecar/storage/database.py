@@ -116,8 +116,10 @@ class Database:
                 )
 
     def execute(self, sql: str, parameters: Sequence[object] = ()) -> list[tuple[object, ...]]:
-        with _sqlite_errors(self._path):
+        try:  # `_sqlite_errors` would cost as much as a short statement
             return self._connection.execute(sql, parameters).fetchall()
+        except sqlite3.Error as error:
+            raise _storage_error(self._path, error) from error
 
     @contextmanager
     def transaction(self) -> Iterator[None]:

@@ -32,8 +32,13 @@ def os_errors(doing: str, but_not: type[OSError] | None = None) -> Iterator[None
     except OSError as error:
         if but_not is not None and isinstance(error, but_not):
             raise
-        kind = DiskFull if error.errno in _NO_ROOM else WriteFailed
-        raise kind(f"{doing}: {error}") from error
+        raise storage_error(doing, error) from error
+
+
+def storage_error(doing: str, error: OSError) -> DiskFull | WriteFailed:
+    """Return the error that `os_errors` raises, for code that runs in every commit."""
+    kind = DiskFull if error.errno in _NO_ROOM else WriteFailed
+    return kind(f"{doing}: {error}")
 
 
 def sync_data(descriptor: int) -> None:

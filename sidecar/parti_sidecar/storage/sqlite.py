@@ -31,7 +31,13 @@ from parti_sidecar.storage.base import (
 )
 from parti_sidecar.storage.data_dir import ensure_member, give_up
 from parti_sidecar.storage.database import DATABASE_NAME, Database
-from parti_sidecar.storage.files import StepHook, no_step, os_errors, sync_existing_files
+from parti_sidecar.storage.files import (
+    StepHook,
+    no_step,
+    os_errors,
+    storage_error,
+    sync_existing_files,
+)
 from parti_sidecar.storage.limits import (
     FREE_SPACE_FLOOR_BYTES,
     FREE_SPACE_FLOOR_PART,
@@ -230,8 +236,10 @@ class SqliteStorage:
 
     def _volume(self) -> tuple[int, int]:
         """Return the volume's total and free bytes; read each time, because a volume can grow."""
-        with os_errors("reading the free space"):
+        try:
             volume = os.statvfs(self._data_dir)
+        except OSError as error:
+            raise storage_error("reading the free space", error) from error
         return volume.f_blocks * volume.f_frsize, volume.f_bavail * volume.f_frsize
 
     def _note_failure(self, error: StorageError) -> None:

@@ -161,11 +161,8 @@ class StorageWriter(Generic[Token]):
     def _collect(self, head: _Queued[Token]) -> list[_Queued[Token]]:
         group, batches = [head], [head.batch]
         size_bytes = head.size_bytes
-        while len(group) < GROUP_BATCHES_MAX:
-            try:
-                queued = self._queue.get_nowait()
-            except Empty:
-                break
+        while len(group) < GROUP_BATCHES_MAX and not self._queue.empty():
+            queued = self._queue.get_nowait()  # no other thread takes from the queue
             if queued is None:
                 self._queue.put(None)  # put the close marker back; nothing is queued after it
                 break
