@@ -7,7 +7,6 @@ the etcd-io/raft v3.7 semantics that the conformance scripts pin.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import NewType
 
@@ -120,8 +119,7 @@ class ReadState(msgspec.Struct, frozen=True):
     context: bytes
 
 
-@dataclass(slots=True)
-class Message:
+class Message(msgspec.Struct):
     """One message between members, or between a member and its own storage."""
 
     type: MessageType
@@ -137,11 +135,10 @@ class Message:
     reject: bool = False
     reject_hint: LogIndex = LogIndex(0)
     context: bytes = b""
-    responses: list[Message] = field(default_factory=list)
+    responses: list[Message] = msgspec.field(default_factory=list)
 
 
-@dataclass(slots=True)
-class Ready:
+class Ready(msgspec.Struct):
     """Work for the driver: persist, then send and apply; `None` and empty mean "nothing new".
 
     With asynchronous storage writes the same work is also in `messages`, addressed to
@@ -154,5 +151,5 @@ class Ready:
     entries: tuple[Entry, ...] = ()
     snapshot: Snapshot | None = None
     committed_entries: tuple[Entry, ...] = ()
-    messages: list[Message] = field(default_factory=list)
+    messages: list[Message] = msgspec.field(default_factory=list)
     must_sync: bool = False

@@ -23,8 +23,10 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
+
+from msgspec.structs import replace
 
 from parti_raft.config import Config
 from parti_raft.raw_node import RawNode

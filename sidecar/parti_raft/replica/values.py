@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Sequence
-from dataclasses import dataclass, field
 from enum import Enum
 from typing import Protocol
 
@@ -79,8 +78,7 @@ class ReplicaLimits(msgspec.Struct, frozen=True):
     lagging_bytes: int = 64 << 20  # size limit for the entries of `lagging_entries`
 
 
-@dataclass(slots=True, eq=False)
-class PersistJob:
+class PersistJob(msgspec.Struct, eq=False):
     """One durable write. `responses` and `commit_notes` take effect only once it is on disk."""
 
     hard_state: HardState | None = None
@@ -88,21 +86,20 @@ class PersistJob:
     snapshot: Snapshot | None = None
     compact_to: LogIndex = LogIndex(0)
     installed: bool = False  # the snapshot came from the leader
-    responses: list[Message] = field(default_factory=list)
-    commit_notes: list[HardState] = field(default_factory=list)
+    responses: list[Message] = msgspec.field(default_factory=list)
+    commit_notes: list[HardState] = msgspec.field(default_factory=list)
 
 
-@dataclass(slots=True)
-class ReplicaOutput:
+class ReplicaOutput(msgspec.Struct):
     """The output of `Replica.poll`: disk jobs, messages, and the outcomes of commands and reads."""
 
-    jobs: list[PersistJob] = field(default_factory=list)
-    messages: list[Message] = field(default_factory=list)
-    applied: list[tuple[Tag, object]] = field(default_factory=list)
-    dropped: list[tuple[Tag, Drop]] = field(default_factory=list)
-    unknown: list[Tag] = field(default_factory=list)
-    reads: list[tuple[Tag, LogIndex]] = field(default_factory=list)
-    reads_dropped: list[Tag] = field(default_factory=list)
+    jobs: list[PersistJob] = msgspec.field(default_factory=list)
+    messages: list[Message] = msgspec.field(default_factory=list)
+    applied: list[tuple[Tag, object]] = msgspec.field(default_factory=list)
+    dropped: list[tuple[Tag, Drop]] = msgspec.field(default_factory=list)
+    unknown: list[Tag] = msgspec.field(default_factory=list)
+    reads: list[tuple[Tag, LogIndex]] = msgspec.field(default_factory=list)
+    reads_dropped: list[Tag] = msgspec.field(default_factory=list)
 
 
 class RestoredState(msgspec.Struct, frozen=True):

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from parti_raft.changer import restore
 from parti_raft.config import ReadOnlyOption

@@ -8,7 +8,6 @@ holds such messages back.
 from __future__ import annotations
 
 from collections.abc import Hashable
-from dataclasses import dataclass, field
 
 import msgspec
 
@@ -19,12 +18,11 @@ from parti_shard.ids import LogIndex, MemberId, PartitionId
 from parti_shard.levels import FIRST_LEVEL
 
 
-@dataclass(slots=True)
-class PeerFrame:
+class PeerFrame(msgspec.Struct):
     """The encoded messages for one peer from one call of `Member.poll`."""
 
-    raft: list[bytes] = field(default_factory=list)
-    session: list[bytes] = field(default_factory=list)
+    raft: list[bytes] = msgspec.field(default_factory=list)
+    session: list[bytes] = msgspec.field(default_factory=list)
     notices: int = 0  # how many of `raft` only tell a commit index that no request waits for
 
     @property
@@ -41,21 +39,20 @@ class Event(msgspec.Struct, frozen=True):
     is_warning: bool = False
 
 
-@dataclass(slots=True)
-class Effects:
+class Effects(msgspec.Struct):
     """The output of one `Member.poll`: disk jobs, frames, request outcomes and notifications."""
 
-    jobs: list[PersistJob] = field(default_factory=list)
-    frames: dict[MemberId, PeerFrame] = field(default_factory=dict)
-    snapshots: list[Message] = field(default_factory=list)
-    applied: list[tuple[Hashable, object]] = field(default_factory=list)
-    failed: list[tuple[Hashable, Failure]] = field(default_factory=list)
-    reads: list[tuple[Hashable, LogIndex]] = field(default_factory=list)
+    jobs: list[PersistJob] = msgspec.field(default_factory=list)
+    frames: dict[MemberId, PeerFrame] = msgspec.field(default_factory=dict)
+    snapshots: list[Message] = msgspec.field(default_factory=list)
+    applied: list[tuple[Hashable, object]] = msgspec.field(default_factory=list)
+    failed: list[tuple[Hashable, Failure]] = msgspec.field(default_factory=list)
+    reads: list[tuple[Hashable, LogIndex]] = msgspec.field(default_factory=list)
     store_changed: bool = False  # the key-value store's revision changed
-    locks_changed: list[bytes] = field(default_factory=list)
-    changed: list[PartitionId] = field(default_factory=list)
-    events: list[Event] = field(default_factory=list)
-    members_gone: list[MemberId] = field(default_factory=list)
+    locks_changed: list[bytes] = msgspec.field(default_factory=list)
+    changed: list[PartitionId] = msgspec.field(default_factory=list)
+    events: list[Event] = msgspec.field(default_factory=list)
+    members_gone: list[MemberId] = msgspec.field(default_factory=list)
     removed: bool = False  # this member was removed from the cluster
     level: int = FIRST_LEVEL  # The highest format level of any data that `jobs` writes to disk.
 
