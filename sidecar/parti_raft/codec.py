@@ -8,6 +8,7 @@ storage messages never travel, so their responses are not encoded.
 from __future__ import annotations
 
 from struct import Struct, error
+from typing import Final
 
 from parti_raft.types import (
     ConfState,
@@ -21,17 +22,19 @@ from parti_raft.types import (
     Term,
 )
 
-FORMAT_VERSION = 1
+FORMAT_VERSION: Final = 1
 
-_REJECT = 1
-_SNAPSHOT = 2
+_REJECT: Final = 1
+_SNAPSHOT: Final = 2
 
 # version, type, flags, to, sender, term, log_term, index, commit, vote, reject_hint,
 # number of entries, length of context
-_HEADER = Struct("<BBBQQQQQQQQII")
-_ENTRY = Struct("<QQBI")
-_SNAPSHOT_HEADER = Struct("<QQII")
-_CONF_HEADER = Struct("<HHHHB")
+_HEADER: Final = Struct("<BBBQQQQQQQQII")
+_ENTRY: Final = Struct("<QQBI")
+_SNAPSHOT_HEADER: Final = Struct("<QQII")
+_CONF_HEADER: Final = Struct("<HHHHB")
+# Calling the enum costs ten times as much as a lookup, so that is left to unknown numbers.
+_TYPES: Final = {int(kind): kind for kind in MessageType}
 
 
 class MalformedMessageError(ValueError):
@@ -136,7 +139,7 @@ def _decode_message(data: bytes) -> Message:
     if position != len(data):
         raise ValueError(f"{len(data) - position} bytes left over")
     return Message(
-        type=MessageType(kind),
+        type=_TYPES[kind] if kind in _TYPES else MessageType(kind),
         to=to,
         sender=sender,
         term=term,
