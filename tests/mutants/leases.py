@@ -58,7 +58,7 @@ LEASES: Final = (
         "parti_shard/leases/lease.py",
         "LeaseHolder._count_applied",
         "until_ms = self._sent_at_ms[newest] + holder_term_ms(self._times.ttl_ms)",
-        "until_ms = (self._sent_last_ms or 0) + holder_term_ms(self._times.ttl_ms)",
+        "until_ms = max(self._sent_at_ms.values()) + holder_term_ms(self._times.ttl_ms)",
         (_GUARDS + "a_lease_counts_from_the_sending_of_the_renewal_that_was_answered",),
         bugs=(26,),
     ),

@@ -65,8 +65,8 @@ class LeaseHolder:
         "_answered",
         "_applied_index",
         "_next_seq",
+        "_renewal_at_ms",
         "_sent_at_ms",
-        "_sent_last_ms",
         "_times",
         "acknowledged_seq",
         "live_until_ms",
@@ -80,7 +80,7 @@ class LeaseHolder:
         self.acknowledged_seq = 0  # the newest renewal that has extended the lease
         self._applied_index = LogIndex(0)
         self._next_seq = 1
-        self._sent_last_ms: int | None = None
+        self._renewal_at_ms = 0
         self._sent_at_ms: dict[int, int] = {}
         # The read index of each acknowledged renewal, by sequence number, until it is applied.
         self._answered: dict[int, LogIndex] = {}
@@ -95,7 +95,7 @@ class LeaseHolder:
         self.session = session
         self.live_until_ms = 0
         self.acknowledged_seq = 0
-        self._sent_last_ms = None
+        self._renewal_at_ms = 0
         self._sent_at_ms.clear()
         self._answered.clear()
 
@@ -104,15 +104,14 @@ class LeaseHolder:
 
     def renewal_at_ms(self) -> int:
         """Return the time from which the open session's next renewal is due."""
-        last_ms = self._sent_last_ms
-        return 0 if last_ms is None else last_ms + self._times.renew_every_ms
+        return self._renewal_at_ms
 
     def sent(self, now_ms: int) -> int:
         """Record a renewal that is sent at `now_ms` or later; return its sequence number."""
         assert self.session != NO_SESSION, "a renewal without a session"
         seq = self._next_seq
         self._next_seq += 1
-        self._sent_last_ms = now_ms
+        self._renewal_at_ms = now_ms + self._times.renew_every_ms
         self._sent_at_ms[seq] = now_ms
         if len(self._sent_at_ms) > RENEWALS_IN_FLIGHT_MAX:
             oldest = next(iter(self._sent_at_ms))

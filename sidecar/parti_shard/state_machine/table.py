@@ -170,6 +170,8 @@ class Table(TableState):
 
     def take_changed(self) -> list[PartitionId]:
         """Return the partitions changed since the last call, ascending."""
+        if not self._changed:
+            return []
         changed, self._changed = self._changed, set()
         return sorted(changed)
 
