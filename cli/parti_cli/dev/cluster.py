@@ -401,7 +401,8 @@ class DevCluster:
             for name in self.answering():
                 with contextlib.suppress(CliError):
                     unsettled, status = self._unsettled(name), self.status(name)
-                    if status.troubles:
+                    # Until a restarted worker attaches, the errors are those of its predecessor.
+                    if status.troubles and not self._awaits_worker(name):
                         found[name] = status.troubles[0].error
                     if status.worker_attached and (unsettled or status.partitions_starting):
                         undecided = True

@@ -48,5 +48,11 @@ def test_the_database_of_a_former_cluster_is_named(
         # On a slow machine, `up` returns before the worker attaches; `restart` reports the same.
         if "refuses" not in said:
             said = CliRunner().invoke(root, ["dev", "restart"]).stderr
+        (tmp_path / "counter.py").write_text("import signal; signal.pause()")  # still loading
+        reloaded = CliRunner().invoke(root, ["dev", "reload"])
+        assert cluster.status("m1").troubles
+    assert reloaded.exit_code == 0
+    assert "has not attached yet" in reloaded.stderr
+    assert "refuses" not in reloaded.stderr
     assert "m1 refuses its partitions" in said
     assert "belongs to cluster former" in said
