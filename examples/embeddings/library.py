@@ -12,7 +12,7 @@ from examples.embeddings.batcher import Batcher
 
 # An index takes up to 7 MB, so the idle ones of a worker take up to 450 MB.
 DOCUMENTS_MAX, TEXT_BYTES_MAX, AWAKE_MAX = 2_000, 2_000, 64
-DELAY_MAX_S = 0.25  # suits callers with a timeout of a second or more
+DELAY_MAX_S = 0.25  # a quarter of the callers' timeout, if that is one second
 STORED = np.dtype("<f4")  # the same byte order on every machine
 
 batcher: Batcher  # only a worker has one, so that callers need not load the model

@@ -157,7 +157,7 @@ def test_settings_and_fields_named_on_pages_exist() -> None:
     known |= {"max_payload", "num_delivered"}  # of NATS
     known |= {"connect_lazy"}  # of tonic
     known |= {"slow_cases"}  # a marker of the tests
-    known |= {"batch_max", "delay_max"}  # of the batcher in computing.md
+    known |= {"batch_max", "delay_max", "waiting_max"}  # of the batcher in computing.md
     known |= {"autovacuum_vacuum_scale_factor", "transaction_timeout"}  # of PostgreSQL
     known |= {"java_package", "omit_defaults"}  # options of protobuf and msgspec
     known |= {"hot_standby_feedback", "max_connections", "pg_dump", "statement_timeout"}
