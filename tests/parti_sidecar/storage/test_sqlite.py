@@ -281,6 +281,18 @@ def test_entries_are_refused_on_a_full_disk_but_votes_and_compaction_are_not(
     assert indexes(stored) == [3]
 
 
+def test_nothing_is_written_once_the_free_space_cannot_be_read(tmp_path: Path) -> None:
+    with opened(tmp_path) as storage:
+        storage.write(append(1, 1))
+        storage._data_dir = tmp_path / "absent"
+        with pytest.raises(WriteFailed, match="free space"):
+            storage.write(append(2, 2))
+        storage._data_dir = tmp_path
+        with pytest.raises(WriteFailed, match="earlier write"):
+            storage.write(append(2, 2))
+    assert indexes(reload(tmp_path)) == [1]
+
+
 def test_a_full_database_refuses_the_step_and_stays_usable(tmp_path: Path) -> None:
     with opened(tmp_path) as storage:
         storage.write(append(1, 3))
