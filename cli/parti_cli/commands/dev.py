@@ -206,6 +206,7 @@ def status(cluster: DevCluster, form: str) -> None:
     """
     if form == "table":
         _print_status(cluster)
+        _note_refusals(cluster.refusals(timeout_s=0))
         return
     document = []
     for member in cluster.members():
@@ -429,6 +430,11 @@ def _note_missing_quorum(cluster: DevCluster, name: str = "") -> None:
             output.note(f"  {each} has stopped: `{cluster.files.command('restart')}`")
 
 
+def _note_refusals(errors: dict[str, str]) -> None:
+    for name, error in errors.items():
+        output.note(f"the worker of {name} refuses its partitions: {error or 'see its log'}")
+
+
 def _report_workers(cluster: DevCluster, started: Sequence[str], ended: Sequence[str]) -> None:
     """Report the workers that do not serve, after those of `started` (default: all) were started.
 
@@ -441,8 +447,7 @@ def _report_workers(cluster: DevCluster, started: Sequence[str], ended: Sequence
             output.note(f"the worker of {name} has not attached yet: see `{logs_command}`")
     for name, problem in cluster.database_problems().items():
         output.note(f"the entities of {name} are not served: {problem}")
-    for name, error in cluster.refusals().items():
-        output.note(f"the worker of {name} refuses its partitions: {error or 'see its log'}")
+    _note_refusals(cluster.refusals())
     if not ended:
         return
     for name in ended:

@@ -45,6 +45,8 @@ def test_the_database_of_a_former_cluster_is_named(
             pytest.raises(parti.NotExecuted, match="belongs to cluster former"),
         ):
             client.send(key="a", timeout=6)
+        status = CliRunner().invoke(root, ["dev", "status"])
+        assert (status.exit_code, "belongs to cluster former" in status.stderr) == (0, True)
         # On a slow machine, `up` returns before the worker attaches; `restart` reports the same.
         if "refuses" not in said:
             said = CliRunner().invoke(root, ["dev", "restart"]).stderr
