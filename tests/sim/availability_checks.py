@@ -15,7 +15,8 @@ from typing import Final
 
 from parti_raft.types import Role
 from parti_shard.ids import PartitionId
-from parti_shard.limits import LeaseTimes
+from parti_shard.leases.lease import keeper_term_ms
+from parti_shard.limits import CLOCK_RATE_ERROR, LeaseTimes
 from parti_shard.state_machine.commands import Intent, Pin
 from parti_shard.state_machine.table import Table
 from parti_sidecar.storage.base import DiskFull
@@ -127,7 +128,8 @@ class Pauses:
         is_late = self.fault == "undiallable"
         own_us += is_late * S
         if self.fault == "stalled disk":  # a longer lease also tolerates a longer sync
-            own_us += max(0, LeaseTimes(self.lease_ttl_ms).stall_ms - LeaseTimes().stall_ms) * MS
+            usual_us = _beyond_lease_us(LeaseTimes().ttl_ms)
+            own_us += max(0, _beyond_lease_us(self.lease_ttl_ms) - usual_us)
         # A move needs a leader, and an election can outlast a lease below the default.
         moved_us = own_us if self.led else 2 * UNPAUSED_US
         is_short = self.lease_ttl_ms < LeaseTimes().ttl_ms
@@ -135,6 +137,12 @@ class Pauses:
         assert self.own_us <= own_us, f"the member's partitions paused too long: {self}"
         assert self.moved_us <= moved_us, f"a move paused its partition too long: {self}"
         assert self.others_us <= others_us, f"other members' partitions paused: {self}"
+
+
+def _beyond_lease_us(ttl_ms: int) -> int:
+    """Return by how much a stall's detection and the expiry outlast a lease, on slow clocks."""
+    waited_ms = (LeaseTimes(ttl_ms).stall_ms + keeper_term_ms(ttl_ms)) / (1 - CLOCK_RATE_ERROR)
+    return round((waited_ms - ttl_ms) * MS)
 
 
 def worst_pauses(runs: list[Pauses]) -> str:
