@@ -16,8 +16,7 @@ from parti_raft.replica.replica import Replica
 from parti_raft.replica.values import PersistJob, ReplicaLimits, RestoredState
 from parti_raft.types import ConfState, HardState, LogIndex, Snapshot, Term
 from parti_shard.ids import NO_MEMBER, Epoch, MemberId, PartitionId
-from parti_shard.leases.own_session import OwnSession
-from parti_shard.leases.profile import Profile
+from parti_shard.leases.own_session import OwnSession, Profile
 from parti_shard.member.effects import Effects
 from parti_shard.protocol.member_frames import RenewAck, RenewRefused, decode_frame, encode_frame
 from parti_shard.state_machine.table import Phase, Table
