@@ -19,15 +19,18 @@ TIMEOUT_S = 30.0
 async def rolling_restart(folder: Path, members: int, *, per_s: float, seed: int) -> Report:
     """Restart the members one at a time under load, and return the checked report."""
     async with chaos_cluster(folder, members, PARTITIONS) as harness:
-        load = Load(Demand(per_s, PARTITIONS, timeouts_s=(TIMEOUT_S,)), seed)
+        demand = Demand(per_s, PARTITIONS, timeouts_s=(TIMEOUT_S,))
+        load = Load(demand, seed)
         for member in harness.cluster.running():
             # Like applications, retry messages that certainly did not run, within their timeout.
             await load.join(member, harness.cluster.addresses(member).app, retries=(True,))
+        await load.visit_all(demand)
         load.start()
         begun_ns = boottime_ns()
         for member in harness.cluster.running():
             await asyncio.to_thread(harness.cluster.restart, member)
             await harness.wait_spread(members, PARTITIONS)
+            await load.visit_all(demand)  # in a quick roll, the random load misses some epochs
         ended_ns = boottime_ns()
         await load.stop()
         report = _judged(harness, load, begun_ns, ended_ns)
