@@ -60,7 +60,7 @@ def test_a_released_state_machine_agrees_with_todays(seed: int, version: str, le
     log = random_log(Random(seed), level)
     then = subprocess.run(
         released(RELEASES[version]).with_sdk("tests.released.applying"),
-        input=pickle.dumps(tuple(log)),
+        input=pickle.dumps((log.first, [(int(kind), data) for kind, data in log.entries])),
         capture_output=True,
         check=False,
     )
