@@ -229,6 +229,26 @@ def test_streams_that_wait_between_their_chunks_do_not_pause():
     assert max(b - a for a, b in itertools.pairwise(run(scenario))) < 0.04
 
 
+@pytest.mark.parametrize("kind", ["streams", "tells"])
+@pytest.mark.parametrize(("method", "chunks"), [("relay", 20), ("generate", 2)])
+def test_streams_that_never_pause_do_not_prolong_the_pauses_of_others(kind, method, chunks):
+    """These neighbours wait after each step, or end within their first slice."""
+
+    async def scenario(worker):
+        async def keep_reading(tenant):
+            while True:
+                _ = [n async for n in getattr(tenant, method)("neighbour", 20, chunks)]
+
+        readers = [asyncio.create_task(keep_reading(worker.tenant(str(n)))) for n in range(2)]
+        await getattr(worker, f"run_{kind}")("paused", 20, 60, now_s() + 1)
+        for reader in readers:
+            reader.cancel()
+        await asyncio.wait(readers)
+        return worker.ran["paused"]
+
+    assert max(b - a for a, b in itertools.pairwise(run(scenario))) < 0.5
+
+
 def test_a_task_with_long_steps_does_not_starve_many_streams():
     """Release 0.12 needs 22 s. Streams that queue for their pauses exceed the turn timeout."""
 

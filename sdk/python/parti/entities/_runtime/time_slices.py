@@ -24,20 +24,21 @@ T = TypeVar("T")
 
 
 class Pauses:
-    """The pauses of one worker. The time of slices does not count, so no slice uses a pause up.
+    """The pauses of one worker. A slice that ends with a pause does not use other pauses up.
 
     Pauses overlap. In a queue, each stream would wait for a step of a long turn per other stream.
     """
 
     def __init__(self) -> None:
-        self.sliced_ms = 0  # the time of all slices
+        self._sliced_ms = 0  # the time of all such slices
 
-    async def pause(self) -> None:
-        """Leave the event loop to other tasks."""
-        until_ms = boottime_ms() - self.sliced_ms + limits.BATCH_MS_MAX
+    async def pause(self, slice_ms: int) -> None:
+        """Leave the event loop to other tasks, after a slice of that length."""
+        self._sliced_ms += slice_ms
+        until_ms = boottime_ms() - self._sliced_ms + limits.BATCH_MS_MAX
         for _ in range(limits.BATCH_ITEMS_MAX):
             await asyncio.sleep(0)
-            if boottime_ms() - self.sliced_ms >= until_ms:
+            if boottime_ms() - self._sliced_ms >= until_ms:
                 break
 
 
@@ -59,7 +60,7 @@ class TimeSlice:
                 continue
             self._pause_ended = asyncio.Event()
             try:
-                await self._pauses.pause()
+                await self._pauses.pause(self._used_ms)
                 self.restart()
             finally:
                 self._pause_ended.set()
@@ -87,7 +88,6 @@ class TimeSlice:
     def _count(self, took_ms: int) -> None:
         self._steps += 1
         self._used_ms += took_ms
-        self._pauses.sliced_ms += took_ms
         if self._used_ms >= limits.BATCH_MS_MAX:
             self.is_over = True
         elif self._steps >= limits.BATCH_ITEMS_MAX:
