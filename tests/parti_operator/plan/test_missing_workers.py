@@ -8,6 +8,8 @@ import pytest
 
 from parti_operator.observed import WorkerHistory
 from parti_operator.plan.planner import IDLE_MS, plan
+from parti_operator.plan.status.outcome import CONFLICT_MS
+from parti_operator.plan.status.refused_action import with_refused_action
 from parti_shard.limits import RouterLimits
 from tests.parti_operator.plan.observations import NOW_MS, ago, claim, counts, member, pod, quiet
 from tests.parti_operator.plan.worker_observations import sidecars
@@ -140,6 +142,22 @@ def test_a_frozen_or_lost_worker_holds_up_no_pipeline(history):
             "False",
             "False",
         ]
+
+
+@pytest.mark.parametrize("history", [FROZEN, LOST])
+def test_a_later_problem_gets_its_whole_time_before_it_fails_a_pipeline(history):
+    seen = without_worker(history, OLD)
+    *_, before = passes(seen, (0, 60))
+    both = sidecars(pod1={"worker_history": history}, pod2={"database_problem": "refused"})
+    later = passes(replace(seen, status=dict(before.status), sidecars=both), (61, 62, 72))
+    assert [condition(made, "Stalled")["status"] for made in later] == ["False", "False", "True"]
+
+    status, stalled = before.status, []
+    for after_ms in (0, CONFLICT_MS // 2, CONFLICT_MS):
+        now_ms = NOW_MS + 61 * MINUTE_MS + after_ms
+        status = with_refused_action(before.status, status, "409", now_ms, CONFLICT_MS)
+        stalled += [row["status"] for row in status["conditions"] if row["type"] == "Stalled"]
+    assert stalled == ["False", "False", "True"]
 
 
 def test_a_stuck_handler_gives_a_warning_and_changes_no_condition():

@@ -1,7 +1,8 @@
 """Compute the status conditions of a PartiCluster. Pure.
 
 Each condition records the generation that it was computed for. `lastTransitionTime` changes only
-with the status value, not with the reason or the message.
+with the status value, not with the reason or the message. The exception is a serious cause of
+Degraded that follows a tolerated one, because the time until Stalled is counted from there.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from parti_common.kube.clusters import TOLERATED_REASONS
 from parti_operator.names import ConditionType, EventReason
 from parti_operator.observed import MoveSeen
 from parti_operator.plan.membership.quorum import LOST_AFTER_MS
@@ -79,6 +81,8 @@ def _as_condition(
     condition: Condition, before: Mapping[str, Any] | None, generation: int, now_ms: int
 ) -> dict[str, Any]:
     flipped = before is None or before.get("status") != condition.status
+    if before is not None and before.get("reason") in TOLERATED_REASONS:
+        flipped = flipped or condition.reason not in TOLERATED_REASONS
     since = None if flipped or before is None else before.get("lastTransitionTime")
     return {
         "type": condition.type.value,
@@ -100,6 +104,13 @@ def shorten(message: str) -> str:
 def message_of(status: Mapping[str, Any], kind: ConditionType) -> str:
     """Return the message of a condition in a status, or "" if the condition is absent."""
     return str((row_of(status, kind) or {}).get("message", ""))
+
+
+def degraded_since(status: Mapping[str, Any]) -> str | None:
+    """Return since when a status is Degraded, or None if it is not or the cause is tolerated."""
+    row = row_of(status, ConditionType.DEGRADED) or {}
+    is_serious = row.get("status") == _TRUE and row.get("reason") not in TOLERATED_REASONS
+    return row.get("lastTransitionTime", "") if is_serious else None
 
 
 def was_paused(status: Mapping[str, Any]) -> bool:

@@ -12,7 +12,7 @@ from parti_operator.names import ConditionType
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_health import is_outdated
 from parti_operator.plan.rollout.release import is_template_pending
-from parti_operator.plan.status.conditions import Condition, row_of
+from parti_operator.plan.status.conditions import Condition, degraded_since, row_of
 from parti_operator.plan.status.findings import Findings
 
 CONFLICT_MS = (
@@ -88,5 +88,5 @@ def _recorded_failure(state: ClusterState) -> _Cause | None:
 
 
 def _degraded_ms(state: ClusterState) -> int:
-    row = row_of(state.status, ConditionType.DEGRADED) or {}
-    return state.since_ms(row["lastTransitionTime"]) if row.get("status") == "True" else 0
+    since = degraded_since(state.status)
+    return state.since_ms(since) if since else 0

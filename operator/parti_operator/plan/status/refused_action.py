@@ -13,7 +13,13 @@ from typing import Any
 from parti_operator.names import ConditionType, EventReason
 from parti_operator.plan.model.timestamps import elapsed_ms
 from parti_operator.plan.rollout.release import holds
-from parti_operator.plan.status.conditions import Condition, as_conditions, message_of, row_of
+from parti_operator.plan.status.conditions import (
+    Condition,
+    as_conditions,
+    degraded_since,
+    message_of,
+    row_of,
+)
 from parti_operator.plan.status.outcome import stalled
 
 _REASON = EventReason.ACTION_FAILED.value
@@ -30,9 +36,7 @@ def with_refused_action(
     `before` is the stored status.
     """
     parts = (text[:_TEXT_CHARS_MAX], message_of(status, ConditionType.DEGRADED))
-    row = row_of(before, ConditionType.DEGRADED) or {}
-    since = row["lastTransitionTime"] if row.get("status") == "True" else None
-    stalls = elapsed_ms(since, now_ms) >= patience_ms
+    stalls = elapsed_ms(degraded_since(before), now_ms) >= patience_ms
     return _degraded(status, before, "; ".join(filter(None, parts)), now_ms, stalls=stalls)
 
 
