@@ -63,13 +63,17 @@ class Batcher:
 
     async def _drain(self) -> None:
         while count := min(len(self._waiting), self._batch_max):
-            await self._run([self._waiting.popleft() for _ in range(count)])
+            batch = [self._waiting.popleft() for _ in range(count)]
+            self._reject_late(batch)
+            await self._run(batch)
 
-    async def _run(self, batch: list[Call]) -> None:
+    def _reject_late(self, batch: list[Call]) -> None:
         for call in batch:
             waited = time.monotonic() - call.arrived
             if waited > 2 * self._delay_max and not call.result.done():
                 call.result.set_exception(BusyError(f"the call waited {waited:.1f} s: retry later"))
+
+    async def _run(self, batch: list[Call]) -> None:
         if not (batch := [call for call in batch if not call.result.done()]):
             return  # all these calls were cancelled or rejected
         try:

@@ -81,6 +81,16 @@ async def test_a_call_that_has_waited_twice_the_delay_is_rejected_and_not_comput
     assert model.batches == [[0], [3]]
 
 
+async def test_a_bad_item_does_not_make_the_others_of_its_batch_too_late(monkeypatch):
+    batcher = Batcher(model := Doubler(), delay_max=2)
+    clock = SimpleNamespace(monotonic=lambda: len(model.batches))  # each run takes a second
+    monkeypatch.setattr("examples.embeddings.batcher.time", clock)
+    model.gate.set()
+    calls = asyncio.gather(*map(batcher.submit, range(-1, 15)), return_exceptions=True)
+    bad, *good = await calls
+    assert (type(bad), good) == (ValueError, list(range(0, 30, 2)))
+
+
 class Panic(BaseException):
     """Like PyO3's `PanicException`, this is no `Exception`."""
 
