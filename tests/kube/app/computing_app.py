@@ -19,6 +19,8 @@ import parti
 PARTITIONS = 256
 CALL_S = 0.011  # under the scenario's CPU limit, a call takes about 70 ms
 TIMEOUT_S = 5.0  # below the handover timeout, as the manual advises
+REMAINING_S_MIN = TIMEOUT_S / 2
+TOO_LATE = "too little time is left"
 QUIET, BUSY = signal.SIGUSR1, signal.SIGUSR2
 # The higher rate needs 0.52 cores. That is more than the scenario's three pods have, 86 % of four,
 # which is well beyond the autoscaler's tolerance, and 69 % of five.
@@ -30,13 +32,16 @@ _STRIDE = 97
 class Computing:
     """Computes until the process has used `CALL_S` of CPU since the previous call ended.
 
-    The SDK's own share of that varies with the machine's load.
+    The SDK's own share of that varies with the machine's load. As the manual advises, the handler
+    sheds a call that has waited long, so that none times out when the overload begins.
     """
 
     def __init__(self):
         self._until_s = 0.0
 
     async def handle(self, message):
+        if message.remaining < REMAINING_S_MIN:
+            raise TimeoutError(TOO_LATE)
         digest = message.payload
         self._until_s = max(self._until_s + CALL_S, time.process_time() + CALL_S / 4)
         while time.process_time() < self._until_s:
@@ -48,7 +53,8 @@ async def call(client, partition):
     try:
         await client.send(partition=partition, payload=b"", timeout=TIMEOUT_S)
     except parti.PartiError as error:
-        sys.stdout.write(f"{type(error).__name__} {error.reason.name}\n")
+        outcome = f"{type(error).__name__} {error.reason.name}"
+        sys.stdout.write(f"{TOO_LATE if TOO_LATE in str(error) else outcome}\n")
     else:
         sys.stdout.write("ok\n")
 

@@ -24,8 +24,7 @@ pytestmark = [pytest.mark.slow_on_kube, pytest.mark.timeout(1500)]
 PAGE = (DOCS / "run/autoscaling.md").read_text(encoding="utf-8")
 ON_CPU, _, ON_HANDLERS, _ = blocks(DOCS / "run/autoscaling.md", "yaml")
 CALLER = "caller"
-SHED = "NotExecuted DEADLINE_EXCEEDED"
-LATE = "UnknownOutcome DEADLINE_EXCEEDED"  # of a few calls, when an overload begins
+SHED = {computing_app.TOO_LATE, "NotExecuted DEADLINE_EXCEEDED"}  # by the handler, and by parti
 GROWTH_S = 400.0
 PARTITIONS = 128
 DEADLINE_S = 600.0
@@ -156,8 +155,7 @@ def test_the_recipe_on_the_cpu_follows_the_load_through_a_release(
     harness.wait("each pod's share", shares_are_even, GROWTH_S)
     note("grown")
     before = outcomes(kubectl, CALLER)
-    assert set(before) <= {"ok", SHED, LATE}, before
-    assert before[LATE] <= 0.02 * before.total(), before
+    assert set(before) <= {"ok", *SHED}, before
 
     grown, generation = size(), harness.resource()["metadata"]["generation"]
     release(harness, harness.images.app_next)
