@@ -208,8 +208,8 @@ def _member_row(member: Any, leader: str | None) -> tuple[object, ...]:
 def wait(kubectl: Kubectl, name: str, timeout_s: float) -> None:
     """Wait until NAME is ready and matches its current spec.
 
-    After an upgrade of the operator, it also waits for the new sidecars. Fails at once if the
-    cluster is paused or its spec is refused.
+    After an upgrade of the operator, it also waits for the new sidecars. Fails immediately if the
+    cluster is paused or its spec is rejected.
     """
     wait_for_rollout(kubectl, name, timeout_s)
     output.echo(f"particluster/{name} is rolled out")

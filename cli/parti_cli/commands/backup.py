@@ -62,7 +62,7 @@ def save(settings: Settings, file: str, keep: int | None) -> None:
 
     A bucket's credentials come from environment variables; profiles in ~/.aws are not read. Amazon
     always gets the checksum that Object Lock demands. Another S3 service gets it after it has
-    refused an upload, or at once with AWS_CHECKSUM_ALGORITHM=sha256.
+    rejected an upload, or immediately with AWS_CHECKSUM_ALGORITHM=sha256.
 
     The file has every write that was acknowledged before the command began, so saving needs a
     majority of the voters. With TLS it needs the role admin. This command and a restore hold the

@@ -81,7 +81,7 @@ _NAMES = [check.name for check in CHECKS]
     default=30.0,
     show_default=True,
     metavar="SECONDS",
-    help="Longest wait for each answer of the worker. Its start may take 60 s in any case.",
+    help="Longest wait for each reply of the worker. Its start may take 60 s in any case.",
 )
 @output_option
 def check_worker(  # noqa: PLR0913 - one argument for each option

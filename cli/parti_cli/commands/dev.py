@@ -93,7 +93,7 @@ _in_directory_with_logs = _on_cluster_in(partial(nearest_directory, remains_coun
 @dev.command()
 @click.option("-n", "--members", type=Whole(1, 50), default=3, show_default=True)
 @click.option("--partitions", type=Whole(1, 65536), default=64, show_default=True)
-@click.option("--worker", default="", metavar="CMD", help="Run this command beside every sidecar.")
+@click.option("--worker", default="", metavar="CMD", help="Run this command with every sidecar.")
 @click.option(
     "--http",
     "http_path",

@@ -237,7 +237,7 @@ def convert(settings: Settings, kind: str, rate: int, after: str) -> None:
     """Save every entity of KIND in the workers' version, so that its query tables have one version.
 
     Run it when a rolling update is complete. It runs your conversions, but no method, and calls
-    continue meanwhile. It can be interrupted and repeated. It exits with 1 if an entity cannot be
+    continue meanwhile. It can be interrupted and rerun. It exits with 1 if an entity cannot be
     converted. JSON: {version, converted, unchanged, failed}.
     """
     raise_on_termination(click.get_current_context())

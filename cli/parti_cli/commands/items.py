@@ -57,7 +57,7 @@ def items() -> None:
     comma, semicolon, tab or bar. A column without a title is left out, with a warning unless it
     numbers the rows.
 
-    YAML: a list of names or objects, below at most one key. Other markup is refused.
+    YAML: a list of names or objects, below at most one key. Other markup is rejected.
 
     JSON: a list of names or objects, or one object on each line, as `parti items list SET -o json`
     prints them.

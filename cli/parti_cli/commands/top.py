@@ -32,7 +32,7 @@ _COLUMNS = ("sent/s", "delivered/s", "errors/s", "p50", "p99", "parked")
 def top(settings: Settings, *, count: int, watch: bool, no_keys: bool) -> None:
     """Show the busiest members, partitions and keys over the last few seconds.
 
-    Members measure only on demand, so the first answer takes a second. Above 1,000 messages a
+    Members measure only on demand, so the first reply takes a second. Above 1,000 messages a
     second at one member, latency and the two lists come from samples. A last list names the
     keys whose messages are shed under overload, or whose handler is stuck.
 
