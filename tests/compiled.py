@@ -25,7 +25,6 @@ MODULES = [name for names in _PROJECT["tool"]["parti"]["compiled"].values() for 
 
 # Tests that inspect compiled code by other means, or cannot be skipped once started.
 PLAIN_ONLY = (
-    "tests/parti/test_sidecar_streams.py::test_the_end_is_told_and_the_words_of_a_bug_are_not",
     "tests/parti/test_worker_life.py::test_revoke_while_assigning_never_starts",
     "tests/parti_raft/test_exhaustive.py",  # pickles members
     *(  # these subclass the classes of leases
