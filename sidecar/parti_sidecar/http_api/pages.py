@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from http import HTTPStatus
 from typing import Protocol
+from urllib.parse import parse_qsl
 
 import msgspec
 
@@ -27,7 +28,7 @@ from parti_server.http.exchange import (
     json_response,
 )
 from parti_server.http.local_callers import why_not_local
-from parti_server.http.queries import flag, parse_query
+from parti_server.http.queries import flag
 from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
 from parti_sidecar.http_api.live.markup import document
 from parti_sidecar.http_api.openapi import describe_api
@@ -92,7 +93,8 @@ def _probe(missing: Callable[[], tuple[str, ...]]) -> Handler:
 
 def _handlers_probe(view: SidecarView, database_problem: Callable[[], str]) -> Handler:
     async def answer(request: HttpRequest) -> HttpResponse:
-        frozen = view.frozen_worker() if flag(parse_query(request.query), "frozen") else ()
+        query = dict(parse_qsl(request.query, keep_blank_values=True))  # it accepts any query
+        frozen = view.frozen_worker() if flag(query, "frozen") else ()
         return _probe_response(frozen or (() if database_problem() else view.handlers_missing()))
 
     return answer

@@ -43,6 +43,7 @@ async def test_the_probe_passes_once_the_worker_has_woken_or_exited(tmp_path, mo
         harness.pause("m1", Part.WORKER)
         await eventually(fails, "the probe fails")
         assert await status_of("/handlerz") == 200
+        assert await status_of("/handlerz?key=1&key=2") == 200
         assert sidecar_seen(await harness.status("m1")).worker_history.frozen
         harness.resume("m1", Part.WORKER)
         await eventually(is_attached, "the worker attaches again")
