@@ -8,6 +8,7 @@ import pytest
 
 from parti_operator.observed import WorkerHistory
 from parti_operator.plan.planner import IDLE_MS, plan
+from parti_operator.plan.rollout.release import BEGUN, plan_release
 from parti_operator.plan.status.outcome import CONFLICT_MS
 from parti_operator.plan.status.refused_action import with_refused_action
 from parti_shard.limits import RouterLimits
@@ -158,6 +159,18 @@ def test_a_later_problem_gets_its_whole_time_before_it_fails_a_pipeline(history)
         status = with_refused_action(before.status, status, "409", now_ms, CONFLICT_MS)
         stalled += [row["status"] for row in status["conditions"] if row["type"] == "Stalled"]
     assert stalled == ["False", "False", "True"]
+
+
+@pytest.mark.parametrize("history", [FROZEN, LOST])
+def test_only_a_serious_problem_makes_an_operator_upgrade_look_stalled(history, monkeypatch):
+    monkeypatch.setattr(
+        "parti_operator.plan.planner.plan_release",
+        lambda *given: replace(plan_release(*given), slot=BEGUN),
+    )
+    seen = without_worker(history, OLD)
+    both = sidecars(pod1={"worker_history": history}, pod2={"database_problem": "refused"})
+    assert [made.rollout.stalled for made in passes(seen, (0, 3))] == [False, False]
+    assert all(made.rollout.stalled for made in passes(replace(seen, sidecars=both), (0, 3)))
 
 
 def test_a_stuck_handler_gives_a_warning_and_changes_no_condition():
