@@ -13,11 +13,13 @@ const [STEPS_MAX, PAUSE_MS_MAX] = [256, 50];
 let resumedMs = 0;
 
 /**
- * Starts lines in order, and pauses after each slice. The next slice lasts as long as other work
- * took in that pause. Otherwise a turn that computes in every iteration would starve the lines.
+ * Starts lines, and pauses after each slice. The next slice lasts as long as other work took in
+ * that pause. Otherwise a turn that computes in every iteration would starve the lines.
+ *
+ * Requests take turns, because a waiting line holds its entity's lock, which calls need.
  */
 export class LineQueue {
-  readonly #waiting: (() => void)[] = [];
+  readonly #waiting = new Map<object, (() => void)[]>();
   #isPaused = false;
   #leftMs = SLICE_MS;
   #steps = 0;
@@ -36,10 +38,12 @@ export class LineQueue {
   }
 
   /** Calls `start` now, or in a later slice. It must not throw. */
-  add(start: () => void): void {
+  add(request: object, start: () => void): void {
     if (!this.#isPaused && this.#leftMs > 0) this.#run(start);
     else {
-      this.#waiting.push(start);
+      const starts = this.#waiting.get(request) ?? [];
+      starts.push(start);
+      this.#waiting.set(request, starts);
       if (!this.#isPaused) void this.#drain();
     }
   }
@@ -61,14 +65,16 @@ export class LineQueue {
 
   async #drain(): Promise<void> {
     this.#isPaused = true;
-    for (let start; (start = this.#waiting.shift());) {
+    for (const [request, starts] of this.#waiting) {
       if (this.#leftMs <= 0) {
         const beforeMs = this.otherWorkMs();
         await pause();
         this.#beginSlice(Math.max(SLICE_MS, this.otherWorkMs() - beforeMs));
       }
-      const tookMs = this.#run(start);
-      resumedMs += tookMs;
+      const start = starts.shift();
+      this.#waiting.delete(request);
+      if (starts.length > 0) this.#waiting.set(request, starts);
+      if (start) resumedMs += this.#run(start);
     }
     this.#leftMs = Math.min(this.#leftMs, SLICE_MS);
     this.#isPaused = false;

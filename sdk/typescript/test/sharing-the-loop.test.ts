@@ -185,3 +185,14 @@ test("the rest of a long slice is not kept for later reminders", async () => {
   await due(later);
   assert.ok(longestWaitMs(later) <= 100, `${longestWaitMs(later)} ms`);
 });
+
+test("a new tell, which holds its entity's lock, does not wait for a whole backlog", async () => {
+  const backlog = newGroup("backlog", 20, 6_000);
+  const running = due(backlog);
+  for (let n = 0; n < 100; n++) await nextIteration();
+  const fromMs = nowMs;
+  await post(newGroup("new", 0, 0), 1, { method: "work", due: true });
+  const tookMs = nowMs - fromMs;
+  await running;
+  assert.ok(tookMs < 1_000, `${tookMs} ms`);
+});
