@@ -20,6 +20,10 @@ class Report(Log):
         else:
             self.remind(Report.add_slowly, "g", after=0, every=86_400)
 
+    async def order_each(self, gates: list[str]) -> None:
+        for gate in gates:
+            self.tell(Report.add_slowly, self.key, gate)
+
     async def cancel_once(self) -> None:
         """Cancel the turn's own task, as the timeout of an abandoned generator does."""
         if not GATES["cancelled"].reached.is_set():
@@ -62,7 +66,7 @@ async def test_work_that_keeps_killing_its_worker_backs_off_and_is_not_lost(how,
             assert await listed_failure(box) == (0, False)  # an attempt that runs is no failure
             await interrupt_turn(box)
         await interrupt_turn(box)
-        assert await listed_failure(box) == (1, True)
+        assert await listed_failure(box) == (0, False)  # two moves leave the same count
         for quiet_s, until_retry_s in ((13, 17), (57, 63)):
             await box.advance(quiet_s)
             assert not GATES["g"].reached.is_set()
@@ -74,6 +78,23 @@ async def test_work_that_keeps_killing_its_worker_backs_off_and_is_not_lost(how,
         GATES["g"].open.set()
         await box.advance(480)
         assert await box.entity(Report, "a").read() == ["g"]
+
+
+async def test_a_tell_that_waited_through_two_moves_is_listed_without_failures():
+    GATES.clear()
+    async with Sandbox(Report, partitions=1) as box:
+        await box.entity(Report, "a").order_each(["first", "second", "last"])
+        for gate in ("first", "second"):
+            await GATES[gate].reached.wait()
+            box._now_s += 1
+            moved = ensure_future(box.sidecar.move(0))
+            await until(lambda: 0 not in box.worker.partitions)
+            GATES[gate].open.set()
+            await moved
+        await GATES["last"].reached.wait()
+        listed = await listed_failure(box)
+        GATES["last"].open.set()
+        assert listed == (0, False)
 
 
 @pytest.mark.parametrize("how", ["call", "tell"])

@@ -148,7 +148,8 @@ def _fields(saved: Saved, room_bytes: int) -> dict[str, Raw]:
 def _reminder(row: Due) -> dict[str, object]:
     plan: Plan = PLANS.unpack(row.call).unwrapped()
     cron, timezone = plan.method.split("|")[1:] or (None, None)
-    unfinished = max(plan.attempts - 1, 0)  # the latest attempt may still be running
+    # The latest attempt may still be running, and a move may have left the first one unused.
+    unfinished = plan.attempts - 1 if plan.attempts > 2 else 0
     error = plan.error or None
     if unfinished:
         error = f"may be killing its worker: {unfinished} or more attempts did not finish"
