@@ -12,11 +12,11 @@ from parti.nats._subjects import Template, is_token, key_of, token_of
 
 PIECES = ["%", "25", "2E", "2e", "FF", "%C3%BC", "ü", "a"]
 TOKENS = st.lists(st.sampled_from(PIECES), min_size=1, max_size=6).map("".join)
-SEEDED = settings(derandomize=True, deadline=None, suppress_health_check=list(HealthCheck))
+NO_HEALTH_CHECKS = settings(suppress_health_check=list(HealthCheck))
 
 
 @pytest.mark.slow
-@SEEDED
+@NO_HEALTH_CHECKS
 @given(st.binary(min_size=1) | TOKENS.map(str.encode), TOKENS)
 def test_keys_and_tokens_correspond_one_to_one(key: bytes, token: str) -> None:
     assert is_token(token_of(key))
@@ -25,7 +25,7 @@ def test_keys_and_tokens_correspond_one_to_one(key: bytes, token: str) -> None:
 
 
 @pytest.mark.slow
-@SEEDED
+@NO_HEALTH_CHECKS
 @given(st.binary(min_size=1))
 def test_murmur2_is_that_of_kafkas_clients(key: bytes) -> None:
     assert murmur2(key) % 999_983 == DefaultPartitioner()(key, range(999_983), [])
