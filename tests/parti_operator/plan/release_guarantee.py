@@ -148,15 +148,14 @@ class Guarantee:
         harness, updated = self.harness, self._updated()
         staying = [p for p in updated if p.ending is None and p.ordinal < harness.spec.replicas]
         staying = [pod for pod in staying if pod.node]
-        starting = harness.status.get("roll", {}).get("pod")
-        crashed = [pod for pod in staying if pod.crashed and pod.name != starting]
+        roll = harness.status.get("roll", {})
+        starting = roll.get("pods") or [roll.get("pod")]
+        crashed = [pod for pod in staying if pod.crashed and pod.name not in starting]
         if (crashed or any(pod.broken or pod.mute for pod in staying)) and self._has_fallback():
             self.failed_ms = harness.now_ms
             if not self.revision:
                 self.revision, self.pods_max = harness.revision, len(updated)
-            assert not crashed or "stopped" in harness.status.get("roll", {}), (
-                "a crash stops no roll"
-            )
+            assert not crashed or "stopped" in roll, "a crash stops no roll"
 
     def _check_stop(self) -> None:
         roll = self.harness.status.get("roll", {})
