@@ -32,7 +32,7 @@ class OrdinaryDay:
         if self.random.random() < 0.3:  # the drain of a pod is what makes an autoscaler act
             self.operate(self.random.randint(2, 9))
             self.harness.edit(replicas=self.harness.replicas + self.random.randint(1, 2))
-        events = 2 * [self.trial.scale, self.change_traffic, self.reclaim_node]
+        events = 2 * [self.scale, self.change_traffic, self.reclaim_node]
         events += [self.trial.slow_down_checks, self.delete_pod, self.crash_old_application]
         events += [self.restart_operator, self.begin_or_end_outage]
         for _ in range(self.random.randint(3, 6)):
@@ -97,6 +97,13 @@ class OrdinaryDay:
         return "errorHold" in self._roll()
 
     # --- events
+
+    def scale(self):
+        before = self.harness.spec.replicas
+        self.trial.scale()
+        # "You reverse a scale-down that was removing the new pod"
+        kept = [p for p in self._new_pods() if before <= p.ordinal < self.harness.spec.replicas]
+        self.bad_pods_max += sum(pod.ending is None for pod in kept)
 
     def change_traffic(self):
         # "The first new pod gets few calls"

@@ -15,6 +15,7 @@ from tests.support.seeds import chosen_seeds
 SEEDS = chosen_seeds(24, new=300)
 PODS_MAX = 7
 CANARY_S = 3_600
+NODE_WAIT_MS = 120_000  # until an added pod counts as having no room
 PASS_MS = 10_000
 PASSES_MAX = 400
 PASSES_TO_REACT = 3
@@ -61,6 +62,10 @@ class Day:
     # --- events
 
     def release(self, min_ready_s=None):
+        if self.has_member_without_room():
+            # The manual's special case "A release follows a scale-up on full nodes".
+            for _ in range(PASSES_TO_REACT + NODE_WAIT_MS // PASS_MS):
+                self.operate()
         self.releases += 1
         self.harness.edit(minReadySeconds=min_ready_s or self.random.choice([0, 60]))
         self.harness.set_image(f"app:{self.releases}")
@@ -115,6 +120,13 @@ class Day:
 
     def waiting(self):
         return [pod for pod in self.harness.pods.values() if not pod.node and pod.ending is None]
+
+    def has_member_without_room(self):
+        """Return whether a pod that has served waits for a node, with an unfinished release."""
+        harness = self.harness
+        members = {member.name for member in harness.cluster.members.values()}
+        waiting = (pod for pod in self.waiting() if pod.name in members)
+        return any(pod.revision != harness.current_revision for pod in waiting)
 
     def waits_for_time(self):
         return "minReadySeconds" in self.roll().get("reason", "")
