@@ -42,7 +42,8 @@ def test_the_protection_does_no_harm(seed):
     if issubclass(queue, entity_queues.Hosted) and sys.platform != "linux":
         pytest.skip("virtual time needs a loopback that delivers at once")
     if check is harm.recovery:
-        check = partial(check, kills=queue.kill is not None)
+        counts_expired = queue is queues.EventLoop
+        check = partial(check, kills=queue.kill is not None, counts_expired=counts_expired)
     if check is harm.overload and queue is queues.EventLoop:
         check = partial(check, onset=7)  # the loop records no times before its first miss
     case = check(random.Random(seed), queue.slots, partial(queues.play, queue))
