@@ -24,8 +24,12 @@ BATCH = 5
 def shown(place, value):
     """Return a value's text. In an error's record, a generic model may lose its arguments."""
     if place == "error" and "(part=" in repr(value):
-        return re.sub(r"(?<=Model)\[.*?\](?=\(items)", "", repr(value))
+        return without_arguments(repr(value))
     return repr(value)
+
+
+def without_arguments(text):
+    return re.sub(r"(?<=Model)\[.*?\](?=\(items)", "", text)
 
 
 def outcome(module, place, value):
@@ -68,7 +72,8 @@ def check(program, file):
         # Release 0.8 may have accepted a value that the plain expansion refuses.
         given, outcomes = misfits(module)
         for place, found in outcomes.items() if expected_misfits else ():
-            assert found in (expected_misfits[place], given), place
+            is_as_given = given in (found, without_arguments(found))
+            assert is_as_given or found == expected_misfits[place], place
         check_shapes(file, module.Shop, record=True)
     if "Order" in expected["shape"]:
         renamed = program.spelled.replace("rebate: int", "discount: int")
