@@ -61,7 +61,8 @@ async def test_a_burst_at_50m_ends_no_lease(tmp_path):
 async def test_a_starved_member_names_the_shortage_until_it_ends(tmp_path):
     async with throttled_cluster(tmp_path, 3) as cluster:
         await cluster.cold_start()
-        cluster.limit(Limits(each=50))
+        # At 50m, the loop may never wait for more than one period, which is below `CPU_LAG_MS`.
+        cluster.limit(Limits(each=25))
         load = asyncio.create_task(cluster.capacity(seconds=600))
         try:
             await cluster.wait_log("m2", "lacks CPU", "spec.sidecar.resources")
