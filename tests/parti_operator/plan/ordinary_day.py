@@ -69,8 +69,7 @@ class OrdinaryDay:
             if self.is_good:
                 assert verdict(self.harness.resource) != "Failed", self.harness.status
             else:
-                wanted = (p for p in self._new_pods() if p.ordinal < self.harness.spec.replicas)
-                staying = [pod.name for pod in wanted if pod.ending is None]
+                staying = [pod.name for pod in self._staying_new_pods()]
                 assert len(staying) <= self.bad_pods_max, f"{staying} have the bad release"
 
     def until(self, is_reached):
@@ -90,6 +89,10 @@ class OrdinaryDay:
         pods = harness.pods.values()
         return [pod for pod in pods if harness.application(pod.revision)["image"] == image]
 
+    def _staying_new_pods(self):
+        wanted = (pod for pod in self._new_pods() if pod.ordinal < self.harness.spec.replicas)
+        return [pod for pod in wanted if pod.ending is None]
+
     def _roll(self):
         return self.harness.status.get("roll", {})
 
@@ -102,8 +105,9 @@ class OrdinaryDay:
         before = self.harness.spec.replicas
         self.trial.scale()
         # "You reverse a scale-down that was removing the new pod"
-        kept = [p for p in self._new_pods() if before <= p.ordinal < self.harness.spec.replicas]
-        self.bad_pods_max += sum(pod.ending is None for pod in kept)
+        staying = self._staying_new_pods()
+        if any(pod.ordinal >= before for pod in staying):
+            self.bad_pods_max = max(self.bad_pods_max, len(staying))
 
     def change_traffic(self):
         # "The first new pod gets few calls"

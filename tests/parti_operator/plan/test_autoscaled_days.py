@@ -8,6 +8,7 @@ from random import Random
 import pytest
 
 from parti_operator.actions import DeletePod, EvictPod
+from parti_operator.plan.model.pod_problems import CREATING_MS_MAX
 from tests.parti_operator.plan.model_limits import Limited
 from tests.parti_operator.plan.model_operator import run, settle
 from tests.support.seeds import chosen_seeds
@@ -15,7 +16,6 @@ from tests.support.seeds import chosen_seeds
 SEEDS = chosen_seeds(24, new=300)
 PODS_MAX = 7
 CANARY_S = 3_600
-NODE_WAIT_MS = 120_000  # until an added pod counts as having no room
 PASS_MS = 10_000
 PASSES_MAX = 400
 PASSES_TO_REACT = 3
@@ -62,9 +62,9 @@ class Day:
     # --- events
 
     def release(self, min_ready_s=None):
-        if self.has_member_without_room():
+        if self.has_member_without_room() and self.harness.spec.replicas > len(self.members()):
             # The manual's special case "A release follows a scale-up on full nodes".
-            for _ in range(PASSES_TO_REACT + NODE_WAIT_MS // PASS_MS):
+            for _ in range(PASSES_TO_REACT + CREATING_MS_MAX // PASS_MS):
                 self.operate()
         self.releases += 1
         self.harness.edit(minReadySeconds=min_ready_s or self.random.choice([0, 60]))
@@ -121,12 +121,13 @@ class Day:
     def waiting(self):
         return [pod for pod in self.harness.pods.values() if not pod.node and pod.ending is None]
 
+    def members(self):
+        return {member.name for member in self.harness.cluster.members.values()}
+
     def has_member_without_room(self):
-        """Return whether a pod that has served waits for a node, with an unfinished release."""
-        harness = self.harness
-        members = {member.name for member in harness.cluster.members.values()}
-        waiting = (pod for pod in self.waiting() if pod.name in members)
-        return any(pod.revision != harness.current_revision for pod in waiting)
+        """Return whether a pod that has served has lacked a node since the previous release."""
+        waiting = (pod for pod in self.waiting() if pod.name in self.members())
+        return any(pod.revision != self.harness.current_revision for pod in waiting)
 
     def waits_for_time(self):
         return "minReadySeconds" in self.roll().get("reason", "")
@@ -165,8 +166,7 @@ class Day:
     def check_room_is_kept(self, name):
         """Fail if a pod is replaced while a pod that could be postponed waits for its room."""
         pods = self.harness.pods.values()
-        members = {member.name for member in self.harness.cluster.members.values()}
-        highest = max(pod.ordinal for pod in pods if pod.node or pod.name in members)
+        highest = max(pod.ordinal for pod in pods if pod.node or pod.name in self.members())
         competing = [pod.name for pod in self.waiting() if pod.ordinal > highest]
         frees_room = any(pod.name == name and pod.node for pod in pods)
         assert not (frees_room and competing), f"{competing} may take the room of {name}"
