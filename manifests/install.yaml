@@ -13,7 +13,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.13.0.dev0
+    app.kubernetes.io/version: 0.14.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2409,7 +2409,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.13.0.dev0
+    app.kubernetes.io/version: 0.14.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 rules:
@@ -2572,7 +2572,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.13.0.dev0
+    app.kubernetes.io/version: 0.14.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
@@ -2597,7 +2597,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.13.0.dev0
+    app.kubernetes.io/version: 0.14.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
@@ -2628,7 +2628,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.13.0.dev0
+    app.kubernetes.io/version: 0.14.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
     rbac.authorization.k8s.io/aggregate-to-view: 'true'
@@ -2651,7 +2651,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.13.0.dev0
+    app.kubernetes.io/version: 0.14.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 roleRef:
@@ -2671,7 +2671,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.13.0.dev0
+    app.kubernetes.io/version: 0.14.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2685,7 +2685,7 @@ spec:
       labels:
         app.kubernetes.io/name: parti-operator
         app.kubernetes.io/instance: parti
-        app.kubernetes.io/version: 0.13.0.dev0
+        app.kubernetes.io/version: 0.14.0.dev0
         app.kubernetes.io/component: operator
         app.kubernetes.io/part-of: parti
     spec:
@@ -2701,7 +2701,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
       - name: operator
-        image: ghcr.io/parti-dev/parti-operator:0.13.0.dev0
+        image: ghcr.io/parti-dev/parti-operator:0.14.0.dev0
         imagePullPolicy: IfNotPresent
         env:
         - name: PARTI_OPERATOR_POD_NAME
@@ -2717,7 +2717,7 @@ spec:
         - name: PARTI_OPERATOR_LEASE_NAME
           value: parti-operator
         - name: PARTI_OPERATOR_SIDECAR_IMAGE
-          value: ghcr.io/parti-dev/parti-sidecar:0.13.0.dev0
+          value: ghcr.io/parti-dev/parti-sidecar:0.14.0.dev0
         - name: PARTI_OPERATOR_ROLLS_MAX
           value: '1'
         - name: PARTI_OPERATOR_HTTP_ADDRESS
@@ -2797,7 +2797,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.13.0.dev0
+    app.kubernetes.io/version: 0.14.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2816,7 +2816,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.13.0.dev0
+    app.kubernetes.io/version: 0.14.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 rules:
@@ -2859,7 +2859,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.13.0.dev0
+    app.kubernetes.io/version: 0.14.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 roleRef:
@@ -2879,7 +2879,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.13.0.dev0
+    app.kubernetes.io/version: 0.14.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 spec:
@@ -2901,7 +2901,7 @@ metadata:
   labels:
     app.kubernetes.io/name: parti-operator
     app.kubernetes.io/instance: parti
-    app.kubernetes.io/version: 0.13.0.dev0
+    app.kubernetes.io/version: 0.14.0.dev0
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: parti
 automountServiceAccountToken: false
