@@ -26,8 +26,7 @@ _OWN, _CLOUD_EVENT = "parti-h-", "ce-"
 _PREFIXES = (_OWN, _CLOUD_EVENT)
 _DISPENSABLE = ("baggage", "tracestate")
 _STANDARD = frozenset({"content-type", "traceparent", *_DISPENSABLE})
-_ENCODING = "content-encoding"
-_FORWARDED = _STANDARD | {_ENCODING}
+_FORWARDED = _STANDARD | {"content-encoding"}
 _BYTES_MAX = RouterLimits().headers_bytes_max
 _PRINTABLE = f"{string.punctuation} "
 _UNESCAPED = _PRINTABLE.replace("%", "")
@@ -46,6 +45,9 @@ def from_http(headers: Mapping[str, str]) -> bytes:
 
 @lru_cache(_CACHED)
 def _forwarded_names(names: tuple[str, ...]) -> list[str]:
+    if "traceparent" in names and f"{_OWN}traceparent" in names:
+        # An instrumented HTTP library has added another trace, and that trace's state.
+        names = tuple(name for name in names if name != "tracestate")
     return [name for name in names if name in _FORWARDED or name.startswith(_PREFIXES)]
 
 
@@ -58,7 +60,7 @@ def _serialized(forwarded: tuple[tuple[str, str], ...]) -> bytes:
             headers.values[_text(unquote_to_bytes(name[len(_OWN) :]))] = _text(
                 unquote_to_bytes(raw)
             )
-        elif name != _ENCODING or name not in headers.values:
+        elif name not in headers.values:  # the sender's own header wins, in either order
             headers.values[name] = _text(raw)
     # HTTP libraries add these headers implicitly, so drop them instead of failing the request.
     for name in _DISPENSABLE:

@@ -8,12 +8,13 @@ from unittest.mock import Mock
 
 import pytest
 
+from parti_common.formats.headers import decode_headers
 from parti_proto import app_pb2
 from parti_server.http import connection
 from parti_server.http.server import CONNECTIONS_MAX, LOCAL_CONNECTIONS_MAX, HttpServer
 from parti_sidecar.config.connections import Connections
 from parti_sidecar.http_api import batches
-from parti_sidecar.http_api.message_headers import to_http
+from parti_sidecar.http_api.message_headers import from_http, to_http
 from parti_sidecar.process.open_files import connections_for, http_connections_for
 from tests.parti_sidecar.http_rig import running
 from tests.support.waiting import until
@@ -41,6 +42,22 @@ async def test_headers_are_forwarded_and_the_response_names_the_partition() -> N
         assert forwarded.items() <= request.headers.items()
         assert "mine" not in request.headers.values()
         assert (await posted).headers["parti-partition"] == request.headers["parti-partition"]
+
+
+@pytest.mark.parametrize("name", ["traceparent", "tracestate", "baggage", "content-type", "ce-id"])
+def test_the_senders_own_header_wins_over_a_plain_one(name) -> None:
+    own, plain = {f"parti-h-{name}": "own"}, {name: "plain"}
+    cases = [(own, "own"), (plain, "plain"), (own | plain, "own"), (plain | own, "own")]
+    for given, expected in cases:
+        assert decode_headers(from_http(given)) == {name: expected}, given
+
+
+def test_the_state_of_a_replaced_trace_is_dropped() -> None:
+    own, state = {"parti-h-traceparent": TRACE}, {"tracestate": "a=1"}
+    added = {"traceparent": TRACE.replace("0af", "111"), **state}
+    assert decode_headers(from_http(own | added)) == {"traceparent": TRACE}
+    assert decode_headers(from_http(own | state)) == {"traceparent": TRACE, **state}
+    assert decode_headers(from_http(added)) == added
 
 
 async def test_large_baggage_is_dropped_but_large_headers_are_refused() -> None:
