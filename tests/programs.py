@@ -158,6 +158,17 @@ def python_requirements(name: str, file: Path) -> Built:
     return Built(f"{digest}-{sys.implementation.cache_tag}", build)
 
 
+def python_libraries(name: str, *packages: str) -> Built:
+    """A folder for `PYTHONPATH` with these packages, each as NAME==VERSION."""
+
+    def build(home: Path) -> None:
+        pip = [sys.executable, "-m", "pip", "install", f"--target={home / name}"]
+        run([*pip, *packages], deadline_s=BUILD_S)
+
+    digest = hashlib.sha256(" ".join(packages).encode()).hexdigest()[:12]
+    return Built(f"{digest}-{sys.implementation.cache_tag}", build)
+
+
 def restate_server(version: str) -> Built:
     """Restate's program, without the launcher and the usage reporter of its main npm package.
 
@@ -301,6 +312,12 @@ def pekko_member() -> Built:
     return Built(hashlib.sha256(pom.read_bytes() + source.read_bytes()).hexdigest()[:12], build)
 
 
+# What `opentelemetry-bootstrap` chooses for the packages of the virtual environment.
+INSTRUMENTATIONS: Final = (
+    *("aiohttp-client", "aiohttp-server", "aiokafka", "asyncio", "asyncpg", "click", "dbapi"),
+    *("exceptions", "fastapi", "flask", "grpc", "httpx", "jinja2", "logging", "redis", "requests"),
+    *("sqlite3", "starlette", "threading", "urllib", "urllib3", "wsgi"),
+)
 SOURCES: Final = ROOT / "tests" / "support" / "programs"
 PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "redis-server": Packaged("redis-server"),
@@ -370,6 +387,14 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "tonic-peer": cargo_folder(grpc_clients.SOURCES / "rust", "tonic-peer", "tonic-peer"),
     "chromium": Packaged("chromium"),
     "collector": go_folder(SOURCES / "collector"),
+    "opentelemetry": python_libraries(
+        "opentelemetry",
+        "opentelemetry-distro==0.66b1",
+        "opentelemetry-exporter-otlp-proto-http==1.45.1",
+        "wrapt==2.5.2",
+        *(f"opentelemetry-instrumentation-{name}==0.66b1" for name in INSTRUMENTATIONS),
+    ),
+    "ddtrace": python_libraries("ddtrace", "ddtrace==4.16.1", "wrapt==2.5.2"),
 }
 # Only benchmarks need these. `make bench` builds each on first use.
 BENCH_ONLY: Final = {
