@@ -39,6 +39,34 @@ async def test_keys_and_reminders_are_listed_page_by_page(box, monkeypatch):
     assert "more than 3" in limited.stderr
 
 
+@pytest.mark.slow
+@on_both
+@either_language
+async def test_failing_reminders_are_found_behind_pages_of_healthy_ones(box, kinds, monkeypatch):
+    monkeypatch.setattr(inspection, "PAGE_ROWS", 2)
+    await box.restart(*kinds)
+    for key in "abcdefg":
+        await box.entity(Log, key).add_later("line", 3_600, "healthy")
+    assert await rows(box, "reminders", "Log", "--failing") == []
+    for key in "eg":
+        await box.entity(Log, key).add_later("line", 60, "stuck")
+    await box.restart(Unable)
+    await box.advance(60)
+    await box.restart(*kinds)
+
+    found = await rows(box, "reminders", "Log", "--failing", "--limit", "2")
+    assert [(x["key"], x["name"], x["failures"]) for x in found] == [(k, "stuck", 1) for k in "eg"]
+    assert await rows(box, "reminders", "Log", "g", "--failing") == found[1:]
+    assert await rows(box, "reminders", "Log", "f", "--failing") == []
+    limited = await run(box, "reminders", "Log", "--failing", "--limit", "1")
+    assert (limited.stdout.count("currency"), "more than 1" in limited.stderr) == (1, True)
+
+
+class Unable(Log, name="Log"):
+    async def add(self, line: str = "x") -> int:
+        raise KeyError("currency")
+
+
 @pytest.mark.slow_cases
 @either_language
 async def test_a_call_changes_what_is_shown(box, kinds):

@@ -50,7 +50,7 @@ def list_(settings: Settings, kind: str | None, limit: int) -> None:
     """
     with settings.app() as app:
         if kind is not None:
-            for row in _rows(app, settings, kind, "keys", limit):
+            for row in _first(_rows(app, settings, kind, "keys"), limit):
                 output.echo(json_text(row) if settings.as_json else row["key"])
             return
         kinds = inspect(app, settings, "kinds", "kinds")
@@ -101,7 +101,8 @@ def log(settings: Settings, kind: str, key: str, name: str, start: int, limit: i
     """
     versions = set()
     with settings.app() as app:
-        for row in _rows(app, settings, kind, "log", limit, key=key, log=name, start=start):
+        entries = _rows(app, settings, kind, "log", key=key, log=name, start=start)
+        for row in _first(entries, limit):
             versions.add(row["version"])
             output.echo(
                 json_text(row)
@@ -116,16 +117,19 @@ def log(settings: Settings, kind: str, key: str, name: str, start: int, limit: i
 @entities.command()
 @click.argument("kind")
 @click.argument("key", required=False)
+@click.option("--failing", is_flag=True, help="Only those whose last attempt failed.")
 @_limit_option
 @app_options
-def reminders(settings: Settings, kind: str, key: str | None, limit: int) -> None:
+def reminders(settings: Settings, kind: str, key: str | None, limit: int, *, failing: bool) -> None:
     """List the reminders and waiting tells of KIND, or of one entity. Tells are named ~...
 
     JSON, one line each: {key, name, method, args, kwargs, at_ms, every_ms, cron, timezone,
     failures, error}.
     """
     with settings.app() as app:
-        rows = _rows(app, settings, kind, "reminders", limit, key=key)
+        # Filtered here, so that it works with workers of every release and with every store.
+        stored = _rows(app, settings, kind, "reminders", key=key)
+        rows = _first((row for row in stored if row["failures"] or not failing), limit)
         if settings.as_json:
             for row in rows:
                 output.line(row)
@@ -306,18 +310,18 @@ def _argument(text: str) -> object:
 
 
 def _rows(
-    app: AppConnection, settings: Settings, kind: str, what: str, limit: int, **query: Any
+    app: AppConnection, settings: Settings, kind: str, what: str, **query: Any
 ) -> Iterator[Any]:
-    """Yield the rows of all pages, up to the limit."""
+    """Yield the rows of all pages."""
+    after = ["", ""]
+    while after:
+        page = inspect(app, settings, kind, what, after=after, **query)
+        yield from page["items"]
+        after = page["after"]
 
-    def every_row() -> Iterator[Any]:
-        after = ["", ""]
-        while after:
-            page = inspect(app, settings, kind, what, after=after, **query)
-            yield from page["items"]
-            after = page["after"]
 
-    rows = every_row()
+def _first(rows: Iterator[Any], limit: int) -> Iterator[Any]:
+    """Yield rows up to the limit, and say so if there are more."""
     yield from islice(rows, limit or None)
     if next(rows, None) is not None:
         output.note(f"there are more than {limit}: --limit 0 lists all")

@@ -83,7 +83,8 @@ class OwnProblems:
         for kind, count in sorted(self._entities.due_failing.items()):
             if count:
                 text = f"reminders or tells of {kind} keep failing"
-                yield ProblemKind.REMINDERS, f"{text}: see `parti entities reminders {kind}`"
+                command = f"parti entities reminders {kind} --failing"
+                yield ProblemKind.REMINDERS, f"{text}: see `{command}`"
         if overdue := member.router.overdue():
             text = f"a handler of partition {overdue[0].partition} runs long after its deadline"
             yield ProblemKind.STUCK, f"{text}: see `parti top`"
