@@ -39,6 +39,9 @@ RUN: dict[str, dict[str, str]] = {
     "docs/build/entities/index.md": dict.fromkeys(
         ("python", "console"), "manual/test_entity_pages.py"
     ),
+    "docs/build/entities/together.md": dict.fromkeys(
+        ("python", "console", "sh", "sql"), "manual/test_together.py"
+    ),
     "docs/build/entities/web.md": dict.fromkeys(
         ("python", "console", "sh"), "manual/test_web_page.py"
     ),

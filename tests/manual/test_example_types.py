@@ -30,7 +30,7 @@ def programs() -> dict[str, str]:
         files = [re.match(r"# \w+\.py|", x)[0] or number for number, x in enumerate(examples)]
         code = "\n".join(dict(zip(files, examples, strict=True)).values())  # each last version
         # An import of an earlier example's file would hide what that example has defined.
-        code = re.sub(r"^from (shop|chat|cart|auction|web) import .*", "", code, flags=re.MULTILINE)
+        code = re.sub(r"(?m)^from (shop|chat|cart|auction|web|checkout) import .*", "", code)
         code = re.sub(r"^import visits\n|\bvisits\.(?=on_|handle)", "", code, flags=re.MULTILINE)
         names = sorted(set(re.findall(r"`(parti(?:\.[a-z]+)?\.[A-Z]\w+)", prose(written(page)))))
         named = "".join(f"print({name})\n" for name in names if name.startswith("parti.entities."))

@@ -223,7 +223,7 @@ function prepare(
   if (outer?.interrupted) throw new Error(`${outer.title} has failed, and cannot call ${kind}`);
   if (!outer?.running) return { ...call, id: o.id ?? randomUUID() };
   if (!outer.isShared) {
-    const remedy = "use c.tell(), or call it from a shared method";
+    const remedy = "use c.tell(), or read it from a shared method";
     throw new Error(`the turn ${outer.title} cannot wait for ${kind}.${method}: ${remedy}`);
   }
   outer.callCount = (outer.callCount ?? 0) + 1;

@@ -171,6 +171,9 @@ class Entity:
     ) -> E:
         """Return a proxy for an entity, as `Client.entity` does. A turn cannot await its calls.
 
+        Use it to read. A move or a crash can stop a shared method between two calls, so use `tell`
+        for changes that must all happen.
+
         In a shared method, a call without a `timeout` ends with that method's deadline at the
         latest. With one, a call that has been sent may still run after that deadline.
 
