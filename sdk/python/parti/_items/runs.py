@@ -12,6 +12,7 @@ from typing import Any
 
 from parti import _limits as limits
 from parti._items.failing import Failing
+from parti._runtime.failure_logs import FailureLimit
 from parti._values import WorkerCounts, boottime_ms
 from parti_common.net.backoff import Backoff, Schedule
 
@@ -40,7 +41,7 @@ class Job:
         self.set_name = set_name
         self.function = function
         self._counts = counts
-        self._log_after_ms = 0
+        self._log_limit = FailureLimit(limits.FAILURE_LOG_EVERY_MS / 1000)
         self.finishing_names: list[str] = []
         self.failing = Failing()
 
@@ -56,8 +57,7 @@ class Job:
     def failed(self, item: Item, error: BaseException) -> None:
         """Count an item's failure and log it, rate-limited."""
         self._counts.item_failures += 1
-        if (now_ms := boottime_ms()) >= self._log_after_ms:
-            self._log_after_ms = now_ms + limits.FAILURE_LOG_EVERY_MS
+        if self._log_limit.allows(error):
             text = "item %r of %s failed (failure %d of this worker)"
             logger.error(text, item.name, self.set_name, self._counts.item_failures, exc_info=error)
 

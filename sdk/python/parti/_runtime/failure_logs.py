@@ -1,0 +1,44 @@
+"""Limits how often a failure is logged, so that a frequent one does not hide the others."""
+
+from __future__ import annotations
+
+import time
+import traceback
+from typing import Final
+
+from parti import _limits as limits
+
+_LOGGED: Final = "_parti_logged"
+
+
+class FailureLimit:
+    """Allows a failure once per interval. Two differ in their subject, type or lines of code."""
+
+    def __init__(self, interval_s: float) -> None:
+        self._interval_s = interval_s
+        self._until_s = 0.0
+        self._seen: set[object] = set()
+
+    def allows(self, error: BaseException, subject: str = "") -> bool:
+        """Return whether to log an error now."""
+        if (now_s := time.monotonic()) >= self._until_s:
+            self._until_s = now_s + self._interval_s
+            self._seen.clear()
+        if was_logged(error) or len(self._seen) >= limits.FAILURES_LOGGED_MAX:
+            return False
+        # The last line alone would not do: different bugs end in the same line of a library.
+        frames = traceback.walk_tb(error.__traceback__)
+        lines = frozenset((frame.f_code.co_filename, line) for frame, line in frames)
+        count = len(self._seen)
+        self._seen.add((subject, type(error), lines))
+        return len(self._seen) > count
+
+
+def mark_logged(error: BaseException, *, logged: bool = True) -> None:
+    """Note that an error had its chance to be logged, so that no outer layer logs it again."""
+    vars(error)[_LOGGED] = logged  # a frozen dataclass would refuse an assignment
+
+
+def was_logged(error: BaseException) -> bool:
+    """Return what `mark_logged` has noted."""
+    return bool(vars(error).get(_LOGGED))
