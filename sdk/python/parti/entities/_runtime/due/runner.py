@@ -28,6 +28,7 @@ from parti.entities._runtime.code import NewerStateError, target_of
 from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.due.agenda import Queue
+from parti.entities._runtime.due.dropped import DroppedLog
 from parti.entities._runtime.due.pacer import Pacer
 from parti.entities._runtime.logs import DELETE_ENTRIES, delete_entries
 from parti.entities._runtime.records import Cell, Effect, Outcome
@@ -52,6 +53,7 @@ class DueTurns:
     admission: Admission
     committer: Committer
     pacer: Pacer
+    dropped: DroppedLog = field(default_factory=DroppedLog)
     # For each reminder or tell whose result the database rejected, the reason for the rejection.
     _refused: dict[DueId, str] = field(default_factory=dict)
 
@@ -103,15 +105,16 @@ class DueTurns:
             raise
         except Exception as error:  # noqa: BLE001 - whatever the application raises
             self.common.counts.due_failures += 1
-            text = f"the reminder or tell {title} of {row.key!r} failed"
-            if not isinstance(error, EntityError):
-                pause_ms = limits.DUE_RETRIES.step_ms(plan.failures)
-                plan.failures, plan.error = plan.failures + 1, _summary(error)
-                effect.due[row[:3]] = _moved(row, plan, self.common.now_ms() + pause_ms)
-                if plan.failures >= limits.DUE_FAILURES_REPORTED:
-                    effect.failing = row[:3]
-                text += f" and runs again in {pause_ms / 1000:g} s"
-            self.common.warn(title, text, error)
+            if isinstance(error, EntityError):
+                self.dropped.add(title, row.key, error)
+                return effect
+            pause_ms = limits.DUE_RETRIES.step_ms(plan.failures)
+            plan.failures, plan.error = plan.failures + 1, _summary(error)
+            effect.due[row[:3]] = _moved(row, plan, self.common.now_ms() + pause_ms)
+            if plan.failures >= limits.DUE_FAILURES_REPORTED:
+                effect.failing = row[:3]
+            text = f"the reminder or tell {title} of {row.key!r} failed and runs again"
+            self.common.log_failure(title, f"{text} in {pause_ms / 1000:g} s", error)
         return effect
 
     async def _wait_for_slice(self, message: Message, cell: Cell, *, may_requeue: bool) -> None:
