@@ -5,18 +5,26 @@ import { format } from "node:util";
 import type { Line } from "./protocol.js";
 
 const LOG_EVERY_MS = 5000;
+/** Different events in `LOG_EVERY_MS`. */
+const EVENTS_MAX = 100;
 const WARNINGS_MAX = 100;
 const CONTROLS = /(?![\n\t])[\p{Cc}\p{Bidi_Control}]/gu;
 
 export class Logger {
-  readonly #lastMs = new Map<string, number>();
+  #untilMs = -Infinity;
+  readonly #logged = new Set<string>();
   readonly #warned = new Map<string, Set<string>>();
 
-  /** Logs what happened to a call, at most once in `LOG_EVERY_MS` for each method and event. */
+  /** Logs what happened to a call, at most once in `LOG_EVERY_MS` per method, event and origin. */
   call(line: Line, event: string, ...details: unknown[]): void {
     const topic = `${line.kind}.${line.method} ${event}`;
-    if (performance.now() < (this.#lastMs.get(topic) ?? -Infinity) + LOG_EVERY_MS) return;
-    this.#lastMs.set(topic, performance.now());
+    if (performance.now() >= this.#untilMs) {
+      this.#untilMs = performance.now() + LOG_EVERY_MS;
+      this.#logged.clear();
+    }
+    const entry = `${topic} ${originOf(details[0])}`;
+    if (this.#logged.has(entry) || this.#logged.size >= EVENTS_MAX) return;
+    this.#logged.add(entry);
     console.error("parti: %s (%s):", topic, identity(line), ...details.map(visible));
   }
 
@@ -32,6 +40,13 @@ export class Logger {
     const text = detail ? `${problem} ${oneLine(detail)}` : problem;
     console.warn("parti: %s (%s): %s %s", line.kind, identity(line), oneLine(field), text);
   }
+}
+
+/** Returns an error's name and the place of its creation, which tell two bugs apart. */
+function originOf(error: unknown): string {
+  const { name, stack } = Object(error) as Record<string, unknown>;
+  if (typeof name !== "string" || typeof stack !== "string") return "";
+  return `${name} ${/^ {4}at (?!.*(?:node_modules|node:)).*:\d+/m.exec(stack)?.[0] ?? ""}`;
 }
 
 function identity({ key, call_id: callId, turn_id: turnId }: Line): string {
