@@ -121,8 +121,8 @@ async def test_orders_add_up_whichever_two_steps_are_late(monkeypatch, first):
                 await sandbox.advance()
                 await sandbox.advance(HOUR_S)
             await sandbox.run_for(HOUR_S)
-            async with asyncio.timeout(30):
-                ends = [status for order in orders async for status in order.follow()]
+            ends = [await order.current() for order in orders]
+            assert set(ends) <= set(shop.FINAL), second
             sold = ends.count("done")
             assert await sandbox.entity(shop.Article, article).available() == 2 - sold, second
             assert await rich.balance() == 100 - 30 * sold, second
@@ -131,6 +131,17 @@ async def test_orders_add_up_whichever_two_steps_are_late(monkeypatch, first):
             seen.update(ends)
     assert "sold out" in seen
     assert seen & {"done", "expired"}
+
+
+@pytest.mark.slow
+async def test_each_unpaid_hold_expires(monkeypatch):
+    shop = recipe(monkeypatch, "checkout")
+    async with Sandbox(shop.Order, shop.Article, shop.Wallet) as sandbox:
+        for key in "ab":
+            await sandbox.entity(shop.Order, key).place("alice", "lamp", 1)
+        for seconds, stock in ((599, 0), (1, 2)):
+            await sandbox.run_for(seconds)
+            assert await sandbox.entity(shop.Article, "lamp").available() == stock
 
 
 @pytest.mark.slow
