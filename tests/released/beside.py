@@ -1,6 +1,6 @@
 """Runs a command with a released version and then with today's code, and compares the results.
 
-    python -m tests.released.beside [--release 0.12.0] COMMAND...
+    python -m tests.released.beside [--release 0.13.0] COMMAND...
 
 In each run, `python`, `parti` and the other programs on the PATH are those of one version. The
 command must exit with 0 if its work was served.

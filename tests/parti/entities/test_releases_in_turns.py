@@ -17,7 +17,7 @@ SCRIPT = Path(__file__).with_name("releases_in_turns.py")
 @pytest.fixture
 def step(tmp_path):
     """Run a step with a release's worker; return what its account and its journal then hold."""
-    names = ("0.3", "0.4", "0.5", "0.6", "0.7", "0.8", "0.9", "0.10", "0.11", "0.12")
+    names = ("0.3", "0.4", "0.5", "0.6", "0.7", "0.8", "0.9", "0.10", "0.11", "0.12", "0.13")
     pythons = {name: released(RELEASES[f"{name}.0"]).python for name in names}
 
     def run(release: str, classes: str, name: str) -> list[str]:
@@ -48,7 +48,7 @@ def test_each_release_reads_and_extends_the_unions_of_the_others(step):
     ("writer", "reader"),
     [
         pair
-        for old in ("0.5", "0.6", "0.7", "0.8", "0.9", "0.10", "0.11", "0.12")
+        for old in ("0.5", "0.6", "0.7", "0.8", "0.9", "0.10", "0.11", "0.12", "0.13")
         for pair in ((old, "today"), ("today", old))
     ],
 )

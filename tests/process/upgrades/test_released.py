@@ -36,7 +36,8 @@ MEMBERS = ("m3", "m2", "m1")
         pytest.param("0.9.0", 5, marks=pytest.mark.long),
         pytest.param("0.10.0", 5, marks=pytest.mark.long),
         pytest.param("0.11.0", 5, marks=pytest.mark.long),
-        ("0.12.0", 5),
+        pytest.param("0.12.0", 5, marks=pytest.mark.long),
+        ("0.13.0", 5),
     ],
 )
 async def test_a_released_cluster_rolls_forward_back_and_forward(
