@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import aclosing, suppress
@@ -103,6 +104,47 @@ async def box(store: Tapped) -> AsyncIterator[Sandbox]:
     RUNS.clear()
     async with Sandbox(Chat, store=store, drain_timeout=5, awake_max=0) as sandbox:
         yield sandbox
+
+
+class Iterable:
+    """Has `__aiter__` but no `__anext__`, which suffices for `async for`."""
+
+    def __init__(self, chunks):
+        self.chunks = chunks
+
+    async def __aiter__(self):
+        async for chunk in self.chunks:
+            yield chunk
+
+
+class Delegating(Iterable):
+    def __aiter__(self):
+        return self.chunks
+
+
+class Iterator(Iterable):
+    def __aiter__(self):
+        return self
+
+    def __anext__(self):
+        return anext(self.chunks)
+
+
+@pytest.mark.parametrize("wrapper", [Iterable, Delegating, Iterator])
+@pytest.mark.parametrize("is_shared", [False, True])
+async def test_a_decorator_may_return_any_asynchronous_iterable(wrapper, is_shared) -> None:
+    def decorated(method):
+        wrapped = functools.wraps(method)(lambda *given, **named: wrapper(method(*given, **named)))
+        return parti.shared(wrapped) if is_shared else wrapped
+
+    class Speaker(parti.Entity):
+        @decorated
+        async def speak(self) -> AsyncIterator[str]:
+            yield "a"
+            yield "b"
+
+    async with Sandbox(Speaker) as sandbox:
+        assert await rest(sandbox.entity(Speaker, "k").speak()) == ["a", "b"]
 
 
 async def rest(chunks: AsyncIterator[object]) -> list[object]:

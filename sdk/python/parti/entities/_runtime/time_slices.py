@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import types
-from collections.abc import AsyncIterator, Awaitable, Generator
+from collections.abc import AsyncIterable, Awaitable, Generator
 from typing import Any, Generic, Self, TypeVar
 
 from parti._values import boottime_ms
@@ -97,8 +97,8 @@ class TimeSlice:
 class SlicedChunks(Generic[T]):
     """Iterates over a generator's chunks, with pauses if it computes them without waiting."""
 
-    def __init__(self, chunks: AsyncIterator[T], pauses: Pauses) -> None:
-        self._chunks = chunks
+    def __init__(self, chunks: AsyncIterable[T], pauses: Pauses) -> None:
+        self._chunks = aiter(chunks)  # a decorator may return an object without `__anext__`
         self._slice = TimeSlice(pauses)
 
     def __aiter__(self) -> Self:
