@@ -331,6 +331,7 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "jest-tools": npm_folder(ROOT / "tests" / "sdks" / "jest"),
     "staticcheck": go_module("honnef.co/go/tools/cmd/staticcheck", "v0.8.2"),
     "curl": Packaged("curl"),
+    "date-libraries": python_libraries("date-libraries", "freezegun==1.5.5", "time-machine==3.6.0"),
     "example-docs": docs_example(),
     "example-embeddings": python_requirements(
         "example-embeddings", ROOT / "examples/embeddings/requirements.txt"

@@ -116,7 +116,7 @@ async def call(
 ) -> Any:
     """Call a unary method."""
     if timeout_s is not None:
-        timeout_s = _timeout_for_grpc(timeout_s)
+        timeout_s = min(timeout_s, limits.WAIT_MS_MAX / 1000) - _date_shift_s()
     with raising_if_closed():
         return await channel.unary_unary(
             f"/parti.v1.{method}",
@@ -125,19 +125,11 @@ async def call(
         )(request, timeout=timeout_s, wait_for_ready=True)
 
 
-def _timeout_for_grpc(timeout_s: float) -> float:
-    """Return the timeout that makes a call end after `timeout_s`, even if a test has set the date.
-
-    grpcio adds a timeout to `time.time()`, which freezegun and time-machine replace, and compares
-    the sum with the system's clock.
-    """
-    return min(timeout_s, limits.WAIT_MS_MAX / 1000) - _date_shift_s()
-
-
 def _date_shift_s() -> float:
     """Return how far grpcio's date is ahead of the system's clock; 0 if that cannot be read.
 
-    It asks grpcio's own function, because freezegun's `ignore` can leave grpcio the real date.
+    grpcio adds a timeout to `time.time()`, which freezegun and time-machine replace. freezegun's
+    `ignore` looks at the innermost frames, so this asks grpcio's own function, at the same depth.
     """
     deadline_of = getattr(sys.modules.get("grpc.aio._utils"), "_timeout_to_deadline", None)
     if deadline_of is None or sys.platform != "linux" or not hasattr(time, "clock_gettime"):
