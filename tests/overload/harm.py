@@ -88,12 +88,8 @@ def _longest_s(caller):
     return max(call.took_s for call in caller.calls)
 
 
-def recovery(rng, slots, run, *, kills=False, counts_expired=False):
-    """Some time after a disturbance, a steady load is answered whole, as it is without one.
-
-    A queue that `counts_expired` calls as work gets no impatient caller beside a closed loop, whose
-    backlog never ends. G8 states that limit.
-    """
+def recovery(rng, slots, run, *, kills=False):
+    """Some time after a disturbance, a steady load is answered whole, as it is without one."""
     draw = Draw(rng, slots, means_s=(0.02 * slots, 0.05 * slots))
     planned, size = draw.steady(ROUNDS)
     run([control := planned.again(PLAIN_S)])
@@ -111,7 +107,7 @@ def recovery(rng, slots, run, *, kills=False, counts_expired=False):
         callers.append(draw.batches(2 * size, 1, from_s=round_s).again(timeout_s))
     else:
         steady.kills_s = [round(rng.uniform(1, 2) * round_s, 3)]
-    if rng.random() < 0.5 and not (counts_expired and steady.name == "closed loop"):
+    if rng.random() < 0.5:
         callers.append(draw.impatient(ROUNDS * round_s).again(0.1))
     about = f"{steady.name} in {timeout_s} s, {disturbance}, {len(callers)} callers"
     return Case(about, callers, steady.calls[-RECOVERED_ROUNDS * size :])

@@ -42,8 +42,7 @@ def test_the_protection_does_no_harm(seed):
     if issubclass(queue, entity_queues.Hosted) and sys.platform != "linux":
         pytest.skip("virtual time needs a loopback that delivers at once")
     if check is harm.recovery:
-        counts_expired = queue is queues.EventLoop
-        check = partial(check, kills=queue.kill is not None, counts_expired=counts_expired)
+        check = partial(check, kills=queue.kill is not None)
     if check is harm.overload and queue is queues.EventLoop:
         check = partial(check, onset=7)  # the loop records no times before its first miss
     case = check(random.Random(seed), queue.slots, partial(queues.play, queue))
@@ -66,3 +65,13 @@ def test_a_long_backlog_of_an_entity_that_fits_is_served_whole_and_in_order():
 @pytest.mark.slow
 def test_the_cases_for_go_and_typescript_are_current():
     assert cases.PATH.read_text() == cases.text(), "run: python -m tests.overload.cases"
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("seed", [9, 17, 75, 160])
+def test_expired_calls_do_not_count_as_the_event_loops_work(seed):
+    play = partial(queues.play, queues.EventLoop)
+    case = harm.recovery(random.Random(seed), 1, play)
+    assert (case.about[:11], case.callers[-1].calls[0].timeout_s) == ("closed loop", 0.1)
+    play(case.callers)
+    assert [call for call in case.kept if not call.timely] == []

@@ -47,7 +47,20 @@ class Shedding:
     def expire(self, assignments: Iterable[Assignment], now_ms: int) -> float:
         """Refuse the waiting messages that are about to expire; return when the next one is."""
         lanes = [lane for each in assignments for lane in each.lanes.values() if lane.queue]
-        return min([self._threads.expire(now_ms), *(self._expire(x, now_ms) for x in lanes)])
+        next_ms = min([self._threads.expire(now_ms), *(self._expire(x, now_ms) for x in lanes)])
+        if not all(lane.queue for lane in lanes):
+            self._drop_empty_lanes()
+        return next_ms
+
+    def _drop_empty_lanes(self) -> None:
+        """End the ready lanes that have no message left, so that they do not count as work."""
+        for _ in range(len(self._ready)):
+            lane = self._ready.popleft()
+            if lane.queue:
+                self._ready.append(lane)
+            else:
+                lane.scheduled = False
+                lane.assignment.lanes.pop(lane.name, None)
 
     def _expire(self, lane: Lane, now_ms: int) -> float:
         next_ms, queue = math.inf, lane.queue
