@@ -36,6 +36,10 @@ class Extent(NamedTuple):
     def begins_after(self, entry_id: str) -> bool:
         return not self.first_id or ordered(entry_id) < ordered(self.first_id)
 
+    def has_deleted(self, entry_id: str) -> bool:
+        """Return whether an entry is known to be gone, which only the highest XDEL is."""
+        return entry_id == self.max_deleted_id or self.begins_after(entry_id)
+
 
 class Cursor:
     """A reader's position in one stream."""
@@ -71,10 +75,15 @@ class Cursor:
         entries, and `extent` after it.
         """
         text = self._replaced(behind, extent)
-        trimmed_since = entries and extent.begins_after(entries[0][0].decode())
-        if extent.begins_after(self.entry_id) and not trimmed_since:
-            text = text or self._trimmed(extent)
-            self._number = extent.deleted
+        if extent.begins_after(self.entry_id):
+            # Entries that were deleted after XREAD had returned them are not lost.
+            rescued = sum(extent.has_deleted(raw_id.decode()) for raw_id, _ in entries)
+            deleted = max(0, extent.deleted - rescued)
+            text = text or self._trimmed(deleted)
+            # If the last fetched entry is gone too, entries may be missing before or after the
+            # fetched ones. A known number reports both now. Without one, the next fetch must do so.
+            if self._number is not None or not entries or rescued < len(entries):
+                self._number = deleted
         self._digest = _digest_of(*behind[0]) if behind else _NO_ENTRY
         if text:
             yield Gap(self.position, text)
@@ -93,12 +102,12 @@ class Cursor:
                 self._number += 1
             yield _record(self.position, fields)
 
-    def _trimmed(self, extent: Extent) -> str:
+    def _trimmed(self, deleted: int) -> str:
         """Describe the unread entries that are missing before the first one; empty if none are."""
         if self._number is None:
             text = f"{self._stream} was trimmed past {self.entry_id}: unread records may be lost"
             return "" if self._digest in ("", _NO_ENTRY) else text
-        count = extent.deleted - self._number
+        count = deleted - self._number
         if count < 0:
             return f"{self._stream} was deleted, including any unread records"
         return f"{self._stream} has lost {count} records that were not read" if count else ""
