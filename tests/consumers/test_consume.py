@@ -183,6 +183,28 @@ async def test_a_broker_that_forgets_acknowledgements_repeats_nothing(rig, tmp_p
     assert rig.numbers("began") == [1, 2, 3]
 
 
+async def test_a_reset_is_logged_once_and_replays_only_while_the_item_is_removed(rig):
+    async def reset():
+        await rig.nats.call("CONSUMER.RESET", "S", {"seq": 2}, NAME)
+
+    await rig.start(record(1), record(2), record(3))
+    await rig.until("ended", 3)
+    assert "was reset" not in rig.log.read_text()
+    await reset()
+    await rig.publish(record(4))
+    await rig.until("ended", 4)
+    assert rig.numbers("began") == [1, 2, 3, 4]
+    assert rig.log.read_text().count("was reset") == 1
+    async with parti.Client(rig.sidecar.address) as client:
+        await client.items("regions").remove(ITEM)
+        await rig.logs("the item has stopped")
+        await reset()
+        await rig.publish(record(5))
+        await client.items("regions").add(ITEM)
+    await rig.until("ended", 5)
+    assert rig.numbers("began") == [1, 2, 3, 4, 2, 3, 4, 5]
+
+
 async def test_a_consumer_of_arloliu_parti_is_continued_with_its_unfinished_records(rig):
     await rig.create_consumer()
     await rig.publish(record(1), record(2, failures=2), record(3), record(4), record(5))

@@ -113,6 +113,9 @@ func (r *reader) run(ctx, handling context.Context, record jetstream.Msg) error 
 		if err := r.checkOrder(handling); err != nil {
 			return err
 		}
+		if meta.NumDelivered == 1 { // otherwise only its acknowledgement was late
+			r.warnOfSkipping()
+		}
 		return record.Ack()
 	}
 	if err := r.handle(handling, record); err != nil {

@@ -45,6 +45,7 @@ type durable struct {
 	config    jetstream.ConsumerConfig
 	done      position // all records up to here are done
 	unordered uint64   // up to this sequence, another program has left several records unacknowledged
+	warnedAt  position
 }
 
 var (
@@ -157,5 +158,15 @@ func (d *durable) checkOrder(ctx context.Context) error {
 func (d *durable) advance(to position) {
 	if to.sequence > d.unordered {
 		d.done = to
+	}
+}
+
+// warnOfSkipping logs that the broker delivers finished records as new ones, once for each position.
+func (d *durable) warnOfSkipping() {
+	if d.warnedAt != d.done {
+		d.warnedAt = d.done
+		slog.Warn("parti: the consumer was reset or has lost acknowledgements: skipping the finished records",
+			"stream", d.stream, "consumer", d.config.Durable, "upTo", d.done.sequence,
+			"remedy", "to run them again, remove the item while you reset its consumer")
 	}
 }

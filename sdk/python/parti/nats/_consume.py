@@ -162,6 +162,8 @@ class _Reader:
         at = Position(record.metadata.sequence.stream, record.metadata.timestamp)
         if self._durable.done.covers(at):
             await self._durable.check_order(self._server)
+            if record.metadata.num_delivered == 1:  # otherwise only its acknowledgement was late
+                self._durable.warn_of_skipping(self._server)
             await self._answer(record, Msg.Ack.Ack)
         elif not await self._attempt(record, at):
             await self._job.pause(self._item, self._failures, _FAILING)

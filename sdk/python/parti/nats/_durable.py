@@ -69,6 +69,7 @@ class Durable:
         self._config: dict[str, Any] = {"filter_subject": subject, "ack_policy": "explicit"}
         # Up to this sequence, another program has left several records unacknowledged.
         self._unordered = 0
+        self._warned_at = _START
 
     async def open(self, server: Server) -> int:
         """Continue or create the consumer, and return how many records a pull may ask for."""
@@ -104,6 +105,18 @@ class Durable:
         info = await server.call("CONSUMER.INFO", consumer=self.name)
         if info["config"].get("max_ack_pending") != 1:
             raise ApiError(f"another program has changed max_ack_pending of consumer {self.name}")
+
+    def warn_of_skipping(self, server: Server) -> None:
+        """Log that the broker delivers finished records as new ones, once for each position."""
+        if self._warned_at != self.done:
+            self._warned_at = self.done
+            logger.warning(
+                "consumer %s of %s was reset or has lost acknowledgements: skipping the finished "
+                "records up to %d. To run them again, remove the item while you reset its consumer",
+                self.name,
+                server.stream,
+                self.done.sequence,
+            )
 
     def advance(self, to: Position) -> None:
         """Note that a record is done, if that implies that all earlier ones are."""
