@@ -61,6 +61,30 @@ async def test_a_stream_with_records_is_copied(nats: Nats, sidecar: FakeSidecar)
     assert seen.by_key() == {"a": [1, 2]}
 
 
+async def test_a_copy_of_a_missing_stream_is_created_with_a_warning(nats: Nats, caplog) -> None:
+    line = "nats prepare EARLY --copy-of LATE --subject 'late.*' --partitions 1"
+    line += f" --server {nats.address}"
+    for outcome in ("created", "unchanged"):
+        assert outcome in await parti_command(line)
+        assert "no stream LATE" in caplog.text
+        caplog.clear()
+    await nats.call("STREAM.CREATE", "LATE", {"name": "LATE", "subjects": ["late.*"]})
+    await parti_command(line)
+    assert "LATE" not in caplog.text
+
+
+@pytest.mark.parametrize("headers", [{}, {"a": "b"}, {"tag": " grüße ", "empty": ""}])
+async def test_a_record_above_max_payload_is_rejected_without_a_reconnect(nats: Nats, headers):
+    async with nats.source(await nats.stream()) as source:
+        client = await source._server.client()
+        lines = "".join(f"{name}: {text.strip()}\r\n" for name, text in headers.items())
+        fitting = client.max_payload - (len(f"NATS/1.0\r\n{lines}\r\n".encode()) if headers else 0)
+        with pytest.raises(ConnectionError, match=f"{client.max_payload + 1} bytes"):
+            await source.publish("a", bytes(fitting + 1), headers)
+        await source.publish("a", bytes(fitting), headers)
+        assert client.is_connected
+
+
 @pytest.mark.parametrize("retention", ["limits", "workqueue", "interest"])
 async def test_the_advice_to_copy_warns_if_that_can_empty_the_stream(nats: Nats, retention) -> None:
     config = {"name": retention, "subjects": [f"{retention}.>"], "retention": retention}

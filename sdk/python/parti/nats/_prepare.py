@@ -71,12 +71,16 @@ async def prepare(
     **options: Any,
 ) -> Literal["created", "updated", "unchanged"]:
     """Create the stream that `stream_config` describes. An existing stream keeps its other
-    settings, and gets back a transform that it has lost. Its stray records are logged.
+    settings, and gets back a transform that it has lost. Its stray records are logged, and so is a
+    missing original of a copy.
 
     Raise SourceError if an existing stream does not fit. `domain` is the JetStream domain, and
     `options` are passed to `nats.connect`.
     """
     server = Server(config["name"], servers, options, domain)
+    for source in config.get("sources") or ():
+        if not source.get("external"):  # in another account or domain
+            await _log_if_missing(Server(source["name"], servers, options, domain))
     try:
         try:
             info = await server.info()
@@ -94,6 +98,21 @@ async def prepare(
         return "updated"
     finally:
         await server.close()
+
+
+async def _log_if_missing(original: Server) -> None:
+    """Warn if a copy's original does not exist. NATS accepts that, as it may come later."""
+    try:
+        await original.info()
+    except NoStreamError:
+        logger.warning(
+            "there is no stream %s, so nothing is copied: check the name, or create it",
+            original.stream,
+        )
+    except ApiError as error:  # `prepare` needs no permission on the original
+        logger.warning("cannot check whether stream %s exists: %s", original.stream, error)
+    finally:
+        await original.close()
 
 
 async def _log_strays(server: Server, layout: Layout, state: Mapping[str, Any]) -> None:

@@ -335,15 +335,32 @@ class NatsStream(ProvingSource):
             "belonged to this partition were not read"
         )
 
-    async def _store(self, subject: str, payload: bytes, headers: object) -> None:
+    async def _store(self, subject: str, payload: bytes, headers: Mapping[str, str] | None) -> None:
         if not all(map(is_token, subject.split("."))):
             raise ValueError(f"cannot publish to {subject!r}: use no wildcards or empty tokens")
+        size_bytes = len(payload) + _encoded_bytes(headers)
         try:
+            # nats-py checks only the payload, and the server would close the shared connection.
+            if size_bytes > (bytes_max := (await self._server.client()).max_payload):
+                raise ConnectionError(
+                    f"a record to {subject} has {size_bytes} bytes with its headers, but the "
+                    f"server's max_payload is {bytes_max}"
+                )
             await self._server.request(subject, payload, headers)
         except (errors.Error, ApiError) as error:
             raise ConnectionError(
                 f"no stream has confirmed a record to {subject}: {error}"
             ) from error
+
+
+def _encoded_bytes(headers: Mapping[str, str] | None) -> int:
+    """Return the size of the header block that nats-py sends."""
+    if headers is None:
+        return 0
+    lines = (
+        f"{name.strip()}: {text.strip()}\r\n" for name, text in headers.items() if name.strip()
+    )
+    return len("".join(("NATS/1.0\r\n", *lines, "\r\n")).encode())
 
 
 def _deletions_of(state: Mapping[str, Any]) -> object:
