@@ -34,8 +34,16 @@ _LABEL: Final = "parti"  # the name of the object's metadata that holds its labe
 _SECRET_VARIABLE: Final = re.compile(
     r"(AWS|GOOGLE|AZURE)_\w*(SECRET|KEY|TOKEN|SAS)\w*(?<!_FILE)(?<!_KEY_ID)"
 )
-# Explanations of failures of TLS, by the words that obstore's errors have for them.
-_TLS_FAILURES: Final = {
+_PROXY_VARIABLE: Final = re.compile(
+    r"(https?|all)_proxy|(aws|azure|google)_proxy_url", re.IGNORECASE
+)
+# Explanations of failed connections, by the words that obstore's errors have for them.
+_FAILURES: Final = {
+    "ProxyAuthRequired": "the proxy demands a user and password, or has rejected them",
+    "TunnelUnsuccessful": "the proxy has refused to connect to the server, or could not reach it",
+    "TunnelUnexpectedEof": "the proxy has closed the connection",
+    "IncompleteMessage": "the connection was closed before a response",
+    "Parse(": "the response is not HTTP",
     "UnknownIssuer": "the server's CA is not trusted: name its file in AWS_CA_BUNDLE (S3 only) or"
     " SSL_CERT_FILE",
     "InvalidContentType": "the server does not speak TLS: its URL may need http://",
@@ -192,8 +200,11 @@ def _cause(error: BaseException) -> str:
     reasons = reasons or re.findall(
         r'(?:message|error): "([^"]+)"|(InvalidCertificate\(\s*\w+|TimedOut)', details
     )
-    reasons = [why for words, why in _TLS_FAILURES.items() if words in details] or reasons
+    reasons = [why for words, why in _FAILURES.items() if words in details] or reasons
     text = " ".join([text, *(f"({''.join(reason)})" for reason in reasons[:2])])
+    proxies = [name for name, url in os.environ.items() if url and _PROXY_VARIABLE.fullmatch(name)]
+    if proxies and "error sending request" in text:
+        text += f" (a proxy is set in {', '.join(sorted(proxies))})"
     text = re.sub(r"(?<=://)[^/\s]*@|\?\S+", "", text)  # a URL's user and query
     for name, value in os.environ.items():
         if value and _SECRET_VARIABLE.fullmatch(name):
