@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import itertools
 import json
 import os
 import secrets
@@ -267,6 +268,7 @@ class Strict(BaseHTTPRequestHandler):
     objects: dict
     forbidden = ()  # names that cannot be read, and prefixes that cannot be listed
     checksum = False  # whether an upload must have one, or must not
+    listings = iter(())  # the statuses of the next listings, which have no rows
 
     def reply(self, status, body=b""):
         self.send_response(status)
@@ -282,6 +284,8 @@ class Strict(BaseHTTPRequestHandler):
             self.reply(403)
         elif name:
             self.reply(200 if name in self.objects else 404, self.objects.get(name, b""))
+        elif status := next(self.listings, None):
+            self.reply(status, b"<ListBucketResult></ListBucketResult>")
         else:
             rows = "".join(
                 f"<Contents><Key>{key}</Key><Size>{len(data)}</Size>"
@@ -354,6 +358,67 @@ def test_a_key_that_is_confined_to_its_directory_or_to_writing_suffices(run, mon
     with strict(monkeypatch, forbidden=["a/", f"a/{NAME}"]) as objects:
         assert run("backup", "save", "s3://bucket/a").exit_code == 0
     assert objects == {f"a/{NAME}": FILE}
+
+
+@pytest.mark.parametrize("verb", ["save", "save --keep 1", "copy"])
+@pytest.mark.parametrize(("empty_listings", "code"), [(3, 0), (4, 1)], ids=["late", "never"])
+def test_a_backup_fails_unless_it_is_listed(run, monkeypatch, tmp_path, verb, empty_listings, code):
+    monkeypatch.setattr(locations, "LISTING_PAUSES_S", (0,) * 4)
+    (source := tmp_path / NAME).write_bytes(FILE)
+    words = ["copy", str(source)] if verb == "copy" else verb.split()
+    older = backup_of("old", 2020)
+    with strict(monkeypatch, [older], listings=iter([200] * empty_listings)) as objects:
+        result = run("backup", *words, "s3://bucket/a")
+    assert (result.exit_code, "does not list" in result.stderr) == (code, bool(code))
+    assert (f"a/{older[0]}" in objects) == (bool(code) or "--keep" not in verb)
+
+
+@pytest.mark.parametrize(
+    ("name", "status", "warned"), [("", 403, False), ("", 405, True), ("/x.backup", 200, False)]
+)
+def test_a_backup_needs_no_listing_that_a_restore_would_not_trust(
+    run, monkeypatch, name, status, warned
+):
+    with strict(monkeypatch, listings=itertools.repeat(status)) as objects:
+        result = run("backup", "save", f"s3://bucket/a{name}")
+    assert (result.exit_code, "may not find" in result.stderr) == (0, warned)
+    assert list(objects.values()) == [FILE]
+
+
+@pytest.mark.external
+def test_an_endpoint_without_the_bucket_fails_virtual_hosted_requests(run, s3, monkeypatch):
+    monkeypatch.setattr(locations, "LISTING_PAUSES_S", (0,))
+    monkeypatch.setenv("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true")
+    result = run("backup", "save", f"s3://{BUCKET}/{BUCKET}/{s3.path}")
+    assert (result.exit_code, "must include the bucket" in result.stderr) == (1, True)
+
+
+@pytest.mark.parametrize(
+    ("scheme", "response", "cause"),
+    [
+        ("https", b"HTTP/1.1 407 Log in\r\n\r\n", "demands a user"),
+        ("https", b"HTTP/1.1 403 Forbidden\r\n\r\n", "refused to connect"),
+        ("https", b"HTTP/1.1 502 Bad Gateway\r\n\r\n", "could not reach"),
+        ("https", b"", "proxy has closed"),
+        ("https", None, "Connection refused"),
+        ("http", b"", "closed before a response"),
+        ("http", b"SSH-2.0\r\n", "not HTTP"),
+    ],
+)
+def test_a_failure_at_a_proxy_is_explained(run, monkeypatch, scheme, response, cause):
+    class Proxy(StreamRequestHandler):
+        def handle(self):
+            while self.rfile.readline().strip():
+                pass
+            self.wfile.write(response)
+
+    monkeypatch.setattr("parti_common.backups.buckets.RETRIES_MAX", 0)
+    point_clients_at(CLOSED.replace("http", scheme), monkeypatch)
+    with serving(Proxy) as proxy:
+        url = CLOSED if response is None else proxy
+        monkeypatch.setenv(variable := f"{scheme.upper()}_PROXY", url.replace("//", "//me:hush@"))
+        error = run("backup", "save", "s3://bucket/a").stderr
+    assert (cause in error, variable in error, "hush" in error) == (True, True, False), error
 
 
 class WithoutRanges(BaseHTTPRequestHandler):

@@ -57,8 +57,9 @@ def save(settings: Settings, file: str, keep: int | None) -> None:
 
     FILE may be an s3://, gs:// or az:// URL, which names a directory unless it ends in .backup or
     .gz. In a directory, the file is named parti-TIME.backup. A file whose name ends in .gz is
-    written with gzip. A failed backup replaces and deletes nothing. With --keep and without a
-    terminal, as in a scheduled job, the command dials again until --timeout.
+    written with gzip. A failed backup replaces and deletes nothing. The command also fails if it
+    may list the directory, and the new file is not listed. With --keep and without a terminal, as
+    in a scheduled job, it dials again until --timeout.
 
     A bucket's credentials come from environment variables; profiles in ~/.aws are not read. Amazon
     always gets the checksum that Object Lock demands. Another S3 service gets it after it has
@@ -76,7 +77,7 @@ def save(settings: Settings, file: str, keep: int | None) -> None:
         if target is None:
             _write_to_standard_output(data)
             return
-        saved = locations.save(target, summary, data)
+        saved = _saved(target, summary, data)
     if keep is not None:
         with _reported(f"saved {saved}, but "):
             foreign, unidentified = locations.prune(saved, summary.cluster_id, keep)
@@ -117,7 +118,17 @@ def copy(source: str, target: str) -> None:
         if location is None:
             _write_to_standard_output(found.data)
         else:
-            output.note(f"wrote {locations.save(location, found.backup.summary, found.data)}")
+            output.note(f"wrote {_saved(location, found.backup.summary, found.data)}")
+
+
+def _saved(target: Location, summary: Summary, data: bytes | bytearray) -> Location:
+    """Write a backup, and check that a restore from its directory would find it."""
+    saved = locations.save(target, summary, data)
+    if not target.name:
+        with _reported(f"saved {saved}, but "):
+            if doubt := locations.check_listed(saved):
+                output.note(f"warning: a restore may not find {saved}: {doubt}")
+    return saved
 
 
 def restore_option(up: Callable[..., None]) -> Callable[..., None]:

@@ -15,6 +15,7 @@ from __future__ import annotations
 import gzip
 import math
 import re
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -31,6 +32,7 @@ from parti_common.formats.backups import Backup, BackupError, Summary
 _SCHEME: Final = re.compile(r"([A-Za-z][A-Za-z0-9+]+)://(.*)", re.DOTALL)
 _SCHEMES: Final = ("s3", "gs", "az")
 _FILE_ENDINGS: Final = (".backup", ".gz")
+LISTING_PAUSES_S: Final = (0.0, 1.0, 3.0, 6.0)  # some services list a new object only after a delay
 
 
 class Location(NamedTuple):
@@ -185,6 +187,28 @@ def save(location: Location, summary: Summary, data: bytes | bytearray) -> Locat
     with _failing(f"cannot write {location}"):
         directory.write(location.name, data, label)
     return location
+
+
+def check_listed(saved: Location) -> str:
+    """Fail unless a restore from the backup's directory would find it.
+
+    A wrong endpoint can accept uploads and list nothing, and an optional restore would then start
+    empty. Return why the directory cannot be listed, or "" if it can or the key may only write.
+    """
+    directory, name = saved
+    for pause_s in LISTING_PAUSES_S:
+        time.sleep(pause_s)
+        try:
+            if name in directory.names():
+                return ""
+        except PermissionError:
+            return ""
+        except OSError as error:
+            return f"cannot list {directory.address('')}: {error.strerror or error}"
+    raise BackupError(
+        f"{directory.address('')} does not list it, so a restore would not find it: check the"
+        " endpoint. With virtual-hosted requests, the endpoint must include the bucket"
+    )
 
 
 def prune(saved: Location, cluster_id: str, keep: int) -> Pruned:
