@@ -16,6 +16,8 @@ from tools.limit_tables.rows import (
 _TURN_FAILS = "The turn fails."
 _RETRIED = "The SDK waits and tries again."
 
+_HELD_MAX = entities.COMMON_CREDITS - entities.CREDITS_PER_DEPTH * (entities.DEPTH_MAX + 1)
+
 ENTITIES = (
     row("A key", size(sdk.KEY_BYTES_MAX), "The call is refused.", f"{ENTITY_TEST}[key]"),
     row(
@@ -87,7 +89,8 @@ ENTITIES = (
     row(
         "Shared methods that run at once",
         f"{entities.SHARED_PER_ENTITY_MAX} for an entity and {entities.PLACES} for a worker; each "
-        "further level of calls allows as many more. An entity gets no more than remain free",
+        "further level of calls allows as many more. Once the worker has only "
+        f"{entities.PLACES // 2} left, an entity gets no more than remain free",
         _RETRIED,
         "parti/entities/test_backlogs.py::test_slow_shared_calls_of_one_entity_are_limited",
         "parti/entities/test_calls.py::test_call_chains_finish_when_they_outnumber_the_credits",
@@ -98,6 +101,15 @@ ENTITIES = (
         f"{entities.SUBSCRIPTIONS_MAX:,} for a worker",
         _RETRIED,
         "parti/entities/test_generators.py::test_subscriptions_have_their_own_limit",
+    ),
+    row(
+        "Shared methods and subscriptions of one worker together; those of its busiest key count "
+        "three times",
+        f"At least {_HELD_MAX:,}"
+        f"; each further level of calls allows {entities.CREDITS_PER_DEPTH} more",
+        _RETRIED,
+        "parti/entities/test_admission.py::"
+        "test_each_depth_is_admitted_and_delivered_beside_all_lower_ones",
     ),
     row(
         "Running resumable turns of one worker",

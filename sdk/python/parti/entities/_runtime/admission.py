@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
 from parti._serving.handler import GiveBack
@@ -17,7 +17,7 @@ from parti.entities import _limits as limits
 from parti.entities._runtime.code import ServedKind
 from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.memory import Memory
-from parti.entities._runtime.records import Cell, until_saved
+from parti.entities._runtime.records import Cell, Holding, until_saved
 from parti.entities._runtime.request import Request
 
 
@@ -27,6 +27,57 @@ class BusyError(Exception):
     """
 
 
+class HeldCredits:
+    """Keeps shared calls and subscriptions from holding the credits that their callees need.
+
+    A sidecar delivers a message only while more than twice as many credits are free as its key
+    holds, in all kinds together. The other limits do not ensure that if several are reached.
+    """
+
+    def __init__(self, holdings: Mapping[int, Holding]) -> None:
+        self._holdings = holdings
+        self._count = 0
+        self._by_key: dict[str, int] = {}
+        # Item n is the number of keys with more than n calls, so the length is the highest count.
+        self._keys_above: list[int] = []
+
+    def take(self, cell: Cell, depth: int) -> None:
+        """Count a call, or raise BusyError if it would leave too few credits for deeper calls."""
+        key, above = cell.id[1], self._keys_above
+        kept = 2 * len(above) + limits.CREDITS_PER_DEPTH * (limits.DEPTH_MAX + 1 - depth)
+        missing = self._count + kept - limits.COMMON_CREDITS
+        if missing >= 0 and missing >= self._divided_in_use():
+            raise BusyError(
+                f"{self._count} shared calls and subscriptions run at this worker already, "
+                f"{len(above)} of them for one key"
+            )
+        held = self._by_key.get(key, 0)
+        self._by_key[key] = held + 1
+        self._count += 1
+        cell.holding.held_credits += 1
+        if held < len(above):
+            above[held] += 1
+        else:
+            above.append(1)
+
+    def give_back(self, cell: Cell) -> None:
+        """Stop counting a call that has ended."""
+        key, above = cell.id[1], self._keys_above
+        held = self._by_key.pop(key) - 1
+        if held:
+            self._by_key[key] = held
+        self._count -= 1
+        cell.holding.held_credits -= 1
+        above[held] -= 1
+        if not above[held]:
+            above.pop()
+
+    def _divided_in_use(self) -> int:
+        """Return how many of the calls use a credit that belongs to their partition."""
+        each = limits.DIVIDED_CREDITS // max(1, len(self._holdings))
+        return sum(min(holding.held_credits, each) for holding in self._holdings.values())
+
+
 @dataclass
 class Admission:
     """Holds a call back until its entity is loaded and the worker has a lease."""
@@ -34,6 +85,7 @@ class Admission:
     memory: Memory
     committer: Committer
     has_lease: Callable[[], bool]
+    held: HeldCredits
 
     async def prepare(self, message: Message, cell: Cell, kind: ServedKind | None) -> None:
         """Load the entity if `kind` is given; raise GiveBack if its turn must not begin now."""
@@ -83,8 +135,12 @@ def shared_slot(cell: Cell, depth: int, free: int) -> Iterator[None]:
 
     The limit grows with the depth, so that callers cannot use up the slots of their callees. An
     entity gets no more slots than its worker has `free`, so that slow ones leave some to others.
+    That applies only to the last slots, or an entity's callers could exclude its deeper calls.
     """
-    if cell.shared_calls >= min(limits.SHARED_PER_ENTITY_MAX * (depth + 1), max(1, free)):
+    most = limits.SHARED_PER_ENTITY_MAX * (depth + 1)
+    if free <= limits.PLACES // 2:
+        most = min(most, max(1, free))
+    if cell.shared_calls >= most:
         raise BusyError(f"{cell.shared_calls} shared calls of this entity are running already")
     cell.shared_calls += 1
     try:

@@ -51,6 +51,7 @@ class SharedCalls:
         cell, depth = request.cell, request.call.depth
         if self._count >= limits.PLACES * (depth + 1):
             raise BusyError(f"{self._count} shared calls run at this worker already")
+        self._admission.held.take(cell, depth)
         self._count += 1
         try:
             if not cell.state:
@@ -67,6 +68,7 @@ class SharedCalls:
                 return await self._run(request, state, logs)
         finally:
             self._count -= 1
+            self._admission.held.give_back(cell)
 
     async def _run(self, request: Request, state: bytes, logs: Logs | None) -> bytes:
         """Run a shared method. Once it calls entities, a move interrupts it.

@@ -41,7 +41,7 @@ class Generators:
         self._admission = admission
         self._repeats = repeats
         self._runs = Runs(admission.memory, turns.locked)
-        self._subscriptions = Subscriptions()
+        self._subscriptions = Subscriptions(admission.held)
 
     def chunks(self, request: Request) -> AsyncGenerator[bytes, None]:
         """Yield each chunk of a generator as an answer, and last an answer that is no success."""
@@ -77,7 +77,7 @@ class Generators:
     async def _subscribe(self, request: Request) -> AsyncGenerator[bytes, None]:
         cell, msgpack = request.cell, request.msgpack
         fan_out = getattr(request.target.method, "fan_out", False)  # only Python's methods have it
-        with self._subscriptions.slot(cell, fan_out=fan_out):
+        with self._subscriptions.slot(cell, request.call.depth, fan_out=fan_out):
             if not cell.state:
                 await self._admission.load(request)
             yield b""  # confirms the subscription, whose first chunk may take long

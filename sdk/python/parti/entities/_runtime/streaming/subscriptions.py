@@ -12,29 +12,32 @@ from xxhash import xxh3_64_hexdigest
 from parti.entities import _limits as limits
 from parti.entities._model.logs import NO_LOGS, Logs
 from parti.entities._model.wire import pack
-from parti.entities._runtime.admission import BusyError
+from parti.entities._runtime.admission import BusyError, HeldCredits
 from parti.entities._runtime.records import Cell
 
 
 class Subscriptions:
     """Counts a worker's subscriptions, each of which occupies a message for a long time."""
 
-    def __init__(self) -> None:
+    def __init__(self, held: HeldCredits) -> None:
+        self._held = held
         self._count = 0
 
     @contextlib.contextmanager
-    def slot(self, cell: Cell, *, fan_out: bool) -> Iterator[None]:
+    def slot(self, cell: Cell, depth: int, *, fan_out: bool) -> Iterator[None]:
         """Count a subscription to an entity; raise BusyError above a limit."""
         holding = cell.holding
         if self._count >= limits.SUBSCRIPTIONS_MAX:
             raise BusyError(_refusal("worker", self._count, fan_out=fan_out))
         if holding.subscriptions >= limits.SUBSCRIPTIONS_PER_PARTITION_MAX:
             raise BusyError(_refusal("partition", holding.subscriptions, fan_out=fan_out))
+        self._held.take(cell, depth)
         self._add(cell, 1)
         try:
             yield
         finally:
             self._add(cell, -1)
+            self._held.give_back(cell)
 
     def _add(self, cell: Cell, count: int) -> None:
         self._count += count

@@ -1,0 +1,118 @@
+"""However a worker's limits are filled, a real owner still delivers the deepest callees."""
+
+from __future__ import annotations
+
+import itertools
+from contextlib import ExitStack, suppress
+from random import Random
+from types import SimpleNamespace
+
+import pytest
+
+from parti.entities import _limits as limits
+from parti.entities._runtime.admission import BusyError, HeldCredits, shared_slot
+from parti.entities._runtime.streaming.subscriptions import Subscriptions
+from tests.parti_shard.router_fakes import INBOUND, WORKER, forward, make_bench
+from tests.support.seeds import chosen_seeds
+
+PARTITIONS = 64
+
+
+class Worker:
+    """The admission of a worker whose shared calls never end, behind a real owner."""
+
+    def __init__(self):
+        self._holdings = {
+            n: SimpleNamespace(subscriptions=0, held_credits=0) for n in range(PARTITIONS)
+        }
+        self._held = HeldCredits(self._holdings)
+        self._subscriptions = Subscriptions(self._held)
+        self._cells, self._ids, self._stack = {}, itertools.count(1), ExitStack()
+        self._admitted = []  # the partition and key of each call
+        self.calls = 0
+
+    def _cell(self, kind, partition, key):
+        name, holding = (kind, f"{partition}/{key}"), self._holdings[partition]
+        new = SimpleNamespace(id=name, holding=holding, shared_calls=0, subscriptions=0)
+        return self._cells.setdefault(name, new)
+
+    def subscribe(self, partition, key):
+        with suppress(BusyError):
+            cell = self._cell("A", partition, key)
+            self._stack.enter_context(self._subscriptions.slot(cell, 0, fan_out=False))
+            self._admitted.append((partition, key))
+
+    def call(self, depth, kind, partition, key):
+        """Return whether a shared call is admitted, by the steps of `SharedCalls.call`."""
+        cell, free = self._cell(kind, partition, key), limits.PLACES * (depth + 1) - self.calls
+        if free <= 0:
+            return False
+        try:
+            with ExitStack() as stack:
+                self._held.take(cell, depth)
+                stack.callback(self._held.give_back, cell)
+                stack.enter_context(shared_slot(cell, depth, free - 1))
+                self._stack.push(stack.pop_all())
+        except BusyError:
+            return False
+        self.calls += 1
+        self._admitted.append((partition, key))
+        return True
+
+    def undelivered(self, *callees):
+        """Return how many of the admitted calls and these callees an owner would hold back."""
+        bench = make_bench(partitions=PARTITIONS)
+        sizes = limits.CREDITS, limits.CREDITS
+        bench.router.attach_worker(WORKER, "app", *sizes, bench.now_ms, key_order=True)
+        for partition in range(PARTITIONS):
+            bench.serve(partition)
+        waiting, first = 0, 1
+        calls = [*self._admitted, *callees]
+        for partition, each in itertools.groupby(calls, key=lambda call: call[0]):
+            keys = [b"%d" % key for _, key in each]
+            batch = forward(*[b""] * len(keys), partition=partition, epoch=1, first=first)
+            batch.keys, first, waiting = keys, first + len(keys), waiting + len(keys)
+            bench.router.inbound_frame(INBOUND, batch, bench.now_ms)
+            while (output := bench.router.take_worker(WORKER, bench.now_ms)) and output.deliver:
+                waiting -= len(output.deliver.ids)
+        return waiting
+
+
+@pytest.mark.slow
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", chosen_seeds(6, new=6))
+def test_each_depth_is_admitted_and_delivered_beside_all_lower_ones(seed):
+    rng, worker = Random(seed), Worker()
+    for partition in range(rng.choice((0, 1, 16, 16))):
+        for _ in range(limits.SUBSCRIPTIONS_PER_PARTITION_MAX):
+            worker.subscribe(partition, 0)
+    kinds, partitions = rng.choice(("A", "AB", "ABC")), rng.choice((1, 16, PARTITIONS))
+    for depth in range(limits.DEPTH_MAX + 1):
+        assert worker.call(depth, "A", 0, 0), f"the hot entity admits nothing at depth {depth}"
+        for kind in kinds:
+            while worker.call(depth, kind, 0, 0):
+                pass
+        for key in range(limits.PLACES):
+            worker.call(depth, "A", key * partitions // limits.PLACES, 1 + key)
+    assert not worker.undelivered((0, 0), (PARTITIONS - 1, 0))
+
+
+def test_calls_that_are_spread_over_the_partitions_get_all_places():
+    worker = Worker()
+    for number in range(limits.SUBSCRIPTIONS_MAX):
+        worker.subscribe(number % PARTITIONS, number)
+    for depth in range(limits.DEPTH_MAX + 1):
+        keys = range(depth * limits.PLACES, (depth + 1) * limits.PLACES)
+        assert all(worker.call(depth, "A", key % PARTITIONS, key) for key in keys)
+
+
+def test_ended_calls_leave_nothing_counted():
+    held = HeldCredits({})
+    holding = SimpleNamespace(held_credits=0)
+    cells = [SimpleNamespace(id=("A", key), holding=holding) for key in "aabacb"]
+    for cell in cells:
+        held.take(cell, 0)
+    for cell in cells:
+        held.give_back(cell)
+    assert vars(held) == vars(HeldCredits({}))
+    assert not holding.held_credits
