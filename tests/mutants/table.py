@@ -15,6 +15,7 @@ from tests.mutants.levels import LEVELS
 from tests.mutants.memory import MEMORY
 from tests.mutants.messages import MESSAGES
 from tests.mutants.moves import MOVES
+from tests.mutants.nested_calls import NESTED_CALLS
 from tests.mutants.operating import OPERATING
 from tests.mutants.outages import OUTAGES
 from tests.mutants.ownership import OWNERSHIP
@@ -41,6 +42,7 @@ MUTANTS: Final = (
     *LEVELS,
     *MESSAGES,
     *READS,
+    *NESTED_CALLS,
     *MOVES,
     *OUTAGES,
     *DETOURS,

@@ -91,11 +91,11 @@ def _places(origin: Origin) -> dict[Outgoing, int]:
 
 
 def _check_lanes(origin: Origin, core: Core) -> None:
-    unsettled: dict[Lane, int] = {}
+    unsettled: dict[Lane, list[Outgoing]] = {}
     for link in origin.dispatch.links.values():
         for message in (*link.queue, *link.unanswered.values()):
             lane = message.lane
-            unsettled[lane] = unsettled.get(lane, 0) + 1
+            unsettled.setdefault(lane, []).append(message)
             assert message.epoch == lane.epoch, "unsettled under two epochs"
             assert lane.via is link, "unsettled over two links"
     backlog = origin.parking.backlog
@@ -107,7 +107,7 @@ def _check_lanes(origin: Origin, core: Core) -> None:
         assert lane.parked_bytes == sum(message.size_bytes for message in counted)
         messages += lane.parked_count
         size_bytes += lane.parked_bytes
-        _check_lane(lane, unsettled.get(lane, 0), core)
+        _check_lane(lane, unsettled.get(lane, []), core)
         assert bool(lane.waiting()) == (lane in origin.parking.lanes)
         assert lane.held == (lane in origin.dispatch.held)
         assert lane.probing == (lane in origin.dispatch.probing)
@@ -116,18 +116,21 @@ def _check_lanes(origin: Origin, core: Core) -> None:
     assert size_bytes == core.stats.parked_bytes
 
 
-def _check_lane(lane: Lane, unsettled: int, core: Core) -> None:
-    limits = core.limits
+def _check_lane(lane: Lane, messages: list[Outgoing], core: Core) -> None:
+    limits, unsettled = core.limits, len(messages)
     assert lane.unsettled == unsettled, f"lane {lane.partition} counts {lane.unsettled}"
     window = 2 * limits.partition_window  # with key order
-    assert unsettled <= window
+    assert sum(not message.depth for message in messages) <= window
     if lane.by_key is not None:
         assert not lane.parked
         assert lane.link is None
         assert sum(lane.by_key.running.values()) == unsettled
+        by_depth = [message for each in lane.nested.parked.values() for message in each]
+        assert set(by_depth) == {message for message in _waiting(lane.by_key) if message.depth}
     sequence = [message.seq for message in lane.parked]
     assert sequence == sorted(sequence), f"lane {lane.partition} is parked out of order"
-    most = limits.parked_messages_per_partition + window
+    # Messages return even to a full queue, and nested ones may have been beyond the window.
+    most = limits.parked_messages_per_partition + window + sum(m.depth > 0 for m in lane.parked)
     # After a split, a queue may also hold a full queue from each partition it was split from.
     assert lane.parked_count <= most * len(core.table.splits.counts)
     shut = bool(lane.parked) or lane.held or lane.probing

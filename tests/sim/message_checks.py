@@ -126,7 +126,8 @@ class MessageChecks:
         message = self.sent[uid]
         of_origin, of_client = (message.origin, lane), (message.origin, lane, message.stream)
         last, other = latest.get(of_client if message.held_back else of_origin, (0, b""))
-        for scope in (of_origin, of_client):
+        # A nested call may pass other clients.
+        for scope in (of_client,) if shared_calls.is_nested(uid) else (of_origin, of_client):
             latest[scope] = max(latest.get(scope, (0, b"")), (message.order, uid))
         return other if last >= message.order else None
 

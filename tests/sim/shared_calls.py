@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import zlib
 from random import Random
 from typing import Final
 
@@ -10,13 +11,21 @@ READS: Final = ("A.read", "A.count")
 METHODS: Final = (*READS, "A.read", "A.read", "A.add", "A.add", "A.add")
 # What a worker announces. One of another release may run a read's method as a turn.
 ANNOUNCED: Final = (*[frozenset(READS)] * 4, frozenset(READS[:1]), frozenset())
+DEPTHS: Final = (0, 0, 0, 1, 2)
 HOT_SLOTS: Final = 2  # most bursts go to this many partitions, so that clients meet there
 _READ_ENDINGS: Final = tuple(f'"{method}"}}'.encode() for method in READS)
 
 
 def call(uid: bytes, rng: Random) -> bytes:
     """Return the payload of a read or a turn, which is as unique as `uid`."""
-    return json.dumps({"id": uid.decode(), "call": rng.choice(METHODS)}).encode()
+    # A worker sends the calls of each depth with a client of their own.
+    depth = DEPTHS[zlib.crc32(uid.rpartition(b":")[0]) % len(DEPTHS)]
+    nesting = {"depth": depth} if depth else {}
+    return json.dumps({"id": uid.decode(), **nesting, "call": rng.choice(METHODS)}).encode()
+
+
+def is_nested(payload: bytes) -> bool:
+    return b'"depth"' in payload
 
 
 def is_read(payload: bytes) -> bool:

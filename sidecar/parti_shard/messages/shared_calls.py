@@ -10,21 +10,37 @@ from typing import Final
 
 import msgspec
 
+DEPTH_MAX: Final = 7  # shared methods nest 6 deep, and the deepest may call a turn
+
 
 class _Call(msgspec.Struct):
     call: str  # "Kind.method"
+    depth: int = 0  # the number of shared methods that wait for this call
 
 
+_NO_CALL: Final = _Call("")
 _MSGPACK: Final = msgspec.msgpack.Decoder(_Call)
 _JSON: Final = msgspec.json.Decoder(_Call)
 
 
+def _call_in(payload: bytes) -> _Call:
+    try:
+        return (_JSON if payload[:1].isascii() else _MSGPACK).decode(payload)
+    except (msgspec.DecodeError, ValueError, RecursionError):
+        return _NO_CALL  # the worker tells the caller what is wrong
+
+
 def method_of(payload: bytes) -> str:
     """Return the method that a payload calls, or "" if the payload is something else."""
-    try:
-        return (_JSON if payload[:1].isascii() else _MSGPACK).decode(payload).call
-    except (msgspec.DecodeError, ValueError, RecursionError):
-        return ""  # the worker tells the caller what is wrong
+    return _call_in(payload).call
+
+
+def nesting_of(payload: bytes, shared_methods: frozenset[str]) -> tuple[int, bool]:
+    """Return the depth of a call, and whether its method is shared."""
+    if not shared_methods:
+        return 0, False
+    call = _call_in(payload)
+    return min(max(call.depth, 0), DEPTH_MAX), call.call in shared_methods
 
 
 def group_of(key: bytes, payload: bytes, shared_methods: frozenset[str]) -> object:

@@ -17,6 +17,7 @@ from parti_shard.limits import RESERVE_SHARE
 from parti_shard.messages.context import Core
 from parti_shard.messages.fair_queue import FairQueue, remove_from
 from parti_shard.origin.lanes import PARKED, QUEUED, Lane, Outgoing, OwnerLink
+from parti_shard.origin.nested_calls import NestedCalls
 
 _seq = attrgetter("seq")
 
@@ -43,7 +44,7 @@ class Parking:
         if lane.by_key is None:
             lane.parked.append(message)
         else:
-            lane.by_key.add(message.lane_group, message)
+            lane.park_by_key(message)
         self._core.stats.parked += 1
         self._count(lane, message)
         return ""
@@ -126,6 +127,8 @@ class Parking:
             self._uncount(lane, message)
 
     def _uncount(self, lane: Lane, message: Outgoing) -> None:
+        if lane.nested is not None:
+            lane.nested.remove(message)
         if message in self.backlog:
             self.backlog.remove(message)
             self.backlog_bytes -= message.size_bytes
@@ -141,20 +144,20 @@ class Parking:
     def separate_keys(self, lane: Lane, unsettled: list[Outgoing], link: OwnerLink) -> None:
         """Give each key, and each of its shared methods, a queue that can pass the others."""
         by_key: FairQueue[Outgoing] = FairQueue()
+        lane.by_key, lane.nested = by_key, NestedCalls(lane.window)
         for message in unsettled:
-            message.lane_group = link.ordered_reads.group(message, by_key, link.shared_methods)
-            by_key.started(message.lane_group)
+            message.classify(by_key, link)
+            lane.count_by_key(message)
         for message in lane.parked:
-            message.lane_group = link.ordered_reads.group(message, by_key, link.shared_methods)
-            by_key.add(message.lane_group, message)
+            message.classify(by_key, link)
+            lane.park_by_key(message)
         lane.parked.clear()
-        lane.by_key = by_key
 
     def join_keys(self, lane: Lane) -> None:
         """Return to one queue in sequence order, which moves, refusals and splits rely on."""
         if lane.by_key is not None:
             lane.parked = deque(sorted(lane.by_key.take_all(), key=_seq))
-            lane.by_key = None
+            lane.by_key = lane.nested = None
 
     def older_than(self, parked_ms: int) -> list[Outgoing]:
         """Return the messages at the front of each lane that were parked by `parked_ms`."""

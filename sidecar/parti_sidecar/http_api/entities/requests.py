@@ -17,6 +17,7 @@ from parti_proto import app_pb2
 from parti_server.http import queries
 from parti_server.http.exchange import HttpRequest
 from parti_shard.errors import Reason, refuse
+from parti_shard.messages.shared_calls import DEPTH_MAX
 from parti_sidecar.http_api.message_headers import from_http
 from parti_sidecar.http_api.sending import TIMEOUT_MS_MAX
 
@@ -24,7 +25,6 @@ PATH: Final = "/v1/entities/"
 ID_HEADER: Final = "parti-call-id"
 TIMEOUT_MS: Final = 30_000
 ID_BYTES_MAX: Final = 256
-DEPTH_MAX: Final = 7  # shared methods nest 6 deep, and the deepest may call a turn
 
 _PARAMETERS: Final = frozenset({"key", "id", "timeout_ms", "depth", "generated"})
 _MARK: Final = app_pb2.Headers(values={ROUTE_HEADER: "1"}).SerializeToString()
