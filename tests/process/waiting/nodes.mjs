@@ -1,0 +1,55 @@
+// The entities of nodes.py for the entity host. The argument is a file with the keys of graphs.py.
+
+import { randomUUID } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import * as parti from "parti";
+
+const KEYS = JSON.parse(readFileSync(process.argv[2], "utf8"));
+const sum = async (promises) => (await Promise.all(promises)).reduce((a, b) => a + b, 0);
+
+function keyOf({ keys, partition }, number, callersKey) {
+  if (keys === 0) return callersKey;
+  if (partition >= 0) return KEYS[partition][number % keys];
+  return KEYS[number % KEYS.length][Math.floor(number / KEYS.length) % keys];
+}
+
+async function call(c, gather, number, timeoutS) {
+  const options = { id: randomUUID(), timeoutMs: timeoutS * 1000 };
+  const target = c.call(kinds[gather.kind], keyOf(gather, number, c.key), options);
+  if (gather.method === "run") return target.run(gather, number, timeoutS);
+  if (gather.method === "add") return target.add();
+  let count = 0;
+  for await (const chunk of target[gather.method]()) {
+    count += chunk;
+    if (gather.method === "watch") break;
+  }
+  return count;
+}
+
+const node = (name) =>
+  parti.entity(name, {
+    state: { turns: 0 },
+    turns: {
+      add: (c) => (c.state.turns++, 1),
+      async *tick(c) {
+        c.state.turns++;
+        yield 1;
+      },
+    },
+    watches: { watch: () => 1 },
+    shared: {
+      async run(c, gather, number, timeoutS) {
+        await sleep(gather.pause_ms);
+        const calls = gather.then.flatMap((each) =>
+          Array.from({ length: each.width }, (_, n) =>
+            call(c, each, number * each.width + n, timeoutS),
+          ),
+        );
+        return 1 + (await sum(calls));
+      },
+    },
+  });
+
+const kinds = { Left: node("Left"), Right: node("Right") };
+await parti.serve(...Object.values(kinds));

@@ -1,0 +1,140 @@
+"""Calls that wait leave room for their callees: every graph without a cycle of turns finishes.
+
+These tests need real sidecars, because the sandbox has no windows.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+import parti
+from tests.process.waiting.clusters import hosted_cluster, python_cluster, run_graph
+from tests.process.waiting.graphs import (
+    ALL_PARTITIONS,
+    CALLERS_KEY,
+    KEYS_PER_PARTITION,
+    Gather,
+    Graph,
+    chain,
+    generate,
+)
+from tests.released.programs import RELEASE_0_13, released
+from tests.support.seeds import chosen_seeds
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
+
+FEW_CALLS, MANY_CALLS = 3_000, 15_000
+FEW_SEEDS = chosen_seeds(3, new=3)
+MANY_SEEDS = chosen_seeds(20, new=20, first=100)
+
+
+def callers(width, keys, partition=0, kind="Left"):
+    return Gather("run", width, keys, partition, kind, pause_ms=300)
+
+
+def own_turn():
+    return Gather("add", keys=CALLERS_KEY)
+
+
+# Each of them fills one budget with calls that wait.
+SMALL = {
+    "a key": Graph(chain(Gather("run", partition=1), callers(300, 1), own_turn())),
+    "a partition": Graph(chain(callers(700, KEYS_PER_PARTITION), own_turn())),
+    "a key with subscriptions": Graph(chain(callers(200, 1), own_turn()), Gather("watch", 128)),
+}
+LARGE = {
+    "the widest gather": Graph(chain(Gather("run"), callers(2_000, 1), own_turn())),
+    "an entity at every depth": Graph(
+        chain(*(callers(1_000 if n == 0 else 1, 1) for n in range(7)), own_turn())
+    ),
+    "the credits of a worker": Graph(
+        chain(
+            callers(4_000, 1, ALL_PARTITIONS),
+            *(callers(1, CALLERS_KEY) for _ in range(6)),
+            own_turn(),
+        ),
+        Gather("watch", 2_000, 1, ALL_PARTITIONS),
+    ),
+}
+
+
+@pytest.fixture(scope="module")
+def one_member(tmp_path_factory):
+    with python_cluster(tmp_path_factory.mktemp("one")) as address:
+        yield address
+
+
+@pytest.fixture(scope="module")
+def two_members(tmp_path_factory):
+    with python_cluster(tmp_path_factory.mktemp("two"), members=2) as address:
+        yield address
+
+
+@pytest.fixture(scope="module")
+def hosted(tmp_path_factory):
+    with hosted_cluster(tmp_path_factory.mktemp("hosted")) as address:
+        yield address
+
+
+@pytest.fixture(scope="module")
+def released_worker(tmp_path_factory):
+    with python_cluster(tmp_path_factory.mktemp("old"), worker=released(RELEASE_0_13)) as address:
+        yield address
+
+
+@pytest.fixture
+def cluster(request):
+    return request.getfixturevalue(request.param)
+
+
+HOSTED = pytest.param("hosted", marks=pytest.mark.external)
+RELEASED_WORKER = pytest.param("released_worker", marks=pytest.mark.external)
+
+
+async def check(address, graph):
+    assert await run_graph(address, graph) == graph.calls.calls(), graph
+
+
+@pytest.mark.parametrize("budget", SMALL)
+@pytest.mark.parametrize("cluster", ["one_member", HOSTED], indirect=True)
+async def test_callers_that_fill_a_window_finish(cluster, budget):
+    await check(cluster, SMALL[budget])
+
+
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", FEW_SEEDS)
+@pytest.mark.parametrize("cluster", ["one_member", HOSTED], indirect=True)
+async def test_a_generated_graph_finishes(cluster, seed):
+    await check(cluster, generate(seed, FEW_CALLS))
+
+
+@pytest.mark.long
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", MANY_SEEDS)
+@pytest.mark.parametrize("cluster", ["one_member", "two_members", HOSTED], indirect=True)
+async def test_a_large_generated_graph_finishes(cluster, seed):
+    await check(cluster, generate(seed, MANY_CALLS))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("budget", LARGE)
+@pytest.mark.parametrize("cluster", ["one_member", HOSTED], indirect=True)
+async def test_the_largest_graphs_finish(cluster, budget):
+    await check(cluster, LARGE[budget])
+
+
+@pytest.mark.long
+@pytest.mark.external
+@pytest.mark.parametrize("budget", SMALL)
+async def test_the_sidecar_keeps_room_for_the_callees_of_a_released_worker(released_worker, budget):
+    await check(released_worker, SMALL[budget])
+
+
+@pytest.mark.long
+@pytest.mark.external
+async def test_the_generator_finds_the_deadlock_of_release_0_13(tmp_path):
+    old = released(RELEASE_0_13)
+    with python_cluster(tmp_path, sidecar=old, worker=old) as address:
+        await check(address, Graph(chain(callers(100, 1), own_turn())))
+        with pytest.raises(parti.PartiError):
+            await run_graph(address, generate(0, FEW_CALLS), timeout_s=30)
