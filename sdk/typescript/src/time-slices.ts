@@ -6,10 +6,15 @@ import { setImmediate as nextIteration } from "node:timers/promises";
 const SLICE_MS = 20;
 /** An answer waits one iteration for unhandled rejections, and another for its write. */
 const ANSWER_ITERATIONS = 3;
-/** The bound of a commit in the entity host, in steps and in time. Here it bounds a pause. */
-const [STEPS_MAX, PAUSE_MS_MAX] = [256, 50];
+/** A slice of quick lines begins anew after this many, and a pause ends after as many iterations. */
+const STEPS_MAX = 256;
+/** A pause ends after this long, once the answers have left. */
+const PAUSE_MS_MAX = 50;
 
-/** The time of all slices after a pause. If each queue matched those, slices would keep growing. */
+/**
+ * The total time that all queues have spent on lines that had to wait. A queue of calls does not
+ * count it as other work: two queues would otherwise lengthen their slices in turn, without end.
+ */
 let resumedMs = 0;
 
 /**

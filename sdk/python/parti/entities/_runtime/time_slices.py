@@ -2,9 +2,9 @@
 
 A worker starts one message in each iteration of its event loop, and a call needs about ten
 iterations. Code that computed in every iteration would delay each of those steps. So such code runs
-in slices, and pauses between them. Slices and pauses have the bound of a commit's batch: a number
-of steps, or a time. A pause yields to the loop instead of sleeping, so it takes under a millisecond
-if the worker has nothing else to do.
+in slices, and pauses between them. Each slice and each pause ends after a number of steps or a
+time. A pause yields to the loop instead of sleeping, so it takes under a millisecond if the worker
+has nothing else to do.
 
 Only the time until a step first suspends is counted. Code that waits is therefore never paused.
 """
@@ -24,19 +24,21 @@ T = TypeVar("T")
 
 
 class Pauses:
-    """The pauses of one worker. A slice that ends with a pause does not use other pauses up.
+    """Gives the rest of a worker's work its time between the slices.
 
-    Pauses overlap. In a queue, each stream would wait for a step of a long turn per other stream.
+    A pause counts only the time spent outside slices. Otherwise two computing streams would fill
+    each other's pauses, and calls would get no time. Several streams may pause concurrently. If
+    they queued instead, each would wait for one step of a long turn per stream ahead of it.
     """
 
     def __init__(self) -> None:
-        self._sliced_ms = 0  # the time of all such slices
+        self._sliced_ms = 0  # the total time of the slices that were followed by a pause
 
     async def pause(self, slice_ms: int) -> None:
         """Leave the event loop to other tasks, after a slice of that length."""
         self._sliced_ms += slice_ms
-        until_ms = boottime_ms() - self._sliced_ms + limits.BATCH_MS_MAX
-        for _ in range(limits.BATCH_ITEMS_MAX):
+        until_ms = boottime_ms() - self._sliced_ms + limits.SLICE_MS_MAX
+        for _ in range(limits.SLICE_STEPS_MAX):
             await asyncio.sleep(0)
             if boottime_ms() - self._sliced_ms >= until_ms:
                 break
@@ -88,9 +90,9 @@ class TimeSlice:
     def _count(self, took_ms: int) -> None:
         self._steps += 1
         self._used_ms += took_ms
-        if self._used_ms >= limits.BATCH_MS_MAX:
+        if self._used_ms >= limits.SLICE_MS_MAX:
             self.is_over = True
-        elif self._steps >= limits.BATCH_ITEMS_MAX:
+        elif self._steps >= limits.SLICE_STEPS_MAX:
             self.restart()
 
 
