@@ -25,6 +25,7 @@ from parti_common.formats import items as stored
 from parti_common.formats.items import ItemSpec
 from parti_common.text.escapes import visible_json
 from parti_common.text.files import decode_text
+from parti_common.text.listing import first_of
 from parti_common.text.records import read_json
 from parti_common.text.user_input import trimmed
 from parti_proto import app_pb2, kv_pb2
@@ -310,8 +311,8 @@ def _warn_of_failing(
     hashes = set(failing.name_hashes)
     names = [name for name in owned if xxh3_64_intdigest(name.encode()) in hashes]
     if names:
-        more = failing.count - len(failing.name_hashes)
-        listed = ", ".join(map(repr, names)) + (f" and {more} more" if more > 0 else "")
+        total = len(names) + failing.count - len(failing.name_hashes)
+        listed = first_of([*map(repr, names)], len(names), total=total)
         text = f"these items of {set_name} keep failing, as the log of {member}'s worker explains"
         output.note(f"warning: {text}: {listed}")
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from enum import StrEnum
 from typing import Final
 
+from parti_common.text.listing import first_of
 from parti_proto import admin_pb2
 
 NAMES_SHOWN_MAX: Final = 8
@@ -61,6 +62,4 @@ def unreported_line(members: Iterable[admin_pb2.Member | admin_pb2.MemberTraffic
 
 def _listed(names: list[str]) -> str:
     # Sort by length first, so that "m2" comes before "m10".
-    shown = sorted(names, key=lambda name: (len(name), name))[:NAMES_SHOWN_MAX]
-    more = len(names) - len(shown)
-    return ", ".join(shown) + (f" and {more} more" if more else "")
+    return first_of(sorted(names, key=lambda name: (len(name), name)), NAMES_SHOWN_MAX)

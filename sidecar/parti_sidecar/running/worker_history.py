@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import Final
 
 from parti_common.logs import event
+from parti_common.text.listing import first_of
 from parti_proto import admin_pb2
 from parti_shard.ids import WorkerId
 from parti_shard.owner.loading import Loading
@@ -96,5 +97,4 @@ class WorkerHistory:
 
 
 def _listed(partitions: frozenset[int]) -> str:
-    text, more = ",".join(map(str, sorted(partitions)[:LISTED_MAX])), len(partitions) - LISTED_MAX
-    return f"{text} and {more} more" if more > 0 else text
+    return first_of(sorted(partitions), LISTED_MAX, separator=",")

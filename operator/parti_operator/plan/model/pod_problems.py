@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from parti_common.text.listing import first_of
 from parti_operator.observed import NodeState, PodProblem, PodSeen
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_remedies import remedy
@@ -127,8 +128,7 @@ def listed(failing: list[FailingPod]) -> str:
 
 def some_of(names: Sequence[object], most: int = NAMED_MAX) -> str:
     """Return the first names, separated by commas, and the number of the others."""
-    text, more = ", ".join(map(str, names[:most])), len(names) - most
-    return f"{text} and {more} more" if more > 0 else text
+    return first_of(names, most)
 
 
 def _severity(problem: PodProblem) -> int:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from parti_common.text.listing import first_of
 from parti_operator.observed import RolloutSlot
 
 Cluster = tuple[str, str]  # namespace and name
@@ -52,9 +53,7 @@ def slot_of(
         )
     stalled = sorted("/".join(each) for each, rollout in rollouts.items() if rollout.stalled)
     if stalled:
-        more = f" and {len(stalled) - _NAMED_MAX} more" if len(stalled) > _NAMED_MAX else ""
-        held_up = f"held up by {', '.join(stalled[:_NAMED_MAX])}{more}"
-        return RolloutSlot(granted=False, waits_for=held_up)
+        return RolloutSlot(granted=False, waits_for=f"held up by {first_of(stalled, _NAMED_MAX)}")
     if not due and not any(rollout.begun for rollout in rollouts.values()):
         return RolloutSlot(
             granted=False, waits_for="rollouts are disabled (rolls.max is 0)", disabled=True

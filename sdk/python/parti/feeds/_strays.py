@@ -16,6 +16,7 @@ from parti.feeds import _limits as limits
 from parti.feeds import _tasks as tasks
 from parti.feeds._retries import describe
 from parti.feeds._source import Source
+from parti_common.text.listing import first_of
 
 logger = logging.getLogger("parti.feeds")
 
@@ -25,8 +26,8 @@ def stray_text(strays: Mapping[str, int]) -> str:
     if not strays:
         return ""
     named = [repr(place[:80]) for place in heapq.nsmallest(3, strays)]
-    more = f" and {len(strays) - len(named)} more" if len(strays) > len(named) else ""
-    return f"no partition reads {sum(strays.values())} stray records in {', '.join(named)}{more}"
+    places = first_of(named, len(named), total=len(strays))
+    return f"no partition reads {sum(strays.values())} stray records in {places}"
 
 
 async def keep_counting(source: Source, report: Callable[[int | None, str], None]) -> None:
