@@ -22,6 +22,15 @@ with_few_files() {
   (ulimit -Sn 1024 && "$@")
 }
 
+# Prints the ten test files that took longest in the named steps.
+slowest_files() {
+  local name
+  echo "The slowest files:"
+  for name in "$@"; do cat "build/times/$name.tsv"; done |
+    awk -F '\t|::' '{ s[$2] += $1 } END { for (file in s) printf "%6d s  %s\n", s[file], file }' |
+    sort -rn | sed -n 1,10p
+}
+
 # Runs the named steps until one fails, or all of them with KEEPS_GOING, and prints each one's result and time.
 # The time of each test is written to build/times/STEP.tsv.
 run_steps() {
@@ -49,6 +58,9 @@ run_steps() {
     fi
   done
   printf '%s%6d s  in all\n' "$times" "$SECONDS"
+  if [ -n "${KEEPS_GOING:-}" ]; then
+    slowest_files "$@"
+  fi
   if [ -z "${PARTI_PUBLIC_DATA_REQUIRED:-}" ]; then
     echo "NOT RUN: Raft's conformance scripts and the public histories, because ../shared is absent."
   fi

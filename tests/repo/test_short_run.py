@@ -122,3 +122,17 @@ def test_steps_run_in_order_and_end_with_their_results(tmp_path, keeps_going, st
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     shown = re.findall(r"\d s  (\w+  \w)\n", done.stdout)
     assert (done.returncode, shown) == (code, results), done.stderr
+
+
+def test_the_full_check_ends_with_its_ten_slowest_files(tmp_path):
+    (folder := tmp_path / ".ci").mkdir()
+    shutil.copy(ROOT / ".ci" / "steps.sh", folder)
+    (folder / "full").write_text(
+        '. "$(dirname "$0")/steps.sh"; KEEPS_GOING=1\n'
+        'step_a() { for n in {1..12}; do echo -e "$n\\tt$n.py::x"; done > "$PARTI_TIMES_FILE"; }\n'
+        'step_b() { echo -e "20.5\\tt1.py::y[a::b]" > "$PARTI_TIMES_FILE"; }\n'
+        "run_steps a b\n"
+    )
+    output = subprocess.check_output(["bash", folder / "full"], text=True, timeout=60)
+    shown = re.findall(r"(\d+) s  (t\d+).py", output)
+    assert shown == [("21", "t1"), *((str(n), f"t{n}") for n in range(12, 3, -1))]
