@@ -50,8 +50,8 @@ class Failure(NamedTuple):
 
 
 TABLE = (
-    Failure("A worker is killed", "sdk", "kill-app"),
-    Failure("A worker freezes", "sdk", "freeze-app"),
+    Failure("An SDK worker is killed", "sdk", "kill-app"),
+    Failure("An SDK worker freezes", "sdk", "freeze-app"),
     Failure("An HTTP worker is killed", "http", "kill-app"),
     Failure("An HTTP worker freezes", "http", "freeze-app"),
     Failure("The application behind an entity host is killed", "host", "kill-app"),
