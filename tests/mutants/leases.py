@@ -381,8 +381,8 @@ LEASES: Final = (
         "a frozen worker's partitions move while its copy of the lease is live",
         "parti_shard/owner/owner.py",
         "Owner.detach",
-        "if was_silent or may_resume:",
-        "if may_resume:",
+        "if departure.liveness is not Liveness.STOPPED:",
+        "if departure.liveness is Liveness.UNKNOWN:",
         (
             "tests/parti_shard/owner/test_owner_worker.py::test_only_a_worker_that_may_resume_keeps_its_partitions_until_its_lease_ends",
         ),

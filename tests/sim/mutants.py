@@ -235,7 +235,7 @@ def _trusts_every_refusal(original: Callable[..., None]) -> Callable[..., None]:
 
 
 def _as_if_exited(original: Any) -> Any:
-    return lambda router, worker, now_ms, **_how: original(router, worker, now_ms)
+    return lambda router, worker, now_ms, _departure: original(router, worker, now_ms)
 
 
 def _trusts_every_worker(original: Callable[..., None]) -> Callable[..., None]:

@@ -16,7 +16,7 @@ from parti_shard.ids import PartitionId
 from parti_shard.member.member import Member
 from parti_shard.messages.batches import WorkerInput, WorkerLoad, WorkerOutput, WorkerResults
 from parti_shard.messages.outboxes import WORKER, destination_of
-from parti_shard.owner.loading import Loading
+from parti_shard.owner.departure import Departure
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.gateway.child import Child
 from parti_sidecar.gateway.epochs import Epochs, Owned, Stage, follows_a_release
@@ -82,10 +82,10 @@ class Attachment:
         finally:
             unsubscribe()
             sidecar.remove_writer(destination_of(WORKER, self._worker))
-            router.detach_worker(self._worker, sidecar.now_ms())
-            is_expected = self._member.draining or self._server.declines
-            lost = Loading() if self._detach_reason and not is_expected else None
-            sidecar.worker_history.left(self._worker, url, self._detach_reason or "stopping", lost)
+            is_expected = not self._detach_reason or self._member.draining or self._server.declines
+            departure = Departure(reason=self._detach_reason or "stopping", is_lost=not is_expected)
+            router.detach_worker(self._worker, sidecar.now_ms(), departure)
+            sidecar.worker_history.left(self._worker, url, departure)
             sidecar.settle()
 
     def on_notice(self, notice: control.Notice) -> None:

@@ -10,10 +10,13 @@ import asyncio
 import logging
 from collections import Counter
 
+from msgspec.structs import replace
+
 from parti_common.logs import event
 from parti_shard.member.member import Member
 from parti_shard.messages.batches import WorkerInput
 from parti_shard.messages.outboxes import WORKER, destination_of
+from parti_shard.owner.departure import Departure, Liveness
 from parti_shard.owner.loading import Loading
 from parti_shard.owner.memory import ANY_FORMAT
 from parti_sidecar.config.settings import SidecarConfig, WorkerOrder
@@ -25,7 +28,7 @@ from parti_sidecar.http_worker.pool import Pool
 from parti_sidecar.http_worker.schedule import Schedule
 from parti_sidecar.http_worker.streamed_calls import StreamedCalls
 from parti_sidecar.http_worker.waiting import credits_for
-from parti_sidecar.running.member_states import loss_of
+from parti_sidecar.running.member_states import departure_of
 from parti_sidecar.running.sidecar import RunningSidecar
 
 TICK_S = 0.05
@@ -111,15 +114,19 @@ class Attachment:
         self._ownership.update({}, 0)
         self._report(now_ms)
         sidecar.remove_writer(destination_of(WORKER, self._worker))
-        lost = loss_of(self._member, self._worker) if self._is_lost else None
-        if lost is not None:
-            # Requests that broke off are known by now. Other calls only came after the cause.
-            lost = lost.without_calls().joined(self._recently_broken(now_ms))
-        # A server that still accepts connections may only be frozen.
-        self._member.router.detach_worker(self._worker, now_ms, may_resume=not self.pool.refused)
-        reason = self._detach_reason or "the sidecar is stopping"
-        sidecar.worker_history.left(self._worker, self._config.worker_url, reason, lost)
+        departure = self._departure()
+        # Requests that broke off are known by now. Other calls only came after the cause.
+        loading = departure.loading.without_calls().joined(self._recently_broken(now_ms))
+        departure = replace(departure, is_lost=departure.is_lost and self._is_lost, loading=loading)
+        self._member.router.detach_worker(self._worker, now_ms, departure)
+        sidecar.worker_history.left(self._worker, self._config.worker_url, departure)
         sidecar.settle()
+
+    def _departure(self) -> Departure:
+        # A server that still accepts connections may only be frozen.
+        liveness = Liveness.STOPPED if self.pool.refused else Liveness.UNKNOWN
+        reason = self._detach_reason or "the sidecar is stopping"
+        return departure_of(self._member, self._worker, liveness, reason)
 
     def _tick(self) -> None:
         self._timer = self._loop.call_later(TICK_S, self._tick)
@@ -183,8 +190,8 @@ class Attachment:
 
     def _note_broken(self, partitions: frozenset[int], now_ms: int) -> None:
         """Remember and report the loads among the partitions whose requests broke off."""
-        loading, known = loss_of(self._member, self._worker), self._recently_broken(now_ms)
-        if loading is not None and (found := known.joined(loading.only(partitions))) != known:
+        known = self._recently_broken(now_ms)
+        if (found := known.joined(self._departure().loading.only(partitions))) != known:
             self._broken, self._broken_until_ms = found, now_ms + SUSPECTED_MS
             self._sidecar.worker_history.connection_broke(self._config.worker_url, found)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from parti_shard.ids import MemberId, WorkerId
 from parti_shard.member.member import Member
+from parti_shard.owner.departure import Departure, Liveness
 from parti_shard.owner.loading import Loading
 from parti_shard.state_machine.commands import Intent
 
@@ -47,9 +48,19 @@ def has_lost_worker(member: Member) -> bool:
     return member.router.stats.workers_attached > 0 and not member.router.worker_attached
 
 
-def loss_of(member: Member | None, worker: WorkerId) -> Loading | None:
-    """Return what a worker that goes away now was loading; None if its end is expected."""
-    return None if member is None or member.draining else member.router.worker_loading(worker)
+def departure_of(
+    member: Member | None, worker: WorkerId, liveness: Liveness, reason: str
+) -> Departure:
+    """Describe a worker that goes away now. Call this before the router detaches it.
+
+    Its end is expected if it is replaced or has announced its stop, or if its member is draining.
+    A silent worker is lost even then.
+    """
+    loading = None if member is None or member.draining else member.router.worker_loading(worker)
+    is_lost, loading = loading is not None, loading or Loading()
+    if liveness is Liveness.SILENT:
+        is_lost, loading = True, loading.without_calls()
+    return Departure(liveness=liveness, reason=reason, is_lost=is_lost, loading=loading)
 
 
 def is_ready(member: Member, each: MemberId) -> bool:

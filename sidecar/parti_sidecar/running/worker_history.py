@@ -14,6 +14,7 @@ from parti_common.logs import event
 from parti_common.text.listing import first_of
 from parti_proto import admin_pb2
 from parti_shard.ids import WorkerId
+from parti_shard.owner.departure import Departure
 from parti_shard.owner.loading import Loading
 from parti_sidecar.running.worker_connection import WorkerConnection
 
@@ -50,15 +51,15 @@ class WorkerHistory:
         self._report.attached = True
         event(_log, "worker attached", worker=name)
 
-    def left(self, worker: WorkerId, name: str, reason: str, lost: Loading | None) -> None:
-        """Record and log that a worker is gone. `lost` is None unless the worker was lost."""
+    def left(self, worker: WorkerId, name: str, departure: Departure) -> None:
+        """Record and log that a worker is gone."""
         if worker == self._current:
-            self._report.left_unix_ms, self._report.lost = self._wall_unix_ms(), lost is not None
+            self._report.left_unix_ms, self._report.lost = self._wall_unix_ms(), departure.is_lost
             self._report.attached = False
-        if lost is None:
-            event(_log, "worker left", worker=name, reason=reason)
+        if departure.is_lost:
+            self._note_loss("worker left", name, departure.reason, departure.loading)
         else:
-            self._note_loss("worker left", name, reason, lost)
+            event(_log, "worker left", worker=name, reason=departure.reason)
 
     def connection_broke(self, name: str, loading: Loading) -> None:
         """Record and log that an HTTP worker broke off a request that may have been a load.

@@ -9,6 +9,7 @@ from parti_shard.ids import LogIndex, PartitionId, SessionId, WorkerId
 from parti_shard.limits import RouterLimits
 from parti_shard.messages.batches import WorkerInput, WorkerResults
 from parti_shard.messages.outboxes import destination_of
+from parti_shard.owner.departure import Departure, Liveness
 from tests.parti_shard.router_fakes import (
     ME,
     OTHER,
@@ -302,17 +303,17 @@ def test_after_the_grace_everything_is_released() -> None:
 @pytest.mark.parametrize("grace_ms", [1, 699, 700, 5_000])
 @pytest.mark.parametrize("lease_ms", [700, 2_000, 10_000])
 @pytest.mark.parametrize("overtime_ms", [0, 60_000])
-@pytest.mark.parametrize("cause", ["", "was_silent", "may_resume"])
+@pytest.mark.parametrize("liveness", Liveness)
 def test_only_a_worker_that_may_resume_keeps_its_partitions_until_its_lease_ends(
-    grace_ms: int, lease_ms: int, overtime_ms: int, cause: str
+    grace_ms: int, lease_ms: int, overtime_ms: int, liveness: Liveness
 ) -> None:
     bench = serving(RouterLimits(worker_grace_ms=grace_ms))
     router, end_ms = bench.router, bench.now_ms + lease_ms
     session, from_ms = router._gate.session, end_ms if overtime_ms else 0
     router.set_lease(session, end_ms + overtime_ms, bench.now_ms, overtime_from_ms=from_ms)
-    router.detach_worker(WORKER, bench.now_ms, **({cause: True} if cause else {}))
+    router.detach_worker(WORKER, bench.now_ms, Departure(liveness=liveness))
     router.set_lease(session, end_ms + 99_000, bench.now_ms)  # not the worker's copy
-    bench.tick((max(grace_ms, lease_ms) if cause else grace_ms) - 1)
+    bench.tick((grace_ms if liveness is Liveness.STOPPED else max(grace_ms, lease_ms)) - 1)
     assert (router.worker_ready, router.take_released()) == (True, [])
     bench.tick(1)
     assert (router.worker_ready, router.take_released()) == (False, [(0, 1)])

@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from parti_shard.owner.departure import Departure
 from parti_shard.owner.loading import Loading
 from parti_sidecar.running.worker_connection import duplicate_connection
 from parti_sidecar.running.worker_history import LISTED_MAX, WorkerHistory
@@ -68,16 +69,16 @@ def test_a_worker_counts_as_attached_until_it_has_left():
     assert not history.report().attached
     history.attached(1, "old")
     history.attached(2, "new")
-    history.left(1, "old", "replaced", None)
+    history.left(1, "old", Departure(reason="replaced"))
     assert history.report().attached
-    history.left(2, "new", "it stopped", None)
+    history.left(2, "new", Departure(reason="it stopped"))
     assert not history.report().attached
 
 
 async def test_a_replaced_worker_says_nothing_about_its_successor():
     async with dropped(socket.AF_UNIX) as (history, theirs):
         history.attached(2, "new")
-        history.left(1, "old", "replaced", None)
+        history.left(1, "old", Departure(reason="replaced"))
         loop = asyncio.get_running_loop()
         transport, _ = await loop.connect_accepted_socket(asyncio.Protocol, theirs.dup())
         connection = duplicate_connection(transport, loop.create_future())
@@ -90,12 +91,13 @@ async def test_a_replaced_worker_says_nothing_about_its_successor():
 def test_a_loss_stays_known_after_the_next_worker_has_come_and_left(caplog):
     history = WorkerHistory(lambda: 7)
     history.attached(1, "w")
-    history.left(1, "w", "gone", Loading(frozenset(range(LISTED_MAX + 5)), frozenset({900})))
+    loading = Loading(frozenset(range(LISTED_MAX + 5)), frozenset({900}))
+    history.left(1, "w", Departure(reason="gone", is_lost=True, loading=loading))
     assert history.report().lost
     [logged] = [each.parti_values for each in caplog.records if each.levelname == "WARNING"]
     assert (logged["preparing"], logged["starting"][-10:]) == ("900", "and 5 more")
     history.attached(2, "w")
-    history.left(2, "w", "drained", None)
+    history.left(2, "w", Departure(reason="drained"))
     report = history.report()
     assert (report.lost, report.left_unix_ms, report.lost_unix_ms) == (False, 7, 7)
     assert (report.cause, list(report.loading)) == ("gone", list(range(LISTED_MAX)))
