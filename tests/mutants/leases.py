@@ -388,6 +388,17 @@ LEASES: Final = (
         ),
     ),
     Mutant(
+        "move-ends-the-wait-for-a-silent-worker",
+        "a drain moves a frozen worker's partitions while its copy of the lease is live",
+        "parti_shard/owner/owner.py",
+        "Owner._revoke",
+        "if holding.stage is Stage.LOST and now_ms < self._lost_lease_until_ms:",
+        "if False:",
+        (
+            "tests/parti_shard/owner/test_owner_worker.py::test_a_move_after_the_drop_waits_for_the_lease_and_not_for_the_grace",
+        ),
+    ),
+    Mutant(
         "quiet-beside-old-learners",
         "learners of older versions get fewer heartbeats than they expect",
         "parti_shard/member/member.py",

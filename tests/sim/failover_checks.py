@@ -2,7 +2,7 @@
 
 A worker begins no handler under an epoch that has a successor. G1 excepts a worker that is given up
 during a move, so epochs whose move began before that are not checked. And only a member that was
-paused may lose its session, because the network and the disks are healthy.
+paused or stopped may lose its session, because the network and the disks are healthy.
 """
 
 from __future__ import annotations
@@ -23,18 +23,19 @@ class FailoverChecks:
         self._sim = sim
         self._moving: set[tuple[int, int]] = set()  # partition, epoch
         self._sessions: dict[SessionId, MemberId] = {}
-        self.paused: set[MemberId] = set()  # members that were ever paused
+        self.interrupted: set[MemberId] = set()  # members that were ever paused or stopped
 
     def first_applied(self, table: Table) -> None:
         """Note the moves that have begun, and check the sessions that have ended."""
-        ready = {member.me for _, member in self._sim.members() if member.router.worker_ready}
+        attached = {each.me for _, each in self._sim.members() if each.router.worker_attached}
         for partition in range(table.partitions):
             moves = table.phase[partition] == Phase.REVOKING or table.target[partition] != NO_MEMBER
-            if moves and table.owner[partition] in ready:
+            if moves and table.owner[partition] in attached:
                 self._moving.add((partition, table.epoch[partition]))
         for session in self._sessions.keys() - table.sessions.keys():
             member = self._sessions[session]
-            assert self._sim.healthy or member in self.paused, f"healthy {member:x} has expired"
+            may_expire = self._sim.healthy or member in self.interrupted
+            assert may_expire, f"healthy {member:x} has expired"
         self._sessions = dict(table.sessions)
 
     def handler_begins(self, worker: str, partition: int, epoch: int) -> None:

@@ -35,10 +35,11 @@ from parti_shard.origin.lanes import QUEUED, Lane, Outgoing
 from parti_shard.origin.parking import Parking
 from parti_shard.owner.gate import Gate
 from parti_shard.owner.held_partition import HeldPartition, Stage
+from parti_shard.owner.owner import Owner
 from parti_shard.state_machine import table
 from parti_shard.state_machine.commands import Grant, Outcome
 from parti_shard.state_machine.table_state import Phase
-from tests.sim.plan import FAILOVER_SEEDS, LAPSE_SEEDS, Plan, make_plan
+from tests.sim.plan import DROP_SEEDS, FAILOVER_SEEDS, LAPSE_SEEDS, Plan, make_plan
 from tests.sim.run import run_plan
 from tests.sim.timeline import MS, S
 from tests.support.memory_storage import MemoryDisk
@@ -51,6 +52,7 @@ RESTARTS: Final = ("kill", "graceful restart", "power cut")
 MOVES: Final = ("pin", "intent", "worker replaced", "slow path")
 LAPSES: Final = ("lapse",)
 FAILOVERS: Final = ("silent worker", "stall leader")
+DROPS: Final = ("drain after drop",)
 
 
 @dataclass(frozen=True)
@@ -81,6 +83,8 @@ class Mutant:
             return make_plan(LAPSE_SEEDS[seed])
         if self.disruptions == FAILOVERS:
             return make_plan(FAILOVER_SEEDS[seed])
+        if self.disruptions == DROPS:
+            return make_plan(DROP_SEEDS[seed])
         plan = replace(
             make_plan(seed),
             disruptions=self.disruptions,
@@ -354,6 +358,9 @@ MUTANTS: Final[dict[str, Mutant]] = {
     ),
     "a silent worker waits only for the grace": Mutant(
         ((Router, "detach_worker", _as_if_exited),), FAILOVERS, seen_by=0
+    ),
+    "a move does not wait for a silent worker": Mutant(
+        ((Owner, "_await_lease", lambda _: Owner._release),), DROPS, seen_by=0
     ),
     "a leader counts its own pause": Mutant(
         ((LeaseKeeper, "discount_pause", lambda _: lambda _keeper, _now_ms: 0),),

@@ -106,7 +106,7 @@ class Nemesis:
         leader = sim.leader()
         if leader is None or any(process.paused for process in sim.processes()):
             return False
-        sim.failover_checks.paused.add(leader.me)
+        sim.failover_checks.interrupted.add(leader.me)
         return self._freeze([leader], (ttl_us // 4, 2 * ttl_us))
 
     def lapse(self) -> bool:
@@ -370,7 +370,41 @@ class Nemesis:
         return self._freeze([machine.worker], LONG_US)
 
     def silent_worker(self) -> bool:
-        """Freeze a worker until its sidecar has dropped it, and for up to a lease longer."""
+        return self._silence(None)
+
+    def move_after_drop(self) -> bool:
+        def move(process: Process) -> bool:
+            table = self.sim.raft_checks.canon.table
+            owned = [each for each in range(table.partitions) if table.owner[each] == process.me]
+            target = self.rng.choice([each for each in table.members if each != process.me])
+            return bool(owned) and self._propose(Pin(PartitionId(self.rng.choice(owned)), target))
+
+        return self._silence(move)
+
+    def drain_after_drop(self) -> bool:
+        def drain(process: Process) -> bool:
+            self._later((1 * S, 3 * S), partial(self._propose, SetIntent(process.me, Intent.NONE)))
+            return self._propose(SetIntent(process.me, Intent.DRAIN))
+
+        return self._silence(drain)
+
+    def stop_after_drop(self) -> bool:
+        """Stop a follower's sidecar gracefully, as deleting the pod of a frozen worker does."""
+
+        def stop(process: Process) -> bool:
+            if process is self.sim.leader() or not self._may_leave(process):
+                return False
+            self.sim.failover_checks.interrupted.add(process.me)
+            process.stop_gracefully(lambda: self.sim.revive(process.machine))
+            return True
+
+        return self._silence(stop)
+
+    def _silence(self, operation: Callable[[Process], bool] | None) -> bool:
+        """Freeze a worker until its sidecar has dropped it, and for up to a lease longer.
+
+        `operation` follows soon after the drop, if the worker is still frozen then.
+        """
         machine, ttl_us = self._machine(), self.sim.plan.lease_ttl_ms * MS
         worker = machine and machine.worker
         if not worker or not worker.alive or worker.paused or worker.end is None:
@@ -378,6 +412,13 @@ class Nemesis:
         process, end = machine.process, worker.end.peer
         silence_us = self.rng.randint(ttl_us // 5, ttl_us)
         process.after(silence_us, partial(process.drop_silent_worker, worker, end))
+
+        def operate() -> None:
+            if worker.paused and not process.router.worker_attached and operation(process):
+                self.sim.counts[f"after a drop: {operation.__name__}"] += 1
+
+        if operation is not None:
+            process.after(silence_us + self.rng.randint(MS, ttl_us // 3), operate)
         return self._freeze([worker], (silence_us, silence_us + ttl_us))
 
     def client_crash(self) -> bool:

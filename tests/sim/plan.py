@@ -74,6 +74,8 @@ SHARED_SEEDS: Final = range(300_000_000, 400_000_000)
 LAPSE_SEEDS: Final = range(400_000_000, 500_000_000)
 # These vary the lease and the worker's grace, and so does every sixteenth hundred of later seeds.
 FAILOVER_SEEDS: Final = range(500_000_000, 600_000_000)
+# These also move the partitions of dropped workers, and so does every 32nd hundred of later seeds.
+DROP_SEEDS: Final = range(600_000_000, 700_000_000)
 # Most runs are short, because many short runs find more than a few long ones.
 DISRUPTION_FOR_US: Final = (1 * S, 2 * S, 2 * S, 3 * S, 3 * S, 5 * S, 8 * S, 15 * S)
 PACES_US: Final = ((50 * MS, 500 * MS), (200 * MS, 2 * S), (1 * S, 4 * S))  # between disruptions
@@ -129,6 +131,8 @@ class Plan(msgspec.Struct, frozen=True):
 
 
 def make_plan(seed: int) -> Plan:
+    if seed in DROP_SEEDS or (seed >= DROP_SEEDS.stop and seed // 100 % 32 == 23):
+        return _drop_plan(seed)
     if seed in FAILOVER_SEEDS or (seed >= FAILOVER_SEEDS.stop and seed // 100 % 16 == 7):
         return _failover_plan(seed)
     if seed in LAPSE_SEEDS or (seed >= LAPSE_SEEDS.stop and seed // 100 % 8 == 3):
@@ -226,6 +230,18 @@ def _failover_plan(seed: int) -> Plan:
         disruption_every_us=(500 * MS, 2 * S),
         disruption_for_us=8 * S,
         send_every_us=(50 * MS, 300 * MS),
+    )
+
+
+def _drop_plan(seed: int) -> Plan:
+    """Return a plan in which moves, drains and stops follow the drop of a frozen worker."""
+    rng, plan = Random(f"drops {seed}"), _failover_plan(seed)
+    return replace(
+        plan,
+        policy=replace(plan.policy, move_patience_ms=rng.choice((0, 150, 5_000))),
+        disruptions=("move after drop", "drain after drop", "stop after drop", "worker crash"),
+        disruption_every_us=(300 * MS, 1 * S),
+        disruption_for_us=5 * S,
     )
 
 

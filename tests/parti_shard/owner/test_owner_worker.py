@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from parti_shard.errors import MalformedFrameError, Reason
 from parti_shard.ids import LogIndex, PartitionId, SessionId, WorkerId
@@ -317,6 +318,68 @@ def test_only_a_worker_that_may_resume_keeps_its_partitions_until_its_lease_ends
     assert (router.worker_ready, router.take_released()) == (True, [])
     bench.tick(1)
     assert (router.worker_ready, router.take_released()) == (False, [(0, 1)])
+
+
+def dropped(lease_ms: int, liveness: Liveness = Liveness.SILENT) -> Bench:
+    """Return an owner that has just detached a worker with this rest of a lease."""
+    bench = serving()
+    bench.lease(lease_ms)
+    bench.router.detach_worker(WORKER, bench.now_ms, Departure(liveness=liveness))
+    bench.lease()  # not the worker's copy
+    return bench
+
+
+def released_after_ms(bench: Bench) -> int:
+    """Return the time until the release of partition 0, in steps of 100 ms."""
+    began_ms = bench.now_ms
+    while not (released := bench.router.take_released()):
+        assert bench.now_ms - began_ms < 100_000
+        bench.tick(100)
+    assert released == [(0, 1)]
+    return bench.now_ms - began_ms
+
+
+@pytest.mark.parametrize("lease_ms", [500, 2_000, 14_000])
+@pytest.mark.parametrize("move", [Bench.announce, Bench.revoke])
+@pytest.mark.parametrize("liveness", Liveness)
+def test_a_move_after_the_drop_waits_for_the_lease_and_not_for_the_grace(liveness, move, lease_ms):
+    bench = dropped(lease_ms, liveness)
+    bench.tick(500)
+    move(bench, 0, OTHER)
+    assert released_after_ms(bench) == (0 if liveness is Liveness.STOPPED else lease_ms - 500)
+
+
+@pytest.mark.parametrize(("deadline_ms", "wait_ms"), [(15_000, 14_000), (1_500, 1_000)])
+def test_a_move_waits_for_a_long_lease_only_within_its_deadline(deadline_ms, wait_ms):
+    bench = dropped(60_000)
+    bench.table.policy = replace(bench.table.policy, move_deadline_ms=deadline_ms)
+    bench.announce(0, OTHER)
+    bench.tick(20_000)  # the deadline counts from the leader's revocation
+    assert bench.router.take_released() == []
+    bench.revoke(0, OTHER)
+    bench.tick(500)
+    bench.changed(0)
+    assert released_after_ms(bench) == wait_ms - 500
+
+
+def test_a_waiting_move_of_an_earlier_worker_does_not_release_the_next_ones_epoch():
+    bench = dropped(2_000)
+    bench.announce(0, OTHER)
+    bench.attach(SECOND)
+    assert bench.router.take_released() == [(0, 1)]
+    bench.grant(0, ME)
+    assert bench.orders(SECOND).assign == [(0, 2)]
+    bench.router.detach_worker(SECOND, bench.now_ms, Departure(liveness=Liveness.SILENT))
+    bench.tick(2_000)
+    assert bench.router.take_released() == []
+
+
+def test_a_waiting_move_does_not_release_a_later_epoch():
+    bench = dropped(2_000)
+    bench.announce(0, OTHER)
+    bench.grant(0, ME)
+    bench.tick(2_000)
+    assert bench.router.take_released() == []
 
 
 def test_a_new_worker_cuts_off_the_old_one_and_gets_new_epochs_only() -> None:
