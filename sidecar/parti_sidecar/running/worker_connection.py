@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import Final
 
 _READ_BYTES: Final = 1 << 16
+_READS_MAX: Final = 1_024  # more than a socket holds, so that only a flood is interrupted
 
 
 class WorkerConnection:
@@ -49,8 +50,10 @@ class WorkerConnection:
             self._loop.add_reader(self._socket.fileno(), self._discard)
 
     def _discard(self) -> None:
+        """Read all that has arrived, because uvloop calls a reader only once after a reset."""
         try:
-            has_ended = not self._socket.recv(_READ_BYTES, socket.MSG_DONTWAIT)
+            reads = (self._socket.recv(_READ_BYTES, socket.MSG_DONTWAIT) for _ in range(_READS_MAX))
+            has_ended = not all(reads)
         except BlockingIOError:
             return
         except OSError:

@@ -7,6 +7,7 @@ import socket
 from contextlib import asynccontextmanager
 
 import pytest
+import uvloop
 
 from parti_shard.owner.departure import Departure
 from parti_shard.owner.loading import Loading
@@ -53,6 +54,23 @@ async def test_a_worker_is_frozen_until_it_closes_its_end(family, unread):
         assert history.report().frozen
         theirs.close()
         await until(lambda: not history.is_frozen)
+
+
+@pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
+@pytest.mark.parametrize("family", [socket.AF_UNIX, socket.AF_INET])
+@pytest.mark.parametrize("unread", [b"", b"a message"])
+@pytest.mark.parametrize("written_bytes", [0, 9, 100_000])
+def test_a_worker_that_writes_and_exits_is_not_frozen(run, family, unread, written_bytes):
+    """An exit with unread input resets the connection."""
+
+    async def check():
+        async with dropped(family, unread) as (history, theirs):
+            await until(lambda: history._silent._is_reading)
+            theirs.send(bytes(written_bytes))
+            theirs.close()
+            await until(lambda: not history.is_frozen)
+
+    run(check())
 
 
 @pytest.mark.parametrize("family", [socket.AF_UNIX, socket.AF_INET])
