@@ -16,6 +16,7 @@ from parti_common.net.grpc_transport import (
     open_channel,
     resolve_target,
 )
+from parti_common.net.lookups import ASK_AGAIN_S
 from parti_common.net.unary_calls import call_unary, is_ready
 from parti_proto import admin_pb2
 from parti_shard.errors import Failure, PartiError, Reason, refuse
@@ -31,6 +32,7 @@ CALLS_AT_ONCE: Final = 32
 _LOCATING_SHARE: Final = 0.7  # of a call's timeout
 # A busy member accepts connections late, for example in a burst of calls.
 PATIENT_CONNECT_MS: Final = 5_000
+_LOOKUP_S: Final = ASK_AGAIN_S + HANDSHAKE_MS / 1000  # leaves time for a second lookup
 STATUS_METHOD: Final = "/parti.v1.Admin/GetStatus"
 
 Reply = TypeVar("Reply", bound=Message)
@@ -45,7 +47,7 @@ async def channel_to(
 ) -> grpc.aio.Channel:
     """Return a channel to a member. Raises PartiError if its name does not resolve in time."""
     try:
-        target = await resolve_target(address, min(left_s, HANDSHAKE_MS / 1000))
+        target = await resolve_target(address, min(left_s, _LOOKUP_S))
     except OSError as error:
         raise PartiError(Failure(Reason.CONNECTION_LOST, message=str(error))) from None
     return open_channel(address, purpose, sidecar.credentials, connect_ms=connect_ms, target=target)

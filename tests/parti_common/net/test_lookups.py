@@ -17,12 +17,18 @@ from tests.support.waiting import DEADLINE_S, until
 
 @pytest.fixture
 def dns(monkeypatch):
-    """A resolver that returns `ips`. For `hangs.test` it first waits until `answers` is set."""
-    fake = SimpleNamespace(answers=threading.Event(), asked=[], ips=["127.0.0.1"])
+    """A resolver that returns `ips`. For `hangs.test` it first waits until `answers` is set.
+
+    `plan` says for the next lookups whether each "hangs" or "fails".
+    """
+    fake = SimpleNamespace(answers=threading.Event(), asked=[], ips=["127.0.0.1"], plan=[])
 
     def getaddrinfo(host, port, *_given, **_more):
+        step = fake.plan.pop(0) if fake.plan else ""
         fake.asked.append(host)
-        if host == "hangs.test":
+        if step == "fails":
+            raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure")
+        if host == "hangs.test" or step == "hangs":
             fake.answers.wait(DEADLINE_S)
         return [(0, 0, 0, "", (ip, port)) for ip in fake.ips]
 
@@ -34,6 +40,7 @@ def dns(monkeypatch):
 @pytest.mark.parametrize(("shared_s", "threads"), [(DEADLINE_S, 1), (0, 20)])
 async def test_callers_share_only_a_recent_lookup(dns, monkeypatch, shared_s, threads):
     monkeypatch.setattr(lookups, "SHARED_S", shared_s)
+    monkeypatch.setattr(lookups, "ASK_AGAIN_S", DEADLINE_S)
     first, *others = (asyncio.create_task(look_up("hangs.test", 1)) for _ in range(20))
     assert await look_up("other.test", 1)
     assert (is_looking_up("hangs.test", 1), is_looking_up("other.test", 1)) == (True, False)
@@ -43,6 +50,30 @@ async def test_callers_share_only_a_recent_lookup(dns, monkeypatch, shared_s, th
     assert all(await asyncio.gather(*others))
     await until(lambda: dns.asked.count("hangs.test") == threads)
     assert not is_looking_up("hangs.test", 1)
+
+
+@pytest.mark.parametrize("callers", [1, 20])
+async def test_a_lost_query_is_repeated_once_for_all_its_callers(dns, monkeypatch, callers):
+    monkeypatch.setattr(lookups, "SHARED_S", DEADLINE_S)
+    monkeypatch.setattr(lookups, "ASK_AGAIN_S", 0.01)
+    dns.plan = ["hangs", "hangs"]
+    waiting = asyncio.gather(*(look_up("a.test", 1) for _ in range(callers)))
+    await until(lambda: len(dns.asked) == 2)
+    dns.answers.set()
+    assert all(await waiting)
+    assert len(dns.asked) == 2
+
+
+@pytest.mark.parametrize("second", ["answers", "fails"])
+async def test_only_addresses_end_the_wait_for_the_first_lookup(dns, monkeypatch, second):
+    monkeypatch.setattr(lookups, "ASK_AGAIN_S", 0.05)
+    dns.plan = ["hangs", second]
+    waiting = asyncio.create_task(look_up("a.test", 1))
+    await until(lambda: len(dns.asked) == 2 and not is_looking_up("a.test", 1))
+    if second == "fails":
+        assert not (await asyncio.wait([waiting], timeout=0.02))[0]
+        dns.answers.set()
+    assert (await asyncio.wait_for(waiting, DEADLINE_S / 2))[0][4] == (dns.ips[0], 1)
 
 
 async def test_a_finished_lookup_is_not_kept(dns):

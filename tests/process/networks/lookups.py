@@ -5,7 +5,7 @@
 It must run in network, mount and process namespaces of its own, which `test_lookups.py` makes.
 Each part dials with its own code, on the event loop and with the settings of gRPC that it has in
 production. While many of its lookups fail, it must reach an IP address. When DNS answers again, it
-must reach a name whose lookup has failed.
+must reach a name whose lookup has failed. After one lost packet, its first attempt must succeed.
 """
 
 # ruff: noqa: PLC0415 - gRPC reads its environment when it is imported
@@ -34,6 +34,7 @@ NAMES = [f"n{number}.test" for number in range(200)]  # more than any pool of th
 # Above any pause of a busy machine, and below the time that these lookups take one after another.
 WITHIN_S = 10
 CALLS = 20
+LOST_PACKET = "lost-packet"
 
 
 async def serve_http(ip, port):
@@ -179,6 +180,11 @@ async def check(part, fault, folder):
     dns = NameServer(folder, "127.0.0.1", lambda name: IP if name in NAMES else "")
     reaches = await part(folder)
     await eventually(lambda: reaches(NAMES[0]), "a name is reached before the fault")
+    if fault == LOST_PACKET:
+        dns.to_lose = 1
+        assert await reaches(NAMES[1]), "one lost packet has failed a call"
+        assert not dns.to_lose
+        return
     dns.mode = fault
     if fault == "slow":
         await eventually(lambda: reaches(NAMES[0]), "a name is reached with slow DNS")

@@ -12,7 +12,7 @@ from tests.process.networks.namespaces import run
 
 ANSWERS = "answers"
 FAULTS = ("silent", "slow", "refusing")
-SLOW_S = 1.0  # within the 2 s that parti gives a lookup
+SLOW_S = 1.0  # within the time that parti gives a lookup
 
 _FOUND, _REFUSED, _UNKNOWN = 0x8580, 0x8185, 0x8583  # the flags of a response
 _HEADER_BYTES = 12
@@ -26,6 +26,7 @@ class NameServer:
         assert os.getpid() == 1, "this changes /etc/resolv.conf, so it needs namespaces of its own"
         self.mode = ANSWERS
         self.hindered = 0  # the queries that have met a fault
+        self.to_lose = 0  # so many of the next queries get no response
         self._ipv4_of = ipv4_of
         self._socket = socket.socket(type=socket.SOCK_DGRAM)
         self._socket.bind((ip, 53))
@@ -37,7 +38,8 @@ class NameServer:
     def _serve(self):
         while True:
             query, asker = self._socket.recvfrom(512)
-            mode = self.mode
+            mode = "silent" if self.to_lose else self.mode
+            self.to_lose = max(self.to_lose - 1, 0)
             self.hindered += mode != ANSWERS
             reply = self._response(query, refuses=mode == "refusing"), asker
             if mode == "slow":

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from tests.process.networks.isolation import MARKS, SCENARIO_S, namespace_programs, run_isolated
-from tests.process.networks.lookups import PARTS
+from tests.process.networks.lookups import LOST_PACKET, PARTS
 from tests.process.networks.name_server import FAULTS
 
 pytestmark = [*MARKS, pytest.mark.timeout(SCENARIO_S + 20)]
@@ -19,6 +19,13 @@ pytestmark = [*MARKS, pytest.mark.timeout(SCENARIO_S + 20)]
 def test_an_ip_address_is_reached_during_the_fault_and_a_name_after_it(part, fault):
     ip, _ = namespace_programs()
     run_isolated("lookups", part, fault, programs=[ip])
+
+
+@pytest.mark.parametrize("part", ["sidecar", "gateway", "operator"])
+def test_one_lost_packet_fails_no_call(part):
+    """The other parts leave their lookups to gRPC or the database driver."""
+    ip, _ = namespace_programs()
+    run_isolated("lookups", part, LOST_PACKET, programs=[ip])
 
 
 @pytest.mark.parametrize(
