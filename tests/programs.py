@@ -326,6 +326,7 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "grpc-go": Built(go_client.version(), go_client.build),
     "pyright": npm_package("pyright", "1.1.414"),
     "schemathesis": python_package("schemathesis", "4.32.5"),
+    "sanic": python_libraries("sanic", "sanic==25.12.1"),
     "uwsgi": python_package("uwsgi", "2.0.31"),
     "typescript-tools": npm_folder(ROOT / "sdk" / "typescript"),
     "jest-tools": npm_folder(ROOT / "tests" / "sdks" / "jest"),

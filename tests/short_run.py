@@ -93,6 +93,11 @@ GROUPS: Final = {
     "conformance to HTTP/1.1": Group(
         ("parti_gateway/test_beside_nginx.py",), ("sidecar/parti_gateway/http/",)
     ),
+    "real servers that work after their streams": Group(
+        ("parti_http1/test_real_servers.py",),
+        ("sidecar/parti_http1/", "sidecar/parti_gateway/http/", "sidecar/parti_gateway/owner/"),
+        ("sanic",),
+    ),
     "conformance to the OpenAPI document": Group(
         ("process/features/test_openapi.py",),
         ("sidecar/parti_sidecar/http_api/openapi.yaml",),

@@ -12,6 +12,7 @@ from typing import Final, cast
 import httptools
 
 from parti_http1.dialling import Endpoint, acknowledge_at_once, dial, skip_time_wait
+from parti_http1.stream_ends import closes_late, is_reusable_after_stream
 
 HEAD_BYTES_MAX: Final = 64 << 10
 EXCERPT_BYTES: Final = 1_024  # how much of a body `fetch` keeps by default, for messages
@@ -66,6 +67,7 @@ class Connection(asyncio.Protocol):
 
     def __init__(self, on_hangup: Callable[[], None] | None = None) -> None:
         self.is_open = False
+        self.is_spent = False  # it carries no more requests, even while it is open
         self._on_hangup = on_hangup
         self._response: Response | None = None
         self._head_bytes = 0
@@ -97,7 +99,7 @@ class Connection(asyncio.Protocol):
             if failure:
                 response.status, response.failure = 0, failure
             response.ended()
-        elif was_open and self._on_hangup is not None:
+        elif was_open and not self.is_spent and self._on_hangup is not None:
             self._on_hangup()
 
     # -- called by the transport
@@ -169,9 +171,13 @@ class Connection(asyncio.Protocol):
         if self._response is not None and self._response.status:
             self._complete, self._keep = True, self._parser.should_keep_alive()
             if _is_chunked_event_stream(self._response.headers):
-                # Some servers, such as llama.cpp's, close after a stream without announcing it.
-                self._keep = False
-                skip_time_wait(self._transport)
+                self._end_stream(self._response.headers)
+
+    def _end_stream(self, headers: dict[bytes, bytes]) -> None:
+        if not (self._keep and is_reusable_after_stream(headers.get(b"connection", b""))):
+            self.is_spent = True
+            self._keep = self._keep and closes_late(headers.get(b"server", b""))
+            skip_time_wait(self._transport)
 
 
 def _is_chunked_event_stream(headers: dict[bytes, bytes]) -> bool:

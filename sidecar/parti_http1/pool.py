@@ -11,6 +11,9 @@ from parti_http1.dialling import NOT_LISTENING, Endpoint, dial
 # Shorter than the keep-alive timeouts of servers (1 s or more). If a server closed a connection
 # just as a request arrived, the outcome of that request would be unknown.
 IDLE_MS: Final = 500
+# Connections that stay open without being reused, so that their handlers can finish.
+SPENT_MS: Final = 10_000
+SPENT_MAX: Final = 256
 DIALS_MAX: Final = 4  # at once, because some servers have a listen backlog of 5
 DIAL_TIMEOUT_S: Final = 5.0
 DIAL_AGAIN_S: Final = 0.05  # the pause after a failure that is no refusal
@@ -45,6 +48,7 @@ class IdlePool(Generic[C]):
         dials_max: int = DIALS_MAX,
     ) -> None:
         self.idle: dict[C, float] = {}  # with the time since which each is idle, oldest first
+        self._spent: dict[C, float] = {}  # likewise
         self._endpoint = endpoint
         self._make: Callable[[], Any] = make
         self._now_ms = now_ms
@@ -57,6 +61,13 @@ class IdlePool(Generic[C]):
         """Keep a connection that is ready for another request, unless it is closed."""
         if connection.is_open:
             self.idle[connection] = now_ms
+
+    def close_later(self, connection: C, now_ms: float) -> None:
+        """Keep a connection open for `SPENT_MS` without reusing it; see `stream_ends.py`."""
+        self._spent[connection] = now_ms
+        if len(self._spent) > SPENT_MAX:
+            del self._spent[oldest := next(iter(self._spent))]
+            oldest.close()
 
     def take(self, now_ms: float) -> C | None:
         """Remove and return a usable connection, or return None."""
@@ -73,6 +84,10 @@ class IdlePool(Generic[C]):
         while idle and now_ms - idle[oldest := next(iter(idle))] >= self._idle_ms:
             del idle[oldest]
             oldest.close()
+        spent = self._spent
+        while spent and now_ms - spent[oldest := next(iter(spent))] >= SPENT_MS:
+            del spent[oldest]
+            oldest.close()
 
     def close_idle(self) -> None:
         """Close all idle connections."""
@@ -87,8 +102,10 @@ class IdlePool(Generic[C]):
             task.add_done_callback(self._dialled)
 
     def close(self) -> list[asyncio.Task[OSError | None]]:
-        """Close the idle connections and cancel the dials; return their tasks."""
+        """Close the connections and cancel the dials; return their tasks."""
         self.close_idle()
+        while self._spent:
+            self._spent.popitem()[0].close()
         dials, self._dials = list(self._dials), set()
         for task in dials:
             task.cancel()

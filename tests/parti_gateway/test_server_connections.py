@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from parti_http1.pool import SPENT_MS
 from tests.parti_gateway.rig import running_rig
 from tests.parti_http1.endings import BODY, ENDINGS, is_in_time_wait, needs_linux
 
@@ -27,13 +28,24 @@ async def test_waiting_requests_each_run_once_however_the_responses_end(name, in
             ran.append((await server.read_request()).body)
             # A head frees the slot, so after a piece the next request takes a new connection.
             await ending.send(server, in_pieces=in_pieces and not ending.is_reused)
-            if not ending.is_reused:
+            if not (ending.is_reused or ending.closes_late):
                 assert await server.ending() == (b"", "closed")
                 server.close()
         responses = [await client.read_response("POST") for client in clients]
         assert rig.owner.accepted.empty()
     assert [each.body for each in responses] == [BODY] * len(bodies)
     assert sorted(ran) == bodies
+
+
+async def test_a_connection_that_closes_late_stays_open_until_its_time(rig):
+    client = await rig.origin.send("/docs/a", "POST", body=b"1")
+    server, _ = await rig.owner.receive()
+    await ENDINGS["aiohttp's stream"].send(server, in_pieces=True)
+    assert (await client.read_response("POST")).body == BODY
+    await rig.advance(SPENT_MS // 2)
+    assert not server.reader.at_eof()
+    await rig.advance(SPENT_MS // 2)
+    assert await server.ending() == (b"", "closed")
 
 
 @pytest.mark.parametrize("name", ["JSON with a length", "JSON in chunks"])

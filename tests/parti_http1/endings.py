@@ -10,11 +10,13 @@ from pathlib import Path
 import pytest
 
 from tests.parti_gateway.wire import Peer
+from tests.programs import Packaged, program
 
 BODY = b"data: a\n\n"
 EVENTS, JSON = "Content-Type: text/event-stream", "Content-Type: application/json"
 CHUNKED, LENGTH = "Transfer-Encoding: chunked", f"Content-Length: {len(BODY)}"
-CLOSE = "Connection: close"
+CLOSE, KEEP_ALIVE = "Connection: close", "Connection: keep-alive"
+AIOHTTP = "Server: Python/3.11 aiohttp/3.14.5"
 _TIME_WAIT = "06"
 
 needs_linux = pytest.mark.skipif(sys.platform != "linux", reason="reads Linux's table of sockets")
@@ -22,10 +24,14 @@ needs_linux = pytest.mark.skipif(sys.platform != "linux", reason="reads Linux's 
 
 @dataclass(frozen=True)
 class Ending:
-    """A response's header lines, and whether a client should reuse its connection."""
+    """A response's header lines, and whether a client should reuse its connection.
+
+    If it `closes_late`, the client should leave it open without reusing it.
+    """
 
     lines: tuple[str, ...]
     is_reused: bool = False
+    closes_late: bool = False
     status: str = "HTTP/1.1 200 OK"
 
     @property
@@ -46,7 +52,18 @@ class Ending:
 
 ENDINGS = {
     "llama.cpp's stream": Ending((EVENTS, CHUNKED, "Keep-Alive: timeout=5, max=100")),
-    "a stream that promises keep-alive": Ending((CHUNKED, "Connection: keep-alive", EVENTS)),
+    "a stream that promises keep-alive": Ending((CHUNKED, KEEP_ALIVE, EVENTS), is_reused=True),
+    "that promise in another spelling": Ending(
+        (EVENTS, CHUNKED, "connection:x, Keep-Alive"), is_reused=True
+    ),
+    "that promise beside a close": Ending((EVENTS, CHUNKED, KEEP_ALIVE, CLOSE)),
+    "that promise in another header": Ending((EVENTS, CHUNKED, f"X-{KEEP_ALIVE}")),
+    "aiohttp's stream": Ending((EVENTS, CHUNKED, AIOHTTP), closes_late=True),
+    "aiohttp's stream with the promise": Ending(
+        (EVENTS, CHUNKED, AIOHTTP, KEEP_ALIVE), is_reused=True
+    ),
+    "aiohttp's stream that announces its close": Ending((EVENTS, CHUNKED, AIOHTTP, CLOSE)),
+    "aiohttp in another header": Ending((EVENTS, CHUNKED, f"X-{AIOHTTP}")),
     "a stream in another spelling": Ending(
         ("content-TYPE:Text/Event-Stream; charset=utf-8", CHUNKED)
     ),
@@ -62,6 +79,33 @@ ENDINGS = {
     "the type in another header": Ending((JSON, f"X-{EVENTS}", CHUNKED), is_reused=True),
     "JSON that announces its close": Ending((JSON, LENGTH, CLOSE)),
     "JSON of HTTP/1.0": Ending((JSON, LENGTH), status="HTTP/1.0 200 OK"),
+}
+
+
+@dataclass(frozen=True)
+class RealServer:
+    """A server that saves each request's body as a file's name, after the end of its stream."""
+
+    file: str
+    needs_connection: bool  # the work is lost if the client closes the connection
+    arguments: tuple[str, ...] = ()
+    libraries: str = ""  # a name in `tests/programs.py`
+
+    def command(self, saved: Path) -> list[str]:
+        source = Path(__file__).with_name("servers") / self.file
+        runtime = sys.executable if source.suffix == ".py" else Packaged("nodejs").get("node")
+        path = [f"PYTHONPATH={program(self.libraries)}"] if self.libraries else []
+        return ["/usr/bin/env", *path, str(runtime), str(source), str(saved), *self.arguments]
+
+
+REAL_SERVERS = {
+    "Sanic": RealServer("sanic_server.py", needs_connection=True, libraries="sanic"),
+    "aiohttp": RealServer("aiohttp_server.py", needs_connection=True),
+    "aiohttp that cancels": RealServer(
+        "aiohttp_server.py", needs_connection=True, arguments=("cancels",)
+    ),
+    "uvicorn": RealServer("uvicorn_server.py", needs_connection=False),
+    "Node": RealServer("node_server.mjs", needs_connection=True),
 }
 
 

@@ -48,7 +48,9 @@ async def answered(name: str, *, in_pieces: bool):
 @pytest.mark.parametrize("name", ENDINGS)
 async def test_a_connection_is_kept_unless_its_server_may_be_closing_it(name, in_pieces):
     async with answered(name, in_pieces=in_pieces) as (client, _):
-        assert client.is_open == ENDINGS[name].is_reused
+        ending = ENDINGS[name]
+        assert client.is_open == (ending.is_reused or ending.closes_late)
+        assert (client.is_open and not client.is_spent) == ending.is_reused
 
 
 @needs_linux

@@ -7,6 +7,7 @@ from parti_gateway import limits as gateway
 from parti_gateway.links.socket_link import HANDSHAKE_S
 from parti_gateway.owner import grpc_pool
 from parti_http1.health import FAILURES_MAX
+from parti_http1.pool import SPENT_MAX, SPENT_MS
 from parti_sidecar.gateway.server import PROBE_TIMEOUT_S
 from tools.limit_tables.rows import (
     BOUNDARY_TEST,
@@ -56,6 +57,12 @@ GATEWAY = (
         gateway.EVICTED_KEYS_MAX,
         "The key that has been idle longest is evicted again before its next request.",
         "parti_gateway/test_handover.py::test_beyond_the_limit_only_idle_keys_are_evicted_again",
+    ),
+    row(
+        "Connections to aiohttp that stay open after an event stream, also at an HTTP worker",
+        f"{SPENT_MAX}, each for {span(SPENT_MS)}",
+        "The oldest is closed.",
+        "parti_http1/test_pool.py::test_beyond_the_limit_the_oldest_spent_connection_is_closed",
     ),
     row(
         "Connections and gRPC calls of clients",

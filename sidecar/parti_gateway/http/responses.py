@@ -16,6 +16,7 @@ from parti_gateway.http.fields import (
     read_repaired_fields,
 )
 from parti_gateway.limits import RESPONSE_HEAD_BYTES_MAX
+from parti_http1.stream_ends import closes_late, is_reusable_after_stream
 
 # Properties of the request that affect its response.
 FOR_HEAD: Final = 1
@@ -35,6 +36,7 @@ _SPECIAL_LINE: Final = re.compile(rb"\n((?i:%b)):[ \t]*+([^\r]*+)\r" % b"|".join
 _LINE: Final = re.compile(rb"(\n([^:]++)[^\r]*+\r)")
 _STATUS_LINE: Final = re.compile(rb"(%b)\r?\n" % _STATUS)
 _EVENT_STREAM: Final = re.compile(rb"\n(?i:content-type:[ \t]*+text/event-stream)")
+_SERVER: Final = re.compile(rb"\n(?i:server):([^\r]*+)")
 _HEAD_END: Final = re.compile(rb"\n\r?\n")
 _NO_STATUS_LINE: Final = "it does not begin with a line such as HTTP/1.1 200 OK"
 
@@ -55,17 +57,17 @@ class ResponseReader:
         "head",
         "interim",
         "is_complete",
-        "is_event_stream",
-        "is_reusable",
+        "is_spent",
         "status",
+        "stays_open",
     )
 
     def __init__(self, flags: int) -> None:
         self.status = 0
         self.interim = self.head = b""
         self.is_complete = False
-        self.is_event_stream = False  # the body is a chunked event stream
-        self.is_reusable = False  # the connection can carry another request after this response
+        self.stays_open = False  # the connection is not closed after this response
+        self.is_spent = False  # after this event stream, it carries no request even if it is open
         self._flags = flags
         self._partial = b""  # the start of a head
         self._remaining = _UNKNOWN
@@ -83,7 +85,7 @@ class ResponseReader:
         if self._remaining == _UNKNOWN:
             return chunk(data) if self._sends_chunks else data
         if len(data) > self._remaining:
-            data, self.is_reusable = data[: self._remaining], False
+            data, self.stays_open = data[: self._remaining], False
         self._remaining -= len(data)
         self.is_complete = not self._remaining
         return data
@@ -99,7 +101,7 @@ class ResponseReader:
         body = chunked.feed(data)
         if chunked.is_complete:
             self.is_complete = True
-            self.is_reusable = self.is_reusable and not chunked.rest
+            self.stays_open = self.stays_open and not chunked.rest
         if not self._sends_chunks:
             return body
         if not chunked.is_complete:
@@ -142,17 +144,21 @@ class ResponseReader:
                 raise MalformedError("its status 101 does not answer a WebSocket upgrade")
             own = b"Connection: Upgrade\r\nUpgrade: websocket\r\n"
         elif status >= 200:
-            stays_open = b"keep-alive" in options if minor == b"0" else b"close" not in options
-            self.is_reusable = stays_open and not self._flags & FOR_UPGRADE
+            persists = b"keep-alive" in options if minor == b"0" else b"close" not in options
+            self.stays_open = persists and not self._flags & FOR_UPGRADE
             own = self._read_framing(status, special)
             if self._chunked is not None and _EVENT_STREAM.search(lines):
-                # Some servers, such as llama.cpp's, close after a stream without announcing it.
-                self.is_event_stream, self.is_reusable = True, False
+                self._note_stream(lines, options)
         written = b"".join([b"HTTP/1.1 ", digits, b" ", phrase, b"\r", lines, b"\n", own, b"\r\n"])
         if status >= 200 or status == SWITCHING_PROTOCOLS:
             self.status, self.head = status, written
         elif not self._flags & FOR_HTTP10:
             self.interim += written
+
+    def _note_stream(self, lines: bytes, options: list[bytes]) -> None:
+        if not (self.stays_open and is_reusable_after_stream(b",".join(options))):
+            self.is_spent = True
+            self.stays_open = self.stays_open and closes_late(b"".join(_SERVER.findall(lines)))
 
     def _read_framing(self, status: int, special: dict[bytes, list[bytes]]) -> bytes:
         """Find where the body ends (RFC 9112, section 6.3); return the client's framing headers."""
@@ -164,12 +170,12 @@ class ResponseReader:
             self._remaining = 0
             # Some servers send a body nevertheless, which would look like the next response.
             may_have_body = length != 0 if self._flags & FOR_HEAD else status == 204 and length > 0
-            self.is_reusable = self.is_reusable and not may_have_body and codings is None
+            self.stays_open = self.stays_open and not may_have_body and codings is None
         elif length != _UNKNOWN:
             self._remaining = length
         else:
             self._chunked = None if codings is None else ChunkedBody(is_lenient=True)
-            self.is_reusable = self.is_reusable and codings is not None and lengths is None
+            self.stays_open = self.stays_open and codings is not None and lengths is None
             self._sends_chunks = not self._flags & FOR_HTTP10
         if self._sends_chunks:
             announced = field_lines([(b"Trailer", each) for each in special.get(b"trailer", [])])

@@ -210,7 +210,7 @@ class Delivery(OwnerEnd):
         elif reader.is_complete:
             kind = frames.RESPONSE if head else frames.END
             self._link.send(self._stream, kind, reader.status, head + body)
-            self._close(is_clean=True, is_reusable=reader.is_reusable)
+            self._close(is_clean=True, stays_open=reader.stays_open)
         elif head:
             if server.is_open:
                 acknowledge_at_once(server.transport)
@@ -304,7 +304,7 @@ class Delivery(OwnerEnd):
             self._link.send(self._stream, frames.RESET, 0, for_client.encode())
             self._close(error=for_client)
 
-    def _close(self, *, is_clean: bool = False, is_reusable: bool = False, error: str = "") -> None:
+    def _close(self, *, is_clean: bool = False, stays_open: bool = False, error: str = "") -> None:
         if not self.is_open:
             return
         owner, server, now_ms = self._owner, self._server, self._owner.context.now_ms()
@@ -318,13 +318,15 @@ class Delivery(OwnerEnd):
             return
         unsent_bytes = server.transport.get_write_buffer_size()
         is_settled = (self._is_uploaded or self.is_tunnel) and not unsent_bytes
-        is_reusable = is_reusable and is_settled and not self._is_read_paused
-        if not is_reusable:
-            if self._reader.is_event_stream and server.is_open:
-                skip_time_wait(server.transport)
+        stays_open = stays_open and is_settled and not self._is_read_paused
+        if self._reader.is_spent and server.is_open:
+            skip_time_wait(server.transport)
+        if not stays_open:
             server.abort(resets=not (is_clean and is_settled))
         owner.finished(self, now_ms)
-        if is_reusable:
+        if stays_open and self._reader.is_spent:
+            owner.pool.close_later(server, now_ms)
+        elif stays_open:
             owner.pool.release(server, now_ms)
 
     def unsent_bytes(self) -> int:

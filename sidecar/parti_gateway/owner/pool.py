@@ -136,6 +136,11 @@ class Pool:
         if self.waiting:
             self._serve_waiting(now_ms)
 
+    def close_later(self, connection: ServerConnection, now_ms: int) -> None:
+        """Accept a connection that is not reused, but whose handler may still need it."""
+        connection.detach()
+        self._connections.close_later(connection, now_ms)
+
     def tick(self, now_ms: int) -> None:
         """Close the connections that have been idle for too long."""
         self._connections.expire(now_ms)

@@ -99,7 +99,10 @@ class Pool(Generic[Tag]):
         self._ended.append((self.busy.pop(exchange), answer))
         if answer.status:
             self.answered_ms = self._now_ms()
-            self._connections.put(exchange.connection, self.answered_ms)
+            if exchange.connection.is_spent and exchange.connection.is_open:
+                self._connections.close_later(exchange.connection, self.answered_ms)
+            else:
+                self._connections.put(exchange.connection, self.answered_ms)
         else:
             self._connections.close_idle()  # the worker may be exiting, which a new dial will show
         self._wake()

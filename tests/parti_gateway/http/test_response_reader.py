@@ -52,7 +52,7 @@ def test_a_connection_is_reused_only_if_no_byte_of_the_response_can_follow(
 ):
     reader = ResponseReader(flags)
     reader.feed(data)
-    assert (reader.is_complete, reader.is_reusable) == (True, is_reusable)
+    assert (reader.is_complete, reader.stays_open) == (True, is_reusable)
 
 
 def test_the_limit_applies_to_each_head_and_not_to_all_interim_responses():

@@ -20,6 +20,7 @@ from parti_shard.keys import partition_of
 from tests.parti_gateway.wire import UPGRADE, Message, Peer
 from tests.process.harness import WAIT_S
 from tests.process.insisting import PatientHarness
+from tests.released.programs import TODAY, Programs
 from tests.support.waiting import eventually
 
 PARTITIONS = 6
@@ -141,9 +142,11 @@ async def gateway_cluster(
     options: Sequence[str] = (),
     command: Sequence[str] = (),
     routes: Sequence[str] = ROUTES,
+    programs: Programs = TODAY,
 ) -> AsyncIterator[GatewayHarness]:
     """Start a cluster with these `NAME=VALUE` settings; on failure, add the logs to the error."""
     harness = GatewayHarness(folder)
+    harness.cluster._sidecar_command = programs.sidecar
     harness.options, harness.command = options, command
     try:
         await harness.open(members, gateway_flags(routes) + sidecar_flags(settings), PARTITIONS)

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from tests.process.harness import Harness
 from tests.process.ports import claimed_base_port
+from tests.released.programs import TODAY, Programs
 
 PARTITIONS = 6
 PATIENT = "timeout_ms=60000"
@@ -36,13 +37,18 @@ async def send(harness: Harness, member: str, query: str, body: str = "") -> Res
 
 @asynccontextmanager
 async def serving(
-    folder: Path, members: int, server: Sequence[object], *arguments: str, lease_ms: int = 20_000
+    folder: Path,
+    members: int,
+    server: Sequence[object],
+    *arguments: str,
+    lease_ms: int = 20_000,
+    programs: Programs = TODAY,
 ) -> AsyncIterator[Harness]:
     """Start a cluster with HTTP workers and yield its harness.
 
     The lease is long, so that a busy machine does not end an epoch.
     """
-    harness = Harness(folder)
+    harness = Harness(folder, programs=programs)
     with claimed_base_port() as base_port, harness.cluster as cluster:
         try:
             await asyncio.to_thread(
