@@ -31,16 +31,16 @@ class View:
         self.missing: tuple[str, ...] = ()
         self.page = ClusterPage("c1", "m1", "ready", 3, 41, 64, 1, 2, ())
 
-    def start_missing(self) -> tuple[str, ...]:
+    def why_not_started(self) -> tuple[str, ...]:
         return ()
 
-    def health_missing(self) -> tuple[str, ...]:
+    def why_unhealthy(self) -> tuple[str, ...]:
         return ()
 
-    def ready_missing(self) -> tuple[str, ...]:
+    def why_not_ready(self) -> tuple[str, ...]:
         return self.missing
 
-    def handlers_missing(self) -> tuple[str, ...]:
+    def why_stuck(self) -> tuple[str, ...]:
         return ()
 
     def cluster_page(self) -> ClusterPage:
@@ -123,7 +123,7 @@ async def test_probes_list_their_unmet_conditions() -> None:
 @pytest.mark.parametrize(("problem", "status"), [("", 503), ("connection refused", 200)])
 async def test_turns_that_wait_for_a_failing_database_are_no_reason_to_restart(problem, status):
     view = View()
-    view.handlers_missing = lambda: ("handlers hang",)
+    view.why_stuck = lambda: ("handlers hang",)
     answer = sidecar_routes(view, echo, database_problem=lambda: problem)["/handlerz"]["GET"]
     assert (await answer(HttpRequest("GET", "/handlerz", "", {}))).status == status
 

@@ -148,10 +148,10 @@ class DriverHarness:
     async def found(self, *joiners: int, **settings: Any) -> Run:
         """Start member 1 and the joiners, and wait until each has a live lease."""
         first = await self.start(1, bootstrap=True, cluster_id="c", **settings)
-        await until(lambda: not first.driver.ready_missing())
+        await until(lambda: not first.driver.why_not_ready())
         for joiner in joiners:
             await self.start(joiner, join=("127.0.0.1:6001",), **settings)
-            await until(lambda: not self.runs[MemberId(joiner)].driver.ready_missing())  # noqa: B023
+            await until(lambda: not self.runs[MemberId(joiner)].driver.why_not_ready())  # noqa: B023
         return first
 
     async def stop(self, member: int) -> None:

@@ -519,7 +519,7 @@ class Nemesis:
         here = [p for p in every if p is not None and p.alive and not p.stopping_soon]
         if len(here) < len(every) or process.paused:
             return False
-        return not self.sim.plan.quiet or not any(p.driver.ready_missing() for p in here)
+        return not self.sim.plan.quiet or not any(p.driver.why_not_ready() for p in here)
 
     def graceful_restart(self) -> bool:
         machine = self._machine()
@@ -531,7 +531,7 @@ class Nemesis:
     def graceful_stops(self) -> bool:
         """Stop members at about the same time, leaving three that are ready. Some stay away."""
         running = [p for p in self.sim.processes() if not p.stopping_soon and not p.paused]
-        ready = [process for process in running if not process.driver.ready_missing()]
+        ready = [process for process in running if not process.driver.why_not_ready()]
         if len(ready) <= MEMBERS_MIN:
             return False
         for process in self.rng.sample(ready, self.rng.randint(1, len(ready) - MEMBERS_MIN)):

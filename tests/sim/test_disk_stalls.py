@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from parti_shard.leases.own_session import OwnSession
 from parti_shard.levels import FIRST_LEVEL, NEWEST_LEVEL
 from parti_shard.state_machine.commands import Pin
-from parti_sidecar.running.member_states import ready_missing
+from parti_sidecar.running.member_states import why_not_ready
 from tests.sim.availability_checks import SingleFault
 from tests.sim.plan import usual_plan
 from tests.sim.run import simulated
@@ -82,7 +82,7 @@ def test_a_member_names_its_stalled_disk_and_returns_with_it():
         sim.timeline.run_until(6_900 * MS)
         assert 4_000 < stalled.driver.reading().disk_stalled_ms < 5_000
         assert stalled.me not in leader.member.table.owner
-        assert "the disk is stalled" in ready_missing(stalled.member, stalled.now_ms())
+        assert "the disk is stalled" in why_not_ready(stalled.member, stalled.now_ms())
         sim.timeline.run_until(9 * S)
         assert not stalled.member.disk.is_stalled
         assert has_lease(stalled)

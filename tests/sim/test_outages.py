@@ -143,5 +143,5 @@ def test_partitions_return_after_a_restart_of_every_member_and_its_changes_of_le
             stop(sim, machine.process)
             assert table.owner != before
             sim.bring_up(machine)
-            wait(sim, lambda each=machine: not each.process.driver.ready_missing(), 5 * S)
+            wait(sim, lambda each=machine: not each.process.driver.why_not_ready(), 5 * S)
         wait(sim, lambda: table.owner == before, 5 * S)

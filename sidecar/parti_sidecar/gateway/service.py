@@ -87,7 +87,7 @@ class GatewayService:
             self._listeners.append(for_links)
             self.link_port = split_address(link_address)[1]
 
-    def ready_missing(self) -> tuple[str, ...]:
+    def why_not_ready(self) -> tuple[str, ...]:
         """Return the reason why the gateway cannot serve clients; empty if it can."""
         is_serving = self._child is not None and self._child.is_serving
         return () if is_serving else ("the gateway process is not running",)

@@ -44,15 +44,15 @@ _HTML_HEADERS = (("content-security-policy", _POLICY), ("x-content-type-options"
 
 
 class SidecarView(Protocol):
-    """The sidecar state that the pages read. Each `*_missing` method lists unmet conditions."""
+    """The sidecar state that the pages read. Each `why_*` method lists reasons, or none."""
 
-    def start_missing(self) -> tuple[str, ...]: ...
+    def why_not_started(self) -> tuple[str, ...]: ...
 
-    def health_missing(self) -> tuple[str, ...]: ...
+    def why_unhealthy(self) -> tuple[str, ...]: ...
 
-    def ready_missing(self) -> tuple[str, ...]: ...
+    def why_not_ready(self) -> tuple[str, ...]: ...
 
-    def handlers_missing(self) -> tuple[str, ...]: ...
+    def why_stuck(self) -> tuple[str, ...]: ...
 
     def frozen_worker(self) -> tuple[str, ...]: ...
 
@@ -64,20 +64,20 @@ def sidecar_routes(
     exposition: Handler,
     *,
     guarded: bool = False,
-    also_missing: Callable[[], tuple[str, ...]] = tuple,
+    why_else_not_ready: Callable[[], tuple[str, ...]] = tuple,
     database_problem: Callable[[], str] = str,
 ) -> Routes:
     """Return the routes for probes, the page and metrics, which `exposition` renders.
 
     With `guarded`, only local clients get the page, as it shows member names and addresses.
-    `also_missing` lists unmet conditions for readiness that the view does not know. During a
+    `why_else_not_ready` lists unmet conditions for readiness that the view does not know. During a
     `database_problem`, entities' turns wait for their commits, which no restart would end.
     """
     return {
         "/": {"GET": _local_only(_page(view)) if guarded else _page(view)},
-        "/startupz": {"GET": _probe(view.start_missing)},
-        "/healthz": {"GET": _probe(view.health_missing)},
-        "/readyz": {"GET": _probe(lambda: view.ready_missing() + also_missing())},
+        "/startupz": {"GET": _probe(view.why_not_started)},
+        "/healthz": {"GET": _probe(view.why_unhealthy)},
+        "/readyz": {"GET": _probe(lambda: view.why_not_ready() + why_else_not_ready())},
         "/handlerz": {"GET": _handlers_probe(view, database_problem)},
         "/metrics": {"GET": exposition},
         "/openapi.json": {"GET": describe_api},
@@ -95,7 +95,7 @@ def _handlers_probe(view: SidecarView, database_problem: Callable[[], str]) -> H
     async def answer(request: HttpRequest) -> HttpResponse:
         query = dict(parse_qsl(request.query, keep_blank_values=True))  # it accepts any query
         frozen = view.frozen_worker() if flag(query, "frozen") else ()
-        return _probe_response(frozen or (() if database_problem() else view.handlers_missing()))
+        return _probe_response(frozen or (() if database_problem() else view.why_stuck()))
 
     return answer
 

@@ -25,7 +25,7 @@ def member_state(member: Member) -> str:
     return "draining" if member.draining or record.intent >= Intent.DRAIN else "ready"
 
 
-def ready_missing(member: Member | None, now_ms: int) -> tuple[str, ...]:
+def why_not_ready(member: Member | None, now_ms: int) -> tuple[str, ...]:
     """Return the reasons why the member is not ready for traffic; empty if it is."""
     if member is None:
         return ("in no cluster yet: bootstrap this member or let it join one",)

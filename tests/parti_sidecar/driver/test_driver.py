@@ -49,7 +49,7 @@ async def test_a_driver_without_bootstrap_or_join_reports_waiting(harness: Drive
     run = await harness.start(1)
     driver = run.driver
     assert driver.member is None
-    assert "in no cluster yet" in driver.ready_missing()[0]
+    assert "in no cluster yet" in driver.why_not_ready()[0]
     assert driver.cluster_page().state == "waiting"
     assert driver.reading() is None
     assert driver.leader() == NO_MEMBER
@@ -67,13 +67,13 @@ async def test_a_bootstrapped_member_serves_and_resumes_after_a_restart(
     harness: DriverHarness,
 ) -> None:
     run = await harness.start(1, bootstrap=True, lease_ttl_ms=500)
-    await until(lambda: not run.driver.ready_missing())
+    await until(lambda: not run.driver.why_not_ready())
     cluster_id, session = run.driver.membership.cluster_id, run.member.session.session
     assert len(cluster_id) == 16
     assert run.member.table.lease_ttl_ms == 500
     await harness.stop(1)
     again = await harness.start(1, bootstrap=True, lease_ttl_ms=900)
-    await until(lambda: not again.driver.ready_missing())
+    await until(lambda: not again.driver.why_not_ready())
     assert again.driver.membership.cluster_id == cluster_id
     assert again.member.session.session > session
     assert again.member.table.lease_ttl_ms == 500
@@ -93,7 +93,7 @@ async def test_a_lease_setting_that_differs_from_the_clusters_gets_one_warning(
     else:
         await harness.stop(1)
         run = await harness.start(1, **settings)
-    await until(lambda: not run.driver.ready_missing())
+    await until(lambda: not run.driver.why_not_ready())
     records = [each for each in caplog.records if "lease_ttl_ms" in each.getMessage()]
     assert [each.levelname for each in records] == ["WARNING"] * warns
     assert all(re.search("2000.*500", str(vars(each))) for each in records)
@@ -328,6 +328,6 @@ async def test_table_watchers_are_called_until_they_unsubscribe(harness: DriverH
     assert heard[0] == 4
     leave()
     heard.clear()
-    await until(lambda: not run.driver.ready_missing())
+    await until(lambda: not run.driver.why_not_ready())
     await run.driver.propose(SetIntent(ME, Intent.DRAIN))
     assert not heard

@@ -44,7 +44,7 @@ async def test_a_drained_member_hands_over_leadership_and_closes_its_session(
         await run.driver.membership.leave()
     assert run.driver.leader() in (2, 3)
     assert run.member.session.is_closed
-    assert "draining" in run.driver.ready_missing()
+    assert "draining" in run.driver.why_not_ready()
     successor = harness.runs[run.driver.leader()].member
     # A majority without the leader's own disk commits, so it may apply after its followers.
     await until(lambda: session not in successor.table.sessions)
@@ -115,7 +115,7 @@ async def test_prepare_to_stop_hands_over_everything_and_keeps_the_session(
         )
     assert run.member.drained
     assert run.driver.leader() in (2, 3)
-    assert (run.driver.membership.state, run.driver.ready_missing()) == ("draining", ("draining",))
+    assert (run.driver.membership.state, run.driver.why_not_ready()) == ("draining", ("draining",))
     async with asyncio.timeout(1):
         await run.driver.membership.prepare_to_stop()
     applied = run.member.table.applied_index
@@ -237,4 +237,4 @@ async def test_a_begun_drain_can_be_cancelled_until_the_member_is_told_to_stop(
     assert run.member.draining == is_stopping
     if not is_stopping:
         run.member.router.detach_worker(WorkerId(1), run.driver.now_ms())
-        assert run.driver.ready_missing() == ()
+        assert run.driver.why_not_ready() == ()

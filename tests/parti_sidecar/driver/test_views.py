@@ -16,7 +16,7 @@ from parti_sidecar.admin_api.replies import members_view
 from parti_sidecar.driver.views import cluster_page, reading
 from parti_sidecar.http_api.pages import ClusterPage
 from parti_sidecar.metrics.meters import TableMeter
-from parti_sidecar.running.member_states import member_state, raft_role, ready_missing
+from parti_sidecar.running.member_states import member_state, raft_role, why_not_ready
 from parti_sidecar.running.sidecar import RunningSidecar
 from tests.parti_kv.kv_commands import put, writes
 from tests.parti_shard.member_harness import PARTITIONS, TTL_MS, A, B, C, Harness
@@ -31,7 +31,7 @@ def harness() -> Harness:
 
 
 def missing(harness: Harness, member: MemberId) -> str:
-    return ", ".join(ready_missing(harness.up(member), harness.clock(member)))
+    return ", ".join(why_not_ready(harness.up(member), harness.clock(member)))
 
 
 def page_of(harness: Harness, member: MemberId) -> ClusterPage:
@@ -39,7 +39,7 @@ def page_of(harness: Harness, member: MemberId) -> ClusterPage:
 
 
 def test_a_member_of_no_cluster_shows_that_it_waits() -> None:
-    assert "bootstrap this member" in ready_missing(None, 0)[0]
+    assert "bootstrap this member" in why_not_ready(None, 0)[0]
     page = cluster_page(None, "me", "waiting", 0)
     assert (page.name, page.state, page.cluster_id, page.members) == ("me", "waiting", "", ())
 

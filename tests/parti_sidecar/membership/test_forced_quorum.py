@@ -64,7 +64,7 @@ def force(harness: DriverHarness, member: MemberId = ONE, order: Order = FIRST) 
 
 async def begin_again(harness: DriverHarness, member: int = 1) -> Run:
     run = await harness.start(member)
-    await until(lambda: run.member.is_leader and not run.driver.ready_missing())
+    await until(lambda: run.member.is_leader and not run.driver.why_not_ready())
     run.member.router.attach_worker(WorkerId(1), "w", 10, 10, run.driver.now_ms())
     return run
 
@@ -160,7 +160,7 @@ async def test_new_members_of_the_new_incarnation_vote_again(harness: DriverHarn
     for member in (4, 5):
         await harness.start(member, join=("127.0.0.1:6001",))
         joiner = harness.runs[MemberId(member)].driver
-        await until(lambda: not joiner.ready_missing())  # noqa: B023
+        await until(lambda: not joiner.why_not_ready())  # noqa: B023
         assert joiner.membership.incarnation == 1
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
     await harness.stop(4)
@@ -259,7 +259,7 @@ async def test_a_running_member_obeys_only_when_its_quorum_is_lost(
     run = harness.runs[ONE]
     await until(lambda: len(run.member.replica.conf_state.voters) == 3)
     survivor = harness.runs[TWO]
-    await until(lambda: not survivor.driver.ready_missing())
+    await until(lambda: not survivor.driver.why_not_ready())
     for cluster_id, incarnation, reason in (
         ("d", 0, Reason.WRONG_CLUSTER),
         ("c", 1, Reason.CONFLICT),

@@ -63,7 +63,7 @@ async def test_a_joining_member_can_be_asked_to_bootstrap(harness: DriverHarness
     run = await harness.start(2, join=("127.0.0.1:1",))
     assert await run.driver.membership.bootstrap("c", 4, Policy(), TTL_MS) == "c"
     assert await run.driver.membership.bootstrap("c", 4, Policy(), TTL_MS) == "c"
-    await until(lambda: not run.driver.ready_missing())
+    await until(lambda: not run.driver.why_not_ready())
 
 
 async def test_a_joining_member_does_not_bootstrap_beside_a_cluster(
@@ -174,7 +174,7 @@ async def test_an_interrupted_bootstrap_can_be_repeated(
 ) -> None:
     await half_founded(harness, monkeypatch)
     run = await harness.start(1, bootstrap=True, cluster_id="second")
-    await until(lambda: not run.driver.ready_missing())
+    await until(lambda: not run.driver.why_not_ready())
     assert run.member.table.cluster_id == "second"
 
 
@@ -234,7 +234,7 @@ async def test_a_leader_with_a_name_learns_its_ip_address_from_the_route_to_an_a
 ):
     monkeypatch.setattr(Resolver, "source_ip", lambda _, ip: {"10.0.0.2": "10.0.0.1"}.get(ip, ""))
     driver = (await harness.start(1, bootstrap=True)).driver
-    await until(lambda: not driver.ready_missing())
+    await until(lambda: not driver.why_not_ready())
     driver.membership._advertised = advertised
     for number in (2, 3):
         await driver.membership.admit(

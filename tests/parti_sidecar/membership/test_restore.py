@@ -62,7 +62,7 @@ async def save(run: Run, file: Path) -> None:
 async def restore(harness: DriverHarness, member: int, file: Path, **settings: Any) -> Run:
     given = {"bootstrap": True, "restore": str(file), "partitions": 0} | settings
     run = await harness.start(member, **given)
-    await until(lambda: not run.driver.ready_missing())
+    await until(lambda: not run.driver.why_not_ready())
     return run
 
 
@@ -152,7 +152,7 @@ async def test_patience_and_load_by_are_restored_unless_a_setting_differs_from_i
 ) -> None:
     saved = {"initial_level": NEWEST_LEVEL, "move_patience_ms": 7, "load_by": LoadBy.TIME}
     old = await harness.start(1, bootstrap=True, cluster_id="c", **saved)
-    await until(lambda: not old.driver.ready_missing())
+    await until(lambda: not old.driver.why_not_ready())
     await save(old, file)
     policy = (await restore(harness, 2, file, move_patience_ms=9)).member.table.policy
     assert (policy.move_patience_ms, policy.load_by) == (9, LoadBy.TIME)
@@ -193,7 +193,7 @@ async def test_a_joining_member_restores_only_when_asked_to_bootstrap(
     for _ in range(2):
         assert await bootstrap("new", 8, Policy(voters_max=1), 400) == "new"
     second = await harness.start(3, join=("127.0.0.1:6002",), restore="/no/such/file")
-    await until(lambda: not second.driver.ready_missing())
+    await until(lambda: not second.driver.why_not_ready())
     assert second.member.store.get(b"key") == old.member.store.get(b"key")
     assert second.member.table.policy.voters_max == 1
 
@@ -261,7 +261,7 @@ async def test_the_backup_of_a_cluster_that_came_back_empty_is_not_restored_sile
 ) -> None:
     for member, count in ((1, 1), (2, keys)):
         run = await harness.start(member, bootstrap=True, cluster_id=f"c{member}")
-        await until(lambda run=run: not run.driver.ready_missing())
+        await until(lambda run=run: not run.driver.why_not_ready())
         if count:
             await put(run, b"key")
         await save(run, tmp_path / f"parti-202{member}0101T000000Z.backup")

@@ -86,7 +86,7 @@ async def test_a_new_leader_knows_by_the_table_whether_an_absent_member_is_old(
     async def come_and_go(version: str) -> None:
         monkeypatch.setattr(initial_state, "VERSION", version)
         other = await harness.start(2, join=("127.0.0.1:6001",))
-        await until(lambda: not other.driver.ready_missing())
+        await until(lambda: not other.driver.why_not_ready())
         await harness.stop(2)
         await until(lambda: not run.member.table.members[MemberId(2)].session)
         run.member.leadership.level_upgrade.forget(MemberId(2))  # as a restart of the leader does

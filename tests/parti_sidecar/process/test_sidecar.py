@@ -33,7 +33,7 @@ async def test_a_message_over_http_is_answered_before_the_end(
         run = harness.make(1, bootstrap=True, cluster_id="c")
         sidecar = Sidecar(CONFIG, run.driver, Meters(), run.supervisor)
         address = (await sidecar.start()).http
-        await until(lambda: not run.driver.ready_missing())
+        await until(lambda: not run.driver.why_not_ready())
         reader, writer = await asyncio.open_connection(*split_address(address))
         writer.write(b"GET /send?partition=0&timeout_ms=500 HTTP/1.1\r\nHost: localhost\r\n\r\n")
         await until(lambda: run.member.router.stats.accepted)
@@ -57,7 +57,7 @@ async def test_the_session_ends_only_when_others_have_read_their_answers(
         monkeypatch.setattr(ApiServers, "answers_read", answers_read)
         sidecar = Sidecar(CONFIG, run.driver, Meters(), run.supervisor)
         await sidecar.start()
-        await until(lambda: not run.driver.ready_missing())
+        await until(lambda: not run.driver.why_not_ready())
         await sidecar.drain()
         assert was_closed == [False]
         assert run.member.session.is_closed
@@ -73,7 +73,7 @@ async def test_the_last_member_of_a_cluster_fails_pending_requests_at_shutdown(
         run = harness.make(1, bootstrap=True, cluster_id="c")
         sidecar = Sidecar(CONFIG, run.driver, Meters(), run.supervisor)
         address = (await sidecar.start()).http
-        await until(lambda: not run.driver.ready_missing())
+        await until(lambda: not run.driver.why_not_ready())
         for other in (2, 3):
             await harness.start(other, join=("127.0.0.1:6001",))
         await until(lambda: len(run.member.replica.conf_state.voters) == 3)
