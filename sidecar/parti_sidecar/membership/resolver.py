@@ -24,7 +24,7 @@ class Resolver:
     def __init__(self) -> None:
         self._lookups: dict[str, asyncio.Task[tuple[str, ...]]] = {}
 
-    def is_looking_up(self, name: str) -> bool:
+    def is_pending(self, name: str) -> bool:
         """Return whether a lookup of `name` is running or has an unread result."""
         return name in self._lookups
 

@@ -45,7 +45,7 @@ class FakeResolver(Resolver):
         self.resolved = 0
         self.looking_up = ""
 
-    def is_looking_up(self, name: str) -> bool:
+    def is_pending(self, name: str) -> bool:
         return name == self.looking_up
 
     async def resolve(

@@ -47,8 +47,8 @@ async def test_a_hanging_lookup_is_waited_for_once_and_never_started_twice(
     assert await resolver.resolve(names) == {"slow:1": (), "quick:1": ("quick:1",)}
     assert await resolver.resolve(names) == {"slow:1": (), "quick:1": ("quick:1",)}
     assert started == ["slow:1", "quick:1", "quick:1"]
-    assert resolver.is_looking_up("slow:1")
-    assert not resolver.is_looking_up("quick:1")
+    assert resolver.is_pending("slow:1")
+    assert not resolver.is_pending("quick:1")
     answer.set()
     await asyncio.sleep(0.01)  # the lookup completes without a waiter
     assert (await resolver.resolve(names))["slow:1"] == ("slow:1",)
