@@ -35,6 +35,7 @@ SHORT_RUNS = [
     ("entries", "packets", "", "two packets"),
     ("members", "roll --members 3", "PARTITIONS=16", ", 0 failed"),
     ("members", "idle --members 3 --seconds 1", "PARTITIONS=16, SETTLE_S=0", "mean member"),
+    ("nested_calls", "--rounds 1", "CALLS=20", "all partitions"),
     ("overload.__main__", "python --only overload --brief", "", "0 targets missed"),
     ("streams", "", "STREAMS=5, ROUNDS=1, PAUSE_S=0.001", "cancellation"),
     ("warm", "cache pauses", "KEYS=100, MOVES=2", "pause with 16 MB"),
