@@ -274,5 +274,24 @@ class RoutedToHost(Routed, Hosted):
     """The entity is written in another language."""
 
 
+class RoutedNested(Nested):
+    """Shared methods and their calls, which pass through the same window of an origin."""
+
+    window, credits, _routers = 8, 1_024, None
+
+    def worker(self):
+        async def send(**message):
+            return await self._routers.send(**message)
+
+        parti.EntityWorker._send = staticmethod(send)  # `serving` restores it
+        return super().worker()
+
+    def ask(self, number, timeout_s):
+        self._routers = self._routers or Routers(
+            self.sidecar, self._tasks, self.window, self.credits
+        )
+        return Proxy(self._routers, Checkout, self.calls[number].key, None, timeout_s).buy(number)
+
+
 QUEUES = (Entity, Nested, Hosted)
 ROUTED = (Routed, RoutedToOwner, RoutedToHost)

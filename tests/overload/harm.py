@@ -4,7 +4,7 @@ The plain run gives every call so much time that the same queue is first in, fir
 nothing. The timeouts of the protected run are then fitted to it, so that no seed is vacuous.
 
 That comparison cannot see harm that the plain run does too, such as an unfair order. So the last
-six properties take their timeouts from what a caller needs by itself.
+seven properties take their timeouts from what a caller needs by itself.
 """
 
 from __future__ import annotations
@@ -147,6 +147,16 @@ def shared_calls(rng, slots, _run):
     reads = draw.impatient(size * draw.mean_s / 2).with_calls(shared=True)
     callers = [turns.with_calls(key="0").again(2 * size * draw.mean_s), reads.again(1.5)]
     return Case(f"{turns.name} of {size}", callers, _calls_of(callers))
+
+
+def waiting_callers(rng, slots, _run):
+    """Shared methods that outnumber a window are served in the time that their callees need."""
+    draw, size = Draw(rng, slots, means_s=(0.005, 0.05)), rng.randint(40, 100)
+    caller, keys = rng.choice((draw.batches, draw.closed_loop))(size, 2), rng.choice((1, 3, 100))
+    for number, call in enumerate(caller.calls):
+        call.key = str(number % keys)
+    callers = [caller.again(2 * size * draw.mean_s + 1)]
+    return Case(f"{caller.name} of {size} for {keys} keys", callers, _calls_of(callers))
 
 
 def tenants(rng, slots, _run):

@@ -54,6 +54,16 @@ def test_the_protection_does_no_harm(seed):
         raise
 
 
+@pytest.mark.slow_cases
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", chosen_seeds(6, new=100))
+def test_callers_leave_room_for_their_callees(seed):
+    queue = entity_queues.RoutedNested
+    case = harm.waiting_callers(random.Random(seed), queue.slots, None)
+    queues.play(queue, case.callers)
+    case.check(queue)
+
+
 @pytest.mark.slow
 def test_a_long_backlog_of_an_entity_that_fits_is_served_whole_and_in_order():
     batch = Caller("batch", [Job("0", 0, 18, 0.1) for _ in range(140)])
