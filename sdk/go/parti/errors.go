@@ -6,6 +6,7 @@
 package parti
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -58,8 +59,12 @@ func (e *Error) Unwrap() error {
 	return e.cause
 }
 
-// Is reports whether target is the outcome of the request.
+// Is reports whether target is the outcome of the request. A timeout also matches
+// [context.DeadlineExceeded], although the sidecar usually notices it before the context does.
 func (e *Error) Is(target error) bool {
+	if target == context.DeadlineExceeded {
+		return e.Reason == "DEADLINE_EXCEEDED"
+	}
 	switch e.Executed {
 	case ExecutedNo:
 		return target == ErrNotExecuted

@@ -3,6 +3,7 @@ package parti_test
 // The entities that the tests run in a sandbox, behind the HTTP server, and in a cluster.
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"iter"
@@ -130,6 +131,17 @@ var (
 	wait = parti.NewTurn(gauge, "wait", func(t turn, _ none) (int, error) {
 		return add.Call(t.Context(), parti.NewSandbox(gauge), t.Key, 1)
 	})
+	// linger takes its time unless its context ends.
+	linger = parti.NewTurn(gauge, "linger", func(t turn, takes time.Duration) (int, error) {
+		t.State.Count++
+		return t.State.Count, pause(t.Context(), takes)
+	})
+	ponder = parti.NewShared(gauge, "ponder", func(s shared, takes time.Duration) (int, error) {
+		if err := pause(s.Context(), takes); err != nil {
+			return 0, err
+		}
+		return add.Call(s.Context(), s, s.Key, 1)
+	})
 	spell = parti.NewStream(gauge, "spell", func(t turn, word string, send func(string) error) error {
 		t.State.Count++
 		for _, letter := range word {
@@ -159,6 +171,15 @@ var (
 		return parti.Remote[none, none]("Gauge", "descend").Call(s.Context(), s, s.Key, none{})
 	})
 )
+
+func pause(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
 
 // outcome is a result with its error, on which a test makes one assertion.
 type outcome[T any] struct {

@@ -109,6 +109,10 @@ func (t *transport) do(ctx context.Context, r request) (response, error) {
 				failure.Executed, failure.Message = ExecutedUnknown, doubt.Message+"; then: "+failure.Message
 			}
 			failure.cause = errors.Join(failure.cause, ctx.Err())
+			// The host reports a shared method that its deadline has interrupted like one that a move has.
+			if failure.Reason == "WORKER_LOST" && left < pauseMin {
+				failure.cause = errors.Join(failure.cause, context.DeadlineExceeded)
+			}
 			return response{}, failure
 		}
 		if failure.Executed != ExecutedNo {

@@ -205,3 +205,12 @@ func TestEventsAreNotResumedAfterShedding(t *testing.T) {
 	collect(spell.Events(t.Context(), client, "a", "", ""), 9).fails(t, "DEADLINE_EXCEEDED (executed: NO)")
 	equal(t, len(seen), 1)
 }
+
+func TestAWorkerThatIsLostLongBeforeTheDeadlineIsNoTimeout(t *testing.T) {
+	lost := func(w http.ResponseWriter, r *http.Request) {
+		http.Error(w, `{"reason":"WORKER_LOST","executed":"UNKNOWN"}`, http.StatusGatewayTimeout)
+	}
+	client, _ := scripted(t, lost)
+	_, err := add.Call(t.Context(), client, "a", 1)
+	equal(t, []any{parti.ReasonOf(err), errors.Is(err, context.DeadlineExceeded)}, []any{"WORKER_LOST", false})
+}
