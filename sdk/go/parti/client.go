@@ -30,6 +30,14 @@ func NewClient(address string) (*Client, error) {
 	return c, nil
 }
 
+// Close closes the client's connections. Its unanswered requests and its watches fail, and so do
+// later ones. Release its locks first: a lock that is still held is lost, and stays taken until its
+// TTL ends. Close always returns nil, and may be called more than once.
+func (c *Client) Close() error {
+	c.transport.close()
+	return nil
+}
+
 func newClient(address string) *Client {
 	t := newTransport(strings.TrimSuffix(address, "/"))
 	return &Client{&Store{t}, t}

@@ -120,6 +120,9 @@ var ErrLockLost = errors.New("parti: the lock is lost")
 // ErrLocked is returned by [Client.TryLock] if the lock has a holder.
 var ErrLocked = errors.New("parti: the lock is taken")
 
+// ErrClosed is the cause of a request's failure after [Client.Close].
+var ErrClosed = errors.New("parti: the client is closed")
+
 func newError(reason string, executed Executed, format string, args ...any) *Error {
 	cause := fmt.Errorf(format, args...)
 	return &Error{Reason: reason, Executed: executed, Message: cause.Error(), cause: cause}

@@ -196,6 +196,7 @@ func (l *Lock) left() time.Duration {
 func (l *Lock) renew() {
 	expiry := time.AfterFunc(l.left(), func() { l.lose("it was not renewed in time") })
 	defer expiry.Stop()
+	defer context.AfterFunc(l.transport.life, func() { l.lose("its client is closed") })()
 	for pause := l.left() / 3; sleep(l.ctx, pause) == nil && l.Held(); {
 		attempt, cancel := context.WithTimeout(l.ctx, max(lockRetry, l.left()/2))
 		got, err := l.grant(attempt, l.request("renew"))

@@ -54,6 +54,9 @@ type transport struct {
 	queued, unqueued http.RoundTripper
 	pool             *pool // of queued
 	hostPool         *pool // for the entity host, because calls to the sidecar may wait for its reads
+	// life ends when the client is closed.
+	life context.Context
+	end  context.CancelFunc
 }
 
 func newTransport(address string) *transport {
@@ -61,7 +64,15 @@ func newTransport(address string) *transport {
 		return &http.Transport{MaxConnsPerHost: limit, MaxIdleConnsPerHost: connectionsMax / 2,
 			IdleConnTimeout: time.Minute, DisableCompression: true}
 	}
-	return &transport{address, connections(connectionsMax), connections(0), newPool(), newPool()}
+	life, end := context.WithCancel(context.Background())
+	return &transport{address, connections(connectionsMax), connections(0), newPool(), newPool(), life, end}
+}
+
+// close interrupts all requests, and closes the connections.
+func (t *transport) close() {
+	t.end()
+	(&http.Client{Transport: t.queued}).CloseIdleConnections()
+	(&http.Client{Transport: t.unqueued}).CloseIdleConnections()
 }
 
 func checkURL(address string) error {
@@ -162,7 +173,16 @@ func (t *transport) attempt(ctx context.Context, r request, left time.Duration) 
 	if ctx.Err() != nil {
 		return response{}, interrupted(ctx, nil, ExecutedNo)
 	}
-	ctx, cancel := context.WithCancelCause(httptrace.WithClientTrace(ctx, trace))
+	if t.life.Err() != nil {
+		return response{}, newError("CANCELLED", ExecutedNo, "%w", ErrClosed)
+	}
+	ctx, interrupt := context.WithCancelCause(httptrace.WithClientTrace(ctx, trace))
+	detach := context.AfterFunc(t.life, func() { interrupt(ErrClosed) })
+	cancel := func(cause error) {
+		if interrupt(cause); !detach() && t.life.Err() != nil {
+			t.close() // this request may have opened a connection since
+		}
+	}
 	timer := time.AfterFunc(left+grace, func() { cancel(context.DeadlineExceeded) })
 	defer timer.Stop()
 	got, err := t.roundTrip(ctx, r, left)
@@ -225,6 +245,8 @@ func (c cancelOnClose) Close() error {
 // interrupted returns the error for a request that its context or its connection has ended.
 func interrupted(ctx context.Context, err error, executed Executed) *Error {
 	switch cause := context.Cause(ctx); {
+	case cause == nil && errors.Is(err, ErrClosed):
+		return newError("CANCELLED", executed, "%w", err)
 	case errors.Is(cause, context.DeadlineExceeded):
 		return newError("DEADLINE_EXCEEDED", executed, "%w", cause)
 	case cause != nil:

@@ -1,0 +1,9 @@
+module leaks
+
+go 1.26.0
+
+require github.com/parti-dev/parti/sdk/go v0.0.0
+
+require go.uber.org/goleak v1.3.0
+
+replace github.com/parti-dev/parti/sdk/go => ../../../sdk/go
