@@ -54,10 +54,12 @@ def test_the_tests_of_the_release_compile_and_pass_with_the_sources_of_today(rel
     sdk = shutil.copytree(release, tmp_path / "sdk", ignore=shutil.ignore_patterns("src"))
     shutil.copytree(TYPESCRIPT / "src", sdk / "src")
     (sdk / "node_modules").symlink_to(program("typescript-tools"))
-    # That release refused every number beyond 2^53 - 1, although JSON keeps it.
+    # That release refused every number beyond 2^53 - 1, although JSON keeps it. It also refused
+    # objects without a prototype.
     kinds = sdk / "test" / "kinds.ts"
     lines = kinds.read_text().splitlines(keepends=True)
-    kinds.write_text("".join(line for line in lines if "2 ** 53" not in line))
+    kept = [line for line in lines if "2 ** 53" not in line and "create(null)" not in line]
+    kinds.write_text("".join(kept))
     # On a busy machine, a grant of 20 ms expires before it arrives, and `lock` then asks again.
     transport = sdk / "test" / "transport.test.ts"
     text = transport.read_text().replace('"valid_ms":20}', '"valid_ms":2000}')

@@ -82,11 +82,14 @@ export function argumentsToJson(args: readonly unknown[], name: string): string 
   return toJson(args.slice(0, args.findLastIndex((each) => each !== undefined) + 1), name);
 }
 
-/** Returns whether a value is an object literal, also one of another realm such as Jest's. */
+/**
+ * Returns whether a value is an object literal, also one of another realm such as Jest's, or an object
+ * without a prototype, as GraphQL and parsers of queries make.
+ */
 export function isPlainObject(value: unknown): value is Record<string, unknown> {
   if (typeof value !== "object" || value === null) return false;
   const prototype: unknown = Object.getPrototypeOf(value);
-  return prototype !== null && Object.getPrototypeOf(prototype) === null;
+  return prototype === null || Object.getPrototypeOf(prototype) === null;
 }
 
 function findFault(value: unknown, depth: number, voids: boolean): Fault | undefined {
@@ -126,7 +129,7 @@ function faultOfArray(array: unknown[], depth: number, voids: boolean): Fault | 
 function faultOfObject(object: object, depth: number, voids: boolean): Fault | undefined {
   if (!isPlainObject(object)) {
     const type = (object as { constructor?: { name?: string } }).constructor?.name;
-    const what = type ? `an instance of ${type}` : "an object without a prototype";
+    const what = type ? `an instance of ${type}` : "an instance of a class";
     return lossy(what, "a plain object, an array or a string");
   }
   if (Object.getOwnPropertySymbols(object).some((key) => key !== REPLACED)) {

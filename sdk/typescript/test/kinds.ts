@@ -12,7 +12,6 @@ export const LOSSY: Record<string, [make: () => unknown, words: RegExp]> = {
   date: [() => new Date(), /deep\[0\] .* Date/],
   bytes: [() => Buffer.from("a"), /deep\[0\] .* Buffer/],
   instance: [() => new URL("http://a"), /deep\[0\] .* URL/],
-  bare: [() => Object.create(null) as unknown, /deep\[0\] .* without a prototype/],
   nan: [() => NaN, /deep\[0\] is NaN/],
   infinity: [() => -Infinity, /deep\[0\] is -Infinity/],
   bigint: [() => 1n, /deep\[0\] is a bigint/],
