@@ -7,18 +7,19 @@ const MARK = Symbol.for("parti.uncaughtListener");
 /**
  * Makes an unhandled rejection, or an exception of a timer or callback, fail the method that
  * started it. Node raises both as `uncaughtException`, in the asynchronous context of their origin.
- * An error from other code ends the process as before, unless the application listens for it.
+ * The listener exists only for such an error. A permanent one would keep the process alive after
+ * any other, because libraries such as Sentry exit only if they are the only listener.
  */
 export function containUncaughtErrors(): void {
-  if (process.listeners("uncaughtException").some((listener) => MARK in listener)) return;
-  process.on("uncaughtException", Object.assign(onUncaught, { [MARK]: true }));
+  if (process.listeners("uncaughtExceptionMonitor").some((listener) => MARK in listener)) return;
+  process.on("uncaughtExceptionMonitor", Object.assign(beforeUncaught, { [MARK]: true }));
 }
 
-function onUncaught(error: unknown): void {
+function beforeUncaught(error: unknown): void {
   const invocation = invocations.getStore();
-  if (invocation) invocation.interrupt(error);
-  else if (process.listenerCount("uncaughtException") === 1) {
-    console.error(error);
-    process.exit(1);
-  }
+  if (!invocation) return;
+  const contain = () => invocation.interrupt(error);
+  process.once("uncaughtException", contain);
+  // If a domain takes the error instead, the listener must not stay for the next one.
+  setImmediate(() => process.off("uncaughtException", contain));
 }
