@@ -26,6 +26,8 @@ CHANGED = {
     "parti Definition.shared?:": "`this` has a type",
     "parti Definition.watches?:": "`this` has a type",
     "parti Calls =": "the call of a method that only throws is a promise, not `never`",
+    "parti remote <": "a method can also be listed as a plain call",
+    "parti Client new (": "an optional second argument",
 }
 
 

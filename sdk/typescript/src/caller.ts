@@ -2,8 +2,9 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
-import { type CallOptions, type Calls, type Kind, methodsOf, type Mode } from "./entity.js";
+import type { CallOptions, Calls, Kind, Mode } from "./entity.js";
 import { PartiError } from "./errors.js";
+import { handleOf, isConversion, mayBeLogging, whenAwaited } from "./handles.js";
 import { type Headers, normalized, traceHeaders } from "./headers.js";
 import type { Line } from "./protocol.js";
 import type { Place } from "./sequences.js";
@@ -103,7 +104,7 @@ export abstract class Caller {
   ): Calls<Methods> {
     const given = typeof options === "string" ? { id: options } : options;
     const keepsUndefined = kind.code !== undefined;
-    return methodsOf((method, args) => {
+    const invoke = (method: string, args: unknown[]) => {
       const mode = kind.modes.get(method);
       const generated = (mode === "shared" && given.id === undefined) || undefined;
       const prepared = (): Call => {
@@ -113,10 +114,15 @@ export abstract class Caller {
         const place = counted ? parent?.placeOf?.(kind.name, method, key) : undefined;
         return { ...call, keepsUndefined, generated, place, shared: mode === "shared" };
       };
-      if (mode !== "stream" && mode !== "watch") return this.#call(prepared, outer());
+      if (mode !== "stream" && mode !== "watch") {
+        if (mayBeLogging(method, args)) return whenAwaited(() => this.#call(prepared, outer()));
+        return this.#call(prepared, outer());
+      }
       const open = (after?: string) => this.#stream(() => ({ ...prepared(), after }), mode);
       return Object.defineProperty(valuesOf(open()), AS_EVENTS, { value: open });
-    }) as Calls<Methods>;
+    };
+    const has = (hook: string) => kind.modes.has(hook) || (!kind.code && isConversion(hook));
+    return handleOf(invoke, has) as Calls<Methods>;
   }
 
   /**

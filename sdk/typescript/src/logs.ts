@@ -93,12 +93,13 @@ export class OpenLog implements Log<unknown> {
     return `${this.#c.line.kind}.${this.#name}`;
   }
 
-  append(entry: unknown): number {
+  // These are bound, so that a method can take them from the log: `const { append } = ...`.
+  append = (entry: unknown): number => {
     this.extend([entry]);
     return this.end - 1;
-  }
+  };
 
-  extend(entries: Iterable<unknown>): void {
+  extend = (entries: Iterable<unknown>): void => {
     this.#c.requireTurn(`append of ${this.#title}`);
     const texts = [...entries].map((entry, index) => {
       const name = `${this.#title}[${this.end + index}]`;
@@ -113,18 +114,18 @@ export class OpenLog implements Log<unknown> {
     }
     this.#c.appendedBytes = total;
     for (const text of texts) this.#appended.push(text);
-  }
+  };
 
-  dropBefore(position: number): void {
+  dropBefore = (position: number): void => {
     this.#c.requireTurn(`dropBefore of ${this.#title}`);
     if (!Number.isInteger(position) || position > this.end) {
       const bounds = `${this.#title} ends at ${this.end}`;
       throw new RangeError(`cannot drop the entries before ${position}: ${bounds}`);
     }
     this.#first = Math.max(this.#first, position);
-  }
+  };
 
-  async read(start: number, limit = Infinity): Promise<unknown[]> {
+  read = async (start: number, limit = Infinity): Promise<unknown[]> => {
     const [from, stop] = this.#span(start, limit);
     const savedEnd = this.#saved.end;
     const own = this.#appended.slice(Math.max(0, from - savedEnd), Math.max(0, stop - savedEnd));
@@ -133,7 +134,7 @@ export class OpenLog implements Log<unknown> {
     this.#checkRead(knownBytes);
     const saved = count ? await this.#fetch(from, count, knownBytes) : [];
     return [...saved, ...own.map((text) => JSON.parse(text) as unknown)];
-  }
+  };
 
   /** Empties the log and resets its positions, as the deletion of its entity does. */
   clear(): void {

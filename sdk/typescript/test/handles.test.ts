@@ -1,0 +1,114 @@
+// Methods whose names libraries look for, and the ways in which a turn can use its context.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { entity, type Kind, log, remote } from "../src/index.js";
+import { Sandbox } from "../src/testing.js";
+
+type Methods = Record<string, () => number>;
+
+function counting(name: string) {
+  const count = (c: { state: { n: number } }) => ++c.state.n;
+  return entity("Odd", { state: { n: 0 }, turns: { [name]: count } }) as Kind<Methods, Methods>;
+}
+
+const ORDINARY = ["toJSON", "toString", "valueOf", "id", "inspect", "constructor", "name", "code"];
+
+for (const name of [...ORDINARY, "onModuleInit", "asymmetricMatch"]) {
+  test(`a method named ${name} can be called and told`, async () => {
+    const Odd = counting(name);
+    const Teller = entity("Teller", {
+      state: {},
+      turns: { send: (c) => c.tell(Odd, "a")[name]?.() },
+    });
+    const sandbox = new Sandbox(Odd, Teller);
+    const elsewhere = remote<Methods>("Odd", ORDINARY.includes(name) ? {} : { [name]: "call" });
+    const handles = [sandbox.entity(Odd, "a"), sandbox.entity(elsewhere, "a")];
+    JSON.stringify([Odd, handles]);
+    await sandbox.entity(Teller, "a").send();
+    await sandbox.advance();
+    const counts = [];
+    for (const handle of handles) counts.push(await handle[name]?.().finally(() => undefined));
+    assert.deepEqual(counts, [2, 3]);
+  });
+}
+
+test("a method that only newer code has can still be called", async () => {
+  const handle = new Sandbox(counting("newer")).entity(counting("older"), "a");
+  assert.equal(await handle.newer?.(), 1);
+  await assert.rejects(async () => handle.missing?.(), { reason: "NOT_FOUND" });
+});
+
+test("a turn can log a handle for tells", async () => {
+  const Odd = counting("add");
+  const Teller = entity("Teller", {
+    state: {},
+    turns: { show: (c) => JSON.stringify(c.tell(Odd, "a")) },
+  });
+  assert.equal(await new Sandbox(Odd, Teller).entity(Teller, "a").show(), "{}");
+});
+
+test("a turn can use another through this, which is still the kind", async () => {
+  const Cart = entity("Cart", {
+    state: { count: 0 },
+    turns: {
+      add: (c, n: number) => (c.state.count += n),
+      addPair(c): number {
+        return this.add(c, 2);
+      },
+      addFour(c): [number, boolean] {
+        this.addPair(c);
+        return [this.addPair(c), Object.is(this, Cart)];
+      },
+    },
+  });
+  assert.deepEqual(await new Sandbox(Cart).entity(Cart, "a").addFour(), [4, true]);
+});
+
+/* eslint-disable @typescript-eslint/unbound-method */
+test("each function of a context and of a log can be destructured", async () => {
+  const Diary = entity("Diary", {
+    state: { count: 0 },
+    logs: { lines: log<string>() },
+    turns: {
+      add: ({ state }, n: number) => (state.count += n),
+      plan({ tell, remind, cancelReminder, key }): void {
+        tell(Diary, key).add(1);
+        remind("add", { afterMs: 0, args: [10] });
+        remind("add", { afterMs: 0, args: [100], name: "unwanted" });
+        cancelReminder("unwanted");
+      },
+      write({ logs }) {
+        const { append, extend, dropBefore, read } = logs.lines;
+        extend(["a", "b"]);
+        dropBefore(append("c") - 1);
+        return read(-9);
+      },
+      reset: ({ deleteState }) => deleteState(),
+      erase: ({ eraseEntity }) => eraseEntity(),
+    },
+  });
+  const sandbox = new Sandbox(Diary);
+  const diary = sandbox.entity(Diary, "a");
+  await diary.plan();
+  await sandbox.advance();
+  assert.deepEqual([await diary.add(0), await diary.write()], [11, ["b", "c"]]);
+  for (const clear of [diary.reset, diary.erase]) {
+    await clear();
+    assert.equal(await diary.add(1), 1);
+  }
+});
+
+test("an object without a prototype counts as plain, also inside the state", async () => {
+  const bare = <T extends object>(fields: T) => Object.assign(Object.create(null) as T, fields);
+  const state = { limits: { day: 1, week: 7 } as Record<string, number> };
+  const User = entity("User", {
+    state,
+    turns: { set: (c) => void (c.state = bare({ limits: bare({ day: 2 }) })) },
+    shared: { read: (c) => c.state, echo: (_, value: unknown) => value },
+  });
+  const user = new Sandbox(User).entity(User, "a");
+  await user.set();
+  assert.deepEqual(await user.read(), { limits: { day: 2 } });
+  await assert.rejects(user.echo(bare({ at: new Date() })), /args\[0\]\.at is an instance of Date/);
+});
