@@ -124,6 +124,17 @@ def npm_package(name: str, version: str) -> Built:
     return Built(version, build)
 
 
+def npm_binary(name: str, version: str, pattern: str) -> Built:
+    """A native program, which its package's installation script would only move into place."""
+
+    def build(home: Path) -> None:
+        command = [Packaged("npm").get("npm"), "install", "--ignore-scripts", "--no-audit"]
+        run([*command, "--prefix", home, f"{name}@{version}"], folder=home, deadline_s=BUILD_S)
+        (home / name).symlink_to(min(home.glob(f"node_modules/{pattern}")))
+
+    return Built(version, build)
+
+
 def npm_libraries(*packages: str) -> Built:
     """A `node_modules` with these packages, each as NAME@VERSION."""
 
@@ -330,6 +341,15 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "uwsgi": python_package("uwsgi", "2.0.31"),
     "typescript-tools": npm_folder(ROOT / "sdk" / "typescript"),
     "jest-tools": npm_folder(ROOT / "tests" / "sdks" / "jest"),
+    "node-libraries": npm_libraries(
+        *("express@5.3.0", "@types/express@5.0.6", "fastify@5.12.10", "graphql@16.16.0"),
+        *("hono@4.13.28", "@hono/node-server@1.19.20", "@sentry/node@11.27.0", "signal-exit@4.1.0"),
+        *(f"@nestjs/{name}@11.2.16" for name in ("common", "core", "platform-express")),
+        *("pino@10.4.0", "winston@3.19.0", "bunyan@2.0.5"),
+        *("expect@29.7.0", "@vitest/expect@3.2.7", "chai@5.3.3"),
+    ),
+    "bun": npm_binary("bun", "1.5.0", "@oven/bun-linux-*/bin/bun"),
+    "deno": npm_binary("deno", "2.9.6", "@deno/linux-*-glibc/deno"),
     "staticcheck": go_module("honnef.co/go/tools/cmd/staticcheck", "v0.8.2"),
     "curl": Packaged("curl"),
     "date-libraries": python_libraries("date-libraries", "freezegun==1.5.5", "time-machine==3.6.0"),

@@ -50,11 +50,11 @@ def typescript_sdk() -> Path:
     return Built(_digest(*sources), build).get("typescript-sdk")
 
 
-def compile_typescript(folder: Path) -> None:
+def compile_typescript(folder: Path, *flags: str) -> None:
     """Type-check and compile the `.mts` files of a folder in which `parti` is installed."""
     types = ["--typeRoots", program("typescript-tools") / "@types", "--types", "node"]
     sources = sorted(folder.glob("*.mts"))
-    run([node_tool("tsc"), *_STRICT, *types, *sources], folder=folder, deadline_s=BUILD_S)
+    run([node_tool("tsc"), *_STRICT, *types, *flags, *sources], folder=folder, deadline_s=BUILD_S)
 
 
 def typescript_app(source: Path) -> list[str]:

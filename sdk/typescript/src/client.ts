@@ -7,6 +7,7 @@ import { PartiError } from "./errors.js";
 import { follow, readEvents, Reconnects } from "./events.js";
 import { httpHeaders } from "./headers.js";
 import { acquire, type Holder, type Lock, type LockOptions, tryAcquire } from "./locks.js";
+import type { LogSink } from "./logger.js";
 import { Store } from "./store.js";
 import type { Request, RequestOptions } from "./transport.js";
 import { escape, isTransient, parseJson, pause, Transport } from "./transport.js";
@@ -16,6 +17,11 @@ const STREAM_TIMEOUT_MS = 30_000;
 
 /** A key, whose partition gets the message, or a partition. */
 export type Target = Bytes | { partition: number };
+
+export interface ClientOptions {
+  /** Receives the warning about a stream that keeps being interrupted. The default is `console`. */
+  logger?: LogSink | undefined;
+}
 
 export interface SendOptions extends RequestOptions {
   headers?: Record<string, string>;
@@ -42,9 +48,9 @@ export class Client extends Caller {
   readonly #transport: Transport;
 
   /** `url` is the sidecar's HTTP address. The default is `PARTI_URL`. */
-  constructor(url = process.env.PARTI_URL) {
+  constructor(url = process.env.PARTI_URL, options?: ClientOptions) {
     super();
-    this.#transport = new Transport(url);
+    this.#transport = new Transport(url, options?.logger);
     this.store = new Store(this.#transport);
   }
 
@@ -126,7 +132,7 @@ export class Client extends Caller {
     const deadline = performance.now() + call.timeoutMs;
     let [{ after, timeoutMs }, interrupted] = [call, false];
     let died: object | undefined;
-    const reconnects = new Reconnects();
+    const reconnects = new Reconnects(this.#transport.logger);
     for (;;) {
       let first = !after;
       try {
@@ -162,7 +168,7 @@ export class Client extends Caller {
   protected async *performWatch(call: Call): AsyncGenerator<Event<unknown>, void> {
     let last = call.after;
     let died: object | undefined;
-    const reconnects = new Reconnects();
+    const reconnects = new Reconnects(this.#transport.logger);
     for (;;) {
       let answered = false;
       try {

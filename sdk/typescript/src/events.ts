@@ -2,6 +2,7 @@
 
 import type { IncomingMessage } from "node:http";
 import { PartiError } from "./errors.js";
+import { type LogSink, write } from "./logger.js";
 import {
   errorOf,
   isTransient,
@@ -26,12 +27,19 @@ export class Reconnects {
   #count = 0;
   #openedAt = performance.now();
 
+  constructor(private readonly logger?: LogSink) {}
+
   /** Returns the pause after an interruption, and warns once if several follow each other. */
   pauseMs(error: unknown): number {
     if (performance.now() - this.#openedAt >= STABLE_MS) this.#count = 0;
     const ms = Math.min(RECONNECT_MS * 2 ** this.#count++, RECONNECT_MS_MAX);
     if (this.#count === INTERRUPTIONS_LOGGED_AT)
-      console.warn("parti: a stream keeps being interrupted, and is opened again:", error);
+      write(
+        this.logger,
+        "warn",
+        "parti: a stream keeps being interrupted, and is opened again:",
+        error,
+      );
     this.#openedAt = performance.now() + ms;
     return ms;
   }
@@ -92,7 +100,7 @@ export async function* follow(
   request: Request,
 ): AsyncGenerator<ServerEvent, never> {
   let next: Request = { ...request, repeatable: true };
-  const reconnects = new Reconnects();
+  const reconnects = new Reconnects(transport.logger);
   for (;;) {
     let cause: unknown = "the sidecar ended it";
     const message = await transport.open(next);

@@ -1,4 +1,4 @@
-/** The lines that the SDK writes to standard error, with limits on their number. */
+/** The lines that the SDK logs, with limits on their number. */
 
 import { format } from "node:util";
 
@@ -10,10 +10,30 @@ const EVENTS_MAX = 100;
 const WARNINGS_MAX = 100;
 const CONTROLS = /(?![\n\t])[\p{Cc}\p{Bidi_Control}]/gu;
 
+/** What receives the SDK's log, such as a logger of pino, winston or NestJS. */
+export interface LogSink {
+  warn(message: string): unknown;
+  /** The message includes the stack trace. */
+  error(message: string): unknown;
+}
+
+/** @internal Logs to a sink, or else to the console. It never throws. */
+export function write(sink: LogSink | undefined, level: keyof LogSink, ...parts: unknown[]): void {
+  try {
+    // Loggers disagree on the meaning of further arguments, and some drop them.
+    if (sink) sink[level](format(...parts));
+    else console[level](...parts);
+  } catch (error) {
+    console.error("parti: the logger has failed:", error, `\n${format(...parts)}`);
+  }
+}
+
 export class Logger {
   #untilMs = -Infinity;
   readonly #logged = new Set<string>();
   readonly #warned = new Map<string, Set<string>>();
+
+  constructor(private readonly sink?: LogSink) {}
 
   /** Logs what happened to a call, at most once in `LOG_EVERY_MS` per method, event and origin. */
   call(line: Line, event: string, ...details: unknown[]): void {
@@ -25,7 +45,7 @@ export class Logger {
     const entry = `${topic} ${originOf(details[0])}`;
     if (this.#logged.has(entry) || this.#logged.size >= EVENTS_MAX) return;
     this.#logged.add(entry);
-    console.error("parti: %s (%s):", topic, identity(line), ...details.map(visible));
+    write(this.sink, "error", "parti: %s (%s):", topic, identity(line), ...details.map(visible));
   }
 
   /**
@@ -38,7 +58,8 @@ export class Logger {
     if (warned.has(field) || warned.size >= WARNINGS_MAX) return;
     this.#warned.set(topic, warned.add(field));
     const text = detail ? `${problem} ${oneLine(detail)}` : problem;
-    console.warn("parti: %s (%s): %s %s", line.kind, identity(line), oneLine(field), text);
+    const parts = [line.kind, identity(line), oneLine(field), text];
+    write(this.sink, "warn", "parti: %s (%s): %s %s", ...parts);
   }
 }
 

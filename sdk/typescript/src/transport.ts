@@ -4,6 +4,7 @@ import { Agent, type IncomingMessage, request as httpRequest } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import { WorkerDied } from "./deaths.js";
 import { EntityError, type Executed, PartiError } from "./errors.js";
+import type { LogSink } from "./logger.js";
 import { CONNECTIONS_MAX, Pool, REFUSED } from "./pool.js";
 import { type Bytes, checkParsed, parseExactly, toBytes } from "./values.js";
 
@@ -68,7 +69,10 @@ export class Transport {
   readonly #pool = new Pool();
   readonly #agent = new Agent({ keepAlive: true, timeout: IDLE_MS });
 
-  constructor(url: string | undefined) {
+  constructor(
+    url: string | undefined,
+    readonly logger?: LogSink,
+  ) {
     if (!url?.startsWith("http://")) {
       const remedy = "set PARTI_URL to the sidecar's HTTP address";
       throw new TypeError(`${JSON.stringify(url ?? "")} is not an HTTP URL: ${remedy}`);

@@ -1,0 +1,35 @@
+// Raises one uncaught error, and prints what follows. Usage: RUNTIME THIS ERROR PLACE [WITH...]
+
+import { entity, serve } from "parti";
+
+const [error, place, ...others] = process.argv.slice(2);
+const raise = {
+  timer: () => setTimeout(() => fail("careless")),
+  rejection: () => void Promise.reject(new Error("careless")),
+}[error];
+
+function fail(message) {
+  throw new Error(message);
+}
+
+async function startSentry() {
+  const transport = () => ({ send: async () => ({}), flush: async () => true });
+  (await import("@sentry/node")).init({ dsn: "http://key@127.0.0.1:1/1", transport });
+}
+
+const careless = () => (raise(), new Promise((resolve) => setTimeout(resolve, 200, "saved")));
+if (others.includes("sentry-first")) await startSentry();
+if (others.includes("listener")) process.on("uncaughtException", () => undefined);
+const Cart = entity("Cart", { state: {}, turns: { careless } });
+const server = others.includes("no-parti") || (await serve([Cart], { port: 0 }));
+if (others.includes("sentry-last")) await startSentry();
+
+if (place !== "outside") {
+  const line = { n: 1, kind: "Cart", method: "careless", key: "a", args: [], state: null };
+  const body = JSON.stringify({ ...line, version: 1, now_ms: 0, timeout_ms: 60_000 });
+  const url = `http://127.0.0.1:${server.address().port}/parti/turns`;
+  const answer = JSON.parse(await (await fetch(url, { method: "POST", body })).text());
+  console.log("answer:", answer.ok ?? answer.failed);
+}
+if (place !== "method") raise();
+setTimeout(() => (console.log("still running"), process.exit(0)), place === "method" ? 500 : 3000);

@@ -1,0 +1,38 @@
+// Serves entities, takes the steps in its arguments, and sends SIGTERM to itself.
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { entity, serve } from "parti";
+
+async function shutDown() {
+  await sleep(100);
+  console.log("flushed");
+  process.exit(7);
+}
+
+const STEPS = {
+  serve: () => serve([entity("Cart", { state: {} })], { port: 0 }),
+  on: () => process.on("SIGTERM", shutDown),
+  once: () => process.once("SIGTERM", shutDown),
+  prependOnce: () => process.prependOnceListener("SIGTERM", shutDown),
+  off: () => process.off("SIGTERM", shutDown),
+  clear: () => process.removeAllListeners("SIGTERM"),
+  // Nest runs its hooks, removes its listener, and then sends the signal again.
+  async nest() {
+    const [{ Module }, { NestFactory }] = [
+      await import("@nestjs/common"),
+      await import("@nestjs/core"),
+    ];
+    class Shop {
+      onApplicationShutdown = () => sleep(100).then(() => console.log("flushed"));
+    }
+    Module({})(Shop);
+    (await NestFactory.createApplicationContext(Shop, { logger: false })).enableShutdownHooks();
+  },
+  // It acts only if it is the only listener.
+  "signal-exit": async () => (await import("signal-exit")).onExit(() => console.log("flushed")),
+};
+
+console.log("pid", process.pid);
+for (const step of process.argv.slice(2)) await STEPS[step]();
+process.kill(process.pid, "SIGTERM");
+setTimeout(() => process.exit(99), 20_000);

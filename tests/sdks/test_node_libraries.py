@@ -1,0 +1,205 @@
+"""The TypeScript SDK with real loggers, matchers and frameworks, and in other runtimes."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import re
+import shutil
+import socket
+import subprocess
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import pytest
+
+from tests.manual.pages import blocks
+from tests.programs import program
+from tests.sdks.deployment import WAIT_S, wait_until
+from tests.sdks.suites import output
+from tests.support.layout import ROOT
+from tests.support.optional import cannot
+from tests.support.sdks import compile_typescript, typescript_sdk
+
+pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(900)]
+
+PAGE = ROOT / "docs" / "build" / "entities" / "node.md"
+FRAMEWORKS = ["express", "fastify", "hono", "nest"]
+# A kind that joins the page's. Its stream ends when a file appears.
+GATE = """
+import { existsSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { entity, intercepted, middleware as original } from "parti";
+const Gate = entity("Gate", { state: {}, turns: {
+  async *pass(c, file) { yield "waiting"; while (!existsSync(file)) await sleep(10); },
+  fail() { throw new Error("broken"); },
+} });
+export const middleware = (kinds, options) =>
+  original(intercepted([...kinds, Gate], (_, next) => next()), options);
+export * from "parti";
+"""
+
+
+@pytest.fixture(scope="module")
+def project(tmp_path_factory):
+    """A folder in which the SDK and the libraries are installed."""
+    folder = tmp_path_factory.mktemp("project")
+    shutil.copytree(Path(__file__).with_name("libraries"), folder, dirs_exist_ok=True)
+    package = folder / "node_modules" / "parti"
+    shutil.copytree(typescript_sdk() / "build" / "src", package / "build" / "src")
+    shutil.copy(typescript_sdk() / "package.json", package)
+    for library in program("node-libraries").iterdir():
+        (package.parent / library.name).symlink_to(library)
+    return folder
+
+
+def run(project, *command):
+    """Return the exit code and the output of a command."""
+    streams = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    done = subprocess.run(command, cwd=project, text=True, timeout=WAIT_S, check=False, **streams)
+    return done.returncode, done.stdout
+
+
+@pytest.mark.parametrize(("matchers", "count"), [("expect", 26), ("@vitest/expect", 25)])
+def test_libraries_call_no_handle_and_their_inputs_are_accepted(project, matchers, count):
+    command = ["node", "--test", "--test-reporter=tap", "handles.test.mjs"]
+    assert f"# pass {count}\n" in output(command, project, MATCHERS=matchers)
+
+
+@pytest.mark.parametrize(
+    ("steps", "code", "flushes"),
+    [
+        *((f"{how} serve", 7, True) for how in ("on", "once")),
+        *((f"serve {how}", 7, True) for how in ("on", "once", "prependOnce", "clear once")),
+        *((steps, 0, False) for steps in ("serve", "serve serve", "serve on off", "on serve off")),
+        *((steps, 0, True) for steps in ("nest serve", "serve nest", "serve signal-exit")),
+    ],
+)
+def test_the_first_process_of_a_container_finishes_its_shutdown(project, steps, code, flushes):
+    first = ["unshare", "--map-root-user", "--pid", "--kill-child"]
+    if (refusal := run(project, *first, "true"))[0]:
+        cannot(f"no PID namespace: {refusal[1]}", demanded_by="PARTI_PROGRAMS_REQUIRED")
+    ended = run(project, *first, "node", "first_process.mjs", *steps.split())
+    assert ended == (code, "pid 1\n" + "flushed\n" * flushes)
+
+
+@pytest.mark.parametrize("others", ["", "sentry-first", "sentry-last"])
+def test_an_error_after_a_contained_one_ends_the_process(project, others):
+    code, printed = run(project, "node", "crash.mjs", "timer", "both", others)
+    before, _, after = printed.partition("answer: Error: careless\n")
+    assert "Cart.careless failed" in before
+    assert (code, "Error: careless" in after, "still running" in after) == (1, True, False)
+
+
+@pytest.mark.parametrize(
+    ("error", "others"), [("timer", "listener"), ("rejection", "sentry-first"), ("rejection", "")]
+)
+def test_an_error_outside_a_method_has_the_same_effect_without_parti(project, error, others):
+    def effect(*more):
+        code, printed = run(project, "node", "crash.mjs", error, "outside", others, *more)
+        return code, re.sub(r" +at .*\n", "", printed)
+
+    assert effect() == effect("no-parti")
+
+
+@pytest.mark.parametrize(
+    ("runtime", "error", "outcome"),
+    [
+        ("node", "rejection", "answer: saved"),  # Sentry has taken the rejection
+        ("bun", "timer", "answer: Error: careless"),
+        ("bun", "rejection", None),
+        ("deno", "timer", None),
+        ("deno", "rejection", "answer: Error: careless"),
+    ],
+)
+def test_the_readme_says_which_errors_of_a_method_are_contained(project, runtime, error, outcome):
+    if runtime == "node":
+        command = ["node", "crash.mjs", error, "method", "sentry-first"]
+    else:
+        options = {"bun": ["--no-install"], "deno": ["--allow-all", "--cached-only"]}[runtime]
+        quiet = ["env", "DO_NOT_TRACK=1", "DENO_NO_UPDATE_CHECK=1", f"DENO_DIR={project}/deno"]
+        (project / "package.json").write_text("{}")
+        command = [*quiet, program(runtime), "run", *options, "crash.mjs", error, "method"]
+    code, printed = run(project, *command)
+    assert "careless" in printed
+    assert (code, "still running" in printed) == ((0, True) if outcome else (1, False))
+    assert not outcome or outcome in printed
+
+
+@pytest.fixture(scope="module")
+def servers(project):
+    """The project with the servers of the page, which also serve `Gate`."""
+    for code in blocks(PAGE, "ts"):
+        [name] = re.findall(r"\A// (\S+)\n", code)
+        (project / name).write_text(code)
+    compile_typescript(project, "--experimentalDecorators")
+    (project / "gate.mjs").write_text(GATE)
+    for name in FRAMEWORKS:
+        code = (project / f"{name}.mjs").read_text()
+        (project / f"{name}-gate.mjs").write_text(code.replace('"parti";', '"./gate.mjs";'))
+    return project
+
+
+def post(port, path, body, source="127.0.0.1", **headers):
+    connection = http.client.HTTPConnection("127.0.0.1", port, WAIT_S, (source, 0))
+    connection.request("POST", path, json.dumps(body), headers)
+    return closing(connection)
+
+
+def turn(port, method, *args, **more):
+    line = {"n": 1, "kind": "Gate", "method": method, "key": "a", "args": args, "state": None}
+    line |= {"version": 1, "now_ms": 0, "timeout_ms": 60_000}
+    return post(port, "/parti/turns", line, **more)
+
+
+def is_listening(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+@contextmanager
+def started(script):
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    streams = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    command = [shutil.which("node"), script]
+    with subprocess.Popen(command, env={"PORT": str(port)}, text=True, **streams) as server:
+        try:
+            wait_until(lambda: is_listening(port) or server.poll() is not None)
+            yield server, port
+        finally:
+            server.kill()
+
+
+@pytest.mark.parametrize("name", FRAMEWORKS)
+def test_a_web_route_calls_an_entity_of_its_own_server(servers, hosted, tmp_path, name):
+    saved = tmp_path / "port"
+    script = f'echo "$PORT" > {saved}; exec node {servers}/{name}.mjs'
+    hosted.deploy(["sh", "-c", script])
+    wait_until(
+        lambda: saved.exists() and saved.read_text() and is_listening(int(saved.read_text()))
+    )
+    as_json = {"content-type": "application/json"}
+    with post(int(saved.read_text()), f"/carts/{name}", {"item": "apple"}, **as_json) as web:
+        assert web.getresponse().read() == b"1"
+    assert hosted.call("Cart.add", name, ["pear"]) == {"ok": 2}
+
+
+@pytest.mark.parametrize("name", FRAMEWORKS)
+def test_a_mounted_server_streams_logs_and_finishes_its_turns(servers, tmp_path, name):
+    with started(servers / f"{name}-gate.mjs") as (server, port):
+        for outsider in ({"source": "127.0.0.6"}, {"x-forwarded-for": "127.0.0.1"}):
+            with turn(port, "fail", **outsider) as connection:
+                assert connection.getresponse().status == 403
+        with turn(port, "fail") as connection:
+            assert b"broken" in connection.getresponse().read()
+        with turn(port, "pass", str(tmp_path / "open")) as connection:
+            response = connection.getresponse()
+            assert json.loads(response.readline())["chunk"] == "waiting"
+            server.terminate()
+            wait_until(lambda: not is_listening(port))
+            (tmp_path / "open").touch()
+            assert "ok" in json.loads(response.read())
+            printed, _ = server.communicate(timeout=WAIT_S)  # the connection is still open
+    prefix = {"hono": "", "nest": r"ERROR.*\[parti\].*"}.get(name, '"level":50.*')
+    assert len(re.findall(f"{prefix}parti: Gate.fail failed", printed)) == 1, printed
