@@ -92,6 +92,19 @@ async def test_a_transfer_that_waits_through_a_restart_arrives_or_returns(monkey
         assert [await x.balance() for x in (alice, bob, nobody)] == [70, 30, 0]
 
 
+@pytest.mark.slow
+async def test_a_tell_that_raises_loses_the_money_and_logs_the_quoted_text(monkeypatch, caplog):
+    code = FILES["bank.py"].replace("self.tell(Account.refund, sender, cents)", "raise Rejected")
+    account = module(monkeypatch, "bank", code).Account
+    async with Sandbox(account) as sandbox:
+        await sandbox.entity(account, "alice").open(100)
+        await sandbox.entity(account, "alice").transfer("nobody", 50)
+        await sandbox.run_for(HOUR_S)
+        assert await sandbox.entity(account, "alice").balance() == 50
+    (quoted,) = re.findall(r"logs for `(.*?)`", written(PAGE))
+    assert f"Account.receive of 'nobody' {quoted}: Rejected" in caplog.text
+
+
 STEPS = ("hold", "held", "sold_out", "charge", "charged", "declined", "confirm", "confirmed")
 STEPS += ("expire", "expired", "release", "deposit")
 
