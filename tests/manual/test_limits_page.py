@@ -154,6 +154,8 @@ COPIES = [
     (TYPESCRIPT, "SPAN_MS_MAX", entities.SPAN_S_MAX * 1000),
     (TYPESCRIPT, "TIMEOUT_MS_MAX", sdk.TIMEOUT_MS_MAX),
     (TYPESCRIPT, "CALL_TIMEOUT_MS", requests.TIMEOUT_MS),
+    (TYPESCRIPT, "EVENTS_MAX", sdk.FAILURES_LOGGED_MAX),
+    (GO, "failuresLoggedMax", sdk.FAILURES_LOGGED_MAX),
     (GO, "keyBytesMax", sdk.KEY_BYTES_MAX),
     (GO, "nameBytesMax", entities.NAME_BYTES_MAX),
     (GO, "valueBytesMax", entities.VALUE_BYTES_MAX),

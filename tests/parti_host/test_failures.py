@@ -127,6 +127,18 @@ async def test_a_poison_call_fails_alone(box, app):
     assert await lines_of(box, ["bad"]) == [[]]
 
 
+async def test_each_tell_that_an_entity_error_drops_is_counted_and_named(box, app, caplog):
+    args = [{"error": "Declined", "args": [7], "note": "secret"}]
+    tells = [{"kind": "Log", "method": "answer", "key": key, "args": args} for key in KEYS]
+    await call(app.url, "Log.answer", "a", {"ok": 0, "tells": tells})
+    await box.advance()
+    assert box.worker.entity_counts.due_failures == len(KEYS)
+    for key in KEYS:
+        [line] = [x for x in caplog.records if f"Log.answer of {key!r}" in x.getMessage()]
+        assert (line.levelname, '["Declined",[7]]' in line.getMessage()) == ("WARNING", True)
+    assert "secret" not in caplog.text
+
+
 async def test_a_poison_reminder_backs_off_and_runs_once_it_is_harmless(box, app):
     poison(app)
     await box.entity(Log, "a").add_later("poison", 10)

@@ -14,6 +14,7 @@ from tools.limit_tables.rows import (
 )
 
 _TURN_FAILS = "The turn fails."
+_FAILURE_LOGS = "parti/entities/test_failure_logs.py"
 _RETRIED = "The SDK waits and tries again."
 
 _HELD_MAX = entities.COMMON_CREDITS - entities.CREDITS_PER_DEPTH * (entities.DEPTH_MAX + 1)
@@ -147,6 +148,19 @@ ENTITIES = (
         span(entities.DATABASE_CALL_S_MAX * 1000),
         "The worker logs a warning and tries again. A commit is still applied only once.",
         "parti/entities/test_boundaries.py::test_a_database_call_that_hangs_is_repeated",
+    ),
+    row(
+        "The different failures whose traceback a worker logs",
+        f"{sdk.FAILURES_LOGGED_MAX} in {span(entities.LOG_EVERY_S * 1000)}, or in "
+        f"{span(sdk.FAILURE_LOG_EVERY_MS)} for Python calls without interceptors",
+        "More are only counted, as are repeats of a failure.",
+        f"{_FAILURE_LOGS}::test_the_different_failures_of_an_interval_are_limited",
+    ),
+    row(
+        "The logged reminders and tells of one method that an `EntityError` has dropped",
+        f"{entities.DROPPED_LOGGED_MAX:,} in {span(entities.LOG_EVERY_S * 1000)}",
+        "One line gives the number of the others.",
+        f"{_FAILURE_LOGS}::test_only_a_flood_of_dropped_tells_is_summarized",
     ),
     row(
         "The names of a worker's kinds and shared methods, together",
