@@ -416,6 +416,16 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
         "wrapt==2.5.2",
         *(f"opentelemetry-instrumentation-{name}==0.66b1" for name in INSTRUMENTATIONS),
     ),
+    "error-tools": python_libraries(
+        "error-tools",
+        *("django==5.2.20", "psycopg[binary]==3.3.11", "sentry-sdk==3.1.0", "structlog==26.1.0"),
+    ),
+    "node-error-tools": npm_libraries(
+        "@opentelemetry/api@1.9.0",
+        "@opentelemetry/exporter-trace-otlp-http@0.223.3",
+        "@opentelemetry/sdk-trace-node@2.12.2",
+        "@sentry/node@11.27.0",
+    ),
     "ddtrace": python_libraries("ddtrace", "ddtrace==4.16.1", "wrapt==2.5.2"),
 }
 # Only benchmarks need these. `make bench` builds each on first use.

@@ -89,6 +89,9 @@ RUN: dict[str, dict[str, str]] = {
     },
     "examples/embeddings/README.md": {"console": "examples/embeddings/test_real_model.py"},
     "examples/search/README.md": {"console": "examples/test_search.py"},
+    "docs/build/errors.md": dict.fromkeys(
+        ("python", "ts", "go", "console"), "manual/errors_page/test_recipes.py"
+    ),
     "docs/build/items.md": {"python": "parti/test_items.py"},
     "docs/build/jetstream.md": dict.fromkeys(("python", "go"), "consumers/test_consume.py"),
     "docs/build/entities/node.md": {"ts": "sdks/test_node_libraries.py"},

@@ -1,0 +1,56 @@
+// Entities that fail in every way, with the page's recipes. With a port, a web server instead.
+import { randomUUID } from "node:crypto";
+import { existsSync, mkdirSync } from "node:fs";
+import { createServer } from "node:http";
+import { setTimeout as sleep } from "node:timers/promises";
+import { trace } from "@opentelemetry/api";
+import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-http";
+import { BatchSpanProcessor, NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
+import * as Sentry from "@sentry/node";
+import { call, entity, EntityError, intercepted, remote, serve } from "parti";
+import { reportErrors } from "./report-errors.mjs";
+import { traceHeaders, traceMethods } from "./trace-methods.mjs";
+
+const spanProcessors = [new BatchSpanProcessor(new OTLPTraceExporter())];
+new NodeTracerProvider({ spanProcessors }).register();
+Sentry.init({ dsn: process.env.SENTRY_DSN });
+
+/** Throws once for each key, and notes it in a file whose name is the error's text. */
+async function fail({ key, signal }: { key: string; signal: AbortSignal }): Promise<void> {
+  Sentry.addBreadcrumb({ category: "test", message: key });
+  await sleep(20, undefined, { signal });
+  const [folder, text] = [`${process.env.RAISED}/${key}`, `${key} ${randomUUID()}`];
+  if (existsSync(folder)) return;
+  mkdirSync(`${folder}/${text}`, { recursive: true });
+  throw new Error(text);
+}
+
+const Other = remote<{ turn(): void; reserve(): void; ship(): void }>("Shop");
+const Shop = entity("Shop", {
+  state: {},
+  turns: {
+    turn: (c) => fail(c),
+    async *stream(c) {
+      yield 1;
+      await fail(c);
+    },
+    tells: (c) => c.tell(Other, `to-${c.key}`).turn(),
+    reminds: (c) => c.remind("turn", { afterMs: 300 }),
+    expected() {
+      throw new EntityError("Expected");
+    },
+    reserve: (c) => c.tell(Other, "depot").ship(),
+    ship() {},
+  },
+  shared: { shared: (c) => fail(c), checkout: (c) => c.call(Other, "stock").reserve() },
+});
+
+if (process.argv[2]) {
+  createServer((_, response) =>
+    trace.getTracer("web").startActiveSpan("GET", async (span) => {
+      await call(Shop, "cart", { headers: traceHeaders() }).checkout();
+      span.end();
+      response.writeHead(204).end();
+    }),
+  ).listen(Number(process.argv[2]), "127.0.0.1");
+} else await serve(...intercepted([Shop], traceMethods, reportErrors));
