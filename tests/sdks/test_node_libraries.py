@@ -91,6 +91,11 @@ def test_an_error_after_a_contained_one_ends_the_process(project, others):
     assert (code, "Error: careless" in after, "still running" in after) == (1, True, False)
 
 
+def test_an_error_that_a_capture_callback_took_does_not_hide_the_next(project):
+    code, printed = run(project, "node", "crash.mjs", "timer", "both", "capture")
+    assert (code, "answer: saved" in printed, "Error: careless" in printed) == (1, True, True)
+
+
 @pytest.mark.parametrize(
     ("error", "others"), [("timer", "listener"), ("rejection", "sentry-first"), ("rejection", "")]
 )

@@ -206,11 +206,17 @@ func TestEventsAreNotResumedAfterShedding(t *testing.T) {
 	equal(t, len(seen), 1)
 }
 
-func TestAWorkerThatIsLostLongBeforeTheDeadlineIsNoTimeout(t *testing.T) {
-	lost := func(w http.ResponseWriter, r *http.Request) {
-		http.Error(w, `{"reason":"WORKER_LOST","executed":"UNKNOWN"}`, http.StatusGatewayTimeout)
+func TestALostWorkerIsATimeoutOnlyAtTheDeadline(t *testing.T) {
+	for _, late := range []bool{false, true} {
+		client, _ := scripted(t, func(w http.ResponseWriter, r *http.Request) {
+			if late {
+				time.Sleep(of(time.ParseDuration(r.URL.Query().Get("timeout_ms") + "ms")).value)
+			}
+			http.Error(w, `{"reason":"WORKER_LOST","executed":"UNKNOWN"}`, http.StatusGatewayTimeout)
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), map[bool]time.Duration{false: time.Minute, true: time.Second}[late])
+		_, err := add.Call(ctx, client, "a", 1)
+		cancel()
+		equal(t, []bool{errors.Is(err, parti.ErrUnknownOutcome), errors.Is(err, context.DeadlineExceeded)}, []bool{true, late})
 	}
-	client, _ := scripted(t, lost)
-	_, err := add.Call(t.Context(), client, "a", 1)
-	equal(t, []any{parti.ReasonOf(err), errors.Is(err, context.DeadlineExceeded)}, []any{"WORKER_LOST", false})
 }

@@ -20,6 +20,7 @@ async function startSentry() {
 const careless = () => (raise(), new Promise((resolve) => setTimeout(resolve, 200, "saved")));
 if (others.includes("sentry-first")) await startSentry();
 if (others.includes("listener")) process.on("uncaughtException", () => undefined);
+if (others.includes("capture")) process.setUncaughtExceptionCaptureCallback(() => undefined);
 const Cart = entity("Cart", { state: {}, turns: { careless } });
 const server = others.includes("no-parti") || (await serve([Cart], { port: 0 }));
 if (others.includes("sentry-last")) await startSentry();
@@ -31,5 +32,6 @@ if (place !== "outside") {
   const answer = JSON.parse(await (await fetch(url, { method: "POST", body })).text());
   console.log("answer:", answer.ok ?? answer.failed);
 }
+if (others.includes("capture")) process.setUncaughtExceptionCaptureCallback(null);
 if (place !== "method") raise();
 setTimeout(() => (console.log("still running"), process.exit(0)), place === "method" ? 500 : 3000);
