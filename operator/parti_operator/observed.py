@@ -30,6 +30,13 @@ class ChildKey(NamedTuple):
     name: str
 
 
+class Admitted(NamedTuple):
+    """Hashes of a write whose result differs from the desired object; see `children.admitted`."""
+
+    metadata: str
+    body: str = ""  # "" for a claim, of which the operator writes only the metadata
+
+
 class Intent(StrEnum):
     """The state requested for a member by a user or the operator, as the cluster stores it."""
 
@@ -396,6 +403,7 @@ class Observed:
     slot: RolloutSlot = RolloutSlot(granted=True)
     tls: TlsSeen | None = None  # None if this operator does not manage TLS
     refused_template: RefusedTemplate | None = None
+    admitted: Mapping[ChildKey, Admitted] = field(default_factory=dict)  # of children and claims
     other_services: tuple[ServiceSeen, ...] = ()  # read only for a cluster with a gateway
     failed_reads: tuple[str, ...] = ()  # messages about reads that a pass can do without
 

@@ -7,6 +7,7 @@ from typing import Any
 
 from parti_operator.children.additions import with_additions
 from parti_operator.children.admission import must_be_written, spec_hash
+from parti_operator.children.admitted import admitted, body_hash, metadata_hash
 from parti_operator.children.anti_affinity import has_default_spread, with_anti_affinity
 from parti_operator.children.backups import CRON_JOB_KIND, backup_job, restore_mark
 from parti_operator.children.comparing import differs
@@ -14,7 +15,7 @@ from parti_operator.children.config_map import config_hash, config_map, config_t
 from parti_operator.children.disruption_budget import disruption_budget
 from parti_operator.children.network_policy import network_policy
 from parti_operator.children.old_pods import KeptPorts, kept_ports, with_template_of_job
-from parti_operator.children.ownership import entries_of_others, repaired
+from parti_operator.children.ownership import entries_of_others, has_additions, repaired
 from parti_operator.children.pod_monitor import POD_MONITOR_KIND, pod_monitor
 from parti_operator.children.pod_template import pod_template
 from parti_operator.children.release_marks import (
@@ -37,7 +38,9 @@ from parti_operator.spec import ClusterSpec
 __all__ = [
     "CRON_JOB_KIND",
     "KeptPorts",
+    "admitted",
     "backup_job",
+    "body_hash",
     "children",
     "client_service",
     "config_hash",
@@ -47,9 +50,11 @@ __all__ = [
     "disruption_budget",
     "entries_of_others",
     "grace_period_s",
+    "has_additions",
     "has_default_spread",
     "headless_service",
     "kept_ports",
+    "metadata_hash",
     "must_be_written",
     "network_policy",
     "pod_monitor",

@@ -7,6 +7,8 @@ the live object's spec hash matches the desired one. These differences always co
 
 - a missing field, because a manager that removes a field does not own it afterwards;
 - the child's own metadata and the replica count, because their managers are not tracked.
+
+If a webhook causes such a difference, `admitted` keeps the repair from being repeated.
 """
 
 from __future__ import annotations

@@ -23,6 +23,7 @@ from parti_operator.names import FIELD_MANAGER
 
 _MANAGED = "managedFields"
 _FIELDS = "fieldsV1"
+_OWNERS = "ownerReferences"
 _FIELD, _ITEM = "f:", "k:"  # managedFields key prefixes: object field, list item
 _ELSEWHERE = frozenset({"f:metadata", "f:status", "f:apiVersion", "f:kind"})
 _FREE = frozenset({("spec", "template", "metadata", "annotations")})
@@ -49,6 +50,12 @@ def additions(wanted: Mapping[str, Any], live: Mapping[str, Any]) -> dict[str, A
     for entry in entries_of_others(live.get("metadata") or {}):
         _merge(patch, _removal_patch(entry[_FIELDS], wanted, ()))
     return patch
+
+
+def has_additions(wanted: Mapping[str, Any], live: Mapping[str, Any]) -> bool:
+    """Return whether others have added fields or owners, which an apply does not remove."""
+    owners = live["metadata"].get(_OWNERS) or ()
+    return bool(additions(wanted, live)) or len(owners) > len(wanted["metadata"].get(_OWNERS, ()))
 
 
 def repaired(wanted: Mapping[str, Any], live: Mapping[str, Any]) -> dict[str, Any]:

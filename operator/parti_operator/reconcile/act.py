@@ -37,7 +37,15 @@ from parti_operator.actions import (
     WriteCertificate,
 )
 from parti_operator.admin_client import SidecarAction, SidecarError, Sidecars
-from parti_operator.children import must_be_written, repaired, strategy_patch
+from parti_operator.children import (
+    admitted,
+    differs,
+    has_additions,
+    metadata_hash,
+    must_be_written,
+    repaired,
+    strategy_patch,
+)
 from parti_operator.kube.api import (
     CLAIM,
     CRON_JOB,
@@ -50,8 +58,9 @@ from parti_operator.kube.api import (
     Object,
 )
 from parti_operator.kube.leader_election import LeaseLostError
-from parti_operator.observed import ChildKey
+from parti_operator.observed import Admitted, ChildKey
 from parti_operator.pki.cluster_secrets import CertificateSecrets
+from parti_operator.reconcile.admitted_writes import AdmittedWrites
 from parti_operator.reconcile.failpoints import Failpoints
 from parti_operator.reconcile.observe import Observation
 
@@ -105,6 +114,7 @@ class Actor:
         count: Callable[[str, str], None],
         certificates: CertificateSecrets | None = None,
     ) -> None:
+        self.admitted = AdmittedWrites()
         self._kube = kube
         self._sidecars = sidecars
         self._permission = permission
@@ -132,6 +142,8 @@ class Actor:
         self, observation: Observation, actions: tuple[Action, ...], is_planned: IsPlanned
     ) -> None:
         """Run the actions in order. Raises ActionFailedError at a failure, or LeaseLostError."""
+        if actions:
+            self.admitted.prune(observation.observed)
         for action in actions:
             assert observation.observed.live, f"{action.name} was planned from the cache"
             self._failpoints.before(action.name)
@@ -179,39 +191,48 @@ class Actor:
         """Apply a child, then remove the fields that other managers added with a merge patch.
 
         An observed child is ours, so it is applied with force. A new child is applied without
-        force, which fails if another client has just created an object of that name.
+        force, which fails if another client has just created an object of that name. If
+        admission has changed it, it is applied again, since a webhook may act only on creation.
         """
-        child = dict(action.child)
+        child, observed = dict(action.child), observation.observed
         key = ChildKey(child["kind"], child["metadata"]["name"])
-        namespace = observation.observed.cluster.ref.namespace
-        if patch := strategy_patch(child, observation.observed.children.get(key)):
+        namespace, exists = observed.cluster.ref.namespace, key in observed.children
+        if patch := strategy_patch(child, observed.children.get(key)):
             await self._kube.merge(KINDS[key.kind], namespace, key.name, patch)
-        live = await self._kube.apply(child, force=key in observation.observed.children)
-        await self._remove_additions(key, namespace, child, live)
+        live = await self._kube.apply(child, force=exists)
+        if not exists and must_be_written(child, live):
+            metadata = {**child["metadata"], "uid": live["metadata"]["uid"]}
+            live = await self._kube.apply({**child, "metadata": metadata}, force=True)
+        live = await self._remove_additions(key, namespace, child, live)
+        is_changed = must_be_written(_without_version(child), live)
+        self.admitted.note(observed, key, admitted(child, live) if is_changed else None)
 
     async def _remove_additions(
-        self, key: ChildKey, namespace: str, child: Object, live: Object
-    ) -> None:
+        self, key: ChildKey, namespace: str, child: Object, applied: Object
+    ) -> Object:
         """Remove what the apply has left, and retry a conflict unless the spec has changed.
+
+        Return the result of the last write, never of a read, which may show a new edit.
 
         A controller answers the apply with a status write, which conflicts with the patch. If the
         pass ended there, the next one would take the half-restored template for a release.
         """
+        live = applied
         for attempts_left in reversed(range(REPAIR_ATTEMPTS)):
             version = {"resourceVersion": live["metadata"]["resourceVersion"]}
             whole = {**child, "metadata": {**child["metadata"], **version}}
-            if not must_be_written(whole, live):
-                return
+            if not (has_additions(whole, live) and must_be_written(whole, live)):
+                break
             try:
-                await self._kube.merge(KINDS[key.kind], namespace, key.name, repaired(whole, live))
+                patch = repaired(whole, live)
+                return await self._kube.merge(KINDS[key.kind], namespace, key.name, patch)
             except KubeError as error:
                 if not (error.is_conflict and attempts_left):
                     raise
                 before, live = live, await self._kube.get(KINDS[key.kind], namespace, key.name)
                 if _uid_and_spec(live) != _uid_and_spec(before):
                     raise
-            else:
-                return
+        return applied
 
     async def _write_certificate(self, observation: Observation, action: WriteCertificate) -> None:
         assert self._certificates is not None, "certificates are planned only with TLS support"
@@ -250,7 +271,9 @@ class Actor:
             "annotations": dict(action.annotations),
         }
         claim = {"apiVersion": CLAIM.api_version, "kind": CLAIM.name, "metadata": metadata}
-        await self._kube.apply(claim, force=True)
+        live = (await self._kube.apply(claim, force=True))["metadata"]
+        record = Admitted(metadata_hash(metadata, live)) if differs(metadata, live) else None
+        self.admitted.note(observation.observed, ChildKey(CLAIM.name, action.claim), record)
 
     async def _clear_annotation(self, observation: Observation, action: ClearAnnotation) -> None:
         ref = observation.observed.cluster.ref
@@ -318,6 +341,12 @@ def _retry_after_ms(action: Action, error: Exception) -> int:
     if isinstance(action, EvictPod) and isinstance(error, KubeError) and error.status == _BUSY:
         return max(error.retry_after_ms, EVICTION_AGAIN_MS)
     return 0
+
+
+def _without_version(child: Object) -> Object:
+    """Return the child without the precondition of a guarded write, which the write outdates."""
+    metadata = {key: value for key, value in child["metadata"].items() if key != "resourceVersion"}
+    return {**child, "metadata": metadata}
 
 
 def _uid_and_spec(child: Object) -> tuple[object, object]:

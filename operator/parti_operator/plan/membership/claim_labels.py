@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from parti_operator import names
 from parti_operator.actions import LabelClaim
+from parti_operator.children import metadata_hash
 from parti_operator.children.common import digest
-from parti_operator.observed import ClaimSeen
+from parti_operator.observed import ChildKey, ClaimSeen
 from parti_operator.plan.model.cluster_state import ClusterState
 
 
@@ -20,7 +21,11 @@ def plan_claim_labels(state: ClusterState) -> tuple[LabelClaim, ...]:
         for claim in state.observed.claims
         if not claim.deleting and state.owner_of(claim) in ("", state.cluster_id)
     )
-    return tuple(write for claim, write in writes if _differs(claim, write))
+    return tuple(
+        write
+        for claim, write in writes
+        if _differs(claim, write) and not _is_as_admitted(state, claim, write)
+    )
 
 
 def label_claim(state: ClusterState, claim: ClaimSeen, cluster_id: str) -> LabelClaim:
@@ -34,6 +39,14 @@ def label_claim(state: ClusterState, claim: ClaimSeen, cluster_id: str) -> Label
     if cluster_id:
         labels[names.CLUSTER_ID_LABEL] = cluster_id
     return LabelClaim(claim.name, claim.uid, labels, annotations)
+
+
+def _is_as_admitted(state: ClusterState, claim: ClaimSeen, write: LabelClaim) -> bool:
+    """Return whether the claim is as this very write has left it before."""
+    record = state.observed.admitted.get(ChildKey("PersistentVolumeClaim", claim.name))
+    wanted = {"labels": write.labels, "annotations": write.annotations}
+    live = {"uid": claim.uid, "labels": claim.labels, "annotations": claim.annotations}
+    return record is not None and record.metadata == metadata_hash(wanted, live)
 
 
 def _differs(claim: ClaimSeen, write: LabelClaim) -> bool:

@@ -15,6 +15,7 @@ from parti_operator.actions import ApplyChild, DeleteChild, DeleteClaim, GrowCla
 from parti_operator.children import (
     CRON_JOB_KIND,
     KeptPorts,
+    admitted,
     children,
     kept_ports,
     must_be_written,
@@ -67,7 +68,7 @@ def plan_children(
     for child in wanted:
         key = ChildKey(child["kind"], child["metadata"]["name"])
         live = state.observed.children.get(key)
-        if live is None or must_be_written(child, live):
+        if needs_write(state, child):
             apply = _apply(state, child, replicas)
             actions.append(apply)
             events.append(_event(key, live, apply))
@@ -80,6 +81,15 @@ def plan_children(
             uid = str(live["metadata"]["uid"])
             actions.append(DeleteChild(str(live["apiVersion"]), key.kind, key.name, uid))
     return tuple(actions), tuple(event for event in events if event is not None)
+
+
+def needs_write(state: ClusterState, child: KubeObject) -> bool:
+    """Return whether the child is missing, or differs in a way that a write may change."""
+    key = ChildKey(child["kind"], child["metadata"]["name"])
+    live, record = state.observed.children.get(key), state.observed.admitted.get(key)
+    if live is None:
+        return True
+    return must_be_written(child, live) and (record is None or record != admitted(child, live))
 
 
 def _budget_refresh(state: ClusterState) -> str:

@@ -10,10 +10,11 @@ from typing import Any
 
 from parti_operator import names
 from parti_operator.actions import ApplyChild, DeleteChild
-from parti_operator.children import CRON_JOB_KIND, backup_job, must_be_written, with_template_of_job
+from parti_operator.children import CRON_JOB_KIND, backup_job, with_template_of_job
 from parti_operator.observed import ChildKey, TlsMode
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.rollout.encryption import Encryption
+from parti_operator.plan.rollout.objects import needs_write
 from parti_operator.plan.rollout.release import may_have_old_pods
 
 _NO_RIGHTS = (
@@ -37,7 +38,7 @@ def plan_backup_job(
     if live is not None and may_have_old_pods(state):
         cluster = with_template_of_job(cluster, live)
     wanted = backup_job(cluster, backup, _client_secret(state, encryption))
-    return (ApplyChild(wanted),) if live is None or must_be_written(wanted, live) else ()
+    return (ApplyChild(wanted),) if needs_write(state, wanted) else ()
 
 
 def backup_status(state: ClusterState) -> dict[str, Any] | None:
